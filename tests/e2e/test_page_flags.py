@@ -77,8 +77,8 @@ async def test_a_colleague_neither_resets_a_form_nor_loses_an_edit(sandbox, brow
     fields = ("#flag-description", "#included-name", "#flag-owner", "#percent")
     assert [page.get(field, "value") for field in fields] == ["<b>Menu</b>", "bob", "tom", "20"]
 
-    # Adding a name rewrites the list as an object. A write of another key only costs a retry.
-    browser.script(WRITE_BEFORE_EACH_PATCH, [{"other": 1}, {"nav": {"enabled_for": {"users": ["ann", "carl"]}}}])
+    # Adding a name rewrites the list as an object. That must not drop a name that has just been added.
+    browser.script(WRITE_BEFORE_EACH_PATCH, [{"nav": {"enabled_for": {"users": ["ann", "carl"]}}}])
     await page.click("#included-add")
     await page.click("#change-go")
     await page.shows("#change-diff", "the users ann, bob, carl")

@@ -7,7 +7,9 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
-from tests.support.command_process import printed
+from tests.support.command_process import printed, run
+from tests.support.harness import free_address
+from tests.support.releases import PREVIOUS, code_of
 from tests.support.waiting import ensure_deferred, eventually
 
 RULES = {
@@ -54,6 +56,30 @@ async def test_a_member_undoes_writes_that_it_missed_during_a_restart(sandbox):
     assert await value_of(two) == {"shop": {"release": "v1", "rps": 2}, "ads": {"enabled": False}}
     await printed(two, sandbox, "undo", limit["tag"], "--yes")
     assert await value_of(two) == {"shop": {"release": "v1", "rps": 1}, "ads": {"enabled": False}}
+
+
+@ensure_deferred
+@pytest.mark.extended
+@pytest.mark.parametrize(("older", "status", "release"), [("n1", 0, "v1"), ("n2", 1, "v2")])
+async def test_during_an_upgrade_the_status_says_whether_a_missed_write_was_undone(sandbox, older, status, release):
+    hosts = {"n1": free_address(), "n2": free_address()}
+    settings = {older: {"environ": {"PYTHONPATH": code_of(PREVIOUS)}}}
+    one, two = (
+        sandbox.node(name, host=hosts[name], join=[*hosts.values()], **settings.get(name, {})) for name in hosts
+    )
+    await one.start()
+    await two.start()
+    await wait_for(two, await patch(one, {"release": "v1", "ads": True}))
+    await two.stop()
+    await patch(one, {"release": "v2"})
+    last = await patch(one, {"ads": False})
+    await one.stop()
+    await one.start()
+    await two.start()
+    await two.sees({"n1": "alive", "n2": "alive"})
+    await wait_for(two, last)
+    assert (await run(two, sandbox, "undo", ".release", "--yes"))[0] == status
+    assert await value_of(two) == {"release": release, "ads": False}
 
 
 @ensure_deferred
