@@ -102,7 +102,8 @@ class ClusterName:
         """See MemberFilter. Refuse a member list that has members of another cluster and no member of this cluster."""
         others = [(member, member.tags.get(CLUSTER_TAG, "")) for member in members if member.name != self._node]
         tokens = Counter(token for _, token in others if token)
-        if self._is_new and tokens and all(token.endswith(LENIENT) for token in tokens):
+        has_old = any(is_too_old(member.tags) for member, _ in others)  # it may have a name that it does not announce
+        if self._is_new and (has_old or tokens) and all(token.endswith(LENIENT) for token in tokens):
             self._set_lenient(is_lenient=True)
         self._adopt(tokens)
         foreign = [
