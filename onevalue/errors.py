@@ -12,6 +12,7 @@ from onevalue.common.errors import ConflictError as ConflictError
 from onevalue.common.errors import ExhaustedError as ExhaustedError
 from onevalue.common.errors import ForbiddenError as ForbiddenError
 from onevalue.common.errors import InDoubtError as InDoubtError
+from onevalue.common.errors import InputError as InputError
 from onevalue.common.errors import InvalidResponseError as InvalidResponseError
 from onevalue.common.errors import JournalError as JournalError
 from onevalue.common.errors import KeyChangeError as KeyChangeError

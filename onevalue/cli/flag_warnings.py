@@ -44,14 +44,14 @@ def warn_about_plan(
     if response and not response.get("warnings"):  # a node that checks no flags answers a dry run with an empty list
         response = None
     added = []
-    for finding in _findings(value, before, response):
+    for finding in [*_findings(value, before, response), *_replacements(before, value)]:
         if finding.text in known:  # another team's mistake must not block this
             continue
         is_accepted = yes and not finding.is_invalid
         added.append(finding._replace(level=Level.NOTE) if is_accepted else finding)
     if not is_dry_run:  # the write itself prints the notes
         added = [finding for finding in added if finding.is_warning]
-    print_findings([*added, *_replacements(before, value)], "planned", err)
+    print_findings(added, "planned", err)
 
 
 def print_findings(findings: Iterable[Finding], done: str, err: TextIO) -> None:

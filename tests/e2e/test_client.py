@@ -59,7 +59,10 @@ async def test_any_stored_value_round_trips_through_get_and_set(sandbox: Sandbox
             similar = ". The similar key .host00000.percent is still 0" if value is flags else ""
             warning = f"onevalue: written, and .percent is new{similar}\n"
             assert (await run(node, sandbox, "set", ".percent=5"))[::2] == (0, warning)
-            assert (await run(node, sandbox, "set", "5", "--yes"))[::2] == (0, "")
+            status, _, err = await run(node, sandbox, "set", "5", "--yes")
+            assert status == 0
+            assert all(line.startswith("onevalue: note: ") for line in err.splitlines())
+            assert ("host00000.on: is removed" in err) == (value is flags)
             assert (await run(node, sandbox, "undo", "--yes"))[0] == 0
             assert (await node.value())["value"] == {**value, "percent": 5}
             response = await node.call("PUT", "/v1/value", data=text.encode())

@@ -109,6 +109,12 @@ def _require_healthy_fleet(nodes: Nodes, present: Sequence[Document]) -> None:
             raise CommandError(f"{name} runs a release before {oldest}. Upgrade it before a rollout")
 
 
+def _tags_of_healthy_fleet(nodes: Nodes) -> dict[str, Mapping[str, str]]:
+    present = [member for member in members_of(nodes) if "http" in member["tags"] and member["status"] != "left"]
+    _require_healthy_fleet(nodes, present)
+    return {member["name"]: member["tags"] for member in present}
+
+
 def _voters(nodes: Nodes) -> list[str]:
     strict = document_of(nodes.read("/v1/status")).get("strict") or {}
     return [voter.get("name") for voter in strict.get("voters", ())]
@@ -132,9 +138,7 @@ def prepare(
     if options.check_every is not None and not options.check:
         raise UsageError("--check-every requires --check")
     options.every = options.every or EVERY_DEFAULT_S
-    present = [member for member in members_of(nodes) if "http" in member["tags"] and member["status"] != "left"]
-    _require_healthy_fleet(nodes, present)
-    members = {member["name"]: member["tags"] for member in present}
+    members = _tags_of_healthy_fleet(nodes)
     responses = query_before_rollout(nodes, members)
     voters = _voters(nodes)  # they get the change last
     hosts = {name: members.get(name, {}) for name in responses if name not in voters}
