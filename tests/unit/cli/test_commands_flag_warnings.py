@@ -64,9 +64,11 @@ class FlagWarningTests(CommandTestCase):
             assert err.count("note: flag nav") == 1
 
     def test_yes_accepts_that_a_flag_becomes_a_plain_switch(self):
+        self.hold({})
         self.run_("flag", ".nav", "10%")
         assert self.run_("set", ".nav=true", "--warnings-as-errors")[0] == 1
-        assert self.run_("set", ".nav=true", "--warnings-as-errors", "--yes")[0] == 0
+        status, _, err = self.run_("set", ".nav=true", "--warnings-as-errors", "--yes")
+        assert status == 0, err
 
     def test_yes_accepts_a_slip_but_not_an_invalid_flag(self):
         for options in ([], ["--ofrep"]):

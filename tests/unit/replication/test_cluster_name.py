@@ -123,7 +123,7 @@ class UpgradeTests(SynchronousTestCase):
         """Otherwise a cluster in mid-upgrade could switch off the check in another one."""
         old, lenient = Candidate("old", "10.0.0.8", OLD), candidate("n", "us/any")
         for is_new, members, expected in (
-            (True, [old], False),
+            (True, [old], True),
             (True, [lenient], True),
             (True, [candidate("n")], False),
             (True, [old, lenient, candidate("m", "us")], False),
