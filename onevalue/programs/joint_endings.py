@@ -21,7 +21,7 @@ class JointEndings:
     """An index of a table's streams. Remove a stream before it changes, and add it again afterwards."""
 
     def __init__(self) -> None:
-        self._hosts: dict[tuple[str, int], Counter[str]] = {}  # of the closed streams, by address and slot
+        self._hosts: dict[tuple[str, bool, int], Counter[str]] = {}  # of the closed streams, by `_key`
         self._groups: dict[tuple[str, str], set[Stream]] = {}
         self._survivors: dict[tuple[str, str], _Survivors] = {}  # a cache
 
@@ -56,9 +56,9 @@ class JointEndings:
         return not self._survivors[group].outlive(stream)
 
     def _has_ended_with_another_host(self, stream: Stream) -> bool:
-        address, slot = _key(stream)
+        address, is_unnamed, slot = _key(stream)
         for near in (slot - 1, slot, slot + 1):
-            if any(host != _host(stream) for host in self._hosts.get((address, near), ())):
+            if any(host != _host(stream) for host in self._hosts.get((address, is_unnamed, near), ())):
                 return True
         return False
 
@@ -81,8 +81,9 @@ def _group(stream: Stream) -> tuple[str, str]:
     return stream.name, stream.address
 
 
-def _key(stream: Stream) -> tuple[str, int]:
-    return stream.address, int(stream.ended_s // SLOT_S)
+def _key(stream: Stream) -> tuple[str, bool, int]:
+    """A client that names its host and a provider that does not may well share one, so they are not compared."""
+    return stream.address, stream.is_known_by_address, int(stream.ended_s // SLOT_S)
 
 
 def _host(stream: Stream) -> str:

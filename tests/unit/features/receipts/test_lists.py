@@ -64,6 +64,10 @@ class ProxyTests(ClusterTestCase):
         self.close(*(self.cluster.connect(0, address=f"10.2.0.{host}") for host in (1, 2)))
         assert self.missing() == 0
 
+    def test_a_client_and_a_provider_at_one_address_have_exited(self):
+        self.close(self.cluster.connect(0, hostname="web-1"), self.cluster.connect(1, "search"))
+        assert self.missing() == 0
+
     def test_the_workers_of_one_host_have_exited(self):
         self.close(*(self.cluster.connect(index, hostname="web-1") for index in (0, 1)))
         assert self.missing() == 0
