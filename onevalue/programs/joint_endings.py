@@ -72,7 +72,8 @@ class _Survivors:
         self._last_ended_s = list(accumulate((stream.ended_s for stream in ordered), max))
 
     def outlive(self, stream: Stream) -> bool:
-        earlier = bisect_left(self._began_s, stream.ended_s - SLOT_S)
+        # Even one that began just before counts: a stalled member sees a stream's end after its program has moved.
+        earlier = bisect_left(self._began_s, stream.ended_s)
         return earlier > 0 and self._last_ended_s[earlier - 1] > stream.ended_s + 2 * SLOT_S
 
 

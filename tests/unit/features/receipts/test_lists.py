@@ -68,6 +68,17 @@ class ProxyTests(ClusterTestCase):
         self.close(self.cluster.connect(0, hostname="web-1"), self.cluster.connect(1, "search"))
         assert self.missing() == 0
 
+    def test_hosts_that_moved_before_their_stalled_member_noticed_are_not_missing(self):
+        programs = self.pair()
+        self.cluster.run_for(5)
+        for index in (0, 1):
+            self.cluster.connect(2, hostname=f"web-{index}")
+        self.cluster.run_for(0.3)
+        for program in programs:
+            self.cluster.exit(program)
+        self.cluster.run_for(2)
+        assert self.missing() == 0
+
     def test_the_workers_of_one_host_have_exited(self):
         self.close(*(self.cluster.connect(index, hostname="web-1") for index in (0, 1)))
         assert self.missing() == 0
