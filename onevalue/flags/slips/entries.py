@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable, Iterator
 
 from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.buckets import USER
 from onevalue.flags.audiences.conditions import NameList
 from onevalue.flags.audiences.spellings import BUILT_IN_LISTS, percent_of, text_of
 from onevalue.flags.findings import Finding, note
@@ -15,7 +16,10 @@ from onevalue.flags.slips.words import AUDIENCE_FIELDS, ENTRIES, EXCLUSIONS, fol
 HasSegment = Callable[[str], bool]
 
 _EVERYONE = {"everyone", "everybody"}
-_USER_IDS = {"user", "userid", "userids", "userkey", "userkeys", "userlist", "uid", "uids", "ids", "actors"}
+_USER_IDS = {"user", "userid", "userids", "userkey", "userkeys", "userlist", "uid", "uids", "ids", "actors", "members"}
+_DATES = {"until", "expires", "expiry", "since", "from", "before", "after"}
+_DATE = re.compile(r"\d{4}-\d\d-\d\d.*")
+_LIST_ITEM = re.compile(r"-[a-z].*")  # YAML reads `-initech` as a string, since a list needs a space after the dash
 _LIKE_SEGMENTS = {"users", "groups", "cohorts", "audiences"}
 _OPERATOR = re.compile(r"(min|max|not)_.+|.+_(in|gte?|lte?|min|max|contains|matches)|op|operator")
 _RECORDS = {"org", "organization", "organisation", "account", "company", "customer", "tenant", "team", "device"}
@@ -28,10 +32,8 @@ def slips_in_audience(audience: Audience, has_segment: HasSegment = lambda _name
         if mistake := _wrong_key(entry, has_segment):
             yield Finding(f"{shown(entry.key)} is read as an attribute of the context. {mistake}")
             continue
-        if doubt := _doubtful_key(entry):
+        if doubt := _doubtful_key(entry) or _unsupported_key(entry):
             yield note(f"{shown(entry.key)} is read as an attribute of the context. {doubt}")
-        elif _OPERATOR.fullmatch(entry.key):
-            yield note(f"{shown(entry.key)} is read as an attribute of the context. An audience has no operators")
         if entry.given is None:
             yield Finding(f"{shown(entry.key)} is empty. Indent its names, or write []")
         for name in sorted(entry.names):
@@ -39,6 +41,7 @@ def slips_in_audience(audience: Audience, has_segment: HasSegment = lambda _name
                 yield slip
             elif entry.key in _LIKE_SEGMENTS and has_segment(name):
                 yield note(f"{entry.key} has the name {shown(name)}. For the segment of that name, write segments")
+        yield from _list_without_space(entry)
         yield from _shortened_numbers(entry)
         yield from _nested_attributes(entry)
 
@@ -79,7 +82,8 @@ def _doubtful_key(entry: NameList) -> str:
     folded = fold(entry.key)
     if entry.key in BUILT_IN_LISTS:
         return ""
-    if folded in _USER_IDS or resembles(folded, "users"):
+    is_misspelt_user = folded == fold(USER) and entry.key != USER
+    if is_misspelt_user or folded in _USER_IDS or resembles(folded, "users"):
         return "You probably mean users"
     if resembles(folded, "segments"):
         return "You probably mean segments"
@@ -87,8 +91,21 @@ def _doubtful_key(entry: NameList) -> str:
         return f'For everyone, write "percent": {PERCENT}'
     if folded.startswith(tuple(EXCLUSIONS)):
         return f"To keep users out, list them in {DISABLED_FOR}.users"
-    is_share = isinstance(entry.given, str) or "percent" in folded
+    is_share = isinstance(entry.given, str) or "percent" in folded or folded == "pct"
     return "For a share of users, write percent" if is_share and percent_of(entry.given) is not None else ""
+
+
+def _unsupported_key(entry: NameList) -> str:
+    if _OPERATOR.fullmatch(entry.key):
+        return "An audience has no operators"
+    if fold(entry.key) in _DATES and any(map(_DATE.fullmatch, entry.names)):
+        return "An audience has no schedule. For a temporary change, use --for"
+    return ""
+
+
+def _list_without_space(entry: NameList) -> Iterator[Finding]:
+    if isinstance(entry.given, str) and _LIST_ITEM.fullmatch(entry.given):
+        yield note(f"{shown(entry.key)} has the name {shown(entry.given)}. For a list, put a space after the dash")
 
 
 def _shortened_numbers(entry: NameList) -> Iterator[Finding]:

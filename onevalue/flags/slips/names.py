@@ -21,7 +21,10 @@ _EXPRESSION = re.compile(
     | \$.+ | .*\{\{.+                           # a variable that nothing has expanded
     | [\da-f]*[.:][\da-f.:]+/\d+                # a network
     | \d+(-|\.\.)\d+                            # a range
-    | [a-z]+(\|[a-z]+)+                         # alternatives
+    | \d+\+                                     # a minimum
+    | [\d.]+\s?%                                # a percentage
+    | %@.+ | /?\^.+ | .+\$/ | .+\\\..+          # a pattern of SQL, or a regular expression
+    | [a-z]+(\|[a-z]+)+ | [A-Z]{2}(/[A-Z]{2})+  # alternatives
     | all | any | every(one|body)
     """,
     re.VERBOSE,

@@ -47,6 +47,15 @@ class SlipTests(SynchronousTestCase):
         self.check(Level.NOTE, with_entries(min_version="2.1.0", country_in=["DE"]))
         self.check(Level.NOTE, [excluding("staff")[0] | {"segments": {"staff": {"users": ["ann"]}}}])
 
+    def test_a_pattern_or_a_quantity_as_a_name_gets_a_note(self):
+        self.check(Level.NOTE, excluding("%@initech.com", "^test-", r"/initech\.com$/", "100+", "25%", "DE/AT"))
+
+    def test_another_word_for_a_built_in_entry_gets_a_note(self):
+        self.check(Level.NOTE, with_entries(pct=25, members=["ann"], targeting_key="ann", until="2030-01-31"))
+
+    def test_a_list_item_without_its_space_gets_a_note(self):
+        self.check(Level.NOTE, excluding("-initech"))
+
     def test_a_broken_flag_is_not_reported_for_writes_of_other_keys(self):
         [broken] = with_entries(percent=200)
         assert flag_findings({**broken, "other": 1}, before=broken) == []
@@ -84,7 +93,8 @@ class SlipTests(SynchronousTestCase):
         assert flag_findings({"shop": document}) == []
 
     def test_real_names_and_attributes_are_not_reported(self):
-        documents = excluding("@carl:matrix.org", "[::1]", "auth0|7", "o\u2019brien")
+        documents = excluding("@carl:matrix.org", "[::1]", "auth0|7", "o\u2019brien", "-1001", ["-abc"], "/api/", "N/A")
+        documents += with_entries(targetingKey="ann", after="signup", host="web$")
         documents += with_entries(org={"acme": True}, country="New Zealand", parent=5, version=2.5, beta="True")
         for document in documents:
             assert flag_findings(document) == []
