@@ -5,8 +5,9 @@ from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from typing import NamedTuple, TextIO
 
-from onevalue.cli.subcommand import CommandError, UsageError, printable, shortened
+from onevalue.cli.subcommand import CELL_SHOWN_MAX, CommandError, UsageError, printable
 from onevalue.cli.value_arguments import key_name, require_text, typed_value
+from onevalue.common.escaping import ellipsized
 from onevalue.document.paths import ABSENT, Path, find, patched, replacing_patch, take_path
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, type_name
 
@@ -43,8 +44,9 @@ def _assignment(argument: str) -> Assignment:
     dotted = argument if argument.startswith(".") else f".{argument}"
     path, rest = take_path(dotted)
     if not (is_assignment(argument) and path and rest.lstrip().startswith("=")):
+        shown = printable(ellipsized(argument, CELL_SHOWN_MAX))
         raise UsageError(
-            f"{printable(shortened(argument))!r} is not of the form .PATH=VALUE. Put a value with spaces in quotes, and"
+            f"{shown!r} is not of the form .PATH=VALUE. Put a value with spaces in quotes, and"
             """ a reason after -m. A name with a dot or a space needs double quotes: '."a.b"=true'"""
         )
     if len(path) > VALUE_DEPTH_MAX:

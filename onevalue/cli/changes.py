@@ -4,9 +4,10 @@ import difflib
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TextIO
 
-from onevalue.cli.subcommand import json_text, printable, shortened, utc
+from onevalue.cli.subcommand import CELL_SHOWN_MAX, json_text, printable, utc
 from onevalue.cli.terminal import Style, indented, styled
 from onevalue.client.responses import Reading
+from onevalue.common.escaping import ellipsized
 from onevalue.document.diffs import Difference, writer_at
 from onevalue.document.paths import ABSENT, Path, path_of, path_text
 from onevalue.document.values import Value
@@ -38,7 +39,7 @@ def change_lines(found: Iterable[Difference], others: Mapping[Path, str] | None 
 
 
 def brief(value: Value) -> str:
-    return shortened(json_text(value), VALUE_SHOWN_MAX)
+    return ellipsized(json_text(value), VALUE_SHOWN_MAX)
 
 
 def changes_by(transition: Transition, others: Mapping[Path, str] | None = None) -> list[str]:
@@ -52,7 +53,7 @@ def changes_by(transition: Transition, others: Mapping[Path, str] | None = None)
     step = transition.step
     lines = [f"rollout: {step}"] if step else []
     if before is None:
-        return [*lines, shortened(json_text(state.newest))]
+        return [*lines, ellipsized(json_text(state.newest), CELL_SHOWN_MAX)]
     lines += change_lines(transition.newest_differences, others)
     if not lines:
         lines.append("no change")

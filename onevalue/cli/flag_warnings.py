@@ -8,9 +8,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 from typing import NamedTuple, TextIO
 
-from onevalue.cli.subcommand import json_text, printable, shortened
+from onevalue.cli.subcommand import json_text, printable
 from onevalue.cli.write_warnings import Warnings
 from onevalue.client.responses import Document
+from onevalue.common.escaping import ellipsized
 from onevalue.document.diffs import differences
 from onevalue.document.paths import ABSENT, Path, command_for, path_text
 from onevalue.document.values import Value
@@ -56,7 +57,7 @@ def warn_about_plan(
 
 def print_findings(findings: Iterable[Finding], done: str, err: TextIO) -> None:
     for finding in findings:
-        text = shortened(printable(finding.text), WARNING_LENGTH_MAX)
+        text = ellipsized(printable(finding.text), WARNING_LENGTH_MAX)
         if finding.is_warning:
             err.write(f"onevalue: {done}, but {text}\n")
         else:

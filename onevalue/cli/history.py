@@ -11,6 +11,7 @@ from onevalue.cli.changes import changes_by, credit, entry, others_in
 from onevalue.cli.history_pages import LIMIT_MAX, History
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.subcommand import (
+    CELL_SHOWN_MAX,
     CommandError,
     Exit,
     Subcommand,
@@ -18,7 +19,6 @@ from onevalue.cli.subcommand import (
     cell,
     json_text,
     printable,
-    shortened,
     table,
     utc,
     within,
@@ -26,6 +26,7 @@ from onevalue.cli.subcommand import (
 from onevalue.cli.terminal import json_for
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading
+from onevalue.common.escaping import ellipsized
 from onevalue.document.paths import Path, path_text
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.transition import Transition
@@ -80,7 +81,7 @@ def _noting_other_writes(
     if tags:
         err.write(
             f"onevalue: this node received several writes as one entry, so `undo` of these tags may revert other keys:"
-            f" {shortened(', '.join(tags))}\n"
+            f" {ellipsized(', '.join(tags), CELL_SHOWN_MAX)}\n"
             f"To revert the last change of this key:\n  {undo_command(path)}\n"
         )
 
@@ -130,7 +131,7 @@ def _table(listed: Iterable[tuple[Reading, Transition]]) -> str:
             utc(reading.state.time),
             cell(reading.state.origin),
             cell(reading.document.get("source")),
-            shortened(json_text(reading.state.whole)),
+            ellipsized(json_text(reading.state.whole), CELL_SHOWN_MAX),
             cell(reading.state.author or None),
             cell(reading.state.message or None),
             ", ".join(changes_by(change, others_in(reading))),

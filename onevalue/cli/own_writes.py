@@ -17,13 +17,14 @@ from pathlib import Path
 from onevalue.cli.changes import changes_by, others_in
 from onevalue.cli.history_pages import LIMIT_MAX, History, entries_in
 from onevalue.cli.program_runner import STOP_TIME_MAX_S, EndedError, Program, environment, handling, stop_signals
-from onevalue.cli.subcommand import UsageError, json_text, shortened
+from onevalue.cli.subcommand import UsageError, json_text
 from onevalue.client.event_stream import StateFollower
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of
 from onevalue.client.subscription import Disconnected, Received, Subscription
 from onevalue.common.caching import cached_property
 from onevalue.common.errors import ClientError
+from onevalue.common.escaping import ellipsized
 from onevalue.document.paths import path_text, with_key_from
 from onevalue.store.state import State
 from onevalue.store.transition import Transition
@@ -72,7 +73,7 @@ class LocalWrite:
         transition = self._own
         if not transition.newest_differences:
             transition = Transition(self.before, self.reading.state)
-        return "\n".join(shortened(line, LINE_SHOWN_MAX) for line in changes_by(transition, others_in(self.reading)))
+        return "\n".join(ellipsized(line, LINE_SHOWN_MAX) for line in changes_by(transition, others_in(self.reading)))
 
     @cached_property
     def _own(self) -> Transition:

@@ -13,11 +13,12 @@ from typing import TextIO
 
 from onevalue.cli.fleet import NAMED_MAX, SETTLE_TIME_S, FleetReport, fleet_of
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.subcommand import CELL_SHOWN_MAX, Exit, Subcommand, cell, json_text, pairs, shortened, utc
+from onevalue.cli.subcommand import CELL_SHOWN_MAX, Exit, Subcommand, cell, json_text, pairs, utc
 from onevalue.cli.terminal import Style, ago, span, styled, write_json
 from onevalue.cli.ttl import override_lines
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.escaping import ellipsized
 from onevalue.document.diffs import clipped
 from onevalue.document.paths import command_for, path_text
 from onevalue.store.stage import and_replicas, plain
@@ -136,7 +137,7 @@ def _value(state: Document, length_max: int = CELL_SHOWN_MAX) -> str:
     """Return the truncated value, or its size if the node omitted it."""
     if "value" not in state:
         return f"{cell(state.get('value_size'))} bytes"
-    return shortened(json_text(plain(state["value"])), length_max)
+    return ellipsized(json_text(plain(state["value"])), length_max)
 
 
 def _changed(state: Document) -> str:

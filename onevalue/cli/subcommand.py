@@ -17,7 +17,7 @@ from pathlib import Path as FilePath
 from typing import TextIO, TypeVar
 
 from onevalue.client.failover import TAG
-from onevalue.common.escaping import ellipsized, escape_controls
+from onevalue.common.escaping import escape_controls
 from onevalue.common.limits import ACK_WORDS, ACKS_MAX
 from onevalue.common.option_text import SECONDS, in_units
 from onevalue.document.paths import Path, PathError, path_of
@@ -95,10 +95,6 @@ def cell(value: object) -> str:
         case _:
             text = json_text(value)
     return text
-
-
-def shortened(text: str, length_max: int = CELL_SHOWN_MAX) -> str:
-    return ellipsized(text, length_max)
 
 
 def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:

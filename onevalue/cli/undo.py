@@ -17,13 +17,13 @@ from onevalue.cli.history_pages import entries_in
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.prompts import confirm
 from onevalue.cli.subcommand import (
+    CELL_SHOWN_MAX,
     CommandError,
     Exit,
     Subcommand,
     json_text,
     key_path,
     printable,
-    shortened,
     tag_or_generation,
     utc,
 )
@@ -33,6 +33,7 @@ from onevalue.cli.writing import Write, add_message_option, replacement, send_co
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of, reading_of
 from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
+from onevalue.common.escaping import ellipsized
 from onevalue.document.paths import (
     ABSENT,
     Path,
@@ -100,7 +101,7 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     has_tag = wanted is not None or undone.state.count - reading_of(proposal.get("before")).state.count <= 1
     what = undone.tag if has_tag else "the newest merged change"
     if path:
-        what = f"{shortened(key_name(path))} in {what}"
+        what = f"{ellipsized(key_name(path), CELL_SHOWN_MAX)} in {what}"
     err.write(f"This reverts {what}, written {utc(undone.state.time)} by {credit(undone.state)}\n")
     if not isinstance(options.tag, str) and undone.state.message.startswith(UNDO_OF):
         err.write("That write was an undo, so this reapplies the change. For older writes, see `onevalue history`.\n")

@@ -23,7 +23,6 @@ from onevalue.cli.subcommand import (
     json_text,
     path_in,
     printable,
-    shortened,
     table,
     utc,
     within,
@@ -31,6 +30,7 @@ from onevalue.cli.subcommand import (
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
+from onevalue.common.escaping import ellipsized
 from onevalue.common.option_text import SECONDS
 from onevalue.document.diffs import first_difference
 from onevalue.document.paths import ABSENT, Path, find, path_text, similar_path
@@ -261,14 +261,14 @@ def _token_cells(entry: Document) -> tuple[str, str, str]:
         return "", "revoked", ""
     scopes = "; ".join(f"{kind} {' '.join(grant[kind])}" for kind in ("write", "rollout") if grant[kind])
     expiry = f"; expires {utc(grant['expires']).partition('T')[0]}" if grant["expires"] else ""
-    return "", "created", shortened(scopes or "read-only", VALUE_SHOWN_MAX) + expiry
+    return "", "created", ellipsized(scopes or "read-only", VALUE_SHOWN_MAX) + expiry
 
 
 def _abbreviated(old: str, new: str) -> list[str]:
     """Shorten two values to VALUE_SHOWN_MAX characters each, keeping the place where they first differ."""
     start = first_difference(old, new) - VALUE_SHOWN_MAX // 4
     skips = start > 0 and max(len(old), len(new)) > VALUE_SHOWN_MAX
-    return [shortened(f"...{text[start:]}" if skips else text, VALUE_SHOWN_MAX) for text in (old, new)]
+    return [ellipsized(f"...{text[start:]}" if skips else text, VALUE_SHOWN_MAX) for text in (old, new)]
 
 
 AUDIT = Subcommand(add_audit_options, audit)

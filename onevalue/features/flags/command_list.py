@@ -4,11 +4,12 @@ import time
 from contextlib import suppress
 from typing import TextIO
 
-from onevalue.cli.subcommand import cell, printable, shortened, table, utc
+from onevalue.cli.subcommand import cell, printable, table, utc
 from onevalue.cli.terminal import ago, write_json
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
+from onevalue.common.escaping import ellipsized
 from onevalue.document.paths import Path, path_text
 from onevalue.flags.export import Export
 from onevalue.flags.listing import FlagSummary, list_flags
@@ -75,8 +76,8 @@ def _row(flag: FlagSummary, change: Document, *, is_terminal: bool) -> tuple[str
     changed_at = change.get("time", 0)
     changed = utc(changed_at)
     if is_terminal:
-        audience = shortened(audience, TEXT_SHOWN_MAX)
-        description = shortened(description, TEXT_SHOWN_MAX)
+        audience = ellipsized(audience, TEXT_SHOWN_MAX)
+        description = ellipsized(description, TEXT_SHOWN_MAX)
         changed = ago(time.time() - changed_at) if changed_at else "-"
     texts = (path_text(flag.path), flag.state.value, audience, flag.owner, changed, change.get("author"), description)
     return tuple(cell(text or None) for text in texts)

@@ -16,7 +16,7 @@ Versions = tuple[str, Mapping[str, str]]
 
 
 @dataclass(slots=True)
-class Progress:
+class ReceiverProgress:
     """What a receiver has."""
 
     revision: int = 0

@@ -20,7 +20,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.logs import LimitedLog
 from onevalue.common.services import RepeatingService
 from onevalue.common.types import Reactor
-from onevalue.features.receipts.progress import HEARTBEAT_INTERVAL_S, TICK_S, Progress
+from onevalue.features.receipts.progress import HEARTBEAT_INTERVAL_S, TICK_S, ReceiverProgress
 from onevalue.health.program_count import ProgramCount
 from onevalue.programs.messages import encode_changes, parse_changes
 from onevalue.programs.registry import Programs
@@ -86,7 +86,7 @@ class Saving(RepeatingService):
         self._programs = programs
         self._count = count
         self._changes = ChangeLog(member, programs, lambda _: True)
-        self._progress = Progress()
+        self._progress = ReceiverProgress()
         self._room_size = 0  # for appending; 0 until the file has been replaced
         self._threads = daemon_thread_pool(self.name)
         self._writes_pending = 0
@@ -125,7 +125,7 @@ class Saving(RepeatingService):
         is_replacing = self._room_size <= 0
         if is_replacing:
             self._changes.prune()
-            self._progress = Progress()
+            self._progress = ReceiverProgress()
         text = self._unsaved_lines(is_last=is_last)
         if is_replacing:
             self._room_size = APPENDED_SIZE_MAX + len(text)
@@ -153,7 +153,7 @@ class Saving(RepeatingService):
         self._writes_pending -= 1
         if result is not None:
             self._room_size = 0  # the file may end in half a line, so replace it
-            self._progress = Progress()
+            self._progress = ReceiverProgress()
             self._failures.warn("cannot save {path}: {why}", path=self._path, why=result.getErrorMessage())
 
 

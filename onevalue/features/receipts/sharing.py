@@ -9,7 +9,7 @@ from twisted.logger import Logger
 from onevalue.common.deferreds import InFlight
 from onevalue.common.logs import LimitedLog, shown
 from onevalue.common.services import RepeatingService
-from onevalue.features.receipts.progress import HEARTBEAT_INTERVAL_S, TICK_S, Progress
+from onevalue.features.receipts.progress import HEARTBEAT_INTERVAL_S, TICK_S, ReceiverProgress
 from onevalue.health.program_count import ProgramCount
 from onevalue.programs.messages import encode_changes, encode_revision, parse_changes, parse_revision
 from onevalue.programs.stream_changes import Changes
@@ -31,7 +31,7 @@ class Sharing(RepeatingService):
         super().__init__(reactor, TICK_S)
         self._count = count
         self._calls = calls
-        self._progress: dict[str, Progress] = {}
+        self._progress: dict[str, ReceiverProgress] = {}
         self._sending: set[str] = set()
         self._in_flight = InFlight()
         self._failures = LimitedLog(self._log, reactor.seconds)
@@ -54,7 +54,7 @@ class Sharing(RepeatingService):
         if not log:
             return
         versions = log.versions()
-        self._progress = {name: self._progress.get(name) or Progress() for name in self._count.peers}
+        self._progress = {name: self._progress.get(name) or ReceiverProgress() for name in self._count.peers}
         for name, progress in self._progress.items():
             is_due = progress.is_due(log.revision, versions, self._reactor.seconds(), HEARTBEAT_INTERVAL_S)
             if is_due and name not in self._sending:
@@ -66,7 +66,7 @@ class Sharing(RepeatingService):
     async def _send_all(self, name: str, *, is_last: bool) -> None:
         """Send batches until the member has all changes up to now."""
         log = self._count.shared
-        progress = self._progress.setdefault(name, Progress())
+        progress = self._progress.setdefault(name, ReceiverProgress())
         wanted = log.revision
         restarts_left = 1  # a member that keeps rejecting batches must wait for the next tick
         self._sending.add(name)
