@@ -14,7 +14,7 @@ from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
 
 STANDARD_INPUT = "-"
 
-SOURCE_SIZE_MAX = 16 * VALUE_SIZE_MAX
+SOURCE_SIZE_MAX = 8 * VALUE_SIZE_MAX
 """Maximum bytes read from a file or stdin. This exceeds the HTTP limit, since indentation is removed before sending."""
 
 

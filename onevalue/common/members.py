@@ -14,6 +14,7 @@ VERSION_TAG = "ov"
 """Name of the Serf tag with a member's version of OneValue. A node omits it if the user's tags leave no room."""
 
 OLDEST_SUPPORTED_RELEASE: Final = (0, 5)  # for members; clients and stored data may be of any release
+LARGE_STATES_RELEASE: Final = (0, 6)
 
 CALLS_TAG = "ov-calls"
 """The Serf tag of members that accept HTTP calls on their gossip port. Nodes that use a Serf agent lack it."""
@@ -112,6 +113,12 @@ def runs_at_least(member: Member, release: tuple[int, int]) -> bool:
 def is_at_least(version: str, release: tuple[int, int]) -> bool:
     found = re.match(r"([0-9]{1,9})\.([0-9]{1,9})", version)
     return found is not None and (int(found[1]), int(found[2])) >= release
+
+
+def may_reject_large_states(member: Member) -> bool:
+    """Return whether a member is a node that is not known to accept more than release 0.5 (store/capacity.py)."""
+    is_node = HTTP_TAG in member.tags or VERSION_TAG in member.tags
+    return is_node and not runs_at_least(member, LARGE_STATES_RELEASE)
 
 
 def is_too_old(tags: Mapping[str, str]) -> bool:

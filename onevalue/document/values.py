@@ -11,7 +11,7 @@ import re
 from collections.abc import Mapping
 from contextlib import suppress
 from itertools import accumulate
-from math import isfinite
+from math import ceil, isfinite
 from typing import NoReturn, TypeAlias, TypeGuard
 
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, TooLargeError
@@ -23,16 +23,25 @@ VALUE_MIN = -(2**63)
 VALUE_MAX = 2**63 - 1
 """The largest accepted integer. Most programs would misread larger ones, so those must be written as strings."""
 
-VALUE_SIZE_MAX = 128 * 1024
-"""Maximum bytes of canonical JSON in a value received from another node. Also the upper bound of `--value-size-max`."""
+VALUE_SIZE_DEFAULT = 1024 * 1024
+"""Default and upper bound of `--value-size-max`: the most bytes of canonical JSON in a value that clients write."""
 
-VALUE_SIZE_DEFAULT = 64 * 1024
-"""Default of `--value-size-max`: the maximum canonical size of a value that clients write, in bytes."""
+VALUE_SIZE_MAX = 2 * VALUE_SIZE_DEFAULT
+"""The most bytes of any value. The room above the clients' limit is for merges, overrides and flags that are off."""
+
+WHOLE_SIZE_MAX = 2 * VALUE_SIZE_MAX + 256 * 1024
+"""The most bytes of a value with a rollout, which holds a second value and a list of hosts."""
+
+SMALL_SIZE_MAX = 128 * 1024
+"""What release 0.5 and strict clusters have instead of both VALUE_SIZE_MAX and WHOLE_SIZE_MAX (store/capacity.py)."""
 
 TEXT_SIZE_MAX = 4 * VALUE_SIZE_MAX
 """Maximum size of a client's JSON input, in bytes. It leaves room for indentation and six-byte escapes."""
 
 VALUE_DEPTH_MAX = 64
+
+ITEMS_MAX = 100_000
+"""The most keys and list elements, at all levels, in a value that clients write. Each takes a node time."""
 
 DENSE_CONTAINERS = 8192
 """JSON with more arrays and objects is dense. The garbage collector scans each, at up to 30 ms for a parsed value."""
@@ -48,6 +57,7 @@ _STRING_OR_ODD_SPACE = re.compile(
     r'("[^"\\]*(?:\\.[^"\\]*)*(?:"|\\?\Z))|[^\S \t\r\n]+|[\u200b\u2060\ufeff]+', re.DOTALL
 )
 _NO_BRACKETS = bytes(byte for byte in range(256) if byte not in b"[]{}")
+_NO_ITEM_STARTS = bytes(byte for byte in range(256) if byte not in b"[{,")
 _ONE_KIND = bytes.maketrans(b"{}", b"[]")
 
 
@@ -157,14 +167,32 @@ def parse_value(text: bytes, size_max: int) -> Value:
 def refuse_far_too_large(text: bytes, size_max: int) -> None:
     """Raise TooLargeError if JSON input is so long that its canonical form must exceed `size_max` bytes.
 
+    Too many items are refused too.
+
     Call this before `parse_json`, which takes half a second per megabyte of dense input.
     """
-    if len(text) <= 2 * size_max:
+    if len(text) <= 2 * min(size_max, ITEMS_MAX):
         return
     with suppress(UnicodeDecodeError):  # which `parse_json` reports
         text = utf8_of(text)
     if len(text.translate(None, _WHITESPACE)) - 5 * text.count(b"\\u") > 2 * size_max:
         raise TooLargeError(f"the value exceeds the limit of {size_max} bytes of canonical JSON")
+    require_few_items(text, size_max)
+
+
+def require_few_items(text: bytes, size_max: int) -> None:
+    """Raise TooLargeError if JSON has more than ITEMS_MAX items for each VALUE_SIZE_DEFAULT bytes of `size_max`."""
+    count_max = ITEMS_MAX * ceil(size_max / VALUE_SIZE_DEFAULT)
+    if len(text) <= 2 * count_max or len(text.translate(None, _NO_ITEM_STARTS)) <= count_max:
+        return
+    if (count := count_items(text)) > count_max:
+        raise TooLargeError(f"the value has {count} keys and list elements, over the limit of {count_max}")
+
+
+def count_items(text: bytes) -> int:
+    """Return the number of keys and list elements in JSON, at all levels."""
+    bare = _STRINGS.sub(b"0", text).translate(None, _WHITESPACE)
+    return len(bare.translate(None, _NO_ITEM_STARTS)) - bare.count(b"[]") - bare.count(b"{}")
 
 
 def require_size(value: Value, size_max: int) -> None:

@@ -1,15 +1,20 @@
 """Health checks for what other writers and merges can do to the document, apart from conflicts."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from functools import lru_cache
+from typing import Any, NamedTuple
 
 from onevalue.common.escaping import escape_controls, first_few
-from onevalue.common.members import OLDEST_SUPPORTED_RELEASE, Member, is_too_old, release_text
+from onevalue.common.members import OLDEST_SUPPORTED_RELEASE, Member, is_too_old, may_reject_large_states, release_text
 from onevalue.common.problems import NAMED_MAX, Problem
+from onevalue.document.diffs import differences
+from onevalue.document.encoding import document_text
 from onevalue.document.paths import Path, path_text
-from onevalue.document.values import canonical
+from onevalue.document.sharing import Incremental
+from onevalue.document.values import SMALL_SIZE_MAX, VALUE_SIZE_DEFAULT, Value
 from onevalue.health.conflicts import PATH_SHOWN_MAX
-from onevalue.store.crdt.registers import is_broken_flag
+from onevalue.store.capacity import Capacity
+from onevalue.store.crdt.registers import is_broken_flag, value_at
 from onevalue.store.schema import Schema
 from onevalue.store.state import State
 
@@ -17,45 +22,77 @@ FULL_SHARE = 0.9
 
 
 @lru_cache(maxsize=1)
-def document_problems(state: State, _digest: str, schema: Schema | None, size_max: int) -> list[Problem]:
-    """Return a state's problems. The digest is part of the cache key, since equal states can differ in overrides."""
-    problems = []
+def schema_problems(state: State, schema: Schema | None) -> list[Problem]:
     refusal = None if schema is None else schema.refusal(state.whole)
-    if refusal is not None:
-        restore = "" if state.count else ", or after a loss of all data, run `onevalue restore FILE`"
-        problems.append(Problem(escape_controls(refusal), f"write a valid value there{restore}"))
-    size = len(state.without_stage.text)
+    if refusal is None:
+        return []
+    restore = "" if state.count else ", or after a loss of all data, run `onevalue restore FILE`"
+    return [Problem(escape_controls(refusal), f"write a valid value there{restore}")]
+
+
+def size_problems(state: State, capacity: Capacity) -> Iterator[Problem]:
+    """Yield a problem if the value is close to the limit that applies to it."""
+    text = state.without_stage.text
     if state.view.context.overrides:
-        size = max(size, len(canonical(state.view.permanent)))
-    if size >= FULL_SHARE * size_max:
-        text = f"the value takes {size * 100 // size_max}% of its limit of {size_max} bytes"
-        problems.append(Problem(text, "remove keys, or raise --value-size-max"))
-    return problems
+        text = max(text, document_text(state.view.permanent), key=len)
+    size_max = capacity.size_max
+    if len(text) < FULL_SHARE * min(size_max, SMALL_SIZE_MAX):
+        return
+    remedy = "remove keys that no program reads"
+    if size_max < VALUE_SIZE_DEFAULT:
+        remedy = f"remove keys, or raise --value-size-max, up to {VALUE_SIZE_DEFAULT}"
+    if size_max > SMALL_SIZE_MAX and capacity.why_small(state):
+        size_max = SMALL_SIZE_MAX
+        remedy = "remove keys" if state.is_strict else "remove keys, or upgrade all members to 0.6 for more room"
+    if len(text) >= FULL_SHARE * size_max:
+        yield Problem(f"the value takes {len(text) * 100 // size_max}% of its limit of {size_max} bytes", remedy)
 
 
 def flag_problems(state: State) -> Iterator[Problem]:
     """Yield a problem for flags whose default variant does not exist. Two valid, concurrent edits can cause that."""
-    if broken := _broken_flags(state):
-        names = _listed([path_text(path)[:PATH_SHOWN_MAX] for path in broken])
+    if broken := _broken_flags(state.value).paths:
+        names = _listed([path_text(path)[:PATH_SHOWN_MAX] for path in sorted(broken)])
         text = f"the default variant of {names} does not exist, so programs use their own default"
         yield Problem(text, "add the variant, or set defaultVariant to an existing one")
 
 
-def release_problems(members: Iterable[Member]) -> Iterator[Problem]:
+def release_problems(members: Sequence[Member], state: State) -> Iterator[Problem]:
+    """Yield the problems with the releases of the other running members."""
+    if state.is_large and (names := [member.name for member in members if may_reject_large_states(member)]):
+        text = f"a release before 0.6 runs on {_listed(names)}, which misses changes when the value exceeds 128 KiB"
+        yield Problem(text, "upgrade or stop the node there")
     if names := [member.name for member in members if is_too_old(member.tags)]:
         oldest = release_text(OLDEST_SUPPORTED_RELEASE)
         text = f"a release before {oldest} runs on {_listed(names)}, which is too old for this cluster"
         yield Problem(text, "upgrade or stop the node there")
 
 
-@lru_cache(maxsize=1)
-def _broken_flags(state: State) -> list[Path]:
-    has_flags = isinstance(state.value, dict) and b'"defaultVariant"' in state.text
-    objects = [(Path(), state.value)] if has_flags else []
-    for path, value in objects:
-        if isinstance(value, dict):
-            objects += [((*path, name), child) for name, child in value.items() if isinstance(child, dict)]
-    return sorted(path for path, value in objects if is_broken_flag(value, path))
+class _BrokenFlags(NamedTuple):
+    document: Value
+    paths: frozenset[Path]
+
+
+def _find_broken_flags(document: Value, before: _BrokenFlags | None) -> _BrokenFlags:
+    earlier = before or _BrokenFlags(None, frozenset())
+    candidates = set(earlier.paths)
+    for path, _, new in differences(earlier.document, document):
+        candidates.update(path[:end] for end in range(len(path) + 1))
+        candidates.update(_objects_with_variants(new, path))
+    paths = (path for path in candidates if is_broken_flag(value_at(document, path), path))
+    return _BrokenFlags(document, frozenset(paths))
+
+
+_broken_flags = Incremental(_find_broken_flags, kept=1)
+
+
+def _objects_with_variants(value: Any, path: Path) -> Iterator[Path]:
+    if not isinstance(value, dict):
+        return
+    if "variants" in value:
+        yield path
+    for name, child in value.items():
+        if isinstance(child, dict):
+            yield from _objects_with_variants(child, (*path, name))
 
 
 def _listed(names: list[str]) -> str:

@@ -18,7 +18,7 @@ from onevalue.common.secret_files import AuthFile, KeyFile, auth_file, key_file
 from onevalue.common.tokens import TokenFile, token_file
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT, Address, host_port
 from onevalue.common.voters import VOTERS_MAX
-from onevalue.document.values import VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, Value
+from onevalue.document.values import VALUE_SIZE_DEFAULT, Value
 from onevalue.gossip.serf.join_addresses import TARGETS_MAX
 from onevalue.gossip.settings import LAN, LOCAL, WAN, ReplicationSettings, SerfSettings, SwimSettings
 from onevalue.gossip.wire.schema import META_SIZE_MAX
@@ -260,7 +260,7 @@ class NodeConfig:
     )
     value_size_max: int = option(
         "--value-size-max N: the largest value that clients may write to this node, in bytes of JSON",
-        Within(int, 1, VALUE_SIZE_MAX, BYTES),
+        Within(int, 1, VALUE_SIZE_DEFAULT, BYTES),
         VALUE_SIZE_DEFAULT,
     )
     schema: SchemaFile | None = option(

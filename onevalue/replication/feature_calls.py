@@ -11,14 +11,14 @@ from twisted.internet.defer import Deferred, fail
 from twisted.internet.error import ConnectError
 
 from onevalue.common.errors import NotReadyError, RemoteProtocolError
-from onevalue.document.values import VALUE_SIZE_MAX
+from onevalue.document.values import WHOLE_SIZE_MAX
 from onevalue.replication import Replicator
 from onevalue.replication.http_exchange import CallResponse, call
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import NONCE_HEADER, Signer
 
 CALL_TIME_MAX_S = 1.0  # how long a member may take to respond
-RESPONSE_SIZE_MAX = 3 * VALUE_SIZE_MAX  # The largest response, in bytes. It may contain two values.
+RESPONSE_SIZE_MAX = 3 * WHOLE_SIZE_MAX  # The largest response, in bytes. It may contain two values.
 
 
 class CallMember(Protocol):

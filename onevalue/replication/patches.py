@@ -1,26 +1,17 @@
-"""Delta-encode a value, so that a small change to a large document fits in a gossip event.
-
-The format extends JSON merge patch (RFC 7396), which can neither store null nor change part of an array:
-
-    {"key": PATCH}            patch keys of an object
-    null                      remove the key
-    [VALUE]                   replace with VALUE, which is taken literally
-    [START, COUNT, ITEMS]     replace COUNT elements of an array, from index START, with the array ITEMS
-    any other scalar          replace with that scalar
+"""Apply the value events that carry a patch (document/patches.py).
 
 A receiver verifies the result against the tag in the event, so a wrong patch or a wrong base costs only a fetch.
 """
 
 from collections import deque
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
-from onevalue.document.diffs import differing_names
-from onevalue.document.values import VALUE_SIZE_MAX, Value, is_same
+from onevalue.document.patches import apply_patch
+from onevalue.document.values import WHOLE_SIZE_MAX, Value
 from onevalue.replication.delta_bases import DeltaBase, KnownBases
-from onevalue.store.splicing import spliced_json
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 
@@ -60,8 +51,8 @@ class Patched:
             value = apply_patch(base.whole, self.patch)
         except RemoteProtocolError:
             return None
-        state = self.header.with_value(value, spliced_json(base.text, base.whole, value))
-        return state if state.tag == self.tag and len(state.text) <= VALUE_SIZE_MAX else None
+        state = replace(self.header, whole=value)
+        return state if state.tag == self.tag and len(state.text) <= WHOLE_SIZE_MAX else None
 
 
 class PatchResult(Enum):
@@ -104,45 +95,3 @@ class IncomingPatches:
         if patched.basis is not None:
             return self._bases.base_of(patched.basis)
         return self._store.current if self._store.current.tag == patched.after else None
-
-
-def make_patch(old: Value, new: Value) -> Value:
-    """Return a patch that turns `old` into `new`. The patch is nested at least as deeply as any value that it adds."""
-    match old, new:
-        case dict(), dict():
-            return {
-                key: make_patch(old.get(key), new[key]) if key in new else None
-                for key in differing_names(new, old)
-                if key not in old or key not in new or not is_same(old[key], new[key])
-            }
-        case list(), list():
-            start = _common_prefix(old, new)
-            end = _common_prefix(old[start:][::-1], new[start:][::-1])
-            return [start, len(old) - start - end, new[start : len(new) - end]]
-        case _:
-            return [new] if new is None or isinstance(new, dict | list) else new
-
-
-def apply_patch(old: Value, patch: Value) -> Value:
-    """Return `old` with a patch applied. Neither argument is modified.
-
-    Raises:
-        RemoteProtocolError: the patch is malformed, or was made for a value of another shape.
-    """
-    match patch, old:
-        case dict(), dict():
-            changed = {key: apply_patch(old.get(key), change) for key, change in patch.items() if change is not None}
-            return {key: value for key, value in old.items() if key not in patch or key in changed} | changed
-        case [int(start), int(count), list(items)], list():
-            return [*old[:start], *items, *old[start + count :]]
-        case [value], _:
-            return value
-        case str() | int() | float(), _:
-            return patch
-        case _:
-            raise RemoteProtocolError("the patch does not match its base")
-
-
-def _common_prefix(one: list[Value], other: list[Value]) -> int:
-    pairs = enumerate(zip(one, other, strict=False))
-    return next((index for index, pair in pairs if not is_same(*pair)), min(len(one), len(other)))

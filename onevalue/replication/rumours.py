@@ -22,11 +22,12 @@ from onevalue.common.deadlines import earliest
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import OTHER_CLUSTER, Member
 from onevalue.common.types import Generation, Rng
+from onevalue.document.patches import make_patch
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, is_deeper, object_text
 from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.cluster_name import ClusterName
 from onevalue.replication.delta_bases import DeltaBase, KnownBases, basis_fields, basis_from_json
-from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched, make_patch
+from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched
 from onevalue.replication.sync_messages import load_json
 from onevalue.store.state import ORIGIN_LENGTH_MAX, State, generation_of, is_text, state_from_json
 

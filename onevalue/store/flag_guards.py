@@ -9,10 +9,10 @@ from functools import cache
 from itertools import starmap
 from typing import Any
 
-from onevalue.common.errors import ConflictError, TooLargeError
+from onevalue.common.errors import ConflictError
 from onevalue.common.escaping import first_few
 from onevalue.document.paths import Path, find, path_text
-from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, is_same
+from onevalue.document.values import Value, is_same
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.flag_audience import FlagAudience, segments_named_by
 from onevalue.flags.changes import affected_keys, changed_keys
@@ -21,7 +21,6 @@ from onevalue.flags.flagd.definitions import faults_of, missing_variant
 from onevalue.flags.flagd.limits import constant_when_off, exceeded_limit, unwrapped_rules
 from onevalue.flags.flagd.rules import Rules, shown
 from onevalue.flags.near_misses import has_only_flag_fields, is_almost_flag, not_a_flag
-from onevalue.flags.room import largest_to_store
 from onevalue.flags.shapes import (
     AUDIENCE,
     DISABLED_FOR,
@@ -236,7 +235,7 @@ def _added_problems(before: FlagAudience, after: FlagAudience) -> list[str]:
     return []
 
 
-# What all teams share: the time of their programs, and the room to turn a flag off ------------------------------------
+# What all teams share: the time of their programs ---------------------------------------------------------------------
 
 
 def flag_over_limit(base: State, state: State) -> str | None:
@@ -263,22 +262,3 @@ def _exceeded_limit(path: Path, item: Any, rules: Rules) -> str:
 def _is_no_worse(before: Any, after: Any) -> bool:
     is_turned_on = constant_when_off(before) is not None and constant_when_off(after) is None
     return not is_turned_on and is_same(unwrapped_rules(before)[0], unwrapped_rules(after)[0])
-
-
-def require_room_to_turn_off(base: State, state: State) -> None:
-    """Raise TooLargeError if a write takes the room in VALUE_SIZE_MAX that flags in flagd's format need to be off."""
-    # Turning a flag off never doubles its size.
-    if len(state.text) <= VALUE_SIZE_MAX // 2 and not context_of(state).overrides:
-        return
-    excess = _excess_when_off(state)
-    if excess and excess > _excess_when_off(base):
-        raise TooLargeError(
-            f"with every flag turned off, the value and its overrides would exceed their limits by {excess} bytes"
-        )
-
-
-def _excess_when_off(state: State) -> int:
-    layers = Layers.of(state)
-    if b'"variants"' not in canonical(layers.permanent):
-        return 0
-    return layers._replace(permanent=largest_to_store(layers.permanent)).excess

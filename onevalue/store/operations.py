@@ -62,12 +62,16 @@ class Operations:
         )
 
     async def change(
-        self, compute: Callable[[Value], Value], options: WriteOptions = DEFAULTS, named: Collection[Path] = ()
+        self,
+        compute: Callable[[Value], Value],
+        options: WriteOptions = DEFAULTS,
+        named: Collection[Path] = (),
+        size: int | None = None,
     ) -> State:
         """Write `compute(newest value)`, and return the state when it is durable and visible.
 
         The leaves in `named` count as written even if they do not change. `compute` receives the value without any
-        rollout stage.
+        rollout stage. `size` is as for `derive`.
 
         Local writes are serialized, so none overwrites another. A concurrent state of another node is merged with the
         write. Only if it replaces this node's state whole, as that of a release before 0.2 does, is the value
@@ -84,7 +88,7 @@ class Operations:
             refuse_reserved(draft.whole)
             return draft.without_stage
 
-        return await self.derive(make, options, Intent(named, options.for_s))
+        return await self.derive(make, options, Intent(named, options.for_s), size)
 
     async def expire(self, timer: Timer, options: WriteOptions = DEFAULTS) -> State:
         """Remove an expired timer's override, retrying as `change` does. Any concurrent write wins over the expiry.
@@ -121,11 +125,15 @@ class Operations:
         await self._commit(ClientWrite(make=make, options=forced, size=0, intent=SETS_STAGE, dismisses=path))
         return bases[0]
 
-    async def derive(self, make: Callable[[State], State], options: WriteOptions, intent: Intent = PERMANENT) -> State:
+    async def derive(
+        self, make: Callable[[State], State], options: WriteOptions, intent: Intent = PERMANENT, size: int | None = None
+    ) -> State:
         """Write the draft that `make` derives from the newest state, as `change` does.
 
         `make` must check the size of the value. With an `authorizer`, the caller must not force a new value.
+        `size` is the bytes of JSON that the write holds while it waits; by default, those of the whole value.
         """
         retries = CHANGE_ATTEMPTS_MAX - 1 if options.condition is None else 0
-        size = len(self._store.current.text)
+        if size is None:
+            size = len(self._store.current.without_stage.text)
         return await self._commit(ClientWrite(make=make, options=options, size=size, intent=intent, retries=retries))

@@ -20,8 +20,11 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from onevalue.common.errors import OneValueError, RemoteProtocolError
-from onevalue.document.paths import Path
-from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_deeper, require_size, tag_of
+from onevalue.document.diffs import differences
+from onevalue.document.encoding import document_text, encoded
+from onevalue.document.paths import ABSENT, Path
+from onevalue.document.sharing import shared
+from onevalue.document.values import VALUE_DEPTH_MAX, WHOLE_SIZE_MAX, Value, canonical, is_deeper, require_length
 from onevalue.store.crdt.stamps import NO_STAMP, Stamp
 
 ROLLOUT = "$rollout"  # The key that describes a rollout. Programs never see it.
@@ -90,7 +93,7 @@ class Stage:
     @property
     def next_tag(self) -> str:
         """The hash of the new value (`document.values.tag_of`). Programs use it to report which value they applied."""
-        return tag_of(canonical(dict(self.next)))
+        return encoded(dict(self.next)).tag
 
     @property
     def key(self) -> str:
@@ -137,7 +140,7 @@ def stage_of(value: Value) -> Stage | None:
     if not isinstance(value, dict) or ROLLOUT not in value:
         return None
     match value[ROLLOUT]:
-        case {"on": list(on), "next": dict(next_value), "from": str(tag)} if tag == tag_of(canonical(plain(value))):
+        case {"on": list(on), "next": dict(next_value), "from": str(tag)} if tag == encoded(plain(value)).tag:
             hosts = tuple(name for name in on if isinstance(name, str))
         case _:
             return None
@@ -174,6 +177,17 @@ def plain(value: Value) -> Value:
     return {name: item for name, item in value.items() if name != ROLLOUT}
 
 
+def sharing_stage(whole: Value) -> Value:
+    """Return an equal document in which the rollout's new value shares its unchanged parts with the value."""
+    rollout = stage_field_of(whole)
+    if not (isinstance(whole, dict) and isinstance(rollout, dict) and "next" in rollout):
+        return whole
+    next_value = shared(rollout["next"], plain(whole))
+    if next_value is rollout["next"]:
+        return whole
+    return {**whole, ROLLOUT: {**rollout, "next": next_value}}
+
+
 def refuse_reserved(value: Value) -> None:
     """Raise RemoteProtocolError if a client's value uses the reserved key `$rollout` for anything but a rollout.
 
@@ -187,8 +201,10 @@ def refuse_reserved(value: Value) -> None:
                 raise RemoteProtocolError(f"the name {ROLLOUT!r} is reserved for rollouts: rename this key")
 
 
-def staged(value: Value, stage: Stage) -> Value:
+def staged(value: Value, stage: Stage, size_max: int = WHOLE_SIZE_MAX, earlier_next: Value = None) -> Value:
     """Embed a rollout stage in a document that has none, and return the result.
+
+    `earlier_next` is the new value of a stage that was accepted before. Only the keys that differ are checked again.
 
     Raises:
         UnfitRolloutError: the value is not an object, uses a reserved key, or is nested too deeply.
@@ -200,13 +216,15 @@ def staged(value: Value, stage: Stage) -> Value:
     # That holds if no other key begins with `$rollout`.
     if reserved := [name for name in (*value, *stage.next) if name.startswith(ROLLOUT)]:
         raise UnfitRolloutError(f"the name {reserved[0]!r} is reserved for rollouts")
-    rollout: dict[str, Value] = {"on": list(stage.on), "next": dict(stage.next), "from": tag_of(canonical(value))}
+    rollout: dict[str, Value] = {"on": list(stage.on), "next": dict(stage.next), "from": encoded(value).tag}
     if stage.id:
         rollout |= {"id": stage.id, "start": [*stage.start.key, stage.start.author]}
     if stage.canaries is not None:
         rollout["canaries"] = [*sorted(stage.canaries)]
-    result: Value = {**value, ROLLOUT: rollout}
-    require_size(result, VALUE_SIZE_MAX)
-    if is_deeper(canonical(result), VALUE_DEPTH_MAX):
-        raise UnfitRolloutError(f"a rollout allows at most {VALUE_DEPTH_MAX - 2} levels of nesting")
+    result = sharing_stage({**value, ROLLOUT: rollout})
+    require_length(document_text(result), size_max)
+    depth_max = VALUE_DEPTH_MAX - 2
+    for path, _, item in differences(earlier_next, rollout["next"]):
+        if item is not ABSENT and is_deeper(canonical(item), depth_max - len(path)):
+            raise UnfitRolloutError(f"a rollout allows at most {depth_max} levels of nesting")
     return result

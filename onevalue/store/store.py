@@ -140,6 +140,7 @@ class Store:
         """
         old = self._current
         self._merging.send(old, state)
+        state = state.sharing(old)
         new = merge(old, state)
         if new == old:
             self._explain(new, state)

@@ -20,6 +20,7 @@ from onevalue.common.errors import (
     SchemaError,
     WriteRefusedError,
 )
+from onevalue.document.values import VALUE_SIZE_MAX
 from onevalue.store.crdt.merging import leads_to
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import OwnWrite
@@ -29,7 +30,7 @@ from onevalue.store.write_options import ClientWrite
 
 WAITING_WRITES_MAX = 4096  # maximum number of writes waiting for the disk
 
-WAITING_SIZE_MAX = 8 * 1024 * 1024
+WAITING_SIZE_MAX = 8 * VALUE_SIZE_MAX
 """Maximum bytes of canonical JSON in all waiting writes. In memory, nested arrays take over twenty times as much."""
 
 VALIDATION_TIME_MAX_S = 0.005

@@ -12,7 +12,7 @@ from unicodedata import category
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import ConflictError, RemoteProtocolError
-from onevalue.document.values import VALUE_SIZE_MAX, parse_value
+from onevalue.document.values import WHOLE_SIZE_MAX, parse_value
 from onevalue.web.responses import ProblemError
 
 # Query parameters ---------------------------------------------------------------------------------------------------
@@ -168,8 +168,8 @@ def header(request: IRequest, name: str) -> str | None:
 _T = TypeVar("_T")
 
 
-FIELDS_SIZE_MAX = VALUE_SIZE_MAX + 12 * 1024
-"""The size limit of a POST request's JSON object, in canonical form. It may contain a value."""
+FIELDS_SIZE_MAX = WHOLE_SIZE_MAX
+"""The size limit of a POST request's JSON object, in canonical form. It may contain the two values of a rollout."""
 
 
 class Body:

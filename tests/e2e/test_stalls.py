@@ -19,7 +19,7 @@ from typing import Any, Self
 import pytest
 
 from onevalue.common.types import Generation, Incarnation, LamportTime, SequenceNumber
-from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, Value, canonical
+from onevalue.document.values import SMALL_SIZE_MAX, VALUE_DEPTH_MAX, Value, canonical
 from onevalue.gossip.swim.members import MEMBERS_MAX
 from onevalue.gossip.wire.internal_queries import TagFilter, encode_filter
 from onevalue.gossip.wire.memberlist_messages import (
@@ -373,7 +373,7 @@ async def test_large_values(sandbox: Sandbox) -> None:
     for _ in range(VALUE_DEPTH_MAX - 2):
         deep = [deep]
     costly: dict[str, Value] = {
-        "deep": [deep] * (VALUE_SIZE_MAX // (2 * VALUE_DEPTH_MAX) - 100),
+        "deep": [deep] * (SMALL_SIZE_MAX // (2 * VALUE_DEPTH_MAX) - 100),
         "floats": [index / 7 for index in range(6_000)],
         "keys": {f"key-{index}": index for index in range(6_000)},
     }
@@ -392,7 +392,7 @@ async def test_large_values(sandbox: Sandbox) -> None:
         for what, value in costly.items():
             await watch.during(f"30 pushes: {what}", at_once(*(push(value, 10 + each) for each in range(30))))
         await watch.during("60 readers", at_once(*(node.call("GET", "/v1/value", timeout_s=60) for _ in range(60))))
-        small = [deep] * (VALUE_SIZE_DEFAULT // (2 * VALUE_DEPTH_MAX) - 100)
+        small = [deep] * (SMALL_SIZE_MAX // (4 * VALUE_DEPTH_MAX) - 100)
         await watch.during("60 writes", at_once(*(write(small) for _ in range(60))))
         assert (await node.set(42)).status == 200
         await watch.assert_no_stalls()

@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from onevalue.common.errors import NoJsonError
 from onevalue.document.excerpts import located
 from onevalue.document.formats.literals import EMPTY, TOO_DEEP, Ambiguous, InexactError, float_of, integer_of
-from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value
+from onevalue.document.values import ITEMS_MAX, VALUE_DEPTH_MAX, Value
 
-NESTINGS_MAX = VALUE_SIZE_MAX // 2
+NESTINGS_MAX = ITEMS_MAX
 """Maximum number of dots and opening brackets outside strings. `tomllib` needs about a kilobyte for each."""
 
 _STRING_OR_COMMENT = r"""

@@ -29,12 +29,12 @@ from onevalue.document.formats.literals import (
     needs_quotes,
     shown,
 )
-from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_deeper
+from onevalue.document.values import ITEMS_MAX, VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_deeper
 
-ALIASED_SIZE_MAX = 8 * VALUE_SIZE_MAX
+ALIASED_SIZE_MAX = 2 * VALUE_SIZE_MAX
 """Maximum bytes of JSON that all aliases of a file expand to. Nested aliases grow exponentially."""
 
-NODES_MAX = VALUE_SIZE_MAX // 2  # Maximum number of keys and values in a file. No value has more, and parsing is slow.
+NODES_MAX = 2 * ITEMS_MAX + 1  # Maximum number of keys and values in a file. No write has more, and parsing is slow.
 
 _CONSTANTS: dict[str, Value] = {
     **dict.fromkeys(("", "~", "null", "Null", "NULL")),

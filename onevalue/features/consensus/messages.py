@@ -12,7 +12,7 @@ from typing import Any, TypeAlias
 from onevalue.common.errors import InDoubtError, NotReadyError, RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.common.voters import VOTERS_MAX
-from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, require_size
+from onevalue.document.values import SMALL_SIZE_MAX, WHOLE_SIZE_MAX, Value, canonical, require_size
 from onevalue.features.consensus.register import (
     Accept,
     Call,
@@ -142,7 +142,7 @@ def encode_outcomes(turn: str, found: Sequence[OperationResult | Exception] | No
     `found` is None if the nonce was wrong and nothing was done.
     """
     ends: list[Value] = []
-    room = max(PATCHES_SIZE_MIN, VALUE_SIZE_MAX - len(current.text))
+    room = max(PATCHES_SIZE_MIN, SMALL_SIZE_MAX - len(current.text))
     for result in found or ():
         end = _result_json(result)
         ends.append(end)
@@ -230,7 +230,7 @@ def _operation(obj: _Object) -> Operation:
     # Validate the write as if it were a state.
     fields = {name: obj[name] for name in ("value", "origin", "time", "author", "message") if name in obj}
     state = state_from_json(fields | {"generation": 0})
-    require_size(state.whole, VALUE_SIZE_MAX)
+    require_size(state.whole, WHOLE_SIZE_MAX)
     condition = None
     if "none_match" in obj:
         match = None if obj.get("match") is None else _tags(obj["match"])
@@ -253,7 +253,7 @@ def encode_vote(disk: str, vote: Vote) -> str:
 
 
 def decode_vote(text: str) -> tuple[str, Vote]:
-    obj = _object(load_json(text.encode(), "a vote", size_max=4 * VALUE_SIZE_MAX), "a vote")
+    obj = _object(load_json(text.encode(), "a vote", size_max=4 * WHOLE_SIZE_MAX), "a vote")
     proposal = None if obj.get("proposal") is None else _proposal(obj["proposal"])
     return _string(obj, "disk"), Vote(
         _epoch(obj.get("era")), _number(obj, "promised"), _number(obj, "ballot"), proposal

@@ -20,7 +20,7 @@ from onevalue.common.members import OLDEST_SUPPORTED_RELEASE, VERSION_TAG, is_at
 from onevalue.common.problems import NAMED_MAX
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import path_text
-from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical
+from onevalue.document.values import SMALL_SIZE_MAX, WHOLE_SIZE_MAX, Value, canonical
 from onevalue.features.rollouts.checks import Checks
 from onevalue.features.rollouts.fleet_judge import FleetJudge
 from onevalue.features.rollouts.hosts import members_of, query_before_rollout
@@ -151,7 +151,7 @@ def prepare(
         check_stages(wanted, {**members, **hosts})
         _warn_of_unmatched(wanted[1:], hosts, warnings or err)  # an unmatched first stage is an error
         first_hosts = select()[0].on
-        room_size = VALUE_SIZE_MAX - len(canonical(staged(before.value, Stage(tuple(hosts), new))))
+        room_size = _room_beside(staged(before.value, Stage(tuple(hosts), new)))
     except EmptyStageError as error:
         last = ". Voters always get the change last, so a rollout needs at least one other node" if voters else ""
         raise UsageError(f"--stages: {error}{last}") from None
@@ -230,3 +230,9 @@ def _keep_pace(options: argparse.Namespace, err: TextIO) -> None:
         raise UsageError("--every: this token needs at least 1m for each stage. Nothing was written")
     err.write("onevalue: this token needs at least 1m for each stage, so --every is raised to that\n")
     options.every = STAGE_TIME_MIN_S
+
+
+def _room_beside(whole: Value) -> int:
+    """Return the bytes that are left for canaries. They must not be what needs the room that release 0.5 lacks."""
+    size = len(canonical(whole))
+    return (SMALL_SIZE_MAX if size <= SMALL_SIZE_MAX else WHOLE_SIZE_MAX) - size

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 
 from onevalue.common.problems import Problem
-from onevalue.document.values import VALUE_SIZE_MAX
+from onevalue.document.values import SMALL_SIZE_MAX
 from onevalue.features.consensus.decider import Decider
 from onevalue.features.tasks.register import MAKE_ROOM, NEARLY_FULL, TASKS_MAX, unexpired, usage
 from onevalue.health.checks import ObservedProblem
@@ -33,7 +33,7 @@ def capacity_problems(decider: Decider, now: float) -> Iterator[Problem]:
     state = vote.epoch.base if vote.proposal is None else vote.proposal.state
     if state is None or not isinstance(state.value, dict):
         return
-    if max(len(state.value) / TASKS_MAX, len(state.text) / VALUE_SIZE_MAX) >= NEARLY_FULL:  # a cheap check first
+    if max(len(state.value) / TASKS_MAX, len(state.text) / SMALL_SIZE_MAX) >= NEARLY_FULL:  # a cheap check first
         share = usage(unexpired(state.value, now))
         if share >= NEARLY_FULL:
             yield Problem(f"the task list on {decider.voting.me.name} is {share:.0%} full", MAKE_ROOM, here=True)

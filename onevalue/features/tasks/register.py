@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from typing import NamedTuple, Self, TypeAlias
 
 from onevalue.common.errors import OneValueError
-from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical
+from onevalue.document.values import SMALL_SIZE_MAX, Value, canonical
 
-TASKS_MAX = 1000  # Maximum number of tasks. Fewer fit into VALUE_SIZE_MAX if task and host names are long.
+TASKS_MAX = 1000  # Maximum number of tasks. Fewer fit into SMALL_SIZE_MAX if task and host names are long.
 NEARLY_FULL = 0.8  # fraction of the capacity at which the health report warns
 PRUNE_DELAY_S = 300  # how long an expired task stays in the list, so that hosts waiting for it still see its result
 
@@ -123,7 +123,7 @@ def unexpired(document: Document, now: float) -> Document:
 
 def usage(document: Document) -> float:
     """Return how full a task list is, as a fraction of its limit on the number of tasks or on size."""
-    return max(len(document) / TASKS_MAX, len(canonical(dict(document))) / VALUE_SIZE_MAX)
+    return max(len(document) / TASKS_MAX, len(canonical(dict(document))) / SMALL_SIZE_MAX)
 
 
 def _with_new(document: Document, name: str, run: Run) -> Document:

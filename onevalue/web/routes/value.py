@@ -176,7 +176,8 @@ class ValueRoutes:
         key_tags = key_tags_of(request)
         if key_tags and condition is not None:  # clients also send If-Match, for nodes that ignore if_key
             condition = replace(condition, match=None)
-        patch = writer.drafts.read(request.content.read(), force=force).whole
+        draft = writer.drafts.read(request.content.read(), force=force)
+        patch = draft.whole
         if is_json_patch(patch):
             raise ProblemError(409, NO_JSON_PATCH, extras={"current": self._context.store.current})
         self._require_object(patch, "the patch")
@@ -194,7 +195,7 @@ class ValueRoutes:
 
         async def write(options: WriteOptions) -> State:
             try:
-                return await writer.change(compute, options, named)
+                return await writer.change(compute, options, named, len(draft.text))
             except ConflictError as error:
                 if condition is not None or key_tags:
                     raise

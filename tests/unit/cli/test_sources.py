@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.cli.sources import SOURCE_SIZE_MAX, value_from
 from onevalue.common.errors import RemoteProtocolError, TooLargeError
-from onevalue.document.values import VALUE_SIZE_MAX, canonical
+from onevalue.document.values import SMALL_SIZE_MAX, canonical
 
 
 class Endless(io.RawIOBase):
@@ -37,13 +37,13 @@ class SourceTests(SynchronousTestCase):
 
     def test_indentation_does_not_count(self) -> None:
         """Of a large value with a number a line, it is most of the file."""
-        numbers = [1] * (VALUE_SIZE_MAX // 2 - 1)
+        numbers = [1] * (SMALL_SIZE_MAX // 2 - 1)
         text = json.dumps({"a": {"b": numbers}}, indent=4)
         assert len(text) > 6 * len(canonical(numbers))
         with NamedTemporaryFile("w", suffix=".json") as file:
             file.write(text)
             file.flush()
-            assert value_from(file.name, VALUE_SIZE_MAX + 20) == {"a": {"b": numbers}}
+            assert value_from(file.name, SMALL_SIZE_MAX + 20) == {"a": {"b": numbers}}
 
     def test_yaml_is_measured_as_json_and_errors_name_the_file(self) -> None:
         with NamedTemporaryFile("w", suffix=".yaml") as file:

@@ -3,6 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.health.document import release_problems
+from onevalue.store.state import State
 from tests.support.fakes import make_member
 
 
@@ -11,7 +12,7 @@ def node(name, **tags):
 
 
 def problems(*members):
-    return list(release_problems(members))
+    return list(release_problems(members, State(1, {})))
 
 
 class ReleaseTests(SynchronousTestCase):

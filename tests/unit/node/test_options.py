@@ -206,7 +206,7 @@ class DataDirTests(SynchronousTestCase):
 
 WRONG: list[tuple[str, str]] = [
     *[("initial", text) for text in ("forty-two", "", "9223372036854775808", "NaN", "1_000", '{"a":1,"a":1}')],
-    *[("value-size-max", text) for text in ("0", "131073", "64x")],
+    *[("value-size-max", text) for text in ("0", "1048577", "64x")],
     *[("cluster-size", text) for text in ("0", "-1", "three")],
     *[("history-max", text) for text in ("-1", "10001", "1e3", "all")],
     *[("members-to-notify", text) for text in ("-1", "65", "two")],

@@ -9,15 +9,15 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import EVENT_NAME, UserEvent
 from onevalue.common.types import Generation
+from onevalue.document.patches import apply_patch, make_patch
 from onevalue.document.paths import with_key
-from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical
+from onevalue.document.values import VALUE_DEPTH_MAX, WHOLE_SIZE_MAX, Value, canonical
 from onevalue.replication.fetching import REORDER_S, WAIT_MAX_S
-from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched, apply_patch, make_patch
+from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched
 from onevalue.replication.rumours import DIRECT_COPIES_BURST, Announced, decode_event, slices
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.crdt.causal import RULES
 from onevalue.store.crdt.local_writes import apply_write
-from onevalue.store.splicing import spliced_json
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import EPOCH_SIZE, MESSAGE_SIZE_MAX, State
 from onevalue.store.store import Source
@@ -96,17 +96,6 @@ class FormatTests(SynchronousTestCase):
             before = canonical(old)
             assert canonical(apply_patch(old, json.loads(canonical(make_patch(old, new))))) == canonical(new)
             assert canonical(old) == before
-
-    def test_edited_json_is_canonical(self) -> None:
-        rng, edited = Random(2), 0
-        for _ in range(3000):
-            old, key = {name: random_value(rng, 2) for name in "abc"}, rng.choice("abc")
-            path = (key, rng.choice("abc")) if isinstance(old[key], dict) else (key,)
-            new = with_key(old, path, random_value(rng, 1))
-            text = spliced_json(canonical(old), old, new)
-            assert text in {None, canonical(new)}
-            edited += text is not None
-        assert 2000 < edited < 3000
 
     def test_wire_format(self) -> None:
         """Other releases must read it."""
@@ -206,7 +195,7 @@ class DeliveryTests(SynchronousTestCase):
             assert (reader.store.current, [name for _, name in reader.asked]) == (FIRST, [WRITER]), fields
 
     def test_patch_cannot_exceed_the_size_limit(self) -> None:
-        base = State(Generation(1), {"a": "x" * (VALUE_SIZE_MAX - 8)})
+        base = State(Generation(1), {"a": "x" * (WHOLE_SIZE_MAX - 8)})
         result = State(Generation(2), with_key(base.whole, ("b",), 1))
         assert Patched(result.tag, State(Generation(2), None), {"b": 1}, None).applied_to(base) is None
 

@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ForbiddenError, SchemaError, TooLargeError
 from onevalue.common.types import Generation
+from onevalue.document.values import VALUE_SIZE_DEFAULT
 from onevalue.features.tokens.flag_effects import ExportChanges
 from onevalue.features.tokens.grants import Grant
 from onevalue.features.tokens.scopes import Scope
@@ -92,5 +93,5 @@ class CommitterTests(SynchronousTestCase):
 
     def test_the_schema_the_size_and_the_scope_are_checked(self):
         assert self.outcomes({**FIRST, "limit": "high"}) == {SchemaError}
-        assert self.outcomes({**FIRST, "text": "x" * 200_000}) == {TooLargeError}
+        assert self.outcomes({**FIRST, "text": "x" * VALUE_SIZE_DEFAULT}) == {TooLargeError}
         assert self.outcomes({**FIRST, "limit": "high"}, WriteOptions(authorizer=Unauthorized())) == {ForbiddenError}

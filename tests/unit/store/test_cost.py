@@ -29,6 +29,7 @@ class CostTests(SynchronousTestCase):
     def test_a_write_of_one_key_and_its_merge_do_not_visit_the_other_keys(self):
         def cost(count):
             base = write(write(EMPTY, numbered(count, 0)), numbered(count, 1))
+            base = write(base, {"0": 2})  # the first small write finds where each key is in the JSON
             assert (len(base.context.stamps), len(base.digest)) == (count, 16)
 
             def run():
@@ -37,7 +38,7 @@ class CostTests(SynchronousTestCase):
 
             return calls(run)
 
-        assert cost(2000) == cost(200)
+        assert cost(4000) == cost(1000)
 
     def test_describing_a_large_override_takes_linear_time(self):
         def cost(count):

@@ -68,11 +68,11 @@ class OversizedWriteTests(WriterRig):
 
 
 class SerializationTests(SynchronousTestCase):
-    """Serializing 64 KiB blocks the reactor for a millisecond."""
+    """Serializing 1 MiB blocks the reactor for 15 ms."""
 
     def test_the_canonical_json_of_a_new_value_is_made_once(self) -> None:
-        node, value = WebNode(), {"a": "é"}
-        node.put(b'{"a": "e"}')  # the audit log serializes the keys that change, and a change from 42 is one key
+        node, value = WebNode(), {"accent": "é"}
+        node.put(b'{"accent": "e"}')  # the audit log serializes the keys that change, and a change from 42 is one key
         encoder = json_values._ENCODER
         written: list[Value] = []
 
@@ -81,5 +81,5 @@ class SerializationTests(SynchronousTestCase):
             return encoder.encode(each)
 
         with mock.patch.object(json_values, "_ENCODER", mock.Mock(encode=encode)):
-            assert node.put(b'{"a": "\\u00e9"}').json["value"] == value
+            assert node.put(b'{"accent": "\\u00e9"}').json["value"] == value
         assert written.count(value) == 1

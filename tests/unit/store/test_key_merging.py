@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import ConflictError, TooLargeError
 from onevalue.common.types import Generation
 from onevalue.document.paths import path_text
-from onevalue.document.values import canonical
+from onevalue.document.values import SMALL_SIZE_MAX, VALUE_SIZE_MAX, canonical
 from onevalue.health.document import flag_problems
 from onevalue.store.crdt.conflict_reports import conflict_reports
 from onevalue.store.crdt.conflicts import KEYS_LISTED_MAX
@@ -217,7 +217,7 @@ class OverrideTests(SynchronousTestCase):
         assert Transition(state, expire(state)).credits == {}
 
     def test_large_values_can_be_overridden(self):
-        first = {"banner": "x" * 50_000}
+        first = {"banner": "x" * 50_000, "rest": "r" * (VALUE_SIZE_MAX - SMALL_SIZE_MAX)}
         state = write(write(EMPTY, first), {"banner": "y" * 60_000}, for_s=HOUR)
         assert course(state)[-1] == first
         with pytest.raises(TooLargeError, match="overrides plus the permanent document"):

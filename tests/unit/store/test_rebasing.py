@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
 from onevalue.document.paths import patched
-from onevalue.document.values import VALUE_SIZE_MAX
+from onevalue.document.values import SMALL_SIZE_MAX, VALUE_SIZE_MAX
 from onevalue.store.crdt.local_writes import SETS_STAGE, Intent, after_expiry, apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.rebasing import carry_over
@@ -112,7 +112,7 @@ class MergeTests(SynchronousTestCase):
                 assert self.merged(ended, self.set(other, "a", {"n": 1})).stage is None
 
     def test_a_rollout_that_no_longer_fits_ends(self) -> None:
-        written = self.set(self.before, "b", {"large": "x" * (VALUE_SIZE_MAX // 2)})
+        written = self.set(self.before, "b", {"large": "x" * (SMALL_SIZE_MAX // 2)})
         assert self.merged(self.rolling, written).whole == written.value
 
     def test_a_stage_without_an_id_ends_in_a_merge(self) -> None:

@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import TooLargeError
 from onevalue.common.types import Generation
-from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value
+from onevalue.document.values import VALUE_DEPTH_MAX, WHOLE_SIZE_MAX, Value
 from onevalue.programs.reports import Report, fails_on, report_from_json
 from onevalue.store.stage import ROLLOUT, Stage, UnfitRolloutError, plain, stage_of, staged
 from onevalue.store.state import State
@@ -108,7 +108,7 @@ class StagedTests(SynchronousTestCase):
             with pytest.raises(UnfitRolloutError):
                 staged(old, stage)
         with pytest.raises(TooLargeError):
-            staged({"a": "x" * (VALUE_SIZE_MAX // 2)}, Stage(("n1",), {"a": "y" * (VALUE_SIZE_MAX // 2)}))
+            staged({"a": "x" * (WHOLE_SIZE_MAX // 2)}, Stage(("n1",), {"a": "y" * (WHOLE_SIZE_MAX // 2)}))
 
 
 class StoreTests(SynchronousTestCase):

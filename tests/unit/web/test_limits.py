@@ -131,7 +131,7 @@ class SizeTests(SyntaxTests):
     def test_an_oversized_chunked_body_is_413_while_streaming(self) -> None:
         head = b"POST /notify HTTP/1.1\r\nHost: n1\r\nTransfer-Encoding: chunked\r\n\r\n"
         self.refuse(head + b"%x\r\n" % 10**9 + b"1" * (BODY_SIZE_MAX + 1), 413)
-        self.refuse(head + b"a\r\n1234567890\r\n" * (BODY_SIZE_MAX // 10 + 9) + b"0\r\n\r\n" + GET, 413)
+        self.refuse(head + (b"400\r\n%b\r\n" % (b"1" * 1024)) * (BODY_SIZE_MAX // 1024 + 1) + b"0\r\n\r\n" + GET, 413)
 
     def test_a_body_at_the_limit_is_read(self) -> None:
         body = b" " * (BODY_SIZE_MAX - 2) + b"43"

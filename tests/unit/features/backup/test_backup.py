@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 from onevalue.client.event_stream import StateFollower
 from onevalue.common.members import Status
 from onevalue.common.types import Generation
-from onevalue.document.values import VALUE_SIZE_MAX
+from onevalue.document.values import ITEMS_MAX
 from onevalue.features.backup import command
 from onevalue.store.crdt.causal import CausalContext
 from onevalue.store.crdt.stamp_table import StampTable
@@ -21,6 +21,7 @@ from tests.support.command_in_memory import CommandTestCase, Terminal, json_resp
 from tests.support.fakes import make_member
 from tests.support.followers import connect, start_stream
 from tests.support.secured_node import ADMIN, READER, SecuredNode
+from tests.support.skips import takes_long
 from tests.support.web_node import unchunked
 
 VALUE = {"shop": {"checkout": True, "coupons": True, "banner": "Grüße", "regions": ["eu"]}, "rps": 10}
@@ -301,8 +302,9 @@ class RestoreTests(BackupTestCase):
         self.script["GET /v1/history"] = [json_response(200, {"history": []})]
         self.ok("backup", self.file)
 
+    @takes_long
     def test_the_largest_document_fits_even_if_each_key_has_its_own_stamp(self):
-        rng, value = random.Random(1), {f"{number:x}": 0 for number in range(VALUE_SIZE_MAX // 9)}
+        rng, value = random.Random(1), {f"{number:x}": 0 for number in range(ITEMS_MAX)}
         stamps = {(key,): Stamp(1.6e9 + rng.uniform(0, 1e8), rng.randrange(1, 10**6), "n1~a") for key in value}
         context = CausalContext({"n1~a": 10**6}, stamps=StampTable(stamps))
         self.rebuild(state=State(Generation(10**6), value, context=context))

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import NotDurableError
 from onevalue.document.paths import patched
-from onevalue.document.values import VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, canonical
+from onevalue.document.values import SMALL_SIZE_MAX, canonical
 from onevalue.features.ttl.schedule import GRACE_S
 from onevalue.store.crdt.causal import RULES
 from onevalue.store.crdt.overrides import TIMERS_MAX, TIMERS_RESERVED
@@ -52,7 +52,7 @@ class Team:
     def largest(self, route, body_of):
         """Send the request with the longest string that the node accepts."""
         path, mark, query = route.partition("?")
-        low, high = 0, VALUE_SIZE_MAX
+        low, high = 0, SMALL_SIZE_MAX
         while low < high:
             size = (low + high + 1) // 2
             fits = self.send(f"{path}/dry-run{mark}{query}", body_of("x" * size))
@@ -123,14 +123,18 @@ class Team:
 
 
 class Fleet:
-    """Nodes that exchange states only in `sync`. The on-call writes at the first."""
+    """Nodes that exchange states only in `sync`. The on-call writes at the first.
 
-    def __init__(self, count=1, size_max=VALUE_SIZE_DEFAULT, *, is_strict=False):
+    Their limits are low, so that teams reach them quickly. A member of release 0.5 keeps the limit of merges low too.
+    """
+
+    def __init__(self, count=1, size_max=SMALL_SIZE_MAX // 2, *, is_strict=False, older_members=("old",)):
         self.nodes = [SecuredNode(hosts=4, value_size_max=size_max) for _ in range(count)]
         self.node = first = self.nodes[0]
         self.tokens = {name: first.create(name, write=[f".{name}"]) for name in (*TEAMS, "shop")}
         for number, node in enumerate(self.nodes, 1):
             node.store.writer, node.context.writer.schema = f"n{number}~1", Schema(SCHEMA)
+            node.context.writer.capacity.older_members = lambda: older_members
             node.registry.merge(first.registry.ledger.entries)
         assert first.call(ADMIN, "PUT /v1/value", {"shop": dict.fromkeys(SWITCHES, True)}).status == 200
         self.sync()
@@ -154,7 +158,8 @@ class Fleet:
 
 def simulate(seed, *, is_strict):
     rng = random.Random(seed)
-    fleet = Fleet(1 if is_strict else 3, rng.choice([VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX]), is_strict=is_strict)
+    size_max = rng.choice([SMALL_SIZE_MAX // 2, SMALL_SIZE_MAX])
+    fleet = Fleet(1 if is_strict else 3, size_max, is_strict=is_strict, older_members=rng.choice([(), ("old",)]))
     permanent, overrides = dict.fromkeys(SWITCHES, True), {}
 
     def check(node):
@@ -240,12 +245,12 @@ class LimitTests(SynchronousTestCase):
         assert fleet.ads.patch(dict.fromkeys(keys, True))
         assert fleet.ads.fill_document()
         assert fleet.ads.patch(dict.fromkeys(keys, False))
-        assert len(fleet.node.store.current.text) == VALUE_SIZE_DEFAULT + len(keys)
+        assert len(fleet.node.store.current.text) == SMALL_SIZE_MAX // 2 + len(keys)
         assert not fleet.ads.patch({"more": 1})
         assert not fleet.ads.patch(dict.fromkeys(keys, 10_000))
 
     def test_a_flag_can_be_disabled_in_a_full_document(self):
-        fleet = Fleet(size_max=VALUE_SIZE_MAX)
+        fleet = Fleet(size_max=SMALL_SIZE_MAX)
         assert fleet.shop.patch({"flag": {"state": "ENABLED", "variants": {"on": 1}, "defaultVariant": "on"}})
         assert fleet.ads.fill_document()
         assert [fleet.shop.patch({"flag": {"state": "DISABLED"}}, query) for query in ("?for=60", "")] == [True, True]

@@ -1,0 +1,150 @@
+"""A large document fits, but only once no member of release 0.5 would be left behind."""
+
+import json
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.document.values import ITEMS_MAX, SMALL_SIZE_MAX, VALUE_SIZE_DEFAULT, canonical
+from onevalue.health.document import release_problems, size_problems
+from onevalue.replication.delta_bases import KnownBases, basis_fields, basis_from_json
+from onevalue.store.crdt.merging import merge
+from onevalue.store.store import Source
+from tests.support.fakes import make_member
+from tests.support.local_voters import LocalVoters
+from tests.support.secured_node import ADMIN, SecuredNode
+from tests.support.writes import EMPTY, received, write
+
+KIB = 1024
+
+
+class Node(SecuredNode):
+    def __init__(self, *older_members, **options):
+        super().__init__(hosts=4, **options)
+        self.capacity = self.context.writer.capacity
+        self.capacity.older_members = lambda: older_members
+        assert self.call(ADMIN, "PUT /v1/value", {"on": True}).status == 200
+
+    def change(self, patch, query=""):
+        return self.call(ADMIN, f"PATCH /v1/value{query}", patch)
+
+    def add(self, key, size):
+        return self.change({key: "x" * size})
+
+    def roll_out(self, **changes):
+        body = {"on": ["n1"], "id": "r1", "old": self.state.value, "next": {**self.state.value, **changes}}
+        return self.call(ADMIN, "PUT /v1/rollout", body)
+
+    @property
+    def state(self):
+        return self.store.current
+
+
+class OlderMemberTests(SynchronousTestCase):
+    def test_a_write_that_they_would_reject_is_refused_and_names_them(self):
+        node = Node("web-7")
+        assert node.add("a", 120 * KIB).status == 200
+        response = node.add("b", 20 * KIB)
+        assert response.status == 413
+        assert b"web-7" in response.body
+        assert not node.state.is_large
+
+    def test_so_is_a_rollout_and_an_override(self):
+        node = Node("web-7")
+        node.add("a", 100 * KIB)
+        assert node.roll_out(release=2).status == 413
+        assert node.change({"a": "y" * 50 * KIB}, "?for=60").status == 413
+
+    def test_a_write_beside_a_rollout_ends_it_rather_than_fail(self):
+        node = Node("web-7")
+        node.add("a", 60 * KIB)
+        assert node.roll_out(release=2).status == 200
+        assert node.add("b", 10 * KIB).status == 200
+        assert node.state.stage is None
+
+    def test_a_merge_stays_within_their_limit_and_keeps_switches(self):
+        base = write(EMPTY, {"a": "x" * 100 * KIB, "on": True})
+        ours = write(base, {"b": "x" * 20 * KIB, "on": False}, "b")
+        theirs = write(write(base, {"c": "x" * 20 * KIB}, "c"), {"d": 1}, "c")
+        merged = merge(ours, theirs)
+        assert len(merged.text) <= SMALL_SIZE_MAX
+        assert merged.value["on"] is False
+
+    def test_the_alarm_uses_their_limit(self):
+        node = Node("web-7")
+        node.add("a", 120 * KIB)
+        [problem] = size_problems(node.state, node.capacity)
+        assert f"93% of its limit of {SMALL_SIZE_MAX} bytes" in problem.text
+
+    def test_one_that_arrives_after_the_mark_is_reported(self):
+        node = Node()
+        members = [make_member("web-7", http="http:8080", ov="0.5.0"), make_member("serf")]
+        assert not [*release_problems(members, node.state)]
+        node.add("a", 200 * KIB)
+        [problem] = release_problems(members, node.state)
+        assert "runs on web-7, which" in problem.text
+
+
+class MarkTests(SynchronousTestCase):
+    def test_it_is_set_before_two_values_could_merge_beyond_the_old_limit(self):
+        node = Node()
+        node.add("a", 60 * KIB)
+        assert not node.state.is_large
+        node.add("b", 10 * KIB)
+        assert node.state.is_large
+
+    def test_a_low_limit_keeps_it_unset(self):
+        node = Node(value_size_max=SMALL_SIZE_MAX)
+        assert node.add("a", 100 * KIB).status == 200
+        assert not node.state.is_large
+
+    def test_it_outlasts_the_large_value_and_lets_a_merge_keep_both_sides(self):
+        node = Node()
+        base = node.state
+        node.add("a", 200 * KIB)
+        node.add("a", 50 * KIB)
+        unmarked = write(base, {"b": "x" * 100 * KIB}, "b")
+        for pair in (unmarked, received(node.state)), (received(node.state), unmarked):
+            merged = merge(*pair)
+            assert merged.value.keys() == {"on", "a", "b"}
+            assert merged.context.is_large
+
+    def test_receivers_of_an_event_derive_it(self):
+        node = Node("web-7")
+        node.add("a", 100 * KIB)
+        bases = KnownBases(node.store.host, node.store.start, node.state)
+        node.capacity.older_members = tuple
+        node.change({"on": False})
+        fields = {name: json.loads(text) for name, text in basis_fields(bases.basis_of(node.state)).items()}
+        derived = bases.derived(node.state.changed(context=None), basis_from_json(fields))
+        assert derived.context.is_large
+        assert derived.digest == node.state.digest
+
+
+class LimitTests(SynchronousTestCase):
+    def test_a_rollout_overrides_and_switches_fit_on_a_full_document(self):
+        node = Node()
+        node.change({"release": 1, "banner": "a", "fill": ""})
+        assert node.add("fill", VALUE_SIZE_DEFAULT - len(node.state.text)).status == 200
+        assert node.add("more", 1).status == 413
+        assert node.roll_out(release=2).status == 200
+        assert node.change({"banner": "b"}, "?for=60").status == 200
+        assert node.change({"on": False}).status == 200
+        assert node.state.newest == {**node.state.value, "on": False, "release": 2}
+        assert received(node.state).text == canonical(node.state.whole)
+
+    def test_the_number_of_keys_and_elements_is_bounded(self):
+        node = Node()
+        assert node.change({"list": [10] * (ITEMS_MAX - 2)}).status == 200
+        response = node.change({"more": 1})
+        assert response.status == 413
+        assert b"100001 keys and list elements" in response.body
+        assert node.change({"on": False}).status == 200
+
+    def test_a_strict_cluster_keeps_the_old_limit_and_says_so(self):
+        node = Node()
+        node.store.merge(node.state.in_next_strict_epoch(), Source.VOTE)
+        node.context.writer.voters = LocalVoters(node.store)
+        assert node.add("a", 100 * KIB).status == 200
+        response = node.add("b", 100 * KIB)
+        assert response.status == 413
+        assert b"strict cluster" in response.body
