@@ -10,8 +10,9 @@ from typing import Any, NamedTuple
 from onevalue.document.diffs import differing_names
 from onevalue.document.paths import ABSENT, Path, find
 from onevalue.document.values import Value
-from onevalue.flags.audiences.flag_audience import segments_named_by
-from onevalue.flags.shapes import AUDIENCE, FLAGD, Kind, keys_in, kind_of
+from onevalue.flags.export import export
+from onevalue.flags.key_tree import changed_segment_names
+from onevalue.flags.shapes import FLAGD, Kind, is_entry, keys_in, kind_of
 
 
 class AffectedKey(NamedTuple):
@@ -31,17 +32,31 @@ def affected_keys(old: Value, new: Value) -> list[AffectedKey]:
     """Return the changed keys, and then the unchanged flags that may refer to one of them."""
     changes = [*changed_keys(old, new)]
     dependents: dict[Path, Any] = {}
-    for path, _, _ in changes:
+    segment_names: set[str] = set()
+    for path, before, after in changes:
         if path == ("$evaluators",):
             dependents |= flags_below(new, (), FLAGD)
         elif path[-1] == "segments":
-            in_reach = flags_below(new, path[:-1], AUDIENCE)
-            dependents |= {key: flag for key, flag in in_reach.items() if segments_named_by(flag)}
+            segment_names.update(changed_segment_names(before, after))
+    if segment_names:
+        dependents |= _flags_naming(new, segment_names)
     affected = []
     for path, before, after in changes:
         affected.append(AffectedKey(path, before, after, path in dependents))
         dependents.pop(path, None)
     return affected + [AffectedKey(path, flag, flag, is_dependent=True) for path, flag in dependents.items()]
+
+
+def _flags_naming(document: Value, segment_names: set[str]) -> dict[Path, Any]:
+    """Return the flags that name any of these segments. Like `changed_keys`, call a list's entries by their `key`."""
+    entries = find(document, ("flags",))
+    flags = {}
+    for path in export(document).flags_naming(segment_names):
+        key = path
+        if is_entry(path) and isinstance(entries, list):
+            key = ("flags", find(entries, (path[1], "key")), *path[2:])
+        flags[key] = find(document, path)
+    return flags
 
 
 def flags_below(document: Value, group: Path, kind: Kind) -> dict[Path, Any]:

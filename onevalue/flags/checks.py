@@ -3,12 +3,12 @@
 Example: `programs cannot use flag sale: state must be ENABLED or DISABLED`.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from difflib import get_close_matches
-from functools import cache
 from itertools import chain
 
-from onevalue.document.paths import Path, find, path_text
+from onevalue.document.diffs import differing_names
+from onevalue.document.paths import Path, find, path_text, with_key
 from onevalue.document.values import Value
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.export import Export, export
@@ -24,7 +24,6 @@ from onevalue.flags.shapes import (
     is_entry,
     is_flagd_flag,
     resembles_flagd_flag,
-    segment_path,
 )
 from onevalue.flags.slips.entries import slips_in_audience
 from onevalue.flags.slips.fields import slips_in_flag
@@ -50,11 +49,14 @@ def flag_findings(value: Value, exported: Export | None = None, before: Value = 
             invalid that has changed.
     """
     exported = exported or export(value)
-    old_flags = cache(lambda: export(before, exported))  # most writes have no mistake, and do not need it
-    invalid = _new_faults(value, exported, before, old_flags)
+    old_flags = export(before)
+    changed = [flag for name, flag in exported.changed_since(old_flags) if name == flag.name]
     warnings: list[Finding] = []
     notes: list[Finding] = []
-    for finding in chain(invalid, _new_slips(value, exported, before, old_flags)):
+    for finding in chain(
+        _new_faults(value, exported, before, old_flags, changed),
+        _new_slips(value, exported, before, old_flags, changed),
+    ):
         if not finding.is_warning:
             notes.append(finding)
         elif len(warnings) < WARNINGS_MAX:
@@ -70,21 +72,23 @@ def flag_warnings(value: Value, exported: Export | None = None, before: Value = 
     return [finding.text for finding in flag_findings(value, exported, before) if finding.is_warning]
 
 
-def _new_faults(value: Value, exported: Export, before: Value, old_flags: Callable[[], Export]) -> Iterator[Finding]:
+def _new_faults(
+    value: Value, exported: Export, before: Value, old_flags: Export, changed: list[ExportedFlag]
+) -> Iterator[Finding]:
     for text in _faults_of_document(value, exported):
-        if text not in _faults_of_document(before, old_flags()):
+        if text not in _faults_of_document(before, old_flags):
             yield Finding(text, is_invalid=True)
     for name, why in exported.unreadable.items():
-        if old_flags().unreadable.get(name) != why:
+        if old_flags.unreadable.get(name) != why:
             yield Finding(f"flagd's providers do not get flag {shown(name)}: it {why}", is_invalid=True)
-    for name, flag in exported.named.items():
-        if name != flag.name or not isinstance(flag.source, dict):
+    for flag in changed:
+        if not isinstance(flag.source, dict):
             continue
         what = "part of flag" if flag.audience else "flag"
         for mistake in _mistakes(flag):
-            old = old_flags().named.get(name)
+            old = old_flags.named.get(flag.name)
             if old is None or old.source != flag.source or mistake not in _mistakes(old):
-                yield Finding(f"programs cannot use {what} {shown(name)}: {mistake}", is_invalid=True)
+                yield Finding(f"programs cannot use {what} {shown(flag.name)}: {mistake}", is_invalid=True)
 
 
 def _faults_of_document(value: Value, exported: Export) -> Iterator[str]:
@@ -94,37 +98,44 @@ def _faults_of_document(value: Value, exported: Export) -> Iterator[str]:
     flags = value.get("flags")
     if is_flagd_flag(value):
         yield f"programs cannot use the flag because it has no name: use {form}"
-    if any(isinstance(item, dict) and item.keys() >= {"variations", "defaultRule"} for item in value.values()):
+    if exported.having(_is_go_feature_flag):
         yield f"programs cannot use flags in GO Feature Flag's format: use flagd's, as in {form}"
     if isinstance(flags, list) and any(
         resembles_flagd_flag(item) and not isinstance(item.get("key"), str) for item in flags
     ):
         yield "programs cannot use a flag in the list `flags` unless it has a `key`"
-    if any(flag.kind is FLAGD and is_entry(flag.path) for flag in exported.named.values()):
-        for mistake in _of_metadata(value.get("metadata")):
-            yield f"programs cannot use the flags' metadata: {mistake}"
+    mistakes = [*_of_metadata(value.get("metadata"))]
+    if mistakes and exported.having(_is_flagd_entry):
+        yield from (f"programs cannot use the flags' metadata: {mistake}" for mistake in mistakes)
 
 
-def _new_slips(value: Value, exported: Export, before: Value, old_flags: Callable[[], Export]) -> Iterator[Finding]:
+def _is_go_feature_flag(_name: str, flag: ExportedFlag) -> bool:
+    return len(flag.path) == 1 and isinstance(flag.source, dict) and flag.source.keys() >= {"variations", "defaultRule"}
+
+
+def _is_flagd_entry(_name: str, flag: ExportedFlag) -> bool:
+    return flag.kind is FLAGD and is_entry(flag.path)
+
+
+def _new_slips(
+    value: Value, exported: Export, before: Value, old_flags: Export, changed: list[ExportedFlag]
+) -> Iterator[Finding]:
     if _is_kubernetes_resource(value) and not _is_kubernetes_resource(before):
         yield Finding(f"the value is {_kubernetes_advice('')}")
-    segments: dict[Path, Audience] = {}
-    for name, flag in exported.named.items():
-        if name != flag.name or flag.kind is PLAIN:
+    for flag in changed:
+        if flag.kind is PLAIN:
             continue
-        for segment_name, segment in flag.audience.segments.items() if flag.audience else ():
-            segments[segment_path(value, flag.path, segment_name) or ()] = segment
         old = find(before, flag.path, None)
         if old == flag.source:
             continue
         if flag.kind is GROUP:
             yield from map(Finding, _of_changed_group(flag, old))
         elif slips := list(slips_in_flag(exported, flag)):
-            yield from _of_changed_flag(flag, slips, old_flags())
-    for path, segment in segments.items():
-        yield from _of_segment(path, segment, before)
+            yield from _of_changed_flag(flag, slips, old_flags)
+    for path, segment in exported.listed_segments.items():
+        yield from _of_segment(path, segment.entries, before)
     for path in sorted(exported.unused_user_lists):  # they affect no program yet
-        yield from (note(slip.text) for slip in _of_segment(path, Audience(find(value, path), ""), before))
+        yield from (note(slip.text) for slip in _of_segment(path, find(value, path), before))
 
 
 def _of_changed_flag(flag: ExportedFlag, slips: list[Finding], old_flags: Export) -> list[Finding]:
@@ -135,14 +146,29 @@ def _of_changed_flag(flag: ExportedFlag, slips: list[Finding], old_flags: Export
     return [slip.within(f"flag {shown(flag.name)}:") for slip in slips if slip not in known]
 
 
-def _of_segment(path: Path, segment: Audience, before: Value) -> Iterator[Finding]:
+def _of_segment(path: Path, segment: Value, before: Value) -> Iterator[Finding]:
     old = find(before, path, None)
-    if old == segment.entries:
+    if old is segment or old == segment:
         return
-    known = set(slips_in_audience(Audience(old, "")))
-    for slip in slips_in_audience(segment):
+    slips = [*slips_in_audience(Audience(_without_old_users(segment, old), ""))]
+    known = set(slips_in_audience(Audience(old, ""))) if slips else set()
+    for slip in slips:
         if slip not in known:
             yield slip.within(f"in the segment {shown(path_text(path))},")
+
+
+def _without_old_users(segment: Value, old: Value) -> Value:
+    """Return a segment with only the users that a write adds. Checking a name takes far longer than finding those."""
+    users = find(segment, ("users",))
+    old_users = find(old, ("users",))
+    if isinstance(users, dict) and isinstance(old_users, dict):
+        added = {name: users[name] for name in differing_names(old_users, users) if name in users}
+        return with_key(segment, ("users",), added)
+    if isinstance(users, list) and isinstance(old_users, list):
+        old_names = {name for name in old_users if isinstance(name, str)}
+        added_names = [name for name in users if not (isinstance(name, str) and name in old_names)]
+        return with_key(segment, ("users",), added_names)
+    return segment
 
 
 def _of_changed_group(group: ExportedFlag, old: Value) -> Iterator[str]:

@@ -3,301 +3,209 @@
 Every key is a flag, named by its path. Entries of a top-level `flags` are also named without that prefix. If names
 collide, those entries win, and otherwise the key that has the dots in its own name. Nothing in the document can make
 `export` fail, or make a provider reject `flagd_json`.
+
+An export is made from an earlier one, at the cost of what has changed (key_tree.py). Code on the path of a write keeps
+that cost by asking `having` or `changed_since`, instead of looping over all flags.
 """
+# ruff: noqa: SLF001  # an export reads the earlier one
 
 from bisect import bisect_left
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Callable
+from typing import TypeAlias
 
 from onevalue.common.caching import cached_property
-from onevalue.document.paths import Path, find
-from onevalue.document.values import Value, is_same
+from onevalue.document.paths import Path
+from onevalue.document.sharing import Incremental
+from onevalue.document.values import Value
 from onevalue.flags.audiences.audience import Audience
-from onevalue.flags.audiences.flag_audience import FlagAudience, segments_named_by
-from onevalue.flags.exported_flag import ExportedFlag, ascii_json
-from onevalue.flags.flagd.definitions import faults_of, labels
-from onevalue.flags.flagd.limits import constant_when_off, exceeded_limit
+from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.flagd.definitions import labels
 from onevalue.flags.flagd.parser_limits import LONG_KEY, is_long_key
-from onevalue.flags.flagd.rules import Rules
-from onevalue.flags.shapes import (
-    AUDIENCE,
-    FLAGD,
-    GROUP,
-    PLAIN,
-    Kind,
-    entries_of_flags,
-    is_entry,
-    is_segment_with_users,
-    kind_of,
-    name_of,
-    segment_path,
-)
-from onevalue.flags.shares import Need, divide
-
-PATH_DEPTH_MAX = 8  # Maximum number of keys in a flag's name. Each level of groups repeats its content.
-PATH_LENGTH_MAX = 200  # maximum number of characters in the name of a nested flag
-
-EXPORT_SIZE_MAX = 3 * 1024 * 1024
-"""Maximum bytes of flags in `flagd_json`, if each audience has its short rules. gRPC clients reject over 4 MiB.
-
-A flag counts at least one byte for each step of loading it, so this also bounds the work of all rules together.
-"""
-
-EXTRA_SIZE_MAX = 512 * 1024
-"""Further bytes for replacing short rules with full ones, which can also use what is left of EXPORT_SIZE_MAX."""
+from onevalue.flags.flagd_document import FlagdDocument
+from onevalue.flags.key_tree import KeyTree, is_version_of, replaced_keys
+from onevalue.flags.shapes import is_entry, segment_path
 
 FLAG_SET_PREFIX = "flagSetId="
+REMEMBERED_NAMES_MIN = 10  # a smaller export takes as long to make as to look up
 
-_WRAPPER_SIZE_MAX = 72  # bytes that an entry of `flagd_json` adds to the name and value of a plain flag
+FlagTest: TypeAlias = Callable[[str, ExportedFlag], object]
+"""A function of a name and its flag alone. It must be the same object in each call, so never a lambda."""
 
 
-class _Entries:
-    """The entries of `flagd_json`, within its size limits.
+class _Index:
+    """The names of an export, for selectors. Later exports share it until a name or its `flagSetId` changes."""
 
-    Attributes:
-        texts: each entry's JSON, by name. A flag that does not fit is missing, unless it is in `off`.
-        off: the flags that are exported as their `off_text`, because their rules do not fit.
-        shortened: the flags with an audience that have room only for its short rules.
-    """
+    def __init__(self, named: dict[str, ExportedFlag]) -> None:
+        self._named = named
 
-    def __init__(self, flags: Mapping[str, ExportedFlag]) -> None:
-        self.texts: dict[str, str] = {}
-        self.off: set[str] = set()
-        self.shortened: set[str] = set()
-        self._flags = flags
-        self._quoted = {name: ascii_json(name) for name in flags}
-        self._extra_needs: list[Need] = []
-        needs = [Need(flag.path, name, len(self._quoted[name]) + flag.size + 2) for name, flag in flags.items()]
-        used_size = divide(needs, EXPORT_SIZE_MAX, self._take)
-        divide(self._extra_needs, EXPORT_SIZE_MAX - used_size + EXTRA_SIZE_MAX, self._take_extra)
+    @cached_property
+    def sorted_names(self) -> list[str]:
+        return sorted(filter(None, self._named))
 
-    def _take(self, need: Need, share_size: int) -> int:
-        flag = self._flags[need.name]
-        if need.size <= share_size:
-            if flag.extra_size:
-                self._extra_needs.append(Need(need.path, need.name, flag.extra_size))
-            else:
-                self.texts[need.name] = self._entry(need.name, flag.text)
-            return need.size
-        off = self._entry(need.name, flag.off_text)
-        if flag.off_text and len(off) < share_size:
-            self.texts[need.name] = off
-            self.off.add(need.name)
-            return len(off) + 1
-        return 0
+    @cached_property
+    def flag_sets(self) -> dict[Value, list[str]]:
+        """The sorted names by their own `flagSetId`, which is None for most."""
+        flag_sets: dict[Value, list[str]] = {}
+        for name in self.sorted_names:
+            flag_sets.setdefault(self._named[name].flag_set, []).append(name)
+        return flag_sets
 
-    def _take_extra(self, need: Need, share_size: int) -> int:
-        flag = self._flags[need.name]
-        if need.size <= share_size:
-            self.texts[need.name] = self._entry(need.name, flag.text)
-            return need.size
-        self.texts[need.name] = self._entry(need.name, flag.short_text)
-        self.shortened.add(need.name)
-        return 0
-
-    def _entry(self, name: str, definition: str) -> str:
-        return f"{self._quoted[name]}:{definition}"
+    def subtree(self, root: str) -> list[str]:
+        names = self.sorted_names
+        if not root:
+            return names
+        below = names[bisect_left(names, f"{root}.") : bisect_left(names, f"{root}/")]  # "/" follows "." in ASCII
+        return [root, *below] if root in self._named else below
 
 
 class Export:
-    """The flags of one document.
+    """The flags of one document. The order of `named` and `flags` depends on earlier exports.
 
     Attributes:
+        named: the flag that each name resolves to, valid or not.
+        flags: the valid ones.
         invalid: why each other flag is left out, by name.
-        shadowed: the flags whose name resolves to another key, each with that name.
         metadata: the metadata of the flag set, which only a document with `flags` has.
     """
 
     def __init__(self, value: Value, before: "Export | None") -> None:
-        self._document = document = value if isinstance(value, dict) else {}
-        self._rules: Rules = rules_of(document)
-        if before is not None and is_same(before._rules.shared, self._rules.shared):  # noqa: SLF001  # the same class
-            self._rules = before._rules  # noqa: SLF001  # as above
-        self._by_path: dict[Path, ExportedFlag] = {}
-        self._segments: dict[Path, Audience] = {}
-        self._old_flags: Mapping[Path, ExportedFlag] = {}
-        self._old_segments: Mapping[Path, Audience] = {}
-        if before is not None:
-            self._old_flags = before._by_path  # noqa: SLF001  # as above
-            self._old_segments = before._segments  # noqa: SLF001  # as above
-        self._private: set[Path] = set()  # flags with an audience, and segments
-        self._user_lists: set[Path] = set()  # the segments that have `users`, which are private even if unused
-        self._groups: list[tuple[str, Path, Value]] = []
-        for key, item in document.items():
-            self._add(key, (key,), item, 1)
-        self._private |= self._user_lists
-        self._add_groups()
-        self._old_flags = {}
-        self._old_segments = {}
+        self.document = document = value if isinstance(value, dict) else {}
         self.metadata = labels(document.get("metadata")) if "flags" in document else {}
         self.named: dict[str, ExportedFlag] = {}
-        self.shadowed: list[tuple[str, ExportedFlag]] = []
-        self._assign_names()
-        self.invalid = {name: flag.fault for name, flag in self.named.items() if flag.fault}
-        self.flags = {name: flag for name, flag in self.named.items() if not flag.fault}
+        self._outranked: dict[str, list[ExportedFlag]] = {}  # the other flags that have a name, by rank
+        self._subsets: dict[FlagTest, dict[str, ExportedFlag]] = {}
+        if before is None:
+            self._tree: KeyTree = KeyTree(document, None)
+            self._assign_names({})
+            self._index: _Index = _Index(self.named)
+        else:
+            self._update(before)
+        self.invalid = {name: flag.fault for name, flag in self.having(_is_invalid)}
+        self.flags = _without(self.named, self.invalid)
 
-    def _add(self, name: str, path: Path, item: Any, depth: int) -> None:
-        kind = kind_of(item, path)
-        is_named = depth == 1 or (depth <= PATH_DEPTH_MAX and len(name) <= PATH_LENGTH_MAX)
-        if path == ("flags",):
-            for step, key, child in entries_of_flags(item):
-                self._add(key, (*path, step), child, 1)
-        elif kind is GROUP:
-            for key, child in item.items():
-                self._add(f"{name}.{key}", (*path, key), child, depth + 1)
-        if kind is GROUP and is_segment_with_users(item, path):
-            self._user_lists.add(path)
-        segments = self._segments_of(path, item) if kind is AUDIENCE else {}
-        if is_named and kind is GROUP:
-            self._groups.append((name, path, item))
-        elif is_named:
-            self._by_path[path] = self._leaf(name, path, kind, item, segments)
+    def _update(self, before: "Export") -> None:
+        self._tree = KeyTree(self.document, before._tree)
+        self.named = before.named.copy()
+        self._outranked = before._outranked.copy()
+        names = self._assign_names(before._tree.flags)
+        has_same_index = all(_index_entry(before, name) == _index_entry(self, name) for name in names)
+        self._index = before._index if has_same_index else _Index(self.named)
+        for test, old_subset in before._subsets.copy().items():  # another thread may be adding one
+            self._subsets[test] = subset = old_subset.copy()
+            for name in names:
+                flag = self.named.get(name)
+                if flag is not None and test(name, flag):
+                    subset[name] = flag
+                else:
+                    subset.pop(name, None)
 
-    def _leaf(self, name: str, path: Path, kind: Kind, item: Any, segments: dict[str, Audience]) -> ExportedFlag:
-        old = self._old_flags.get(path)
-        is_current = old is not None and is_same(old.source, item) and (kind is not FLAGD or old.rules is self._rules)
-        if old and is_current and (old.audience is None or old.audience.segments == segments):
-            return old
-        flag = ExportedFlag(name, path, kind, item)
-        if kind is AUDIENCE:
-            flag.enabled = item.get("enabled") is True
-            flag.audience = FlagAudience(item, name, segments)
-        elif kind is FLAGD:
-            flag.rules = self._rules
-            flag.fault = next(faults_of(item, self._rules), "")
-            if not flag.fault:
-                flag.exceeded_limit = exceeded_limit(item, self._rules)
-            if flag.exceeded_limit and constant_when_off(item) is None:
-                flag.fault = flag.exceeded_limit
-        return flag
-
-    def _segments_of(self, path: Path, flag: Mapping[str, Value]) -> dict[str, Audience]:
-        """Return the segments that a flag uses. Each is in the nearest enclosing `segments` that has its name."""
-        self._private.add(path)
-        found = {}
-        for name, is_listed in segments_named_by(flag).items():
-            place = segment_path(self._document, path, name)
-            if place is None:
-                continue
-            if place not in self._segments:
-                old = self._old_segments.get(place)
-                source = find(self._document, place)
-                is_current = old is not None and is_same(old.entries, source)
-                self._segments[place] = old if old and is_current else Audience(source, name_of(place))
-                self._private.update([place] if isinstance(source, dict | list) else ())
-            if is_listed:
-                found[name] = self._segments[place]
-        return found
-
-    def _add_groups(self) -> None:
-        parents = {path[:end] for path in self._private for end in range(len(path))}
-
-        def public(item: Value, path: Path) -> Value:
-            if path not in parents or not isinstance(item, dict):
-                return item
-            children = {key: child for key, child in item.items() if (*path, key) not in self._private}
-            return {key: public(child, (*path, key)) for key, child in children.items()}
-
-        for name, path, item in self._groups:
-            old = self._old_flags.get(path)
-            new = ExportedFlag(name, path, GROUP, item)
-            new.value = public(item, path)
-            is_current = old is not None and is_same(old.source, item) and is_same(old.value, new.value)
-            self._by_path[path] = old if old and is_current else new
-
-    def _assign_names(self) -> None:
-        flags = [self._by_path[path] for path in sorted(self._by_path)]
-        names = [(f"flags.{flag.name}" if is_entry(flag.path) else flag.name, flag) for flag in flags]
-        short_names = [(flag.name, flag) for flag in flags if is_entry(flag.path)]
-        for name, flag in names + short_names:
+    def _assign_names(self, old_flags: dict[Path, ExportedFlag]) -> list[str]:
+        """Update `named` for the keys that have changed, and return their names."""
+        claims: dict[str, list[ExportedFlag]] = {}
+        replaced = set()
+        for path in self._tree.changed:
+            if old := old_flags.get(path):
+                replaced.add(old)
+                for name, _ in _claims_of(old):
+                    claims.setdefault(name, [])
+            if new := self._tree.flags.get(path):
+                for name, flag in _claims_of(new):
+                    claims.setdefault(name, []).append(flag)
+        for name, rivals in claims.items():
             if name in self.named:
-                self.shadowed.append((name, self.named[name]))
-            self.named[name] = flag
+                holders = (*self._outranked.pop(name, ()), self.named[name])
+                rivals.extend(flag for flag in holders if flag not in replaced)
+            self._assign(name, rivals)
+        return [*claims]
+
+    def _assign(self, name: str, rivals: list[ExportedFlag]) -> None:
+        if not rivals:
+            del self.named[name]
+            return
+        if len(rivals) > 1:
+            rivals.sort(key=lambda flag: _rank((name, flag)))
+            self._outranked[name] = rivals[:-1]
+        self.named[name] = rivals[-1]
+
+    def having(self, test: FlagTest) -> list[tuple[str, ExportedFlag]]:
+        """Return the items of `named` that pass a test, by path. Later exports test only the flags that change."""
+        if test not in self._subsets:
+            self._subsets[test] = {name: flag for name, flag in self.named.items() if test(name, flag)}
+        return sorted(self._subsets[test].items(), key=_rank)
+
+    def changed_since(self, other: "Export") -> list[tuple[str, ExportedFlag]]:
+        """Return the items of `named` that another export does not share, by path. They may still be equal."""
+        names = replaced_keys(other.named, self.named)
+        return sorted(((name, self.named[name]) for name in names if name in self.named), key=_rank)
+
+    @cached_property
+    def shadowed(self) -> list[tuple[str, ExportedFlag]]:
+        """The flags whose name resolves to another key, each with that name."""
+        return sorted(((name, flag) for name, flags in self._outranked.items() for flag in flags), key=_rank)
 
     def at(self, path: Path) -> ExportedFlag | None:
         """Return the valid flag at a path, even if its name resolves to another key."""
-        flag = self._by_path.get(path)
+        flag = self._tree.flags.get(path)
         return None if flag is None or flag.fault else flag
 
     def has_segment(self, flag_path: Path, name: str) -> bool:
         """Return whether the flag at a path could use a segment of this name."""
-        return segment_path(self._document, flag_path, name) is not None
+        return segment_path(self.document, flag_path, name) is not None
 
-    @cached_property
-    def public(self) -> dict[str, ExportedFlag]:
-        """What browsers may request, valid or not: only `flags` if that key exists, and no segment."""
-        is_limited = "flags" in self._document
-        segments = self.segments_hidden_by_use | self._user_lists
-        return {
-            name: flag
-            for name, flag in self.named.items()
-            if (not is_limited or (name == flag.name and is_entry(flag.path)))
-            and not (segments and any(flag.path[: end + 1] in segments for end in range(len(flag.path))))
-        }
+    def flags_naming(self, segment_names: set[str]) -> list[Path]:
+        """Return the flags that name any of these segments, by path."""
+        return sorted(set(self._tree.flags_naming(segment_names)))
+
+    @property
+    def listed_segments(self) -> dict[Path, Audience]:
+        """The segments that are in some flag's audience, by path."""
+        return {path: self._tree.segments[path] for path in sorted(self._tree.listed_segments)}
 
     @cached_property
     def segments_hidden_by_use(self) -> set[Path]:
         """The keys that count as segments only because a flag names them."""
-        return (self._private & self._segments.keys()) - self._user_lists
+        used = {path for path, segment in self._tree.segments.items() if isinstance(segment.entries, dict | list)}
+        return used - self._tree.user_lists
 
     @cached_property
     def unused_user_lists(self) -> set[Path]:
         """The segments that no flag names, but that are private because they have `users`."""
-        return self._user_lists - self._segments.keys()
+        return self._tree.user_lists - self._tree.segments.keys()
+
+    def is_public(self, name: str) -> bool:
+        """Return whether browsers may request a name, valid or not: only `flags` if that exists, and no segment."""
+        flag = self.named.get(name)
+        if flag is None or flag.is_in_user_list:
+            return False
+        if "flags" in self.document and not (name == flag.name and is_entry(flag.path)):
+            return False
+        if "segments" not in flag.path:
+            return True
+        return not any(flag.path[: end + 1] in self.segments_hidden_by_use for end in range(len(flag.path)))
+
+    @cached_property
+    def public(self) -> dict[str, ExportedFlag]:
+        """What browsers may request, by path."""
+        return dict(sorted(((name, self.named[name]) for name in filter(self.is_public, self.named)), key=_rank))
 
     @cached_property
     def unreadable(self) -> dict[str, str]:
         """Why `flagd_json` leaves out each flag that would make a provider's parser reject it, by name."""
-        found = {name: flag.why_unreadable for name, flag in self.flags.items() if flag.why_unreadable}
-        if max(map(len, self.flags), default=0) > PATH_LENGTH_MAX:
-            found |= dict.fromkeys(filter(is_long_key, self.flags), LONG_KEY)
-        return found
+        return {name: _why_unreadable(name, flag) for name, flag in self.having(_why_unreadable)}
 
-    @cached_property
+    @property
     def oversized(self) -> frozenset[str]:
-        """The names that exceed their share of EXPORT_SIZE_MAX.
+        """The names that do not fit in the document of a provider without a selector."""
+        return self._whole_document.oversized
 
-        `flagd_json` has their `off_text` if there is room for that, and otherwise leaves them out.
-        """
-        if self._surely_fits:
-            return frozenset()
-        return frozenset(self.flags.keys() - self.unreadable.keys() - self._entries.texts.keys() | self._entries.off)
-
-    @cached_property
+    @property
     def shortened(self) -> frozenset[str]:
-        """The names that have room only for `Condition.short_tests`."""
-        return frozenset(() if self._surely_fits else self._entries.shortened)
+        """The names that have room only for their short rules there."""
+        return self._whole_document.shortened
 
     @cached_property
-    def _surely_fits(self) -> bool:
-        # Measure all plain values in one call. `_entries` would stall `status` if thousands of keys are new.
-        plain = [flag.value for flag in self.flags.values() if flag.kind is PLAIN or flag.kind is GROUP]
-        with_rules = [flag for flag in self.flags.values() if flag.kind is AUDIENCE or flag.kind is FLAGD]
-        plain_size = len(ascii_json([[*self.flags], plain])) + _WRAPPER_SIZE_MAX * len(self.flags)
-        return plain_size + sum(flag.size + flag.extra_size for flag in with_rules) <= EXPORT_SIZE_MAX
-
-    @cached_property
-    def _entries(self) -> _Entries:
-        return _Entries({name: flag for name, flag in self.flags.items() if name not in self.unreadable})
-
-    @cached_property
-    def _sorted_names(self) -> list[str]:
-        return sorted(name for name in self._entries.texts if name)
-
-    @cached_property
-    def _flag_sets(self) -> dict[str, list[str]]:
-        """The names by `flagSetId`. As in flagd, a flag's own metadata overrides the document's."""
-        flag_sets: dict[str, list[str]] = {}
-        for name in self._sorted_names:
-            flag_set = self._flag_set_of(name)
-            if isinstance(flag_set, str):
-                flag_sets.setdefault(flag_set, []).append(name)
-        return flag_sets
-
-    def _flag_set_of(self, name: str) -> object:
-        flag = self.flags[name]
-        own = labels(flag.source.get("metadata")) if flag.kind is FLAGD else {}
-        return own.get("flagSetId", self.metadata.get("flagSetId"))
+    def _whole_document(self) -> FlagdDocument:
+        return self._document_of(self._index.sorted_names)
 
     def is_selected(self, name: str, selector: str) -> bool:
         """Return whether a selector matches one of `flags`. Unlike `selected`, this serializes no flag."""
@@ -305,38 +213,91 @@ class Export:
         root = flag_set.removeprefix(".")
         if not root or name == root or name.startswith(f"{root}."):
             return True
-        return selector.startswith(FLAG_SET_PREFIX) and self._flag_set_of(name) == flag_set
+        own_flag_set = self.flags[name].flag_set  # as in flagd, it overrides the document's
+        if own_flag_set is None:
+            own_flag_set = self.metadata.get("flagSetId")
+        return selector.startswith(FLAG_SET_PREFIX) and own_flag_set == flag_set
 
-    def selected(self, selector: str) -> list[str]:
-        """Return the sorted names in `flagd_json`.
+    def flagd_document(self, selector: str = "") -> FlagdDocument:
+        """Return the document for the providers that have this selector.
 
         The selector `shop` matches that name and those below it. `flagSetId=shop` also matches that metadata.
         """
-        if not selector.startswith(FLAG_SET_PREFIX):
-            return self._subtree(selector)
         flag_set = selector.removeprefix(FLAG_SET_PREFIX)
-        return sorted({*self._subtree(flag_set), *self._flag_sets.get(flag_set, ())})
-
-    def _subtree(self, selector: str) -> list[str]:
-        root = selector.removeprefix(".")
-        names = self._sorted_names
+        root = flag_set.removeprefix(".")
         if not root:
-            return names
-        below = names[bisect_left(names, f"{root}.") : bisect_left(names, f"{root}/")]  # "/" follows "." in ASCII
-        return [root, *below] if root in self._entries.texts else below
+            return self._whole_document
+        names = self._index.subtree(root)
+        if selector.startswith(FLAG_SET_PREFIX):
+            names += self._index.flag_sets.get(flag_set, ())
+            if self.metadata.get("flagSetId") == flag_set:
+                names += self._index.flag_sets.get(None, ())
+            names.sort()
+        return self._document_of(names)
+
+    def _document_of(self, names: list[str]) -> FlagdDocument:
+        flags = dict(zip(names, map(self.named.__getitem__, names), strict=True))
+        return FlagdDocument(_without(flags, self.invalid | self.unreadable), self.metadata)
+
+    def selected(self, selector: str) -> list[str]:
+        """Return the sorted names in `flagd_json`."""
+        return self.flagd_document(selector).names
 
     def flagd_json(self, selector: str = "") -> bytes:
-        """Return the document for flagd's providers, with the flags that a selector matches."""
-        texts = self._entries.texts
-        flags = ",".join([texts[name] for name in self.selected(selector)])
-        return f'{{"flags":{{{flags}}},"metadata":{ascii_json(self.metadata)}}}'.encode()
+        return self.flagd_document(selector).text
+
+
+def _claims_of(flag: ExportedFlag) -> list[tuple[str, ExportedFlag]]:
+    """Return the names that a key asks for, each with what programs would get under it."""
+    if is_entry(flag.path):
+        return [(f"flags.{flag.name}", flag), (flag.name, flag)]
+    return [(flag.name, flag)]
+
+
+def _rank(claim: tuple[str, ExportedFlag]) -> tuple[bool, Path]:
+    """Order claims. Of several to one name, the last wins."""
+    name, flag = claim
+    return name == flag.name and is_entry(flag.path), flag.path
+
+
+def _index_entry(flags: Export, name: str) -> tuple[Value] | None:
+    flag = flags.named.get(name)
+    return None if flag is None else (flag.flag_set,)
+
+
+def _is_invalid(_name: str, flag: ExportedFlag) -> str:
+    return flag.fault
+
+
+def _why_unreadable(name: str, flag: ExportedFlag) -> str:
+    if flag.fault:
+        return ""
+    return LONG_KEY if is_long_key(name) else flag.why_unreadable
+
+
+def _without(flags: dict[str, ExportedFlag], omitted: dict[str, str]) -> dict[str, ExportedFlag]:
+    if not omitted:
+        return flags
+    remaining = flags.copy()
+    for name in omitted:
+        remaining.pop(name, None)
+    return remaining
 
 
 def export(value: Value, before: Export | None = None) -> Export:
-    """Return the flags of a document. Unchanged flags of `before` are reused, which is several times faster."""
+    """Return the flags of a document, and reuse those of `before` that have not changed.
+
+    Without `before`, all callers in this process share their recent results, so never modify the document afterwards.
+    """
+    if before is None:
+        return _recent_exports(value)
     return Export(value, before)
 
 
-def rules_of(document: Value) -> Rules:
-    shared = find(document, ("$evaluators",))
-    return Rules(shared if isinstance(shared, dict) else {})
+def _from_recent(value: Value, recent: Export | None) -> Export:
+    if recent is None or not is_version_of(value, recent.document):
+        return Export(value, None)
+    return Export(value, recent)
+
+
+_recent_exports = Incremental(_from_recent, is_costly=lambda flags: len(flags.named) >= REMEMBERED_NAMES_MIN)

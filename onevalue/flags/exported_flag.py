@@ -19,6 +19,7 @@ _RULE_WRAPPER_SIZE_MAX = 150  # bytes that a definition adds to the tests of an 
 ascii_json = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode  # providers read files in any encoding
 _OFF: dict[str, Value] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
 _DISABLED: dict[str, Value] = {"state": "DISABLED", "variants": {"value": False}, "defaultVariant": "value"}
+_PLAIN_WRAPPER_SIZE = len('{"defaultVariant":"value","state":"ENABLED","variants":{"value":}}')
 
 
 class ExportedFlag:
@@ -28,6 +29,8 @@ class ExportedFlag:
         name: the name that programs use. An entry of `flags` is served both with and without that prefix.
         value: what programs get for a PLAIN or GROUP flag. A group omits flags with an audience, and their segments.
         exceeded_limit: which limit of limits.py it exceeds. That is also its `fault`, unless it is turned off.
+        flag_set: the `flagSetId` in the metadata of a flag in flagd's format.
+        is_in_user_list: whether it is a segment with `users`, or a key of one.
     """
 
     enabled = False
@@ -35,16 +38,21 @@ class ExportedFlag:
     rules = Rules({})
     fault = ""
     exceeded_limit = ""
+    flag_set: Value = None
 
-    def __init__(self, name: str, path: Path, kind: Kind, source: Value) -> None:
+    def __init__(self, name: str, path: Path, kind: Kind, source: Value, *, is_in_user_list: bool = False) -> None:
         self.name = name
         self.path = path
         self.kind = kind
         self.source: Any = source
         self.value = source
+        self.is_in_user_list = is_in_user_list
 
     @cached_property
     def definition(self) -> dict[str, Value]:
+        return self._build_definition()
+
+    def _build_definition(self) -> dict[str, Value]:
         if self.exceeded_limit:
             return definition_of({**self.source, **(constant_when_off(self.source) or {}), "targeting": {}}, self.rules)
         if self.kind is FLAGD:
@@ -89,7 +97,7 @@ class ExportedFlag:
             return self.off_text
         if self.kind is FLAGD and self.definition["defaultVariant"] is None:
             return ascii_json({**self.definition, "defaultVariant": ""})  # Rust's provider rejects a document with null
-        return ascii_json(self.definition)
+        return ascii_json(self._build_definition())  # as objects, an audience's rules take ten times the memory
 
     @property
     def off_text(self) -> str:
@@ -103,7 +111,7 @@ class ExportedFlag:
     @cached_property
     def why_unreadable(self) -> str:
         """Why a provider's parser would reject the value of a plain flag or a group, or ""."""
-        return why_unreadable(self.value, FIELD_NESTING_MAX - 1) if self.kind in {PLAIN, GROUP} else ""
+        return why_unreadable(self.value, FIELD_NESTING_MAX - 1) if (self.kind is PLAIN or self.kind is GROUP) else ""
 
     @cached_property
     def short_text(self) -> str:
@@ -118,6 +126,10 @@ class ExportedFlag:
 
         Segments and shared rules can be large, so they are not expanded.
         """
+        if (
+            self.kind is PLAIN or self.kind is GROUP
+        ) and self.value is not None:  # one write may add many thousands of these
+            return _PLAIN_WRAPPER_SIZE + len(ascii_json(self.value))
         if self._targeted is not None and self._targeted.segments:
             size = self._targeted.segments_size + self._targeted.own_size + _RULE_WRAPPER_SIZE_MAX
             return size + _steps_of_segments(self._targeted.excluded)

@@ -12,6 +12,8 @@ from onevalue.flags.flagd.rules import PERCENT, shown
 from onevalue.flags.shapes import ENABLED_FOR, GROUP, kind_of
 from onevalue.flags.slips.words import AUDIENCE_FIELDS, ENTRIES, LABELS, fold
 
+FIELDS_MAX = 100  # a group with more keys was not meant as one flag
+
 
 def near_misses(item: Any, path: Path) -> list[str]:
     """Return why the key at a path is not the flag that it seems to be, with the right form. Empty for most keys."""
@@ -22,6 +24,8 @@ def near_misses(item: Any, path: Path) -> list[str]:
 
 def is_almost_flag(group: Mapping[str, Value]) -> bool:
     """Return whether a group was probably meant as a flag. `{"enabled": true, "host": "db1"}` was not."""
+    if len(group) > FIELDS_MAX:
+        return False
     names = {fold(name) for name in group}
     if not names.isdisjoint(AUDIENCE_FIELDS):
         return True

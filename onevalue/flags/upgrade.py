@@ -34,17 +34,21 @@ def changed_since_0_4(flags: Export) -> list[ChangedFlag]:
 
 
 def with_new_forms(flags: Export) -> list[ExportedFlag]:
-    return [flag for name, flag in flags.named.items() if name == flag.name and new_forms(flag)]
+    return [flag for _, flag in flags.having(_has_new_forms)]
+
+
+def _has_new_forms(name: str, flag: ExportedFlag) -> bool:
+    return name == flag.name and bool(new_forms(flag))
 
 
 def newly_misread(flags: Export, before: Value) -> list[ExportedFlag]:
     """Return the flags that an older release misreads and that a write has changed, other than by turning them off."""
-    previous = export(before, flags).named  # it shares the flags that the write left alone
+    previous = export(before, flags)  # it shares the flags that the write left alone
     changed = []
-    for flag in with_new_forms(flags):
-        old = previous.get(flag.name)
-        if flag is old:
+    for name, flag in flags.changed_since(previous):
+        if not _has_new_forms(name, flag):
             continue
+        old = previous.named.get(name)
         if flag.enabled or old is None or new_forms(flag) != new_forms(old):
             changed.append(flag)
     return changed

@@ -6,6 +6,7 @@ from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.document.paths import find
 from onevalue.document.values import Value
 from onevalue.flags.export import Export, export
+from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.flagd.rules import shown
 from onevalue.flags.shapes import may_have_flags
 from onevalue.store.crdt.registers import is_broken_flag
@@ -14,28 +15,28 @@ from onevalue.store.store import Store
 
 
 class InvalidFlags:
-    """Checks each state of this host at most once, and parses only the flags that have changed."""
-
     def __init__(self, store: Store) -> None:
         self._store = store
         self._state: State | None = None
-        self._export = export({})
         self._problems: list[Problem] = []
 
     def problems(self) -> list[Problem]:
         state = self._store.here
         if state is not self._state:
             self._state = state
-            self._export = export(state.value if may_have_flags(state.text) else {}, self._export)
-            texts = [*_invalid(self._export, self._store.current.value)]
+            texts = []
+            if may_have_flags(state.text):
+                texts = [*_invalid(export(state.value), self._store.current.value)]
             self._problems = [*first_problems(texts, "correct it, or revert its last change: onevalue undo .PATH")]
         return self._problems
 
 
+def _has_problems(name: str, flag: ExportedFlag) -> bool:
+    return name == flag.name and bool(flag.problems)
+
+
 def _invalid(exported: Export, value: Value) -> Iterator[str]:
-    for name, flag in exported.named.items():
-        if name != flag.name or not flag.problems:
-            continue
+    for name, flag in exported.having(_has_problems):
         if is_broken_flag(find(value, flag.path), flag.path):  # document.py reports a missing default variant
             continue
         what = "invalid and not served" if flag.fault else "partly invalid"

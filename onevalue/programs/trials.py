@@ -54,7 +54,9 @@ class Trial:
         if any(f"{name_of(path)}.".startswith(root) for path in self._paths):
             return True
         old, new = self._exports  # a flag also changes with its segments
-        return old.flagd_json(selector) != new.flagd_json(selector)
+        old_document = old.flagd_document(selector)
+        new_document = new.flagd_document(selector)
+        return not old_document.is_same(new_document) and old_document.text != new_document.text
 
     @cached_property
     def _exports(self) -> tuple[Export, Export]:

@@ -16,10 +16,10 @@ from onevalue.document.values import Value, is_same
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.flag_audience import FlagAudience, segments_named_by
 from onevalue.flags.changes import affected_keys, changed_keys
-from onevalue.flags.export import rules_of
 from onevalue.flags.flagd.definitions import faults_of, missing_variant
 from onevalue.flags.flagd.limits import constant_when_off, exceeded_limit, unwrapped_rules
 from onevalue.flags.flagd.rules import Rules, shown
+from onevalue.flags.key_tree import rules_of
 from onevalue.flags.near_misses import has_only_flag_fields, is_almost_flag, not_a_flag
 from onevalue.flags.shapes import (
     AUDIENCE,

@@ -17,7 +17,7 @@ from openfeature.exception import ErrorCode, GeneralError, OpenFeatureError, Par
 
 from onevalue.document.values import Value
 from onevalue.flags.controls import is_boolean, is_on
-from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.exported_flag import ExportedFlag, ascii_json
 from onevalue.flags.flagd.definitions import labels
 from onevalue.flags.flagd.limits import evaluation_steps
 from onevalue.flags.flagd.rules import shown
@@ -58,7 +58,7 @@ class Flag:
             self.static = error_response(ParseError(why), self._key)
             return
         self._definition: Mapping[str, Any] = exported.definition
-        self._metadata = {**metadata, **labels(self._definition.get("metadata"))}
+        self._metadata = dict(sorted({**metadata, **labels(self._definition.get("metadata"))}.items()))
         if "targeting" not in self._definition or self._definition["state"] == "DISABLED":
             self.static = self._response_for(None)
         else:
@@ -103,7 +103,12 @@ class Flag:
         if value and float in map(type, variants.values()):  # typed clients reject a 1 where they expect 0.5
             value["value"] = float(value["value"])
         more = {"reason": reason, "variant": variant or "", "metadata": self._metadata}
-        return 200, json.dumps({"key": self._key, **value, **more}).encode()
+        # The order of a document's keys depends on its history, and all nodes must serialize a response alike.
+        return 200, json.dumps({"key": self._key, **_with_sorted_keys(value), **more}).encode()
+
+
+def _with_sorted_keys(fields: dict[str, Any]) -> dict[str, Any]:
+    return dict(json.loads(ascii_json(fields)))
 
 
 class _TimeLimitError(BaseException):

@@ -10,7 +10,7 @@ from twisted.logger import Logger
 from onevalue.common.scheduler import cancel
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.health import FlagHealth
-from onevalue.flags.export import Export, export
+from onevalue.flags.export import export
 from onevalue.node.assembly import Parts, join_targets
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
@@ -82,11 +82,9 @@ class FlagsFile(ValueFile):
     """`--flags-file`: the export as a file, for programs that must start while their node is down."""
 
     name = "flags file"
-    _export: Export | None = None
     _exported: tuple[State, bytes] | None = None
 
     def content(self, state: State) -> bytes:
         if self._exported is None or self._exported[0] is not state:
-            self._export = export(state.value, self._export)
-            self._exported = state, self._export.flagd_json()
+            self._exported = state, export(state.value).flagd_json()
         return self._exported[1]

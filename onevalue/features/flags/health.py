@@ -1,6 +1,5 @@
 """What a node that serves flags reports about them: in `status`, in its log, and in responses to writes."""
 
-import json
 from collections.abc import Iterator
 
 from twisted.logger import Logger
@@ -42,7 +41,7 @@ class FlagHealth:
         self._has_flagd = has_flagd
         self._lines = LimitedLog(self._log, self._seconds)
         self._state: State | None = None
-        self._export = self._written = export({})
+        self._export = export({})
         self._hidden: dict[str, float] = {}  # the time of each name's last request
         parts.health.checks.append(self.problems)
         if has_ofrep:
@@ -53,8 +52,7 @@ class FlagHealth:
         state = self._store.here
         if state is not self._state:
             before = self._export
-            # Parsing puts the keys in canonical order, so that all nodes serialize a response alike.
-            self._export = export(json.loads(state.text), before)
+            self._export = export(state.value)
             self._state = state
             new = [
                 (name, why) for name, why in self._export.invalid.items() if (name, why) not in before.invalid.items()
@@ -66,10 +64,10 @@ class FlagHealth:
         return self._export
 
     def warnings(self, value: Value, before: Value) -> list[str]:
-        self._written = export(value, self._written)
-        warnings = flag_warnings(value, self._written, before)
+        exported = export(value)
+        warnings = flag_warnings(value, exported, before)
         if self._older_than(NEWEST_RELEASE):
-            warnings += about_older_members(self._older_than, newly_misread(self._written, before))
+            warnings += about_older_members(self._older_than, newly_misread(exported, before))
         return warnings
 
     def _older_than(self, release: Release) -> list[str]:

@@ -8,7 +8,7 @@ The protocol: https://github.com/open-feature/protocol. flagd's format: https://
 
 import hashlib
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 
 from openfeature.evaluation_context import EvaluationContext
@@ -17,10 +17,12 @@ from twisted.internet.defer import Deferred
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.tokens import Right
+from onevalue.document.values import is_same
 from onevalue.features.flags.evaluation import Flag, Response, error_response, evaluate_all
 from onevalue.features.flags.health import FlagHealth
 from onevalue.flags.audiences.spellings import text_of
 from onevalue.flags.export import Export
+from onevalue.flags.key_tree import replaced_keys
 from onevalue.store.state import generation_of
 from onevalue.store.store import Store
 from onevalue.web.context import Context
@@ -62,7 +64,7 @@ class Refetch:
 
 
 class Ofrep:
-    """The routes below /ofrep/v1. Flags are prepared once per state."""
+    """The routes below /ofrep/v1. A flag is prepared at its first request, and again once it has changed."""
 
     def __init__(self, context: Context, watchers: Watchers, health: FlagHealth) -> None:
         self._context = context
@@ -70,7 +72,7 @@ class Ofrep:
         self._health = health
         self._topics = (Refetch(context.store),)
         self._export: Export | None = None
-        self._flags: Mapping[str, Flag] = {}
+        self._flags: dict[str, Flag] = {}
 
     def routes(self) -> list[Route]:
         """Declare the routes. OFREP has its own OpenAPI description, so ours omits them."""
@@ -84,11 +86,11 @@ class Ofrep:
 
     def evaluate(self, request: LimitedRequest, key: str) -> bytes:
         try:
-            flag = self._current().get(key)
-            if flag is None:
+            export = self._current()
+            if not export.is_public(key):
                 self._health.requested(key)
                 raise FlagNotFoundError(f"the value has no flag {key!r}")
-            [(status, text)] = _responses([flag], request.content.read())
+            [(status, text)] = _responses([self._prepared(key, export)], request.content.read())
         except OpenFeatureError as error:
             status, text = error_response(error, key)
         request.setResponseCode(status)
@@ -121,7 +123,9 @@ class Ofrep:
     def _bulk_response(self, request: LimitedRequest) -> bytes:
         """Evaluate all flags for the user in the request body. Respond with 304 if the client's copy is current."""
         try:
-            found = b", ".join(text for _, text in _responses([*self._current().values()], request.content.read()))
+            export = self._current()
+            flags = [self._prepared(name, export) for name in export.public]
+            found = b", ".join(text for _, text in _responses(flags, request.content.read()))
         except OpenFeatureError as error:
             status, text = error_response(error)
             request.setResponseCode(status)
@@ -143,23 +147,31 @@ class Ofrep:
             return []
         return [{"type": "sse", "endpoint": {"requestUri": EVENTS}, "inactivityDelaySec": PAUSE_IN_BACKGROUND_S}]
 
-    def _current(self) -> Mapping[str, Flag]:
+    def _prepared(self, name: str, export: Export) -> Flag:
+        if name not in self._flags:
+            self._flags[name] = Flag(export.named[name], export.metadata)
+        return self._flags[name]
+
+    def _current(self) -> Export:
         """Return the flags of the current state. Raise ParseError if the value cannot have any."""
         state = self._context.store.here
         # An unwritten value has no flags. The web provider gives up after an error, and would miss the first ones.
         if not isinstance(state.value, dict) and state.generation > 0:
             raise ParseError("the value is not a JSON object, so it has no flags")
         if (export := self._health.export) is not self._export:
-            is_reusable = self._export is not None and repr(self._export.metadata) == repr(export.metadata)
-            old = {flag.exported: flag for flag in self._flags.values()} if is_reusable else {}
-            self._flags = {
-                name: old.get(exported) or Flag(exported, export.metadata) for name, exported in export.public.items()
-            }
-            self._export = export
-        flags = state.value.get("flags", {}) if isinstance(state.value, dict) else {}
-        if not self._flags and not isinstance(flags, dict) and flags != []:
+            self._forget_changed(export)
+        flags = export.document.get("flags", {})
+        if not isinstance(flags, dict) and flags != [] and not export.public:
             raise ParseError("`flags` must be an object, or a list of flags with a `key`")
-        return self._flags
+        return export
+
+    def _forget_changed(self, export: Export) -> None:
+        if self._export is None or not is_same(self._export.metadata, export.metadata):
+            self._flags.clear()
+        else:
+            for name in replaced_keys(self._export.named, export.named):
+                self._flags.pop(name, None)
+        self._export = export
 
 
 def _responses(flags: Sequence[Flag], body: bytes) -> list[Response]:

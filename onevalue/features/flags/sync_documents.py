@@ -1,12 +1,12 @@
 """What streams share: the response message for each selector, and the frames that carry it."""
 
-import json
 from collections import deque
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from onevalue.features.flags.grpc_messages import encode_response
 from onevalue.flags.export import Export, export
+from onevalue.flags.flagd_document import FlagdDocument
 from onevalue.store.stage import Place
 from onevalue.store.state import State
 from onevalue.store.store import Store
@@ -22,25 +22,42 @@ class Document(NamedTuple):
     is_unmatched: bool = False  # there is a selector, and it matches no flag
 
 
-class Documents:
-    """The response messages of one export, by selector."""
+class _Cached(NamedTuple):
+    flags: FlagdDocument
+    document: Document
 
-    def __init__(self, export: Export) -> None:
-        self.export = export
-        self._by_selector: dict[str, Document] = {}
+
+class Documents:
+    """The response messages of one series of exports, by selector. A message lasts until one of its flags changes."""
+
+    def __init__(self) -> None:
+        self._by_selector: dict[str, _Cached] = {}
+        self._previous: dict[str, _Cached] = {}  # those of the last export
+        self._export: Export | None = None
         self._size = 0
 
-    def selected_by(self, selector: str) -> Document:
-        if (document := self._by_selector.get(selector)) is not None:
-            return document
+    def selected_by(self, selector: str, export: Export) -> Document:
+        if export is not self._export:
+            self._begin(export)
+        if (cached := self._by_selector.get(selector)) is not None:
+            return cached.document
         if self._size > CACHED_SIZE_MAX:
             self._by_selector.clear()
             self._size = 0
-        is_unmatched = bool(selector) and not self.export.selected(selector)
-        document = Document(encode_response(self.export.flagd_json(selector)), is_unmatched)
-        self._by_selector[selector] = document
-        self._size += len(document.message) + len(selector) + _ENTRY_SIZE
-        return document
+        flags = export.flagd_document(selector)
+        cached = self._previous.pop(selector, None)
+        if cached is None or not cached.flags.is_same(flags):
+            is_unmatched = bool(selector) and not flags.names
+            cached = _Cached(flags, Document(encode_response(flags.text), is_unmatched))
+        self._by_selector[selector] = cached
+        self._size += len(cached.document.message) + len(selector) + _ENTRY_SIZE
+        return cached.document
+
+    def _begin(self, export: Export) -> None:
+        self._export = export
+        self._previous = self._by_selector
+        self._by_selector = {}
+        self._size = 0
 
 
 class StagedDocuments:
@@ -51,23 +68,24 @@ class StagedDocuments:
         self._own_export = own_export
         self._state: State | None = None
         self._is_host_in_stage = False
-        self._own = Documents(export({}))
-        self._other: Documents | None = None
+        self._own = Documents()
+        self._other = Documents()
+        self._other_export: Export | None = None
 
     def document(self, selector: str, place: Place | None) -> Document:
         state = self._store.current
         stage = state.stage
         if state is not self._state:
-            self._own = Documents(self._own_export())
-            self._other = None
+            self._other_export = None
+            if stage is None:
+                self._other = Documents()
             self._is_host_in_stage = stage is not None and self._store.host in stage.on
             self._state = state
         if stage is None or place is None or stage.includes(place) == self._is_host_in_stage:
-            return self._own.selected_by(selector)
-        if self._other is None:
-            # Parsing puts the keys in canonical order, so that all nodes serialize a response alike.
-            self._other = Documents(export(json.loads(state.at(place).text), self._own.export))
-        return self._other.selected_by(selector)
+            return self._own.selected_by(selector, self._own_export())
+        if self._other_export is None:
+            self._other_export = export(state.at(place).value)
+        return self._other.selected_by(selector, self._other_export)
 
 
 class RecentWrites:

@@ -6,9 +6,11 @@ The results depend only on the document and the grants, never on the options of 
 from collections.abc import Iterable, Iterator
 
 from onevalue.document.paths import Path, find
+from onevalue.document.sharing import Incremental
 from onevalue.document.values import Value
-from onevalue.flags.export import PATH_LENGTH_MAX, Export, export
+from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ascii_json
+from onevalue.flags.key_tree import PATH_LENGTH_MAX, replaced_keys
 from onevalue.flags.room import largest_to_export
 from onevalue.flags.shapes import is_entry, keys_in, name_of
 
@@ -63,36 +65,41 @@ def keys_beside_flags(old: Value, new: Value) -> list[Path]:
     return [(key,) for key in sorted(old.keys() & new.keys() - {"$evaluators", "metadata"})]
 
 
-class ExportChanges:
-    """Compares the exports before and after a write, each with all switches in their larger position."""
+def lost_flags(old: Value, new: Value) -> tuple[list[Path], list[Path]]:
+    """Return the flags that no longer fit in flagd's document, and the keys that become hidden as segments.
 
-    def __init__(self) -> None:
-        self._last = export({})  # whose unchanged flags are reused
+    This compares the exports before and after a write, each with all switches in their larger position.
+    """
+    before = _largest_export(old)
+    after = _largest_export(new)
+    hidden = sorted(after.segments_hidden_by_use - before.segments_hidden_by_use)
+    # An overfull export must not block its own repair.
+    if not _needs_more_room(before, after) or not _without_room(after):
+        return [], hidden
+    pushed_out = _without_room(after) - _without_room(before)
+    pushed_out |= _oversized(after) - _oversized(before)
+    return sorted(pushed_out), hidden
 
-    def lost(self, old: Value, new: Value) -> tuple[list[Path], list[Path]]:
-        """Return the flags that no longer fit in flagd's document, and the keys that become hidden as segments."""
-        after = self._last = export(largest_to_export(new), self._last)
-        if not _without_room(after) and not after.segments_hidden_by_use:
-            return [], []
-        before = export(largest_to_export(old), after)
-        hidden = sorted(after.segments_hidden_by_use - before.segments_hidden_by_use)
-        if not _needs_more_room(before, after):  # an overfull export must not block its own repair
-            return [], hidden
-        pushed_out = _without_room(after) - _without_room(before)
-        pushed_out |= _oversized(after) - _oversized(before)
-        return sorted(pushed_out), hidden
+
+def _export_largest(document: Value, before: Export | None) -> Export:
+    served = export(document)
+    if before is None or 2 * len(before.named) < len(served.named):
+        before = served  # to share its flags, rather than hold a copy of most
+    return export(largest_to_export(document), before)
+
+
+_largest_export = Incremental(_export_largest)
 
 
 def _needs_more_room(before: Export, after: Export) -> bool:
-    return _short_size(after) > _short_size(before) or _extra_size(after) > _extra_size(before)
-
-
-def _short_size(flags: Export) -> int:
-    return sum(len(ascii_json(name)) + flag.size for name, flag in flags.flags.items())
-
-
-def _extra_size(flags: Export) -> int:
-    return sum(flag.extra_size for flag in flags.flags.values())
+    growth = 0
+    extra_growth = 0
+    for name in replaced_keys(before.flags, after.flags):
+        for sign, flags in ((-1, before.flags), (1, after.flags)):
+            if name in flags:
+                growth += sign * (len(ascii_json(name)) + flags[name].size)
+                extra_growth += sign * flags[name].extra_size
+    return growth > 0 or extra_growth > 0
 
 
 def _without_room(flags: Export) -> set[Path]:

@@ -14,7 +14,6 @@ from onevalue.common.logs import LimitedLog
 from onevalue.common.scheduler import cancel
 from onevalue.common.tokens import Right
 from onevalue.document.paths import Path
-from onevalue.features.tokens.flag_effects import ExportChanges
 from onevalue.features.tokens.grants import Grant, parse_grant
 from onevalue.features.tokens.history import parse_record, subject_of
 from onevalue.features.tokens.ledger import REVOKED, Entries, Ledger
@@ -60,7 +59,6 @@ class Registry(Service):
         self._journal = journal
         self._access = access
         self._pace = pace
-        self._exports = ExportChanges()
         self._changed = changed
         self._tokens: dict[str, IssuedToken] = {}
         self._valid_from = -inf  # no token expires between these two times
@@ -123,7 +121,7 @@ class Registry(Service):
                 right = Right.WRITE if grant.write or grant.rollout else Right.READ
                 # Each token has its own limit, so that one cannot suppress the lines about another.
                 log = partial(_log_refusal, LimitedLog(self._log, self._reactor.seconds), grant.name)
-                scope = Scope(grant, self._pace, log, self._has_lapsed, self._all_scopes, self._exports)
+                scope = Scope(grant, self._pace, log, self._has_lapsed, self._all_scopes)
                 self._tokens[digest] = IssuedToken(right, grant.name, scope, log)
             elif (record := parse_record(text)) is not None:
                 self.history.append(record)

@@ -12,7 +12,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.document.values import VALUE_SIZE_MAX, canonical
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.buckets import murmur3
-from onevalue.flags.export import EXPORT_SIZE_MAX, export
+from onevalue.flags.export import Export, export
+from onevalue.flags.flagd_document import EXPORT_SIZE_MAX
 from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP, PLAIN
 from tests.support.skips import takes_long
 
@@ -112,8 +113,8 @@ class SizeTests(SynchronousTestCase):
             document = dict.fromkeys(names, value)
             size, counts = len(export(document).flagd_json()), set()
             for limit in range(size - 200, size + 200):
-                with mock.patch("onevalue.flags.export.EXPORT_SIZE_MAX", limit):
-                    found = export(document)
+                with mock.patch("onevalue.flags.flagd_document.EXPORT_SIZE_MAX", limit):
+                    found = Export(document, None)
                     assert found.oversized == found.flags.keys() - served(found).keys()
                     counts.add(len(found.oversized))
             assert min(counts) == 0 < max(counts)
@@ -132,6 +133,20 @@ class SizeTests(SynchronousTestCase):
         assert len(found.flagd_json()) < 4 * 1024 * 1024
         assert served(found, "shop") == served(export({"shop": shop}))
         assert jsonLogic(served(found)[min(found.shortened)]["targeting"], {"attribute7": "x"}) == "on"
+
+    def test_a_selector_has_all_the_room_for_its_own_flags(self):
+        team = {f"f{n}": nav(segments={"s": True}) for n in range(60)}
+        found = export({"ads": team, "shop": team, "segments": {"s": {"users": ["x" * 30_000]}}})
+        assert any(name.startswith("shop.") for name in found.oversized)
+        assert all("targeting" in served(found, "shop")[f"shop.{name}"] for name in team)
+
+    def test_the_keys_of_a_segment_make_room_for_flags(self):
+        document = {"nav": nav(segments=["s"]), "segments": {"s": {"users": {"x" * 1000: True}}}}
+        assert "segments.s.users" in served(export(document))
+        with mock.patch("onevalue.flags.flagd_document.EXPORT_SIZE_MAX", 2000):
+            found = Export(document, None)
+            assert not found.oversized
+            assert [*served(found)] == ["nav", "segments"]
 
     def test_a_flag_whose_audience_does_not_fit_is_false(self):
         flags = {f"f{n}": nav(segments={"s": True}) for n in range(200)}

@@ -13,7 +13,7 @@ import onevalue
 from onevalue.document.paths import patched
 from onevalue.features.flags.ofrep import user_of
 from onevalue.flags.edits import audience_patch, conversion_patch
-from onevalue.flags.export import export
+from onevalue.flags.export import Export, export
 from tests.support.audience_cases import TEAM, generate
 from tests.support.flags import flags_of
 
@@ -136,8 +136,8 @@ class ExclusionTests(SynchronousTestCase):
         document = {"nav": nav, "segments": {"blocked": {"beta": True}}}
         outcomes = set()
         for size_max in range(300, 3000, 20):
-            with mock.patch.multiple("onevalue.flags.export", EXPORT_SIZE_MAX=size_max, EXTRA_SIZE_MAX=0):
-                exported = export(document)
+            with mock.patch.multiple("onevalue.flags.flagd_document", EXPORT_SIZE_MAX=size_max, EXTRA_SIZE_MAX=0):
+                exported = Export(document, None)
                 definition = json.loads(exported.flagd_json())["flags"]["nav"]
                 outcomes.add(("nav" in exported.oversized, "nav" in exported.shortened))
             for attributes in ({"groups": ["staff", "banned"]}, {"beta": True}):

@@ -9,7 +9,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import ForbiddenError, SchemaError, TooLargeError
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_SIZE_DEFAULT
-from onevalue.features.tokens.flag_effects import ExportChanges
 from onevalue.features.tokens.grants import Grant
 from onevalue.features.tokens.scopes import Scope
 from onevalue.store.authorization import Unauthorized
@@ -78,7 +77,7 @@ class CommitterTests(SynchronousTestCase):
 
     def test_a_scoped_token_cannot_force_a_write_that_harms_others(self):
         grant = Grant(name="ads", write=(("ads",), ("flags", "web")))
-        scope = Scope(grant, None, lambda _: None, lambda _: False, set, ExportChanges())
+        scope = Scope(grant, None, lambda _: None, lambda _: False, set)
         forced = WriteOptions(force=True, authorizer=scope)
         assert self.outcomes({**FIRST, "ads": FLAG}, forced) == {State}
         assert self.outcomes({**FIRST, "ads": {**FLAG, "targeting": DOUBLING}}, forced) == {SchemaError}

@@ -14,7 +14,7 @@ from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.features.flags.ofrep import REQUEST_SIZE_MAX
 from onevalue.flags.checks import flag_warnings
-from onevalue.flags.export import PATH_DEPTH_MAX, PATH_LENGTH_MAX
+from onevalue.flags.key_tree import PATH_DEPTH_MAX, PATH_LENGTH_MAX
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.fakes import TurnClock

@@ -1,0 +1,351 @@
+"""Parse a document's keys into flags, by path. export.py gives them their names.
+
+A tree starts as a copy of an earlier one, and visits only the keys whose values are other objects than they were there.
+Then it updates what depends on those: the flags that use a changed segment or shared rule, and the enclosing groups.
+A finished tree never changes, so threads can share it.
+"""
+# ruff: noqa: SLF001  # a tree reads the earlier one
+
+from collections.abc import Iterable, Mapping
+from itertools import compress, filterfalse, repeat
+from operator import is_not
+from typing import Any, NamedTuple, TypeVar
+
+from onevalue.document.paths import ABSENT, Path, find
+from onevalue.document.values import Value, is_same
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.flag_audience import FlagAudience, segments_named_by
+from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.flagd.definitions import faults_of, labels
+from onevalue.flags.flagd.limits import constant_when_off, exceeded_limit
+from onevalue.flags.flagd.rules import Rules
+from onevalue.flags.shapes import (
+    AUDIENCE,
+    FLAGD,
+    GROUP,
+    Kind,
+    entries_of_flags,
+    is_entry,
+    is_segment_with_users,
+    kind_of,
+    name_of,
+    segment_path,
+)
+
+K = TypeVar("K")
+
+PATH_DEPTH_MAX = 8  # Maximum number of keys in a flag's name. Each level of groups repeats its content.
+PATH_LENGTH_MAX = 200  # maximum number of characters in the name of a nested flag
+
+
+class _Key(NamedTuple):
+    """A key that was visited. `name` is None if it is nested too deeply to have one."""
+
+    name: str | None
+    kind: Kind
+    item: Any
+    is_in_user_list: bool
+
+
+class _Parent(NamedTuple):
+    """A group, or `flags` as a list.
+
+    Attributes:
+        key: all that its children inherit is here.
+        children: a copy, because a program may modify the document that its client gave it.
+    """
+
+    key: _Key
+    children: dict[str, Value]
+
+
+class _SegmentUse(NamedTuple):
+    """A segment that a flag names. `path` is None if it does not exist."""
+
+    name: str
+    path: Path | None
+    is_listed: bool
+
+
+class KeyTree:
+    """The keys of one document.
+
+    Attributes:
+        flags: each key that has a name, valid or not.
+        changed: the paths at which `flags` differs from that of the earlier tree.
+        segments: those that a flag names, even as `{"staff": false}`.
+        listed_segments: those that are in some flag's audience.
+        user_lists: the segments that have `users`, which are private even if unused.
+    """
+
+    def __init__(self, document: dict[str, Value], before: "KeyTree | None") -> None:
+        self.document = document
+        self.changed: list[Path] = []
+        self.rules: Rules = rules_of(document)
+        self.flags: dict[Path, ExportedFlag] = {}
+        self.segments: dict[Path, Audience] = {}
+        self.listed_segments: frozenset[Path] = frozenset()
+        self.user_lists: set[Path] = set()
+        self._parents: dict[Path, _Parent] = {}
+        self._group_values: dict[Path, dict[str, Value]] = {}
+        self._uses: dict[Path, tuple[_SegmentUse, ...]] = {}  # of each flag that names segments
+        self._visited: dict[Path, _Key | None] = {}  # None for a key that is gone
+        self._changed_segments: set[str] = set()
+        if before is not None:
+            self._inherit(before)
+        self._visit((), _Key(None, GROUP, document, is_in_user_list=False))
+        if before is not None and before.rules is not self.rules:
+            self._revisit(path for path, flag in self.flags.items() if flag.kind is FLAGD)
+        self._revisit(self.flags_naming(self._changed_segments))
+        toggled_segments = self._update_segments()
+        self._update_leaves()
+        self._update_groups([*self._visited, *toggled_segments])
+        self._visited = {}
+
+    def _inherit(self, before: "KeyTree") -> None:
+        if is_same(before.rules.shared, self.rules.shared):
+            self.rules = before.rules
+        self.flags = before.flags.copy()
+        self.segments = before.segments
+        self.listed_segments = before.listed_segments
+        self.user_lists = before.user_lists.copy()
+        self._parents = before._parents.copy()
+        self._group_values = before._group_values.copy()
+        self._uses = before._uses.copy()
+
+    def flags_naming(self, segment_names: set[str]) -> list[Path]:
+        """Return the flags that name any of these segments, in whichever `segments` they would find it."""
+        if not segment_names:
+            return []
+        return [path for path, uses in self._uses.items() for use in uses if use.name in segment_names]
+
+    # Finding what has changed -----------------------------------------------------------------------------------------
+
+    def _visit(self, path: Path, key: _Key | None) -> None:
+        """Record a key that is new, changed or gone, and do the same for those below it."""
+        self._visited[path] = key
+        old = self._parents.pop(path, None)
+        if old is not None:
+            self.user_lists.discard(path)
+        if key is not None and (key.kind is GROUP or path == ("flags",)):
+            self._visit_children(path, key, old)
+        elif old is not None:
+            self._note_segments(old.children, {})
+            for step in old.children:
+                self._visit((*path, step), None)
+
+    def _visit_children(self, path: Path, key: _Key, old: _Parent | None) -> None:
+        children = _children_of(key.item)
+        self._parents[path] = _Parent(key, children)
+        if key.is_in_user_list and is_segment_with_users(key.item, path):
+            self.user_lists.add(path)
+        old_children = {} if old is None else old.children
+        self._note_segments(old_children, children)
+        steps: Iterable[str] = replaced_keys(old_children, children)
+        if old is not None and not _pass_on_the_same(old.key, key):
+            steps = old_children | children
+        for step in steps:
+            child_path = (*path, step)
+            self._visit(child_path, _child(key, child_path, children[step]) if step in children else None)
+
+    def _note_segments(self, old_children: dict[str, Value], children: dict[str, Value]) -> None:
+        self._changed_segments.update(changed_segment_names(old_children.get("segments"), children.get("segments")))
+
+    def _revisit(self, paths: Iterable[Path]) -> None:
+        """Record flags that are unchanged themselves, but refer to something that has changed."""
+        for path in paths:
+            if path not in self._visited:
+                parent = self._parents[path[:-1]]
+                self._visited[path] = _child(parent.key, path, parent.children[path[-1]])
+
+    # Updating what depends on it --------------------------------------------------------------------------------------
+
+    def _update_segments(self) -> set[Path]:
+        """Look up the segments of the visited flags. Return those that have gained a first use or lost the last."""
+        have_uses_changed = False
+        for path, key in self._visited.items():
+            uses = self._uses_of(path, key.item) if key is not None and key.kind is AUDIENCE else ()
+            if uses == self._uses.get(path, ()):
+                continue
+            have_uses_changed = True
+            if uses:
+                self._uses[path] = uses
+            else:
+                del self._uses[path]
+        old_segments = self.segments
+        used: Iterable[Path] = old_segments
+        if have_uses_changed:
+            distinct_uses = set().union(*self._uses.values())
+            used = {use.path for use in distinct_uses if use.path}
+            self.listed_segments = frozenset(use.path for use in distinct_uses if use.path and use.is_listed)
+        elif not self._changed_segments:
+            return set()
+        self.segments = {path: self._segment(path, old_segments.get(path)) for path in used}
+        return old_segments.keys() ^ self.segments.keys()
+
+    def _uses_of(self, path: Path, flag: Mapping[str, Value]) -> tuple[_SegmentUse, ...]:
+        uses = []
+        for name, is_listed in segments_named_by(flag).items():
+            uses.append(_SegmentUse(name, segment_path(self.document, path, name), is_listed))
+        return tuple(uses)
+
+    def _segment(self, path: Path, old: Audience | None) -> Audience:
+        if old is not None and path[-1] not in self._changed_segments:
+            return old
+        source = find(self.document, path)
+        if old is not None and is_same(old.entries, source):
+            return old
+        return Audience(source, name_of(path))
+
+    def _update_leaves(self) -> None:
+        for path, key in self._visited.items():
+            if key is None or key.name is None:
+                self._put(path, None)
+            elif key.kind is not GROUP:
+                self._put(path, self._leaf(key.name, path, key))
+
+    def _leaf(self, name: str, path: Path, key: _Key) -> ExportedFlag:
+        item = key.item
+        segments = {}
+        for use in self._uses.get(path, ()):
+            if use.path and use.is_listed:
+                segments[use.name] = self.segments[use.path]
+        old = self.flags.get(path)
+        if old is not None and _is_made_from(old, key):
+            has_same_rules = key.kind is not FLAGD or old.rules is self.rules
+            if has_same_rules and (old.audience is None or old.audience.segments == segments):
+                return old
+        flag = ExportedFlag(name, path, key.kind, item, is_in_user_list=key.is_in_user_list)
+        if key.kind is AUDIENCE:
+            flag.enabled = item.get("enabled") is True
+            flag.audience = FlagAudience(item, name, segments)
+        elif key.kind is FLAGD:
+            self._read_rules(flag)
+        return flag
+
+    def _read_rules(self, flag: ExportedFlag) -> None:
+        flag.rules = self.rules
+        flag.flag_set = labels(flag.source.get("metadata")).get("flagSetId")
+        flag.fault = next(faults_of(flag.source, self.rules), "")
+        if not flag.fault:
+            flag.exceeded_limit = exceeded_limit(flag.source, self.rules)
+        if flag.exceeded_limit and constant_when_off(flag.source) is None:
+            flag.fault = flag.exceeded_limit
+
+    def _update_groups(self, changed_paths: list[Path]) -> None:
+        """Update the groups at and above these paths, the deepest first."""
+        changed_steps: dict[Path, set[str]] = {}
+        for path in changed_paths:
+            if path in self._parents and self._parents[path].key.kind is GROUP:
+                changed_steps.setdefault(path, set())
+            else:
+                self._group_values.pop(path, None)
+            for end in reversed(range(len(path))):
+                steps = changed_steps.setdefault(path[:end], set())
+                if path[end] in steps:
+                    break
+                steps.add(path[end])
+        for path in sorted(changed_steps, key=len, reverse=True):
+            parent = self._parents.get(path)
+            if path and parent is not None and parent.key.kind is GROUP:
+                self._update_group(path, parent, changed_steps[path])
+
+    def _update_group(self, path: Path, group: _Parent, changed_steps: set[str]) -> None:
+        value = self._group_values.get(path, {}).copy()
+        for step in changed_steps:
+            child_path = (*path, step)
+            child = group.children.get(step, ABSENT)
+            if child is ABSENT or self._is_private(child_path, child):
+                value.pop(step, None)
+            else:
+                value[step] = self._group_values.get(child_path, child)
+        self._group_values[path] = value
+        key = group.key
+        old = self.flags.get(path)
+        if key.name is None or (old is not None and _is_made_from(old, key) and is_same(old.value, value)):
+            return
+        flag = ExportedFlag(key.name, path, GROUP, key.item, is_in_user_list=key.is_in_user_list)
+        flag.value = value
+        self._put(path, flag)
+
+    def _is_private(self, path: Path, item: Value) -> bool:
+        """Return whether the value of a group omits this key, because it may name users."""
+        if not isinstance(item, dict | list):
+            return False
+        return path in self.segments or path in self.user_lists or kind_of(item, path) is AUDIENCE
+
+    def _put(self, path: Path, flag: ExportedFlag | None) -> None:
+        if flag is self.flags.get(path):
+            return
+        self.changed.append(path)
+        if flag is None:
+            del self.flags[path]
+        else:
+            self.flags[path] = flag
+
+
+def _children_of(item: Value) -> dict[str, Value]:
+    if isinstance(item, dict):
+        return item.copy()
+    return {step: flag for step, _, flag in entries_of_flags(item)}
+
+
+def _child(parent: _Key, path: Path, item: Any) -> _Key:
+    kind = kind_of(item, path)
+    is_in_user_list = parent.is_in_user_list or (kind is GROUP and is_segment_with_users(item, path))
+    return _Key(_child_name(parent, path, item), kind, item, is_in_user_list)
+
+
+def _child_name(parent: _Key, path: Path, item: Any) -> str | None:
+    if isinstance(parent.item, list):
+        return str(item["key"])
+    depth = len(path) - 1 if is_entry(path) else len(path)
+    if depth == 1:
+        return path[-1]
+    if parent.name is None or depth > PATH_DEPTH_MAX:
+        return None
+    name = f"{parent.name}.{path[-1]}"
+    return name if len(name) <= PATH_LENGTH_MAX else None
+
+
+def _pass_on_the_same(old: _Key, new: _Key) -> bool:
+    """Return whether two versions of a parent make the same of an unchanged child."""
+    return old.name == new.name and old.kind is new.kind and old.is_in_user_list == new.is_in_user_list
+
+
+def _is_made_from(flag: ExportedFlag, key: _Key) -> bool:
+    return flag.name == key.name and flag.is_in_user_list == key.is_in_user_list and is_same(flag.source, key.item)
+
+
+def replaced_keys(old: Mapping[K, object], new: Mapping[K, object]) -> list[K]:
+    """Return the keys that only one mapping has, or whose values are different objects, even if those are equal."""
+    if not old:
+        return [*new]
+    keys = [*compress(new, map(is_not, new.values(), map(old.get, new, repeat(ABSENT))))]
+    added_count = sum(key not in old for key in keys)
+    if len(old) + added_count > len(new):
+        keys += filterfalse(new.__contains__, old)
+    return keys
+
+
+def is_version_of(document: Value, earlier: dict[str, Value]) -> bool:
+    """Return whether a document has most top-level keys of an earlier one. If not, starting afresh is faster."""
+    return isinstance(document, dict) and 2 * sum(map(document.__contains__, earlier)) > len(earlier)
+
+
+def changed_segment_names(old: Value, new: Value) -> list[str]:
+    """Return the names that may mean another segment after a key `segments` has changed from `old` to `new`."""
+    if old is new:
+        return []
+    return replaced_keys(_by_step(old), _by_step(new))
+
+
+def _by_step(item: Value) -> dict[str, Value]:
+    if isinstance(item, list):
+        return {str(index): element for index, element in enumerate(item)}
+    return item if isinstance(item, dict) else {}
+
+
+def rules_of(document: Value) -> Rules:
+    shared = find(document, ("$evaluators",))
+    return Rules(shared if isinstance(shared, dict) else {})
