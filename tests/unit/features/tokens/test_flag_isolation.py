@@ -185,7 +185,8 @@ class NameTests(SynchronousTestCase):
 
 
 def by_ofrep(node, *prefixes):
-    flags = node.call(READER, f"POST {FLAGS}", {"context": {"targetingKey": "ann", **ANN}}).json["flags"]
+    response = node.call(READER, f"POST {FLAGS}", {"context": {"targetingKey": "ann", **ANN}}).json
+    flags = response.get("flags", [])  # it is an error once the owner of `flags` has made that a boolean
     return {flag["key"]: flag.get("value") for flag in flags if flag["key"].partition(".")[0] in prefixes}
 
 
