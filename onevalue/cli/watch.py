@@ -234,7 +234,7 @@ def states(
                 was_connected = True
                 if follower.has_state:
                     streaming(event.url, member_of(follower.receipts.stream_id) if follower.receipts else "")
-                yield from event.readings
+                yield from map(Reading.copied, event.readings)  # a copy has sorted keys, unlike a patched value
                 ignored = ignored + 1 if event.trouble else 0
                 if ignored == 2:  # a node that merely lagged would have caught up by its next message
                     log(f"{event.trouble}")

@@ -2,7 +2,7 @@
 
     from onevalue.client import Client
 
-`Client` and `Watched` are imported lazily, so that the CLI starts without Twisted.
+`Client` and `Watched`, the public name of `TwistedWatch`, are imported lazily, so that the CLI starts without Twisted.
 """
 
 from typing import TYPE_CHECKING
@@ -22,7 +22,7 @@ from onevalue.common.errors import (
 
 if TYPE_CHECKING:
     from onevalue.client.api import Client
-    from onevalue.client.watched_value import Watched
+    from onevalue.client.watched_value import TwistedWatch as Watched
 
 __all__ = [
     "Client",
@@ -43,6 +43,6 @@ __all__ = [
 def __getattr__(name: str) -> object:
     if name not in {"Client", "Watched"}:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from onevalue.client import api  # noqa: PLC0415  # Twisted is slow to import
+    from onevalue.client import api, watched_value  # noqa: PLC0415  # Twisted is slow to import
 
-    return getattr(api, name)
+    return api.Client if name == "Client" else watched_value.TwistedWatch

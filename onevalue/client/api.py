@@ -37,7 +37,7 @@ from onevalue.client.failover import Lost, NotSent, Outcome, Plan, Request
 from onevalue.client.nodes import program_name, program_selector
 from onevalue.client.responses import RESPONSE_SIZE_MAX, HostIdentity, Reading, Response, reading, refusal
 from onevalue.client.tls import Endpoints
-from onevalue.client.watched_value import Watched
+from onevalue.client.watched_value import TwistedWatch
 from onevalue.client.write_request import plan_write
 from onevalue.common.deferreds import InFlight
 from onevalue.common.errors import RemoteProtocolError, UnreachableError
@@ -90,7 +90,7 @@ class Client:
         self._agent = Agent.usingEndpointFactory(reactor, endpoints, QuietPool(reactor, persistent=False))
         self._cooperator = Cooperator(scheduler=lambda call: reactor.callLater(0, call))  # not the global reactor
         self._in_flight = InFlight()
-        self._watched: list[Watched] = []
+        self._watched: list[TwistedWatch] = []
         self._identity = HostIdentity()
         self._stopped = False
 
@@ -137,7 +137,7 @@ class Client:
         """
         return self._track(self._write("PATCH", dict(changes), if_match, ack, timeout_s, author, message))
 
-    def watch(self, *, name: str | None = None, select: str | None = None) -> Watched:
+    def watch(self, *, name: str | None = None, select: str | None = None) -> TwistedWatch:
         """Return an in-memory copy of the value, which is updated until the copy or this client is stopped.
 
         The arguments are as for `onevalue.Nodes.watch`.
@@ -147,7 +147,9 @@ class Client:
         name = name or program_name()
         select = program_selector(select)
         send = partial(self._exchange, time_s=self._timeout_s)
-        watched = Watched(self._reactor, self._urls, self._open_stream, self._rng, self._identity, name, send, select)
+        watched = TwistedWatch(
+            self._reactor, self._urls, self._open_stream, self._rng, self._identity, name, send, select
+        )
         self._watched.append(watched)
         return watched
 
@@ -161,11 +163,11 @@ class Client:
 
     async def _get(self) -> Reading:
         result = await self._execute(failover.read(self._urls), Request("GET", "/v1/value"), self._timeout_s)
-        return self._identity.read(reading(result))
+        return self._identity.read(reading(result)).copied()
 
     async def _write(self, *arguments: Any) -> Reading:
         plan, request, more_s = plan_write(self._urls, *arguments)
-        return reading(await self._execute(plan, request, self._timeout_s + more_s))
+        return reading(await self._execute(plan, request, self._timeout_s + more_s)).copied()
 
     def _track(self, work: Coroutine[Deferred[Any], Any, _T]) -> Deferred[_T]:
         """Start a coroutine, and return a Deferred that either the caller or `stop` may cancel."""

@@ -13,12 +13,13 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from onevalue.client.held_state import Held
-from onevalue.client.responses import decode, reading_of
+from onevalue.client.patching import whole_reading
+from onevalue.client.responses import decode
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.document.values import canonical, tag_of
+from onevalue.document.values import canonical, object_text, tag_of
 from onevalue.store.crdt.registers import patch_from_json, patch_to_json
 
 FORMAT = 1
@@ -62,12 +63,13 @@ class CacheFile:
         self.path = Path(os.path.abspath(os.path.expanduser(directory))) / name  # noqa: PTH100, PTH111  # these never raise
         self.foreign_tag = ""
         self._saved: Held | None = None
+        self._saved_data = b""  # the content of a file with `_saved`
         self._failure = ""
 
     def load(self) -> Saved | None:
         """Return the saved state. Return None if there is none, with a warning unless the directory is simply new."""
         try:
-            return self._read()
+            return self._parse(*self._read())
         except FileNotFoundError:
             self._warn_of_other_files()
         except OSError as error:
@@ -91,34 +93,48 @@ class CacheFile:
 
     def _save(self, held: Held, current_at: float | None) -> None:
         is_news = self._saved is None or self._saved.reading is not held.reading
-        try:
-            saved = self._read()
-        except (OSError, UnusableFileError):
-            saved = None
+        data = self._encode(held)
+        saved = self._current_content(held, data)
         if saved is None:
-            self._write(held, current_at)
+            self._write(data, current_at)
         elif _is_same(saved.held, held):
             if current_at is None:
                 os.utime(self.path)
         elif saved.held.reading.tag == self.foreign_tag or _may_replace(saved, held, current_at, is_news=is_news):
-            self._write(held, current_at)
+            self._write(data, current_at)
         self._saved = held
+        self._saved_data = data
 
-    def _read(self) -> Saved:
+    def _current_content(self, held: Held, held_data: bytes) -> Saved | None:
+        """Return what the file has. That is usually this state or the last one, and then needs no parsing."""
+        try:
+            data, current_at = self._read()
+            if data == held_data:
+                return Saved(held, current_at)
+            if data == self._saved_data and self._saved is not None:
+                return Saved(self._saved, current_at)
+            return self._parse(data, current_at)
+        except (OSError, UnusableFileError):
+            return None
+
+    def _read(self) -> tuple[bytes, float]:
+        """Return the file's content, and its modification time."""
         descriptor = os.open(self.path, os.O_RDONLY | getattr(os, "O_NONBLOCK", 0) | getattr(os, "O_BINARY", 0))
         try:
             status = os.fstat(descriptor)
             _require_private(status)
             with os.fdopen(descriptor, "rb", closefd=False) as file:
-                data = file.read(FILE_SIZE_MAX)
+                return file.read(min(status.st_size, FILE_SIZE_MAX)), status.st_mtime
         finally:
             os.close(descriptor)
+
+    def _parse(self, data: bytes, current_at: float) -> Saved:
         try:
-            return self._parse(data, status.st_mtime)
+            return self._decode(data, current_at)
         except _MALFORMED:
             raise UnusableFileError("it is damaged: it is not valid JSON, or a field is missing or invalid") from None
 
-    def _parse(self, data: bytes, current_at: float) -> Saved:
+    def _decode(self, data: bytes, current_at: float) -> Saved:
         fields = decode(data)
         if fields["format"] != FORMAT:
             raise UnusableFileError("another release of OneValue wrote it")
@@ -126,25 +142,30 @@ class CacheFile:
             raise UnusableFileError("it was edited or damaged: its checksum does not match")
         if fields["urls"] != self._urls:
             raise UnusableFileError(f"it was saved for other URLs ({', '.join(fields['urls'])})")
-        reading = reading_of(fields["state"])
+        reading = whole_reading(fields["state"])
         hidden = patch_from_json(fields["hidden"])
         cluster_name = fields.get("cluster_name", "")  # release 0.5 saves none
         if time.time() - current_at > CURRENT_FOR_S:
             return Saved(Held(reading, cluster_name=cluster_name, is_cached=True, is_outdated=True), current_at)
         return Saved(Held(reading, fields["cursor"], hidden, cluster_name, is_cached=True), current_at)
 
-    def _write(self, held: Held, current_at: float | None) -> None:
-        _require_no_takeover(self.path)
-        fields: dict[str, Any] = {
-            "format": FORMAT,
-            "urls": self._urls,
-            "host": "",  # release 0.5 requires this field
-            "cluster_name": held.cluster_name,
-            "state": dict(held.reading.document),
-            "cursor": dict(held.cursor),
-            "hidden": patch_to_json(held.hidden),
+    def _encode(self, held: Held) -> bytes:
+        """Return the canonical JSON of a file, without serializing the value again."""
+        facts = {name: canonical(fact) for name, fact in held.reading.document.items() if name != "value"}
+        fields = {
+            "format": canonical(FORMAT),
+            "urls": canonical([*self._urls]),
+            "host": canonical(""),  # release 0.5 requires this field
+            "cluster_name": canonical(held.cluster_name),
+            "state": object_text({**facts, "value": held.reading.state.text}),
+            "cursor": canonical(dict(held.cursor)),
+            "hidden": canonical(patch_to_json(held.hidden)),
         }
-        data = canonical({**fields, "checksum": tag_of(canonical(fields))})
+        checked = object_text(fields)
+        return b'{"checksum":%b,' % canonical(tag_of(checked)) + checked[1:]
+
+    def _write(self, data: bytes, current_at: float | None) -> None:
+        _require_no_takeover(self.path)
         directory = self.path.parent
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         descriptor, temporary = tempfile.mkstemp(".tmp", f".{self.path.name}.", directory)

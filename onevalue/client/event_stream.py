@@ -8,9 +8,10 @@ from typing import Any
 
 from onevalue.client.failover import Request
 from onevalue.client.held_state import ForeignState, Held, changed_cursor, foreign_state, kept_keys, supersedes, updated
+from onevalue.client.patching import WrongPatchError, patched_reading, whole_reading
 from onevalue.client.receipts import Receipts
 from onevalue.client.replica import Replica, place_of, quoted
-from onevalue.client.responses import HostIdentity, Reading, decode, reading_of
+from onevalue.client.responses import HostIdentity, Reading, decode
 from onevalue.client.sse import EventParser, ServerSentEvent
 from onevalue.common.errors import InvalidResponseError
 from onevalue.document.diffs import clipped
@@ -29,6 +30,7 @@ SILENCE_MAX_S = 45.0  # the idle timeout of a stream that does not announce its 
 SILENT_HEARTBEATS_MAX = 2.4  # the idle timeout of any other stream, in heartbeat intervals
 CURSOR_HEADER_SIZE_MAX = 4096  # A longer cursor is sent as a request body. Proxies often limit headers to 8 KiB.
 KEPT_KEYS_NAMED_MAX = 5
+WRONG_PATCHES_MAX = 2  # after this many in a row, the next stream asks for whole states
 
 CATCH_UP_TIME_MAX_S = 600.0
 """How long a program remembers writes that its member lacks, once their values agree.
@@ -61,6 +63,7 @@ class _Stream:
     cursor: Mapping[str, Value] = field(default_factory=dict)
     hidden: Patch = field(default_factory=dict)
     is_followed: bool = False
+    has_wrong_patch: bool = False
     agrees_since_s: float = math.inf
     place: Place | None = None
 
@@ -105,6 +108,8 @@ class StateFollower:
         self._process = process
         self._place = place
         self._replica = replica
+        self._returned = self.reading  # the last reading that the caller has got
+        self._wrong_patches = 0  # since the last right one
         self._stream = _Stream()
 
     @property
@@ -119,6 +124,8 @@ class StateFollower:
     @property
     def retry_s(self) -> float:
         """The reconnection delay that the last stream requested, or 0."""
+        if self._stream.has_wrong_patch:
+            return 0.0
         return (self._stream.parser.retry_ms or 0) / 1000
 
     def requests(self, path: str = EVENTS) -> list[Request]:
@@ -127,6 +134,8 @@ class StateFollower:
         The second exists only for a long cursor, because release 0.4 does not accept a body.
         """
         headers = {"Accept": "text/event-stream", "Cache-Control": "no-cache"}
+        if self._wrong_patches < WRONG_PATCHES_MAX:
+            headers["OneValue-Patches"] = "true"
         if self._program is not None:
             headers["OneValue-Program"] = quoted(self._program[:64])
             if self._process:
@@ -152,6 +161,8 @@ class StateFollower:
 
     def begin(self) -> None:
         """Start a new stream."""
+        if self._wrong_patches >= WRONG_PATCHES_MAX:
+            self._wrong_patches = 0
         self._stream = _Stream()
         self.trouble = None
         self.has_state = False
@@ -164,18 +175,25 @@ class StateFollower:
         The held reading is returned again if the program's place changes.
 
         Raises:
-            RemoteProtocolError: the stream is invalid. The caller must close it.
+            RemoteProtocolError: the stream is invalid. The caller must close it. The next stream returns any reading
+                that `data` had before the error.
         """
         readings: list[Reading] = []
         for event in self._stream.parser.receive(data):
-            before = self.reading
             try:
                 self._handle(event, now_s)
+            except WrongPatchError:
+                self._wrong_patches += 1
+                self._stream.has_wrong_patch = True
+                raise
             except _MALFORMED:
                 raise InvalidResponseError(f"invalid response: a malformed {event.kind} event") from None
             has_moved = self._take_place()
-            if self.reading is not None and (has_moved or self.reading is not before):
+            last = readings[-1] if readings else self._returned
+            if self.reading is not None and self.has_state and (has_moved or self.reading is not last):
                 readings.append(self.reading)
+        if readings:
+            self._returned = readings[-1]
         return readings
 
     def _take_place(self) -> bool:
@@ -207,11 +225,17 @@ class StateFollower:
             case "probe" if self.receipts is not None:
                 self.receipts.repeat()
             case "message":
-                stream.reading = reading_of(decode(event.data), event.last_id)
-                if not stream.has_cursors:
-                    self._take_if_newer(Held(stream.reading))
+                self._state_received(whole_reading(decode(event.data), event.last_id, stream.reading or self.reading))
+            case "patch":
+                self._state_received(patched_reading(decode(event.data), stream.reading or self.reading))
+                self._wrong_patches = 0
             case "cursor":
                 self._cursor_received(decode(event.data), now_s)
+
+    def _state_received(self, reading: Reading) -> None:
+        self._stream.reading = reading
+        if not self._stream.has_cursors:
+            self._take_if_newer(Held(reading))
 
     def _cursor_received(self, fields: Mapping[str, Any], now_s: float) -> None:
         stream = self._stream

@@ -3,8 +3,8 @@
 import json
 import math
 from collections.abc import Mapping
-from dataclasses import dataclass, field
-from typing import Any, NoReturn, TypeAlias
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
 
 from onevalue.common.errors import (
     ClientError,
@@ -63,7 +63,8 @@ class Reading:
     @property
     def generation(self) -> int:
         """The state's generation, which each write increments."""
-        return self.state.generation
+        state: State = vars(self).get("_original_state") or self.state
+        return state.generation
 
     def on(self, host: str) -> "Reading":
         """Return the state as programs on `host` see it, which differs only during a rollout."""
@@ -85,9 +86,27 @@ class Reading:
         return self if seen is self.state else self._with(seen, self.tag)
 
     def copied(self) -> "Reading":
-        """Return the same reading with a value of its own, which a caller may modify."""
-        text = self.state.text
-        return self._with(self.state.with_value(json.loads(text), text), self.tag)
+        """Return the same reading with a value of its own, which a caller may modify.
+
+        Only such readings may reach users, because documents share their parts (document/sharing.py). The value is
+        copied when `state` or `document` is first read, so a program that only checks flags never pays for that.
+        """
+        copy = object.__new__(Reading)
+        original_state = replace(self.state)  # without its cached JSON, of which 64 waiting readings would hold 64 MB
+        vars(copy).update(tag=self.tag, _original_state=original_state, _original_document=self.document)
+        return copy
+
+    if not TYPE_CHECKING:  # or else type checkers would accept any attribute
+
+        def __getattr__(self, name: str) -> object:
+            fields = vars(self)
+            if name not in {"state", "document"} or "_original_state" not in fields:
+                raise AttributeError(f"'Reading' object has no attribute {name!r}")
+            if "state" not in fields:
+                original = fields["_original_state"]
+                fields.setdefault("state", original.with_value(json.loads(original.text), original.text))  # atomic
+            fields.setdefault("document", {**fields["_original_document"], "value": fields["state"].whole})
+            return fields[name]
 
     def _with(self, state: State, tag: str) -> "Reading":
         return Reading(state, tag, {**self.document, "value": state.whole, "tag": tag})

@@ -7,8 +7,11 @@ import re
 from dataclasses import dataclass
 
 from onevalue.common.errors import InvalidResponseError
+from onevalue.document.values import WHOLE_SIZE_MAX
 
-EVENT_SIZE_MAX = 8 * 1024 * 1024  # maximum size of a line, and of an event's data, in bytes
+EVENT_SIZE_MAX = 4 * WHOLE_SIZE_MAX
+"""The most bytes of a line, and of an event's data. A `cursor` event can hold a value, and its overrides four times."""
+
 _LINE_END = re.compile(rb"\r\n|\r|\n")
 _BOM = b"\xef\xbb\xbf"
 

@@ -28,8 +28,11 @@ CACHED_WAIT_MAX_S = 3.0  # how long the first read waits for a node if the cache
 RESTART_PAUSE_S = 2.0  # the pause after an internal error
 FLUSH_TIME_MAX_S = 1.0  # how long an exiting process waits for its cache file
 
+SAVED_BYTES_PER_S = 4 * 1024 * 1024
+"""After saving a state, a process pauses as if its disk were this slow. It then saves only the newest state."""
+
 OBSERVED_STATES_MAX = 64
-"""The states that may wait for slow observers, each with up to 128 KiB of JSON. The oldest are skipped."""
+"""The states that may wait for slow observers. The oldest are skipped."""
 
 _LOG = logging.getLogger("onevalue")
 
@@ -59,7 +62,8 @@ class Copy:
     Attributes:
         reading: the state as this program sees it. Callers get this one, and may modify its value.
         document: the same value for evaluating flags, which no caller can reach.
-        change: the last reading that changed the value.
+        text: the canonical JSON of `document`.
+        change, change_text: the last reading that changed the value, and that value's JSON.
         is_cached: whether the state comes from the cache file, and no node has confirmed it.
         received_s: when a node last sent anything, by the monotonic clock.
         current_at: the Unix time at which the state was last known to be current.
@@ -68,13 +72,17 @@ class Copy:
     held: Held | None = None
     reading: Reading | None = None
     document: Value = None
+    text: bytes = b""
     change: Reading | None = None
+    change_text: bytes = b""
     is_cached: bool = False
     received_s: float = -math.inf
     current_at: float = -math.inf
 
     def showing(self, held: Held, reading: Reading, *, is_cached: bool) -> "Copy":
-        return replace(self, held=held, reading=reading.copied(), document=reading.value, is_cached=is_cached)
+        text = reading.state.text
+        copied = reading.copied()
+        return replace(self, held=held, reading=copied, document=reading.value, text=text, is_cached=is_cached)
 
 
 class Updater:
@@ -98,6 +106,7 @@ class Updater:
         self._wait_until_s = time.monotonic() + setup.nodes.timeout_s
         self._observing = Worker(OBSERVED_STATES_MAX)
         self._saving = Worker(waiting_max=1)
+        self._is_flushing = threading.Event()
         self._saved: Held | None = None
         self._saved_s = -math.inf
         self._failures: dict[str, str] = {}  # the reason for each URL that has failed since the last state
@@ -143,6 +152,7 @@ class Updater:
         self._known.set()
 
     def flush(self) -> None:
+        self._is_flushing.set()
         self._saving.wait_until_idle(FLUSH_TIME_MAX_S)
 
     def _run(self) -> None:
@@ -159,6 +169,7 @@ class Updater:
         finally:
             self._has_ended = True
             self._known.set()
+            self._is_flushing.set()
             self._observing.close()
             self._saving.close()
 
@@ -246,6 +257,7 @@ class Updater:
     def _write_cache(self, cache: CacheFile, held: Held, current_at: float | None) -> None:
         cache.save(held, current_at)
         self._known.set()
+        self._is_flushing.wait(len(held.reading.state.text) / SAVED_BYTES_PER_S)
 
     def _failed(self, event: Disconnected) -> None:
         self._failures[event.url] = _reason_with_advice(event)
@@ -283,10 +295,10 @@ class Updater:
     def _show(self, copy: Copy) -> None:
         """Make a copy current, and notify observers and iterators if its value differs from the last that they got."""
         reading = copy.reading
-        if reading is None or (copy.change is not None and copy.change.state.text == reading.state.text):
+        if reading is None or copy.change_text == copy.text:
             self.copy = copy
             return
-        self.copy = replace(copy, change=reading)
+        self.copy = replace(copy, change=reading, change_text=copy.text)
         self._setup.wakers.send()
         if self._setup.observers:
             self._observing.submit(partial(self._notify, list(self._setup.observers), reading))

@@ -25,6 +25,7 @@ from onevalue.client.flags import FlagReader
 from onevalue.client.reconnection import JitteredBackoff
 from onevalue.client.replica import Replica
 from onevalue.client.responses import HostIdentity, Reading
+from onevalue.common.caching import cached_property
 from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.signals import Signal
@@ -38,7 +39,7 @@ class OpenStream(typing.Protocol):
     def __call__(self, url: str, requests: Sequence[Request]) -> Coroutine[Any, Any, IResponse]: ...
 
 
-class Watched(FlagReader):
+class TwistedWatch(FlagReader):
     """The newest value of each key, updated until `stop` is called.
 
     No key goes back to an older value, even after failover to a lagging node. A rebuilt cluster is followed from its
@@ -53,7 +54,6 @@ class Watched(FlagReader):
         select: the keys that the program uses; None for all.
 
     Attributes:
-        value: the value, which all callers share; None until the first state arrives (see `ready`).
         generation: the state's generation; None before the first state.
         tag: the state's tag, for `if_match`; None before the first state.
         reading: the full state; None before the first state.
@@ -74,7 +74,6 @@ class Watched(FlagReader):
         select: str | None = None,
     ) -> None:
         super().__init__(select)
-        self.value: Value = None
         self.generation: int | None = None
         self.tag: str | None = None
         self.reading: Reading | None = None
@@ -82,6 +81,7 @@ class Watched(FlagReader):
         self._reactor = reactor
         self._urls = list(urls)
         self._flags_document: Value = None  # the value again, where no caller can modify it
+        self._text = b""  # its canonical JSON
         self._failed_urls: set[str] = set()
         self._has_warned = False
         self._open_stream = open_stream
@@ -102,6 +102,11 @@ class Watched(FlagReader):
         loop.addErrback(lambda failure: self._log.failure("the watch stopped unexpectedly", failure))
         self._loop = loop
         loop.addCallback(self._finish)
+
+    @cached_property
+    def value(self) -> Value:
+        """The value, which all callers share; None until the first state arrives (see `ready`)."""
+        return None if self.reading is None else self.reading.value
 
     @property
     def staleness_s(self) -> float:
@@ -216,14 +221,15 @@ class Watched(FlagReader):
         return follower.silence_max_s
 
     def _show(self, private: Reading) -> None:
-        before = self.reading
+        has_changed = private.state.text != self._text
         reading = private.copied()
         self._flags_document = private.value
+        self._text = private.state.text
         self.reading = reading
-        self.value = reading.value
+        vars(self).pop("value", None)
         self.generation = reading.generation
         self.tag = reading.tag
-        if before is None or before.state.text != reading.state.text:
+        if has_changed:
             self._observers.send(reading)
             self._waiting.fire(reading)
 

@@ -16,17 +16,17 @@ from onevalue.document.values import Value, canonical, object_text
 from onevalue.store.crdt.cursor import Cursor, update_for
 from onevalue.store.crdt.registers import EMPTY_OBJECT, Patch, is_within, patch_to_json
 from onevalue.store.crdt.stamps import Timer
-from onevalue.store.state import context_of
 from onevalue.web.event_stream import EventStream, named_event
 from onevalue.web.responses import ProblemError
 from onevalue.web.server.request import LimitedRequest
-from onevalue.web.state_events import Snapshot, StateTopic
+from onevalue.web.state_events import Sent, Snapshot, StateTopic
 
 CURSORS_SIZE_MAX: Final = 16 * 1024 * 1024
 """Bytes of JSON for the distinct cursors that streams hold because this node lacks some of their writes."""
 
 SMALL_CURSOR_SIZE: Final = 4096  # a cursor up to this size is always accepted, so that large ones cannot block it
-RESULTS_CACHED_MAX: Final = 32
+CURSOR_SIZE_MAX: Final = 512 * 1024  # a longer cursor counts as unreadable
+PARSED_CACHED_MAX: Final = 32
 
 
 @dataclass(frozen=True)
@@ -47,9 +47,7 @@ class Cursors:
         self.wall_clock = wall_clock
         self._cluster_name = cluster_name
         self._reaches_all_during = lru_cache(1)(lambda _second: reaches_all())
-        self.member_fields = lru_cache(RESULTS_CACHED_MAX)(_member_fields)
-        self.update = lru_cache(RESULTS_CACHED_MAX)(self._update)
-        self._parse = lru_cache(RESULTS_CACHED_MAX)(_parse)
+        self._parse = lru_cache(PARSED_CACHED_MAX)(_parse)
         self._held: WeakValueDictionary[bytes, _Lease] = WeakValueDictionary()
 
     def announcement(self, heartbeat_s: float) -> bytes:
@@ -69,7 +67,7 @@ class Cursors:
         text = request.content.read() if request.method == b"POST" else request.getHeader(b"OneValue-Cursor")
         if text is None:
             return None
-        cursor = self._parse(text)
+        cursor = self._parse(text) if len(text) <= CURSOR_SIZE_MAX else None
         if cursor is None:
             return CursorEvents(self, states, None)
         member = states.snapshot.cursor
@@ -93,19 +91,6 @@ class Cursors:
         if len(cursor.text) + sum(map(len, self._held)) > CURSORS_SIZE_MAX:
             raise ProblemError(503, "too many programs are ahead of this node; try another node, or retry later")
 
-    def _update(self, cursor: Cursor, snapshot: Snapshot, expired: frozenset[Timer]) -> tuple[Cursor, bytes]:
-        """Return a program's next cursor, and the event's `update` field."""
-        update = update_for(cursor, snapshot.state, expired)
-        deepest_first = sorted(update.removed, key=len, reverse=True)
-        fields: dict[str, Value] = {
-            "removed": patch_to_json(dict.fromkeys(deepest_first, b"")),
-            "written": patch_to_json(update.written),
-            "overrides": patch_to_json(_visible_entries(update.overrides)),
-            "takes_rollout": update.takes_rollout,
-            "ahead": snapshot.cursor.changes_to(update.cursor),
-        }
-        return update.cursor, canonical(fields)
-
 
 class CursorEvents:
     """The topic of one stream's `cursor` events. Reading `event` counts as sending it.
@@ -120,7 +105,7 @@ class CursorEvents:
         self._cursors = cursors
         self._states = states
         self._program = program  # None once this node has all of its writes
-        self._sent: Snapshot | None = None
+        self._sent: Sent | None = None
         self._reached_all = False  # as the last `update` said
         self._repetitions = 0
 
@@ -132,8 +117,8 @@ class CursorEvents:
     @property
     def event(self) -> bytes:
         snapshot = self._states.snapshot
-        fields = self._cursors.member_fields(self._sent, snapshot)
-        self._sent = snapshot
+        fields = snapshot.derived(_member_fields, self._sent)
+        self._sent = snapshot.sent
         if self._program is not None and self._program.cursor.is_unrelated(snapshot.cursor):
             fields = {**fields, "is_unrelated": b"true"}
         return named_event("cursor", object_text({**fields, **self._comparison(snapshot)}))
@@ -163,7 +148,7 @@ class CursorEvents:
         if program.is_covered_by(snapshot.cursor):
             self._program = None
             return {"has_all": b"true"}
-        advanced, update = self._cursors.update(program, snapshot, self._expired(snapshot))
+        advanced, update = snapshot.derived(_update, program, self._expired(snapshot))
         self._program = self._cursors.lease(advanced)
         self._reached_all = self._cursors.reaches_all()
         return {"update": update, "reaches_all": canonical(self._reached_all)}
@@ -192,15 +177,29 @@ def _parse(text: bytes) -> Cursor | None:
     return cursor
 
 
-def _member_fields(sent: Snapshot | None, snapshot: Snapshot) -> Mapping[str, bytes]:
+def _update(snapshot: Snapshot, cursor: Cursor, expired: frozenset[Timer]) -> tuple[Cursor, bytes]:
+    """Return a program's next cursor, and the event's `update` field."""
+    update = update_for(cursor, snapshot.state, expired)
+    deepest_first = sorted(update.removed, key=len, reverse=True)
+    fields: dict[str, Value] = {
+        "removed": patch_to_json(dict.fromkeys(deepest_first, b"")),
+        "written": patch_to_json(update.written),
+        "overrides": patch_to_json(_visible_entries(update.overrides)),
+        "takes_rollout": update.takes_rollout,
+        "ahead": snapshot.cursor.changes_to(update.cursor),
+    }
+    return update.cursor, canonical(fields)
+
+
+def _member_fields(snapshot: Snapshot, sent: Sent | None) -> Mapping[str, bytes]:
     """Return the fields that describe this node's state, as far as they changed since the stream's last event."""
-    hidden = context_of(snapshot.state).hidden
+    hidden = snapshot.sent.hidden
     if sent is None:
         changes = dict(snapshot.cursor.fields)
         was_hidden: Mapping[tuple[str, ...], bytes] = {}
     else:
         changes = sent.cursor.changes_to(snapshot.cursor)
-        was_hidden = context_of(sent.state).hidden
+        was_hidden = sent.hidden
     fields = {"changes": canonical(changes)}
     if hidden != was_hidden:
         fields["hidden"] = canonical(patch_to_json(hidden))

@@ -1,7 +1,7 @@
 """Server-sent event streams (WHATWG HTML, 9.2).
 
-A slow client costs little memory: at most one event is buffered in this process, and 32 KiB in the kernel. Nothing more
-is written until the client catches up, and it then receives only the latest event.
+A slow client costs little memory: at most PIECE_SIZE bytes are buffered in this process, and 32 KiB in the kernel.
+Nothing more is written until the client catches up, and it then receives only the latest event.
 """
 
 import math
@@ -25,6 +25,9 @@ TLS connections keep that default.
 
 SEND_BUFFER_SIZE = 32768
 """A stream's approximate kernel send buffer. The default would let megabytes of outdated states pile up."""
+
+PIECE_SIZE = 65536
+"""A longer event is written in pieces, as the client reads them. Thousands of streams then share one copy of it."""
 
 BEHIND_TIME_MAX_S = 30.0  # the time after which a client that does not read is disconnected
 
@@ -71,7 +74,7 @@ class EventStream:
         ended: fires after `end`, and Klein then finishes the response. Klein cancels it if the client disconnects.
     """
 
-    __slots__ = ("_full", "_known", "_request", "_topics", "ended")
+    __slots__ = ("_full", "_known", "_request", "_topics", "_unwritten", "ended")
 
     def __init__(
         self, request: LimitedRequest, preamble: bytes, topics: Sequence[Topic], known: Sequence[object]
@@ -80,6 +83,7 @@ class EventStream:
         self._topics = topics
         self._known = list(known)
         self._full = False  # the client is behind: nothing is written until the buffer drains
+        self._unwritten: tuple[memoryview, ...] = ()  # the rest of a long event, and the events after it
         self.ended: Deferred[bytes] = Deferred()
         set_headers(request)
         _shrink_buffers(request.transport)
@@ -97,8 +101,19 @@ class EventStream:
             if self._known[index] != version:
                 self._known[index] = version
                 events.append(topic.event)
-        if events:
+        if sum(map(len, events)) > PIECE_SIZE:
+            self._unwritten = tuple(map(memoryview, events))
+            self._send_pieces()
+        elif events:
             self._send(b"".join(events))
+
+    def _send_pieces(self) -> None:
+        while self._unwritten and not self._full:
+            first = self._unwritten[0]
+            self._unwritten = self._unwritten[1:]
+            if len(first) > PIECE_SIZE:
+                self._unwritten = (first[PIECE_SIZE:], *self._unwritten)
+            self._send(bytes(first[:PIECE_SIZE]))
 
     def beat(self, data: bytes = HEARTBEAT) -> None:
         """Send a comment or a small event, so that proxies and the client see that the stream is alive."""
@@ -124,6 +139,7 @@ class EventStream:
     def resumeProducing(self) -> None:
         self._full = False
         self._request.channel.respond_within(math.inf)
+        self._send_pieces()
         self.notify()
 
     def stopProducing(self) -> None:

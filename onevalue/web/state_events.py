@@ -1,19 +1,42 @@
-"""The events of /v1/watch that carry states. Each is encoded once, for all streams."""
+"""The events of /v1/watch that carry states or patches. Each is encoded on demand, once for all streams."""
 
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, TypeVar, cast
 
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.caching import cached_property
+from onevalue.document.paths import Path
+from onevalue.document.values import Value, canonical
 from onevalue.store.crdt.cursor import Cursor
 from onevalue.store.state import State, context_of
+from onevalue.store.state_patches import make_state_patch
 from onevalue.store.store import Store
 from onevalue.web.event_stream import EventStream, Topic, event
-from onevalue.web.responses import state_text
+from onevalue.web.responses import object_text, state_text
 from onevalue.web.server.request import LimitedRequest
+
+PATCHES_HEADER: Final = b"OneValue-Patches"
+"""Asks for `patch` events."""
+
+DERIVED_MAX: Final = 64  # the results that a snapshot remembers for streams that differ in what they last received
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, eq=False, slots=True)
+class Sent:
+    """What a stream remembers of the last state that it sent.
+
+    These parts are mostly shared with later states. The state itself is not kept, because its JSON may have megabytes.
+    """
+
+    whole: Value
+    cursor: Cursor
+    hidden: Mapping[Path, bytes]
 
 
 class Snapshot:
@@ -27,19 +50,39 @@ class Snapshot:
     def __init__(self, state: State, founded: float, node: str) -> None:
         self.state = state
         self.version = f"{state.tag} {founded}"
-        self._founded = founded
-        self._node = node
+        self._more: dict[str, object] = {"node": node}
+        if founded:
+            self._more["founded"] = founded
+        self._derived: dict[Hashable, object] = {}
 
     @cached_property
     def event(self) -> bytes:
-        more: dict[str, object] = {"node": self._node}
-        if self._founded:
-            more["founded"] = self._founded
-        return event(self.state.tag, state_text(self.state, more))
+        return event(self.state.tag, state_text(self.state, self._more))
 
     @cached_property
     def cursor(self) -> Cursor:
         return Cursor.of(self.state)
+
+    @cached_property
+    def sent(self) -> Sent:
+        return Sent(self.state.whole, self.cursor, context_of(self.state).hidden)
+
+    def derived(self, compute: Callable[..., T], *arguments: Hashable) -> T:
+        """Return `compute(self, *arguments)`, and remember the result for as long as this snapshot is in use."""
+        key = (compute, *arguments)
+        if key not in self._derived:
+            if len(self._derived) >= DERIVED_MAX:
+                del self._derived[next(iter(self._derived))]
+            self._derived[key] = compute(self, *arguments)
+        return cast("T", self._derived[key])
+
+    def event_since(self, sent: Sent) -> bytes:
+        """Return a `patch` event for a client that has an earlier state, unless the whole state is shorter."""
+        patch = canonical(make_state_patch(sent.whole, self.state.whole))
+        if len(patch) >= len(self.state.text):
+            return self.event
+        data = b'{"patch": %b, %b, %b' % (patch, self.state.facts_text, object_text(self._more)[1:])
+        return b"event: patch\n" + event(self.state.tag, data)
 
 
 class StateTopic:
@@ -79,6 +122,33 @@ class NewestState(StateTopic):
         if request.getHeader(b"Last-Event-ID") == self.snapshot.state.tag.encode():
             return self.version
         return None
+
+
+class PatchEvents:
+    """The topic of one stream that asks for patches. Reading `event` counts as sending it.
+
+    Args:
+        has_state: whether the client already has the current state. Otherwise the first event is a whole state.
+    """
+
+    __slots__ = ("_sent", "_states")
+
+    def __init__(self, states: StateTopic, *, has_state: bool) -> None:
+        self._states = states
+        self._sent = states.snapshot.sent if has_state else None
+
+    @property
+    def version(self) -> str:
+        return self._states.snapshot.version
+
+    @property
+    def event(self) -> bytes:
+        snapshot = self._states.snapshot
+        before = self._sent
+        self._sent = snapshot.sent
+        if before is None:
+            return snapshot.event
+        return snapshot.derived(Snapshot.event_since, before)
 
 
 class WrittenState(StateTopic):

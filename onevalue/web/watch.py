@@ -24,7 +24,7 @@ from onevalue.web.program_streams import PROGRAM_HEADER, ProgramStream
 from onevalue.web.requests import is_true
 from onevalue.web.responses import ProblemError
 from onevalue.web.server.request import LimitedRequest
-from onevalue.web.state_events import FileStream, NewestState, WrittenState
+from onevalue.web.state_events import PATCHES_HEADER, FileStream, NewestState, PatchEvents, WrittenState
 
 WATCHERS_PERCENT_MAX = 80
 """The share of connections that may be watchers; further ones get 503. The rest is reserved for other requests."""
@@ -139,6 +139,8 @@ class Watchers:
         written = WrittenState(newest, self._written) if is_true(request.args, "files") else None
         states = written or newest
         topics: list[Topic] = [states]
+        if request.getHeader(PATCHES_HEADER) is not None:
+            topics = [PatchEvents(states, has_state=known is not None)]
         cursor_events = self._cursors.events_for(request, states) if newest is self._whole else None
         if cursor_events is not None:
             preamble += self._cursors.announcement(PROGRAM_HEARTBEAT_INTERVAL_S)

@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical
 from tests.support.command_process import ROOT, printed
 from tests.support.harness import START_WITHIN_S, free_address
 from tests.support.processes import Process
@@ -34,6 +35,13 @@ PROGRAMS = {
 }
 """Each prints every new value as one line of JSON."""
 
+CHECKING = """
+import json, onevalue
+flags = onevalue.watch()
+for _ in flags:
+    print(json.dumps({name: flags.enabled(name) for name in ("checkout", "search")}), flush=True)
+"""
+
 
 def source_of(release):
     if release == "today":
@@ -41,7 +49,7 @@ def source_of(release):
     return code_of(release)
 
 
-def start_program(name, release, nodes, directory):
+def start_program(name, release, nodes, directory, arguments=None):
     environ = {
         "PATH": os.environ["PATH"],
         "HOME": str(directory),
@@ -49,7 +57,7 @@ def start_program(name, release, nodes, directory):
         "ONEVALUE_URL": ",".join(node.url for node in nodes),
         "ONEVALUE_PROGRAM": name,
     }
-    return Process(name, [sys.executable, *PROGRAMS[name]], environ, directory)
+    return Process(name, [sys.executable, *(arguments or PROGRAMS[name])], environ, directory)
 
 
 def values_of(program):
@@ -115,3 +123,28 @@ async def test_clients_follow_nodes_of_both_releases_through_a_failover(sandbox,
     finally:
         await at_once(*(program.kill() for program in programs))
     assert [program.output for program in programs if "Traceback" in program.output] == []
+
+
+@ensure_deferred
+async def test_clients_of_both_releases_follow_a_full_document_through_a_rollout(sandbox):
+    node = await sandbox.node("n1").start()
+    value = {"checkout": True, "search": True, "texts": {f"t{number}": "x" * 990 for number in range(1000)}, "rest": ""}
+    value["rest"] = "x" * (VALUE_SIZE_DEFAULT - 2 - len(canonical(value)))  # `false` is longer than `true`
+    await write(node, value)
+    programs = [
+        start_program(release, release, [node], sandbox.directory, ["-c", CHECKING]) for release in (PREVIOUS, "today")
+    ]
+    printed_values = [{"checkout": True, "search": True}]
+    try:
+        await have_printed(programs, printed_values)
+        stage = {"id": "r1", "on": [node.name], "next": {**value, "checkout": False}}
+        response = await node.call("PUT", "/v1/rollout", json=stage)
+        assert response.status == 200, response.text
+        printed_values.append({"checkout": False, "search": True})
+        await have_printed(programs, printed_values)
+        response = await node.call("PATCH", "/v1/value", json={"search": False})
+        assert "$rollout" in json.loads(response.text)["value"]
+        printed_values.append({"checkout": False, "search": False})
+        await have_printed(programs, printed_values)
+    finally:
+        await at_once(*(program.kill() for program in programs))
