@@ -28,6 +28,7 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading
 from onevalue.common.escaping import ellipsized
 from onevalue.document.paths import Path, path_text
+from onevalue.document.values import Value
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.transition import Transition
 
@@ -131,7 +132,7 @@ def _table(listed: Iterable[tuple[Reading, Transition]]) -> str:
             utc(reading.state.time),
             cell(reading.state.origin),
             cell(reading.document.get("source")),
-            ellipsized(json_text(reading.state.whole), CELL_SHOWN_MAX),
+            _beginning(reading.state.whole),
             cell(reading.state.author or None),
             cell(reading.state.message or None),
             ", ".join(changes_by(change, others_in(reading))),
@@ -139,6 +140,16 @@ def _table(listed: Iterable[tuple[Reading, Transition]]) -> str:
         for reading, change in listed
     ]
     return table(("TAG", "WRITTEN", "BY", "CAME BY", "VALUE", "AUTHOR", "MESSAGE", "CHANGED"), rows)
+
+
+def _beginning(value: Value) -> str:
+    """Return as much of a value's JSON as fits in a cell, without formatting the rest."""
+    text = ""
+    for piece in json.JSONEncoder(ensure_ascii=False).iterencode(value):
+        text += piece
+        if len(text) > CELL_SHOWN_MAX:
+            break
+    return ellipsized(printable(text), CELL_SHOWN_MAX)
 
 
 def find_in_history(nodes: Nodes, wanted: str) -> Reading:
@@ -164,6 +175,8 @@ def find_in_history(nodes: Nodes, wanted: str) -> Reading:
         lines = "".join(f"\n  {candidate}" for candidate in candidates)
         what = f"several writes have generation {wanted}. Nothing was written. Specify one by its tag"
         raise CommandError(f"{what}:{lines}")
+    if found[0].state.tag != found[0].tag:  # a node passes stored patches on unchecked
+        raise CommandError(f"the state {found[0].tag} is damaged in this node's history; try another node (--url)")
     return found[0]
 
 

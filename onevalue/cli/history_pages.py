@@ -1,12 +1,15 @@
-"""Read a node's history of any length. A response holds 4 MiB at most, which is 64 versions of a large document."""
+"""Read a node's history of any length. A response holds 4 MiB, so the node sends older states as patches."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from itertools import groupby
 
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of, reading_of
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
+from onevalue.document.patches import apply_patch
+from onevalue.document.values import Value
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.transition import Transition
 
@@ -41,7 +44,7 @@ class History:
 
     def entries(self) -> Iterator[Reading]:
         for page in self._pages():
-            for entry in page:
+            for entry in _with_values(page):
                 self.length += 1
                 yield entry
 
@@ -65,8 +68,9 @@ class History:
         bound = self._max_generation
         is_first = True
         while True:
-            document = document_of(self._nodes.read(f"/v1/history?limit={limit}&max_generation={bound}"))
-            received = entries_in(document)
+            query = f"limit={limit}&max_generation={bound}&patches=yes"
+            document = document_of(self._nodes.read(f"/v1/history?{query}"))
+            received = _listed_in(document)
             # An older node ignores the bound, and so repeats its newest entries.
             page = [entry for entry in received if entry.generation <= bound or _is_copy(entry)]
             kept = document.get("history_max")
@@ -94,6 +98,32 @@ def _is_copy(entry: Reading) -> bool:
 def _place(entry: Reading) -> tuple[bool, int]:
     """States from a copied data directory come last, and have their own generations."""
     return _is_copy(entry), entry.generation
+
+
+def _listed_in(document: Document) -> list[Reading]:
+    """Return the entries of a response. Those that came as patches have no value until `_with_values` adds it."""
+    entries = entries_in(document)
+    earlier = document.get("earlier", [])  # releases before 0.6 send all states whole
+    if not isinstance(earlier, list) or not all(isinstance(item, dict) for item in earlier):
+        raise RemoteProtocolError("invalid response: the earlier states of the history are malformed")
+    for item in earlier:
+        header = reading_of({**item, "value": None})
+        entries.append(Reading(header.state, header.tag, item))
+    return entries
+
+
+def _with_values(entries: Iterable[Reading]) -> Iterator[Reading]:
+    """Apply the patches one at a time, so that only the values which the caller keeps take memory."""
+    whole: Value = None
+    for entry in entries:
+        if "value" in entry.document:
+            whole = entry.state.whole
+            yield entry
+            continue
+        fields = dict(entry.document)
+        if "patch" in fields:
+            whole = apply_patch(whole, fields.pop("patch"))
+        yield Reading(replace(entry.state, whole=whole), entry.tag, {"value": whole, **fields})
 
 
 def entries_in(document: Document, name: str = "history") -> list[Reading]:

@@ -34,6 +34,7 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of, reading_of
 from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
 from onevalue.common.escaping import ellipsized
+from onevalue.document.diffs import differing_names
 from onevalue.document.paths import (
     ABSENT,
     Path,
@@ -50,6 +51,7 @@ from onevalue.document.values import Value, is_same
 from onevalue.store.crdt.rebasing import overlaps
 
 UNDO_OF = "undo of "  # prefix of an undo's message, here and on the live page
+NEIGHBOURS_KEPT = 4  # one more than the lines of context in a diff, so that distant changes stay apart
 
 
 def add_undo_options(parser: argparse.ArgumentParser) -> None:
@@ -111,6 +113,8 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     review_effects(current.value, write.makes, nodes, err)
     if "timers" in proposal:  # a value alone cannot recreate a TTL
         write = replace(write, method="POST /v1/undo", sent={} if wanted is None else {"tag": wanted})
+    elif current.state.is_large:  # spare the node the whole document, but depend on all of it
+        write = replace(write.narrowed(current), if_keys=())
     again = _command_for(path, undone.tag if has_tag else None)
     if not options.yes:
         _ask_to_confirm(again, err)
@@ -124,13 +128,31 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 def _print_changes(write: Write, current: Reading, proposal: Document, err: TextIO) -> None:
     """Show what an undo would do to the value, to a running rollout and to TTLs."""
     if not is_same(current.value, write.makes):
-        err.write(diff(current.value, write.makes, err))
+        err.write(diff(*_near_changes(current.value, write.makes), err))
         warn_of_rollout(write, current, err)
     elif current.state.stage is not None and "timers" not in proposal:
         err.write("This rolls back the whole rollout. On its hosts:\n" + diff(current.state.newest, write.makes, err))
         print_effects(current.state.newest, write.makes, err)
     if "timers" in proposal:
         err.writelines(f"Then: {line}\n" for line in timer_lines(proposal["timers"]))
+
+
+def _near_changes(old: Value, new: Value) -> tuple[Value, Value]:
+    """Drop the keys that are too far from any change to appear in a diff, which would format them all."""
+    if not (isinstance(old, dict) and isinstance(new, dict)):
+        return old, new
+    names = sorted(old.keys() | new.keys())
+    changed = differing_names(old, new)
+    near = set()
+    for index, name in enumerate(names):
+        if name in changed:
+            near.update(names[max(0, index - NEIGHBOURS_KEPT) : index + NEIGHBOURS_KEPT + 1])
+    before = {name: old[name] for name in near if name in old}
+    after = {name: new[name] for name in near if name in new}
+    for name in changed:
+        if name in old and name in new and not is_same(old[name], new[name]):
+            before[name], after[name] = _near_changes(old[name], new[name])
+    return before, after
 
 
 def _ask_to_confirm(command: str, err: TextIO) -> None:

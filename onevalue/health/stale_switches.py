@@ -4,7 +4,6 @@ The causal context says who last changed each key, and when. The previous value 
 a node reports only switches whose write it saw itself.
 """
 
-import json
 import sqlite3
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
@@ -13,9 +12,10 @@ from typing import NamedTuple
 
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
-from onevalue.store.crdt.registers import is_within, leaves, register_of
+from onevalue.store.crdt.registers import is_within, leaves, register_of, value_at
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.journal.sqlite_rows import from_blob, has_table
+from onevalue.store.journal.stored_history import HistoryValues
 from onevalue.store.stage import plain
 from onevalue.store.state import State, context_of
 
@@ -38,11 +38,18 @@ def stale_switches_in(state: State, now: float) -> dict[Stamp, list[Path]]:
     context = context_of(state)
     found: dict[Stamp, list[Path]] = {}
     overridden = {override.path for override in context.overrides}
-    for path, value in leaves(state.newest):
-        if value is False and not is_within(path, overridden):
-            stamp = context.stamps.nearest(register_of(state.value, path))
-            if STALE_AGE_MIN_S <= now - stamp.wall_time < STALE_AGE_MAX_S:
-                found.setdefault(stamp, []).append(path)
+
+    def is_in_period(stamp: Stamp) -> bool:
+        return STALE_AGE_MIN_S <= now - stamp.wall_time < STALE_AGE_MAX_S
+
+    written = {path for path, stamp in context.stamps.items() if is_in_period(stamp)}
+    outermost = (path for path in written if not (path and is_within(path[:-1], written)))
+    for root in outermost:
+        for path, value in leaves(value_at(state.newest, root), root):
+            if value is False and not is_within(path, overridden):
+                stamp = context.stamps.nearest(register_of(state.value, path))
+                if is_in_period(stamp):
+                    found.setdefault(stamp, []).append(path)
     return found
 
 
@@ -53,21 +60,21 @@ def switch_offs(connection: sqlite3.Connection, wanted: Mapping[Stamp, Collectio
     found = {(from_blob(origin), generation): row for origin, generation, *row in connection.execute(query)}
     message_of = _messages(connection)
     result = dict.fromkeys(wanted, SwitchOff())
-    for stamp, paths in wanted.items():
+    values = HistoryValues(connection)
+    for stamp, paths in sorted(wanted.items(), key=lambda item: -item[0].generation):
         time, number, tag = found.get((stamp.host, stamp.generation), (inf, 0, ""))
         if time <= stamp.wall_time:  # release 0.2 stamped an expiry, with an earlier time
-            before = _value_before(connection, number)
+            before = _value_before(connection, values, number)
             off = frozenset(path for path in paths if find(before, path) is True)
             result[stamp] = SwitchOff(off, message_of(stamp.generation, tag) if off else "")
     return result
 
 
-def _value_before(connection: sqlite3.Connection, number: int) -> Value:
+def _value_before(connection: sqlite3.Connection, values: HistoryValues, number: int) -> Value:
     """Return the value just before the history entry with this id; None if it is damaged or missing."""
-    query = "SELECT value FROM history WHERE id = (SELECT max(id) FROM history WHERE id < ?)"
-    for (text,) in connection.execute(query, (number,)):
-        with suppress(ValueError):
-            return plain(json.loads(text))
+    for (earlier,) in connection.execute("SELECT id FROM history WHERE id < ? ORDER BY id DESC LIMIT 1", (number,)):
+        with suppress(sqlite3.DatabaseError, ValueError):
+            return plain(values.at(earlier))
     return None
 
 

@@ -10,10 +10,11 @@ from onevalue.web.router import Level, Route
 from onevalue.web.routes.cluster import ClusterRoutes
 from onevalue.web.routes.conflicts import ConflictRoutes
 from onevalue.web.routes.fleet import FleetRoutes
+from onevalue.web.routes.history import HistoryRoutes
 from onevalue.web.routes.original import OriginalRoutes
 from onevalue.web.routes.status import StatusRoutes
 from onevalue.web.routes.undo import UndoRoutes
-from onevalue.web.routes.value import HistoryRoutes, ValueRoutes
+from onevalue.web.routes.value import ValueRoutes
 from onevalue.web.server.response_cache import ContactSample
 
 
@@ -204,7 +205,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             "List the states that this node has accepted, newest first",
             response("the newest states", ref("History")),
             (503,),
-            parameters=("limit", "max_generation"),
+            parameters=("limit", "max_generation", "patches"),
         ),
         Route(
             "GET /v1/members",

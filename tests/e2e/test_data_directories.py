@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 
 from onevalue.document.paths import value_at_path
+from tests.support.command_process import printed
 from tests.support.harness import Sandbox
+from tests.support.releases import PREVIOUS, code_of
 from tests.support.waiting import ensure_deferred
 
 DIRECTORIES = Path(__file__).parents[1] / "data" / "folders"
@@ -51,3 +53,30 @@ async def test_a_host_from_an_image_learns_the_value(sandbox: Sandbox) -> None:
     history = (await host.call("GET", "/v1/history")).json()["history"]
     assert [each["value"] for each in history if each["source"] == "copy"] == [3, 2, 1]
     assert "this data directory was last used by image: " in host.output
+
+
+@ensure_deferred
+async def test_after_a_large_document_the_last_release_needs_a_backup(sandbox: Sandbox) -> None:
+    node = await sandbox.node("n1").start()
+    for changes in ({"checkout": True}, {"padding": "x" * 200_000}, {"checkout": False}):
+        assert (await node.call("PATCH", "/v1/value", json=changes)).status == 200
+    await node.kill()
+    await node.start()
+    await printed(node, sandbox, "set", ".padding=null", "--yes")
+    await printed(node, sandbox, "set", ".banner=true", "--for", "1h")
+    await printed(node, sandbox, "backup", "prod.backup")
+    await node.stop()
+
+    node.environ = {**node.environ, "PYTHONPATH": code_of(PREVIOUS)}
+    refusing = node.spawn()
+    assert await refusing.ended() == 1
+    assert "has schema version 3, but this release supports at most 2" in refusing.output
+
+    (sandbox.directory / "n1").rename(sandbox.directory / "aside")
+    await node.start()
+    await printed(node, sandbox, "restore", "prod.backup")
+    assert (await node.value())["value"] == {"checkout": False, "banner": True}
+    assert [override["path"] for override in (await node.call("GET", "/v1/status")).json()["temporary"]] == [".banner"]
+    await node.stop()
+    await node.start()
+    assert (await node.value())["value"] == {"checkout": False, "banner": True}

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from onevalue.document.paths import ABSENT, Path, with_key
-from onevalue.document.values import Value
+from onevalue.document.values import Value, is_same
 from onevalue.flags.audiences.spellings import names_of, percent_of
 from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, ENABLED_FOR, GROUP, has_segment_form, kind_of
 from onevalue.store.crdt.registers import value_at
@@ -16,7 +16,7 @@ from onevalue.store.crdt.registers import value_at
 def respelled(file: Any, live: Value) -> tuple[Any, set[Path]]:
     """Return the file in the cluster's spelling, and the paths of its lists of names that became objects."""
     name_lists = set()
-    for path, stored in _entries(live, ()):
+    for path, stored in _entries(live, file, ()):
         given = value_at(file, path)
         if given is ABSENT or isinstance(given, dict):
             continue
@@ -30,8 +30,10 @@ def respelled(file: Any, live: Value) -> tuple[Any, set[Path]]:
     return file, name_lists
 
 
-def _entries(item: Any, path: Path) -> Iterator[tuple[Path, Value]]:
-    """Yield each entry of all audiences and segments, such as `.nav.enabled_for.users`."""
+def _entries(item: Any, given: Any, path: Path) -> Iterator[tuple[Path, Value]]:
+    """Yield each entry, such as `.nav.enabled_for.users`, of the audiences and segments that are `given` otherwise."""
+    if not isinstance(given, dict) or is_same(item, given):
+        return
     kind = kind_of(item, path)
     if kind is AUDIENCE:
         for field in (ENABLED_FOR, DISABLED_FOR):
@@ -40,7 +42,7 @@ def _entries(item: Any, path: Path) -> Iterator[tuple[Path, Value]]:
         yield from _fields(item, path)
     elif kind is GROUP:
         for name, child in item.items():
-            yield from _entries(child, (*path, name))
+            yield from _entries(child, given.get(name), (*path, name))
 
 
 def _fields(item: Value, path: Path) -> Iterator[tuple[Path, Value]]:

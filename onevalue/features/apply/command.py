@@ -270,8 +270,9 @@ class _Apply:
         if before.state.stage is not None and not before.state.stage.id:
             raise CommandError(f"a rollout is in progress, and any write would end it. Wait for it, or run: {BACK}")
         new = result_of(live.value_for(self.file), report.steps)
-        # Only a PATCH also writes the keys whose values stay the same.
-        patch = merge_patch_of(before.value, report.steps) if _held(report.steps, live) else None
+        # Only a PATCH also writes the keys whose values stay the same. It also spares the node a large document.
+        needs_patch = _held(report.steps, live) or before.state.is_large
+        patch = merge_patch_of(before.value, report.steps) if needs_patch else None
         if patch is None:
             _require_visible(report.steps, "together with a null")
             write = Write(new, new, "PUT", before.tag, message=options.message, force=options.force)

@@ -16,6 +16,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.scheduler import cancel
+from onevalue.document.values import VALUE_SIZE_DEFAULT
 from onevalue.features.page.poll_schedule import PollSchedule
 from onevalue.features.page.polled_hosts import PolledHosts
 from onevalue.features.page.topics import HISTORY_SENT_MAX, LiveTopics, RecentEvents, RecentStates, serialize_node
@@ -127,7 +128,9 @@ class LiveFeed:
         self._arm()
         self._touch(self._state)
         self._beating.start(BEAT_INTERVAL_S)
-        reading = self._context.journal.history(HISTORY_SENT_MAX + 1)
+        reading = self._context.journal.history(
+            HISTORY_SENT_MAX + 1, size_max=(HISTORY_SENT_MAX + 1) * VALUE_SIZE_DEFAULT
+        )
         reading.addErrback(lambda _: [])  # the headline reports an unreadable journal
         reading.addCallback(self._remember)
 

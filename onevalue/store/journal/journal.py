@@ -24,9 +24,10 @@ from onevalue.common.metrics import Histogram
 from onevalue.common.scheduler import cancel
 from onevalue.common.signals import Signal
 from onevalue.common.types import Reactor
-from onevalue.store.journal import sqlite_file, sqlite_tables
+from onevalue.store.journal import sqlite_file
 from onevalue.store.journal.backlog import Backlog, attributed
 from onevalue.store.journal.durable_waiters import DurableWaiters
+from onevalue.store.journal.history_queries import read_history
 from onevalue.store.journal.history_reads import HistoryReads
 from onevalue.store.journal.records import (
     EMPTY,
@@ -232,13 +233,15 @@ class Journal:
             return succeed(None)
         return self._waiters.add(state) if self.refusal is None else fail(JournalError(self.refusal))
 
-    def history(self, limit: int, max_generation: int | None = None) -> Deferred[list[HistoryEntry]]:
-        """Read the newest accepted states, newest first: at most `limit`, or HISTORY_READ_SIZE_MAX bytes of values.
+    def history(
+        self, limit: int, max_generation: int | None = None, size_max: int | None = None
+    ) -> Deferred[list[HistoryEntry]]:
+        """Read the newest accepted states, newest first, as `read_history` does.
 
         Fail with JournalError if too many reads are waiting, the file is unreadable, or the disk stalls for STALL_S.
         """
         limit = max(0, min(limit, self.history_max))
-        return self.read(lambda connection: sqlite_tables.read_history(connection, limit, max_generation))
+        return self.read(lambda connection: read_history(connection, limit, max_generation, size_max))
 
     def read(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
         """Run a function on the SQLite connection in the journal's thread. The Deferred can fail as `history` does."""

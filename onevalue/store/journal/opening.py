@@ -11,7 +11,7 @@ from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT
 from onevalue.store.journal.storage import FileStorage, MemoryStorage
 
-MEMORY_HISTORY_MAX = 100  # the history length of an in-memory journal, which then takes at most 13 MB
+MEMORY_HISTORY_MAX = 100  # the history length of an in-memory journal
 
 
 def open_journal(directory: Path, reactor: Reactor, history_max: int = HISTORY_MAX_DEFAULT) -> Journal:
@@ -35,7 +35,7 @@ def open_journal(directory: Path, reactor: Reactor, history_max: int = HISTORY_M
     except BaseException:
         os.close(lock)
         raise
-    storage = FileStorage(path, reactor, history_max)
+    storage = FileStorage(path, reactor, history_max, contents.state)
     return Journal(storage, reactor, path=path, contents=contents, release=partial(os.close, lock))
 
 

@@ -18,6 +18,11 @@ from onevalue.store.transition import Transition, shared_transition
 HISTORY_MAX_DEFAULT = 1000  # The default number of states in the history. Each transaction prunes older ones.
 HISTORY_MAX_LIMIT = 10000  # the longest history that can be configured
 
+JOURNAL_SIZE_MAX = 512 * 1024 * 1024
+"""Beyond this size, a journal that stores patches prunes its history early. Only very large changes get it there."""
+
+MEMORY_JOURNAL_SIZE_MAX = 16 * 1024 * 1024  # the same for a journal in memory
+
 HISTORY_READ_SIZE_MAX = 4 * 1024 * 1024
 """A history read stops after this many bytes of canonical JSON, because its result is held in memory."""
 

@@ -4,30 +4,21 @@ import sqlite3
 from collections.abc import Sequence
 from contextlib import suppress
 
-from onevalue.store.journal.records import (
-    HISTORY_READ_SIZE_MAX,
-    PEERS_MAX,
-    Contents,
-    HistoryEntry,
-    LamportClocks,
-    Peer,
-    Transaction,
-)
+from onevalue.store.journal.records import PEERS_MAX, Contents, HistoryEntry, LamportClocks, Peer, Transaction
 from onevalue.store.journal.sqlite_rows import (
-    changes_in,
     credits_in,
     from_blob,
     has_table,
-    layers_in,
+    header_in,
     read_feature_rows,
-    row_of,
-    state_in,
     to_blob,
     write_annotations,
     write_credits,
     write_feature_rows,
 )
 from onevalue.store.journal.stored_context import with_stored_context, write_context
+from onevalue.store.journal.stored_history import append_patches, append_whole, prune_to_size, rebase_newest
+from onevalue.store.journal.stored_value import read_current, stores_patches, write_patch, write_whole
 from onevalue.store.state import State
 from onevalue.store.store import Source
 
@@ -43,20 +34,15 @@ def read_contents(connection: sqlite3.Connection) -> Contents:
     clocks = connection.execute("SELECT member, event, query FROM clocks").fetchone()
     state = read_current(connection)
     return Contents(
-        state=None if state is None else with_stored_context(connection, credits_in(connection)(state)),
+        state=None if state is None else with_stored_context(connection, credits_in(connection)(state, state.tag)),
         peers=tuple(
             Peer(from_blob(name), from_blob(addr), int(port), from_blob(http)) for name, addr, port, http in peers
         ),
         clocks=LamportClocks(*(int(time) for time in clocks)) if clocks else None,
-        changed=_read_changed(connection),
+        changed=None if state is None else _read_changed(connection, state),
         rows=read_feature_rows(connection),
         **{name: _read_text(connection, name) for name in TEXT_TABLES},
     )
-
-
-def read_current(connection: sqlite3.Connection) -> State | None:
-    row = connection.execute("SELECT generation, value, origin, time, tag FROM current").fetchone()
-    return state_in(row) if row else None
 
 
 def _read_text(connection: sqlite3.Connection, name: str) -> str:
@@ -64,60 +50,24 @@ def _read_text(connection: sqlite3.Connection, name: str) -> str:
     return str(row[0]) if row else ""
 
 
-def _read_changed(connection: sqlite3.Connection) -> State | None:
+def _read_changed(connection: sqlite3.Connection, current: State) -> State | None:
     row = connection.execute(
-        "SELECT generation, value, origin, time, tag FROM history WHERE value = (SELECT value FROM current) AND id >"
-        " coalesce((SELECT id FROM history WHERE value != (SELECT value FROM current) ORDER BY id DESC LIMIT 1), 0)"
-        " ORDER BY id LIMIT 1"
+        "SELECT tag, generation, origin, time FROM history WHERE tag LIKE :same AND id >"
+        " coalesce((SELECT id FROM history WHERE tag NOT LIKE :same ORDER BY id DESC LIMIT 1), 0) ORDER BY id LIMIT 1",
+        {"same": f"%-{current.value_tag}"},
     ).fetchone()
+    if row is None:
+        return None
     with suppress(sqlite3.DatabaseError, ValueError):  # a damaged entry is not essential
-        return credits_in(connection)(state_in(row)) if row else None
+        header = header_in(row[1:])
+        state = current.changed(generation=header.generation, origin=header.origin, time=header.time)
+        return credits_in(connection)(state, row[0])
     return None
 
 
-def read_history(connection: sqlite3.Connection, limit: int, max_generation: int | None = None) -> list[HistoryEntry]:
-    """Return the newest accepted states, newest first: at most `limit`, or HISTORY_READ_SIZE_MAX bytes of values.
-
-    With `max_generation`, skip the later states, except those of a copied journal. Damaged entries are left out.
-    """
-    credit_of = credits_in(connection)
-    changes_of = changes_in(connection)
-    layers_of = layers_in(connection)
-    entries: list[HistoryEntry] = []
-    size = 0
-    is_copy = has_table(connection, "copied")
-    copied = connection.execute("SELECT coalesce(max(last), 0) FROM copied").fetchone()[0] if is_copy else 0
-    query = "SELECT source, generation, value, origin, time, tag FROM history WHERE id = ?"
-    for number in _history_ids(connection, limit, max_generation, copied):
-        [(source, *row)] = connection.execute(query, (number,))
-        with suppress(sqlite3.DatabaseError, ValueError):
-            arrived_by = Source.COPY if number <= copied else Source(source)
-            state = state_in(row)
-            entries.append(HistoryEntry(credit_of(state), arrived_by, changes_of(state) or {}, layers_of(state)))
-        size += len(str(row[1]).encode())
-        if size >= HISTORY_READ_SIZE_MAX:
-            break
-    # Gossip may have delivered a newer write before the voters confirmed a local one.
-    return sorted(entries, key=lambda entry: (entry.source is not Source.COPY, entry.state.generation), reverse=True)
-
-
-def _history_ids(connection: sqlite3.Connection, limit: int, max_generation: int | None, copied: int) -> list[int]:
-    """Select the rows by id, so that SQLite never sorts their values. `copied` is the last id of a copied journal."""
-    if max_generation is None:
-        rows = connection.execute("SELECT id FROM history ORDER BY id DESC LIMIT ?", (limit,))
-    else:
-        rows = connection.execute(
-            "SELECT id FROM history WHERE generation <= :generation OR id <= :copied"
-            " ORDER BY id > :copied DESC, generation DESC, id DESC LIMIT :limit",
-            {"generation": max_generation, "copied": copied, "limit": limit},
-        )
-    return [number for (number,) in rows]
-
-
 def write_tables(connection: sqlite3.Connection, transaction: Transaction, history_max: int) -> None:
-    if transaction.replaces and transaction.entries:
-        _discard_current(connection, transaction.entries[-1].state)
-    write_credits(connection, _write_entries(connection, transaction.entries))
+    if transaction.entries:
+        write_credits(connection, _write_entries(connection, transaction))
     write_context(connection, [entry.state for entry in transaction.entries])
     write_annotations(connection, transaction.entries)
     # Prune even without new entries, because `history_max` may have been lowered.
@@ -138,7 +88,7 @@ def write_tables(connection: sqlite3.Connection, transaction: Transaction, histo
             connection.execute(f"INSERT OR REPLACE INTO {name} VALUES (1, ?)", (text,))  # noqa: S608  # a constant
 
 
-def _write_entries(connection: sqlite3.Connection, entries: Sequence[HistoryEntry]) -> list[State]:
+def _write_entries(connection: sqlite3.Connection, transaction: Transaction) -> list[State]:
     """Store the greatest state as the current one, and append the accepted states to the history.
 
     A state from another node counts as accepted if it sorts above all earlier states. A local write is always accepted,
@@ -149,51 +99,61 @@ def _write_entries(connection: sqlite3.Connection, entries: Sequence[HistoryEntr
         The states whose author and message must be saved. A concurrent write with the same tag as a stored state but a
             different origin or time is excluded, so that the stored author is kept.
     """
-    current: State | None = None
-    credited: list[State] = []
-    others: list[State] = []
-    for entry in entries:
-        if current is not None:
-            is_above = current < entry.state
-        else:
-            is_above = _is_above_current(connection, entry.state)
-        if is_above:
-            current = entry.state
-        if is_above or entry.source is Source.SET or (entry.source is Source.VOTE and not _is_known(connection, entry)):
-            connection.execute(
-                "INSERT INTO history (generation, value, origin, time, tag, source) VALUES (?, ?, ?, ?, ?, ?)",
-                (*row_of(entry.state), entry.source.value),
-            )
-        (credited if is_above or entry.source in {Source.SET, Source.VOTE} else others).append(entry.state)
-    if current is not None:
-        connection.execute("INSERT OR REPLACE INTO current VALUES (1, ?, ?, ?, ?, ?)", row_of(current))
-    stored = connection.execute("SELECT origin, time, tag FROM current").fetchone() if others else None
-    return credited + [state for state in others if row_of(state)[2:] == stored]
-
-
-def _discard_current(connection: sqlite3.Connection, state: State) -> None:
-    """Delete the stored current state so that `state` can replace it. The history keeps the deleted state.
-
-    Do nothing if `state` is the stored state, or is at generation 0.
-    """
-    if state.generation and connection.execute("DELETE FROM current WHERE tag != ?", (state.tag,)).rowcount:
+    stored = read_current(connection)
+    current = stored
+    if transaction.replaces and _discards(stored, transaction.entries[-1].state):
         connection.execute(COPIED)
         connection.execute("INSERT OR REPLACE INTO copied SELECT 1, coalesce(max(id), 0) FROM history")
+        current = None
+    accepted: list[HistoryEntry] = []
+    credited: list[State] = []
+    others: list[State] = []
+    for entry in transaction.entries:
+        is_above = current is None or current < entry.state
+        if is_above:
+            current = entry.state
+        if is_above or entry.source is Source.SET or _is_new_decision(connection, entry, accepted):
+            accepted.append(entry)
+        if is_above or entry.source in {Source.SET, Source.VOTE}:
+            credited.append(entry.state)
+        else:
+            others.append(entry.state)
+    assert current is not None
+    if accepted:
+        _write_values(connection, stored, current, accepted)
+    return credited + [state for state in others if _is_same_write(state, current)]
 
 
-def _is_known(connection: sqlite3.Connection, entry: HistoryEntry) -> bool:
-    """Return whether the history already has this consensus-decided write. Each generation has only one such write."""
-    known = connection.execute("SELECT 1 FROM history WHERE generation = ?", (entry.state.generation,))
-    return known.fetchone() is not None
+def _write_values(
+    connection: sqlite3.Connection, stored: State | None, current: State, accepted: Sequence[HistoryEntry]
+) -> None:
+    if not stores_patches(connection):
+        write_whole(connection, current)
+        append_whole(connection, accepted)
+        return
+    has_started_over = write_patch(connection, stored, current)
+    if stored is not None:
+        rebase_newest(connection, stored, None if has_started_over else accepted[0].state)
+    append_patches(connection, accepted, current)
+    if has_started_over:
+        prune_to_size(connection)
 
 
-def _is_above_current(connection: sqlite3.Connection, state: State) -> bool:
-    """Return whether `state` sorts above the stored state, whose value is read only if the generations are equal."""
-    row = connection.execute("SELECT generation FROM current").fetchone()
-    if row is not None and row[0] == state.generation:
-        found = read_current(connection)
-        return found is None or found < state
-    return row is None or row[0] < state.generation
+def _discards(untrusted: State | None, state: State) -> bool:
+    """Return whether `state` replaces an untrusted stored state, which then stays in the history as a copied one."""
+    return untrusted is not None and state.generation > 0 and state.tag != untrusted.tag
+
+
+def _is_new_decision(connection: sqlite3.Connection, entry: HistoryEntry, accepted: Sequence[HistoryEntry]) -> bool:
+    """Return whether voters decided a write that the history lacks. Each generation has only one such write."""
+    generation = entry.state.generation
+    if entry.source is not Source.VOTE or any(other.state.generation == generation for other in accepted):
+        return False
+    return connection.execute("SELECT 1 FROM history WHERE generation = ?", (generation,)).fetchone() is None
+
+
+def _is_same_write(one: State, other: State) -> bool:
+    return (one.tag, one.origin, one.time) == (other.tag, other.origin, other.time)
 
 
 def _write_peers(connection: sqlite3.Connection, peers: Sequence[Peer]) -> None:

@@ -19,6 +19,8 @@ from twisted.python.threadpool import ThreadPool
 from onevalue.common.types import Reactor
 from onevalue.store.journal import sqlite_file
 from onevalue.store.journal.records import Transaction
+from onevalue.store.journal.sqlite_rows import JournalConnection
+from onevalue.store.state import State
 
 T = TypeVar("T")
 
@@ -56,14 +58,16 @@ class FileStorage:
     Args:
         path: a file that `sqlite_file.open_file` has accepted.
         reactor: provides IReactorCore and IReactorFromThreads.
+        current: the state that the file holds, which saves reading it again.
     """
 
-    def __init__(self, path: Path, reactor: Reactor, history_max: int) -> None:
+    def __init__(self, path: Path, reactor: Reactor, history_max: int, current: State | None = None) -> None:
         self.history_max = history_max
+        self._current = current
         self._path = path
         self._reactor = reactor
         self._open_files = OpenFiles(path)
-        self._connection: sqlite3.Connection | None = None  # only the thread uses it
+        self._connection: JournalConnection | None = None  # only the thread uses it
         self._pool = daemon_thread_pool("journal")
         reactor.callWhenRunning(self._start)
 
@@ -89,6 +93,7 @@ class FileStorage:
         if self._connection is None:
             self._open_files.remember()
             self._connection = sqlite_file.connect(self._path)
+            self._connection.current, self._current = self._current, None
         try:
             return call(self._connection)
         except Exception:

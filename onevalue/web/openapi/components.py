@@ -10,8 +10,8 @@ from onevalue.web.openapi.builders import COUNT, FLAG, GENERATION, INTEGER, TAG,
 from onevalue.web.requests import TAGS_MAX
 from onevalue.web.routes.cluster import KEY_ACTIONS
 from onevalue.web.routes.fleet import SETTLE_TIME_MAX_S, SETTLE_TIME_S
+from onevalue.web.routes.history import HISTORY_LIMIT_DEFAULT
 from onevalue.web.routes.original import PUSHED_GENERATION_MAX
-from onevalue.web.routes.value import HISTORY_LIMIT_DEFAULT
 
 _TAGS = f'(W/)?"[!#-~]*"(, *(W/)?"[!#-~]*"){{0,{TAGS_MAX - 1}}}'
 _CONDITION: Part = {"anyOf": [{"const": "*"}, {"type": "string", "pattern": f"^{_TAGS}$"}]}
@@ -84,6 +84,7 @@ PARAMETERS: Mapping[str, tuple[str, Part, str]] = {
     "if_key": ("query", TEXT, "only if this key has this hash: HASH.PATH; repeatable; overrides If-Match"),
     "limit": ("query", number(1, HISTORY_MAX_LIMIT, default=HISTORY_LIMIT_DEFAULT), "maximum number of states"),
     "max_generation": ("query", GENERATION, "skip later states, to continue a truncated response"),
+    "patches": ("query", words(["yes"]), "internal: list all states but the newest as patches, in `earlier`"),
     "rtt_from": ("query", TEXT, "the member from which round trips are estimated; default: this node"),
     "If-Match": ("header", _CONDITION, "only if the current tag is one of these; * for any"),
     "If-None-Match": ("header", _CONDITION, "only if the current tag is none of these; * for any"),

@@ -217,7 +217,10 @@ def _value(value_size_max: int) -> Part:
                 ),
                 "history_max": number(0, description="number of states that the node keeps"),
             },
-            {"truncated": {"const": True, "description": "older states did not fit the response"}},
+            {
+                "truncated": {"const": True, "description": "older states did not fit the response"},
+                "earlier": listed({"type": "object"}, description="internal: the other states, with `patches`"),
+            },
         ),
     }
 

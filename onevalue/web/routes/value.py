@@ -1,15 +1,13 @@
-"""The /v1 routes that read the value, write it and list its history."""
+"""The /v1 routes that read and write the value."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IConsumer, IPushProducer
 from twisted.web.iweb import IRequest
-from zope.interface import implementer
 
-from onevalue.common.errors import ConflictError, JournalError
+from onevalue.common.errors import ConflictError
 from onevalue.common.limits import STALE_MAX_S, WAIT_MAX_S
 from onevalue.common.members import Status
 from onevalue.common.voters import NO_CONSISTENT_READS
@@ -17,19 +15,16 @@ from onevalue.document.json_patch import NO_JSON_PATCH, is_json_patch
 from onevalue.document.paths import PathError, patched, path_of_pointer, path_text, value_at_path
 from onevalue.document.values import Value
 from onevalue.store.crdt.registers import leaves
-from onevalue.store.journal.journal import Journal
-from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HISTORY_READ_SIZE_MAX, HistoryEntry
 from onevalue.store.operations import Operations
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.write_options import WriteOptions
 from onevalue.web.context import Context
 from onevalue.web.extension import Extension
 from onevalue.web.requests import MERGE_PATCH, client_has, includes, integer, require_json, seconds, tags_of, text
-from onevalue.web.responses import JSON, ProblemError, respond_json_bytes, state_text
+from onevalue.web.responses import ProblemError, respond_json_bytes, state_text
 from onevalue.web.server.connection import RESPONSE_TIME_MAX_S
 from onevalue.web.server.request import LimitedRequest
 from onevalue.web.server.response_cache import ContactSample, mark_cacheable
-from onevalue.web.views.merges import serialize_changes
 from onevalue.web.watch import Watchers
 from onevalue.web.write_request import condition_of, forced, key_tags_of, refuse_mistaken_parameters, ttl_of
 from onevalue.web.writes import Write, Writes
@@ -223,103 +218,3 @@ def _select(value: Value, pointer: str) -> Value:
         return value_at_path(value, path)
     except PathError as error:
         raise ProblemError(404, str(error)) from None
-
-
-HISTORY_LIMIT_DEFAULT = 100  # the number of entries returned by default
-
-HISTORY_RESPONSE_SIZE_MAX = HISTORY_READ_SIZE_MAX
-"""The size limit of a response's entries. Older entries that do not fit are omitted, and `truncated` is set.
-
-This limit must not exceed the amount that the journal reads at once. An entry is at least as long in the response as in
-the journal, so whenever the journal stops reading early, the response is marked as truncated too.
-"""
-
-HISTORY_RESPONSES_MAX = 3
-"""The limit on concurrent history responses, each of which may hold megabytes; further requests get 503."""
-
-PIECE_SIZE = 64 * 1024
-"""Bytes of a response encoded at a time. Twisted's transports pause a producer at this many unsent bytes."""
-
-
-class HistoryRoutes:
-    """GET /v1/history: the states that this node has accepted, newest first, as far back as its journal goes.
-
-    A response may be megabytes long, so it is encoded in chunks, no faster than the client reads.
-    """
-
-    def __init__(self, journal: Journal) -> None:
-        self._journal = journal
-        self._responses = 0
-
-    async def history(self, request: IRequest) -> bytes:
-        limit = integer(request.args, "limit", 1, HISTORY_MAX_LIMIT) or HISTORY_LIMIT_DEFAULT
-        max_generation = integer(request.args, "max_generation", 0, GENERATION_MAX)
-        if self._responses >= HISTORY_RESPONSES_MAX:
-            raise ProblemError(503, "too many concurrent history requests; retry", {"Retry-After": "1"})
-        self._responses += 1
-        try:
-            entries = await self._journal.history(limit, max_generation)
-            request.setHeader(b"Content-Type", JSON)
-            if request.method != b"HEAD":
-                await _ChunkProducer(IConsumer(request), _pieces(entries, self._journal.history_max)).done
-        except JournalError as error:
-            raise ProblemError(503, str(error)) from None
-        finally:
-            self._responses -= 1
-        return b""
-
-
-@implementer(IPushProducer)
-class _ChunkProducer:
-    """Writes chunks to a request with backpressure. `done` fires after the last chunk.
-
-    If the client disconnects, Klein cancels the handler, and with it `done`.
-    """
-
-    def __init__(self, consumer: IConsumer, pieces: Iterator[bytes]) -> None:
-        self.done: Deferred[None] = Deferred()
-        self._consumer = consumer
-        self._pieces = pieces
-        self._reads = True
-        consumer.registerProducer(self, streaming=True)
-        self._write()
-
-    def resumeProducing(self) -> None:
-        self._reads = True
-        self._write()
-
-    def pauseProducing(self) -> None:
-        self._reads = False
-
-    def stopProducing(self) -> None:
-        self._reads = False
-
-    def _write(self) -> None:
-        while self._reads:
-            piece = next(self._pieces, None)
-            if piece is None:
-                self._reads = False
-                self._consumer.unregisterProducer()
-                self.done.callback(None)
-            else:
-                self._consumer.write(piece)
-
-
-def _pieces(entries: Sequence[HistoryEntry], history_max: int) -> Iterator[bytes]:
-    """Yield the response's JSON in chunks of about PIECE_SIZE."""
-    piece = bytearray(b'{"history": [')
-    size = 0
-    written = 0
-    for entry in entries:
-        more = {"changes": serialize_changes(entry.changes)} if entry.changes else {}
-        text = state_text(entry.state, {"source": entry.source.value, **more})
-        if size + len(text) > HISTORY_RESPONSE_SIZE_MAX:
-            break
-        piece += (b", " if written else b"") + text
-        size += len(text)
-        written += 1
-        if len(piece) >= PIECE_SIZE:
-            yield bytes(piece)
-            piece.clear()
-    piece += b'], "history_max": %d' % history_max
-    yield bytes(piece) + (b', "truncated": true}' if written < len(entries) else b"}")

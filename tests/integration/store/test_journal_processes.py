@@ -24,11 +24,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import JournalError
 from onevalue.common.types import Generation
+from onevalue.document.values import Value
+from onevalue.store.crdt.causal import CausalContext
+from onevalue.store.journal.history_queries import read_history
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.opening import open_journal
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, Contents
 from onevalue.store.journal.sqlite_file import FILE_NAME, connect, open_file
-from onevalue.store.journal.sqlite_tables import read_history
 from onevalue.store.state import State
 from onevalue.store.store import Source
 
@@ -43,6 +45,12 @@ def state(generation: int) -> State:
     return State(Generation(generation), generation, "n1" * 100, 1.5)
 
 
+def large_state(generation: int) -> State:
+    """Return a state that the journal stores as a patch, or whole about every tenth time."""
+    value: Value = {"padding": "x" * 3000, "counter": generation}
+    return State(Generation(generation), value, "n1", 1.5, context=CausalContext(is_large=True))
+
+
 def report(what: object) -> None:
     sys.stdout.write(f"{json.dumps(what)}\n")
     sys.stdout.flush()
@@ -53,6 +61,13 @@ async def run_write_on(journal: Journal, directory: Path, reactor: Any) -> None:
         await journal.commit([state(generation + number) for number in range(3)])
         for number in range(3):
             report(generation + number)
+
+
+async def run_write_patches(journal: Journal, directory: Path, reactor: Any) -> None:  # noqa: ARG001  # see Job
+    stored = journal.contents.state
+    for generation in itertools.count(1 if stored is None else stored.generation + 1):
+        await journal.commit([large_state(generation)])
+        report(generation)
 
 
 async def run_full(journal: Journal, directory: Path, reactor: Any) -> None:
@@ -86,7 +101,8 @@ def main() -> None:
 
     reactor: Any = installed
     directory, name = Path(sys.argv[1]), sys.argv[2]
-    job: Job = {"write_on": run_write_on, "full": run_full, "fork": run_fork}[name]
+    jobs: dict[str, Job] = {"write_on": run_write_on, "patches": run_write_patches, "full": run_full, "fork": run_fork}
+    job = jobs[name]
     journal = open_journal(directory, reactor)
     if name == "fork" and os.fork():
         os._exit(0)
@@ -134,6 +150,22 @@ class ProcessTests(SynchronousTestCase):
         with closing(connect(self.path)) as connection:
             kept = [entry.state.generation for entry in reversed(read_history(connection, HISTORY_MAX_DEFAULT))]
         assert kept == list(range(1, contents.state.generation + 1))[-HISTORY_MAX_DEFAULT:]
+
+    @pytest.mark.slow
+    def test_every_acknowledged_patch_survives_repeated_kills(self) -> None:
+        for count in (1, 8, 30):
+            process = self.start("patches")
+            assert process.stdout is not None
+            acknowledged = [int(process.stdout.readline()) for _ in range(count)]
+            process.kill()
+            acknowledged += [int(line) for line in process.stdout if line.endswith("\n")]
+            process.wait(timeout=PROCESS_TIMEOUT_S)
+            stored = open_file(self.path).state
+            assert stored is not None
+            assert stored.generation >= acknowledged[-1]
+        with closing(connect(self.path)) as connection:
+            kept = [entry.state for entry in read_history(connection, HISTORY_MAX_DEFAULT)]
+        assert kept == [large_state(generation) for generation in range(stored.generation, 0, -1)][:HISTORY_MAX_DEFAULT]
 
     def test_another_process_is_refused(self) -> None:
         process = self.start("write_on")

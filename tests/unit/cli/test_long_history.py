@@ -10,9 +10,9 @@ from onevalue.cli.own_writes import OwnWrites
 from onevalue.client import http as wire
 from onevalue.client.nodes import Nodes
 from onevalue.common.types import Generation
-from onevalue.store.journal import sqlite_tables
+from onevalue.store.journal import history_queries
 from onevalue.store.state import State
-from onevalue.web.routes import value as value_routes
+from onevalue.web.routes import history as history_routes
 from tests.support.command_in_memory import URL, CommandTestCase, json_response
 from tests.support.skips import takes_long
 from tests.support.web_node import WebNode
@@ -48,8 +48,8 @@ class SmallPageTests(HistoryTestCase):
 
     def setUp(self):
         super().setUp()
-        self.patch(sqlite_tables, "HISTORY_READ_SIZE_MAX", 10_000)
-        self.patch(value_routes, "HISTORY_RESPONSE_SIZE_MAX", 10_000)
+        self.patch(history_queries, "HISTORY_READ_SIZE_MAX", 10_000)
+        self.patch(history_routes, "HISTORY_RESPONSE_SIZE_MAX", 10_000)
         self.start(2000)
         self.count_up(30)
 
@@ -129,3 +129,44 @@ class FullSizeTests(HistoryTestCase):
         assert "INC-7" in self.ok("history", ".checkout")
         self.ok("undo", self.kill, "--yes")
         assert (self.value["checkout"], self.value["counter"]) == (True, 998)
+
+
+class LargeDocumentTests(HistoryTestCase):
+    """The journal stores patches, and a response holds two whole states."""
+
+    def setUp(self):
+        super().setUp()
+        self.patch(history_queries, "HISTORY_READ_SIZE_MAX", 100_000)
+        self.patch(history_routes, "HISTORY_RESPONSE_SIZE_MAX", 100_000)
+        self.start(140_000)
+        self.count_up(30)
+
+    def test_an_old_write_is_undone_with_one_page_of_history_and_a_patch(self):
+        self.ok("undo", ".checkout", "--yes")
+        requests = [request for _, request, _ in self.asked]
+        assert (self.value["checkout"], self.value["counter"]) == (True, 30)
+        assert sum(request.path.startswith("/v1/history") for request in requests) == 1
+        assert [json.loads(request.body) for request in requests if request.body] == [{"checkout": True}]
+
+    def test_apply_sends_only_the_changed_key(self):
+        directory = Path(self.enterContext(TemporaryDirectory()))
+        (directory / "base.json").write_text(json.dumps(self.value))
+        (directory / "new.json").write_text(json.dumps({**self.value, "counter": 0}))
+        self.ok("apply", str(directory / "new.json"), "--base", str(directory / "base.json"))
+        assert [json.loads(request.body) for _, request, _ in self.asked if request.body] == [{"counter": 0}]
+
+    def test_a_client_without_patches_can_page_through_all_states(self):
+        generations = set()
+        page = {"truncated": True}
+        while page.get("truncated"):
+            page = self.node.get(f"/v1/history?max_generation={min(generations, default=99)}").json
+            assert len(page["history"]) == 2
+            generations.update(entry["generation"] for entry in page["history"])
+        assert generations == set(range(1, 33))
+
+    def test_a_damaged_state_is_not_restored(self):
+        damage = "UPDATE history SET value = CAST('{\"counter\": 99}' AS BLOB) WHERE generation = 5"
+        self.successResultOf(self.node.journal.read(lambda connection: connection.execute(damage)))
+        status, _, err = self.run_("set", "--from-history", "5")
+        assert status == 1
+        assert "damaged" in err

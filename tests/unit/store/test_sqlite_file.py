@@ -19,7 +19,7 @@ from onevalue.common.data_directory import lock_directory, restrict_writes
 from onevalue.common.errors import JournalError
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_MAX, VALUE_MIN, Value
-from onevalue.store.journal import sqlite_file, sqlite_tables
+from onevalue.store.journal import history_queries, sqlite_file
 from onevalue.store.journal.records import (
     HISTORY_MAX_DEFAULT,
     HISTORY_READ_SIZE_MAX,
@@ -65,7 +65,7 @@ def read_generation(path: Path) -> int:
 
 def read_history(path: Path) -> list[HistoryEntry]:
     with closing(sqlite_file.connect(path)) as connection:
-        return sqlite_tables.read_history(connection, 2 * HISTORY_MAX_DEFAULT)
+        return history_queries.read_history(connection, 2 * HISTORY_MAX_DEFAULT)
 
 
 class DirectoryTestCase(SynchronousTestCase):
@@ -205,19 +205,23 @@ class PersistenceTests(DirectoryTestCase):
         assert asked == [2, 1]
 
 
+def with_migrations(steps):
+    return mock.patch.multiple(sqlite_file, MIGRATIONS=steps, VERSION_MIN=len(steps))
+
+
 class MigrationTests(DirectoryTestCase):
     def test_an_older_file_is_migrated(self) -> None:
         sqlite_file.open_file(self.path)
         write(self.path, [state(3)])
-        steps = (*sqlite_file.MIGRATIONS, ("CREATE TABLE more (a)",))
-        with mock.patch.object(sqlite_file, "MIGRATIONS", steps):
+        steps = (*sqlite_file.MIGRATIONS[:2], ("CREATE TABLE more (a)",))
+        with with_migrations(steps):
             assert sqlite_file.open_file(self.path).state == state(3)
         with closing(sqlite_file.connect(self.path)) as connection:
             assert connection.execute("SELECT count(*) FROM more").fetchone() == (0,)
             assert connection.execute("PRAGMA user_version").fetchone() == (len(steps),)
 
     def test_a_file_of_the_first_schema_keeps_its_peers(self) -> None:
-        with mock.patch.object(sqlite_file, "MIGRATIONS", sqlite_file.MIGRATIONS[:1]), pytest.raises(JournalError):
+        with with_migrations(sqlite_file.MIGRATIONS[:1]), pytest.raises(JournalError):
             sqlite_file.open_file(self.path)  # which made it, and cannot read it by today's columns
         with closing(sqlite_file.connect(self.path)) as connection, connection:
             connection.execute("INSERT INTO peers (name, address, port) VALUES (?, ?, ?)", (b"n2", b"10.0.0.2", 7946))
@@ -227,8 +231,8 @@ class MigrationTests(DirectoryTestCase):
     def test_a_migration_that_fails_changes_nothing(self) -> None:
         sqlite_file.open_file(self.path)
         write(self.path, [state(3)])
-        steps = (*sqlite_file.MIGRATIONS, ("CREATE TABLE more (a)", "CREATE TABLE current (a)"))
-        with mock.patch.object(sqlite_file, "MIGRATIONS", steps), pytest.raises(JournalError) as error:
+        steps = (*sqlite_file.MIGRATIONS[:2], ("CREATE TABLE more (a)", "CREATE TABLE current (a)"))
+        with with_migrations(steps), pytest.raises(JournalError) as error:
             sqlite_file.open_file(self.path)
         assert str(self.path) in str(error.value)
         assert sqlite_file.open_file(self.path).state == state(3)
@@ -237,9 +241,9 @@ class MigrationTests(DirectoryTestCase):
         sqlite_file.open_file(self.path)
         with closing(sqlite3.connect(self.path)) as other:
             other.execute("SELECT * FROM current").fetchall()
-            steps = (*sqlite_file.MIGRATIONS, ("CREATE TABLE more (a)",))
+            steps = (*sqlite_file.MIGRATIONS[:2], ("CREATE TABLE more (a)",))
             with (
-                mock.patch.object(sqlite_file, "MIGRATIONS", steps),
+                with_migrations(steps),
                 mock.patch.dict(sqlite_file.CONNECTION_OPTIONS, timeout=0.0),
                 pytest.raises(JournalError) as error,
             ):

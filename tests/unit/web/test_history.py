@@ -13,7 +13,7 @@ from onevalue.document.values import Value
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, HISTORY_MAX_LIMIT, HistoryEntry
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from onevalue.web.routes.value import (
+from onevalue.web.routes.history import (
     HISTORY_LIMIT_DEFAULT,
     HISTORY_RESPONSE_SIZE_MAX,
     HISTORY_RESPONSES_MAX,
