@@ -74,6 +74,8 @@ class Export:
         self.named: dict[str, ExportedFlag] = {}
         self._outranked: dict[str, list[ExportedFlag]] = {}  # the other flags that have a name, by rank
         self._subsets: dict[FlagTest, dict[str, ExportedFlag]] = {}
+        self._identity = object()  # a later export refers to this, so that it does not keep this one alive
+        self._changed_names: dict[object, list[str]] = {self._identity: []}  # since the export with that identity
         if before is None:
             self._tree: KeyTree = KeyTree(document, None)
             self._assign_names({})
@@ -88,6 +90,7 @@ class Export:
         self.named = before.named.copy()
         self._outranked = before._outranked.copy()
         names = self._assign_names(before._tree.flags)
+        self._changed_names[before._identity] = names
         has_same_index = all(_index_entry(before, name) == _index_entry(self, name) for name in names)
         self._index = before._index if has_same_index else _Index(self.named)
         for test, old_subset in before._subsets.copy().items():  # another thread may be adding one
@@ -133,9 +136,15 @@ class Export:
             self._subsets[test] = {name: flag for name, flag in self.named.items() if test(name, flag)}
         return sorted(self._subsets[test].items(), key=_rank)
 
+    def changed_names(self, other: "Export") -> list[str]:
+        """Return at least the names that only one of two exports has, or whose flags they do not share."""
+        if other._identity in self._changed_names:
+            return self._changed_names[other._identity]
+        return replaced_keys(other.named, self.named)
+
     def changed_since(self, other: "Export") -> list[tuple[str, ExportedFlag]]:
         """Return the items of `named` that another export does not share, by path. They may still be equal."""
-        names = replaced_keys(other.named, self.named)
+        names = [name for name in self.changed_names(other) if self.named.get(name) is not other.named.get(name)]
         return sorted(((name, self.named[name]) for name in names if name in self.named), key=_rank)
 
     @cached_property

@@ -22,7 +22,6 @@ from onevalue.features.flags.evaluation import Flag, Response, error_response, e
 from onevalue.features.flags.health import FlagHealth
 from onevalue.flags.audiences.spellings import text_of
 from onevalue.flags.export import Export
-from onevalue.flags.key_tree import replaced_keys
 from onevalue.store.state import generation_of
 from onevalue.store.store import Store
 from onevalue.web.context import Context
@@ -169,7 +168,7 @@ class Ofrep:
         if self._export is None or not is_same(self._export.metadata, export.metadata):
             self._flags.clear()
         else:
-            for name in replaced_keys(self._export.named, export.named):
+            for name in export.changed_names(self._export):
                 self._flags.pop(name, None)
         self._export = export
 

@@ -10,7 +10,7 @@ from onevalue.document.sharing import Incremental
 from onevalue.document.values import Value
 from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ascii_json
-from onevalue.flags.key_tree import PATH_LENGTH_MAX, replaced_keys
+from onevalue.flags.key_tree import PATH_LENGTH_MAX
 from onevalue.flags.room import largest_to_export
 from onevalue.flags.shapes import is_entry, keys_in, name_of
 
@@ -85,7 +85,10 @@ def _export_largest(document: Value, before: Export | None) -> Export:
     served = export(document)
     if before is None or 2 * len(before.named) < len(served.named):
         before = served  # to share its flags, rather than hold a copy of most
-    return export(largest_to_export(document), before)
+    largest = largest_to_export(document)
+    if largest is before.document:  # a switch was flipped
+        return before
+    return export(largest, before)
 
 
 _largest_export = Incremental(_export_largest)
@@ -94,7 +97,7 @@ _largest_export = Incremental(_export_largest)
 def _needs_more_room(before: Export, after: Export) -> bool:
     growth = 0
     extra_growth = 0
-    for name in replaced_keys(before.flags, after.flags):
+    for name in after.changed_names(before):
         for sign, flags in ((-1, before.flags), (1, after.flags)):
             if name in flags:
                 growth += sign * (len(ascii_json(name)) + flags[name].size)
