@@ -4,6 +4,7 @@ import logging
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sized
+from copy import deepcopy
 from enum import Enum
 from typing import Any, TypeGuard
 
@@ -68,6 +69,22 @@ class FlagReader(ABC):
         if type(user) is not str:
             user = self._user(user)
         return check.matches(user, attributes, self._attribute)
+
+    def variant(self, name: str, /, user: object = None, *, default: str = "off", **attributes: object) -> str:
+        """Return a user's variant of a flag that has a `split`, or "off" if they do not get the flag. Experimental.
+
+        The arguments are those of `enabled`. Return `default`, and log a warning once, if the flag has no valid split.
+        """
+        self.enabled(name)  # brings `_prepared` up to date, and warns of a missing flag
+        _, flags, _ = self._prepared
+        flag = flags.flags.get(_exported_name(name, flags))
+        if flag is None or flag.variant_flag is None:
+            if flag is not None and self._is_first_warning(name, "has no split"):
+                _LOG.warning("using the default variant of flag %r, which has no valid split", name)
+            return default
+        if user is None:
+            user = attributes.get("targetingKey")
+        return flag.variant_flag.variant_of(self._user(user), attributes, self._attribute)
 
     def _user(self, user: object) -> object:
         if type(user) in _JSON_SCALARS:
@@ -135,9 +152,15 @@ class FixedFlags(FlagReader):
     def __init__(self, value: Value) -> None:
         super().__init__()
         self.value = value
+        self._copied: tuple[Value, Value] = None, None
 
     def _document(self) -> Value:
-        return self.value
+        given, copied = self._copied
+        if given is not self.value:  # a test may have modified the objects that it shares with the last value
+            given = self.value
+            copied = deepcopy(given)
+            self._copied = given, copied
+        return copied
 
 
 def _is_collection(given: object) -> TypeGuard[Iterable[object]]:

@@ -8,7 +8,7 @@ false, and it needs no field that flagd would reject.
 """
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -17,6 +17,7 @@ from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value, canonical, parse_json
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.spellings import percent_of
+from onevalue.flags.audiences.splits import split_problem
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.findings import first_warnings
@@ -29,6 +30,8 @@ from onevalue.flags.slips.names import COMPARISON, entry_mistake
 
 Entry = tuple[str, str]
 """A list of an audience and a name in it, such as ("users", "acme"); or an attribute and its value."""
+
+_WEIGHT = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9})?%?")
 
 
 def percentage(text: str) -> Value:
@@ -47,6 +50,22 @@ def entry(text: str) -> Entry:
     if not (kind and name) or re.search("[\ud800-\udfff]", text):
         raise InputError(f"{text!r} is not of the form users=acme, segments=staff or plan=pro")
     return kind, name
+
+
+def weights(text: str) -> dict[str, Value]:
+    """Parse `light=50,dark=50`, or raise InputError. An empty text has no variants."""
+    found: dict[str, Value] = {}
+    for item in text.split(",") if text.strip() else ():
+        name, _, weight = (part.strip() for part in item.partition("="))
+        if not _WEIGHT.fullmatch(weight):
+            raise InputError(f"{item!r} is not a variant and its weight, as in light=50,dark=50")
+        if name in found:
+            raise InputError(f"the variant {name!r} appears twice")
+        number = float(weight.removesuffix("%"))
+        found[name] = int(number) if number.is_integer() else number
+    if problem := split_problem(found):
+        raise InputError(problem)
+    return found
 
 
 def require_literal(added: Entry) -> None:
@@ -135,6 +154,17 @@ def explain(flag: ExportedFlag, user: str | None, context: Mapping[str, Value]) 
     return False, f"the flag is off; when on, {'true' if is_match else 'false'}: {reason}"
 
 
+def portability_notes(flag: ExportedFlag, user: str | None) -> Iterator[str]:
+    """Say when flagd's providers may give this user another result."""
+    if flag.kind is Kind.FLAGD and is_on(flag) and '"fractional":' in flag.text:
+        yield "with `fractional`, languages other than Python may select other users. An audience avoids that"
+    if flag.enabled and flag.audience is not None and user and not user.isascii():
+        if flag.audience.has_percentage:
+            yield "this user is not ASCII, so other languages may disagree about the percentage. Pass an ASCII id"
+        elif flag.split is not None:
+            yield "this user is not ASCII, so other languages may disagree about the variant. Pass an ASCII id"
+
+
 def labels_of(flag: ExportedFlag) -> tuple[str, str]:
     """Return a flag's description and owner. Either may be empty."""
     labels = find(flag.source, ("metadata",)) if flag.kind is Kind.FLAGD else flag.source
@@ -167,6 +197,10 @@ def describe(flag: ExportedFlag) -> str:
     source = flag.source
     if flag.audience is not None:
         when_on = flag.audience.describe()
+        if flag.split is not None:
+            when_on += f"; variants: {flag.split.describe()}"
+    elif flag.kind is Kind.VARIANT:
+        return f"the variant of {path_text(flag.path[:-1])}"
     elif flag.definition["state"] != "ENABLED":
         return "disabled: programs use the default in their code"
     elif flag.kind is Kind.FLAGD and unwrapped_rules(source)[0]:

@@ -12,7 +12,7 @@ from onevalue.flags.controls import Entry, flag_at, flag_to_turn_off, switch, wr
 from onevalue.flags.export import export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.flagd.rules import PERCENT, shown
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, Kind, is_switch
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, SPLIT, Kind, is_switch
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +22,7 @@ class Edit:
     Attributes:
         entries: the names to add to `enabled_for` (True), or to remove from it.
         exclusions: the same for `disabled_for`.
+        split: the weights that replace all others. Without any, the flag has no variants.
     """
 
     on: bool | None = None
@@ -30,6 +31,7 @@ class Edit:
     exclusions: Mapping[Entry, bool] = field(default_factory=dict)
     description: str | None = None
     owner: str | None = None
+    split: Mapping[str, Value] | None = None
 
     @property
     def selects_users(self) -> bool:
@@ -38,7 +40,7 @@ class Edit:
     @property
     def needs_object(self) -> bool:
         """Whether a plain switch cannot hold the result."""
-        return self.selects_users or any(self.exclusions.values()) or bool(self.description or self.owner)
+        return self.selects_users or any(self.exclusions.values()) or bool(self.description or self.owner or self.split)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +94,17 @@ def _audience_plan(flag: Value, edit: Edit) -> EditPlan:
     patch |= _labels_patch(Kind.AUDIENCE, edit.description, edit.owner)
     if edit.on is not None:
         patch["enabled"] = edit.on
+    if edit.split is not None:
+        patch[SPLIT] = _split_patch(find(flag, (SPLIT,)), edit.split)
     return EditPlan(patch, conversion=conversion_patch(flag, edit.entries, edit.exclusions))
+
+
+def _split_patch(old: Value, weights: Mapping[str, Value]) -> Value:
+    """Return the merge patch that replaces a split. It depends on what was read, so write it conditionally."""
+    if not weights:
+        return None
+    removed: dict[str, Value] = dict.fromkeys(old) if isinstance(old, dict) else {}
+    return {**removed, **weights}
 
 
 def _patch_without_audience(flag: ExportedFlag, edit: Edit, pending: Value) -> Value:
@@ -100,6 +112,8 @@ def _patch_without_audience(flag: ExportedFlag, edit: Edit, pending: Value) -> V
     what = "a flag in flagd's format" if flag.kind is Kind.FLAGD else type_name(flag.source)
     if edit.percent is not None or edit.entries or edit.exclusions:
         raise InputError(f"{path_text(flag.path)} is {what}, and has no audience. `onevalue edit` changes it")
+    if edit.split is not None:
+        raise InputError(f"{path_text(flag.path)} is {what}, and has no split. Only a flag with an audience can")
     if labels and flag.kind is not Kind.FLAGD:
         raise InputError(f"{path_text(flag.path)} is {what}, and has no description or owner")
     if edit.on is None:
@@ -109,7 +123,7 @@ def _patch_without_audience(flag: ExportedFlag, edit: Edit, pending: Value) -> V
 
 
 def as_object(*, on: bool) -> dict[str, Value]:
-    """Return the flag that means the same as a plain switch, and can have exclusions, a description and an owner."""
+    """Return the flag that means the same as a plain switch, and can have exclusions, a split and labels."""
     return {"enabled": on, ENABLED_FOR: {"percent": PERCENT}}
 
 

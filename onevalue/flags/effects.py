@@ -50,11 +50,16 @@ class Effect:
 
     @property
     def is_side_effect(self) -> bool:
-        """Whether the written keys do not show it: programs lose a flag that was on, or an unwritten flag changes."""
+        """Whether the written keys do not show it.
+
+        That is so if programs lose a flag that was on, users move to another variant, or an unwritten flag changes.
+        """
         if self.old is None:
             return False
         if self.new is None:
             return _is_on_for_anyone(self.old)
+        if _is_on_for_anyone(self.old) and _loses_variants(self.old, self.new):
+            return True
         return self.old.path != self.new.path or is_same(self.old.source, self.new.source)
 
     @property
@@ -168,7 +173,10 @@ class _Flags(NamedTuple):
             return ellipsized(describe(flag), PHRASE_LENGTH_MAX)
         if not flag.enabled:
             return "off"
-        return f"on for {self._describe_audience(flag, flag.audience)}"
+        text = f"on for {self._describe_audience(flag, flag.audience)}"
+        if flag.split is None:
+            return text
+        return f"{text}, as {flag.split.describe()}"
 
     def _describe_audience(self, flag: ExportedFlag, audience: FlagAudience) -> str:
         if audience.is_blocked:
@@ -215,9 +223,29 @@ def _of_change(old: ExportedFlag, new: ExportedFlag, before: _Flags, after: _Fla
         ("keeps out", old.audience.excluded, new.audience.excluded),
     ):
         clauses += _of_members(verb, before.members(old, old_audience), after.members(new, new_audience))
+    clauses += _of_splits(old, new)
     if clauses and not (old.enabled or new.enabled):
         clauses.append("is still off")
     return clauses
+
+
+def _of_splits(old: ExportedFlag, new: ExportedFlag) -> Iterator[str]:
+    if new.split is None:
+        if old.split is not None:
+            yield "loses its variants, so programs that ask for one use the default in their code"
+    elif old.split is None:
+        yield f"gets the variants {new.split.describe()}"
+    elif moved_percent := new.split.moved_percent(old.split):
+        yield f"moves {moved_percent:.3g}% of its users to another variant, for {new.split.describe()}"
+    elif new.split.anonymous_variant != old.split.anonymous_variant:
+        yield f"gives checks without a user the variant {new.split.anonymous_variant}"
+
+
+def _loses_variants(old: ExportedFlag, new: ExportedFlag) -> bool:
+    """Return whether some users no longer get the variant that they had."""
+    if old.split is None:
+        return False
+    return new.split is None or new.split.moved_percent(old.split) > 0
 
 
 def _of_members(verb: str, old: _Members, new: _Members) -> Iterator[str]:

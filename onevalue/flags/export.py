@@ -1,8 +1,9 @@
 """Turn a document into feature flags. OFREP, the sync stream, the file, the client, the command and the page use this.
 
 Every key is a flag, named by its path. Entries of a top-level `flags` are also named without that prefix. If names
-collide, those entries win, and otherwise the key that has the dots in its own name. Nothing in the document can make
-`export` fail, or make a provider reject `flagd_json`.
+collide, those entries win, and otherwise the key that has the dots in its own name. A flag with a split adds
+`NAME.variant`, unless a key has that name. Nothing in the document can make `export` fail, or make a provider reject
+`flagd_json`.
 
 An export is made from an earlier one, at the cost of what has changed (key_tree.py). Code on the path of a write keeps
 that cost by asking `having` or `changed_since`, instead of looping over all flags.
@@ -23,7 +24,7 @@ from onevalue.flags.flagd.definitions import labels
 from onevalue.flags.flagd.parser_limits import LONG_KEY, is_long_key
 from onevalue.flags.flagd_document import FlagdDocument
 from onevalue.flags.key_tree import KeyTree, is_version_of, replaced_keys
-from onevalue.flags.shapes import is_entry, segment_path
+from onevalue.flags.shapes import VARIANT, is_entry, segment_path
 
 FLAG_SET_PREFIX = "flagSetId="
 REMEMBERED_NAMES_MIN = 10  # a smaller export takes as long to make as to look up
@@ -108,8 +109,8 @@ class Export:
         replaced = set()
         for path in self._tree.changed:
             if old := old_flags.get(path):
-                replaced.add(old)
-                for name, _ in _claims_of(old):
+                for name, flag in _claims_of(old):
+                    replaced.add(flag)
                     claims.setdefault(name, [])
             if new := self._tree.flags.get(path):
                 for name, flag in _claims_of(new):
@@ -258,15 +259,18 @@ class Export:
 
 def _claims_of(flag: ExportedFlag) -> list[tuple[str, ExportedFlag]]:
     """Return the names that a key asks for, each with what programs would get under it."""
+    claims = [(flag.name, flag)]
     if is_entry(flag.path):
-        return [(f"flags.{flag.name}", flag), (flag.name, flag)]
-    return [(flag.name, flag)]
+        claims.append((f"flags.{flag.name}", flag))
+    if flag.variant_flag is not None:
+        claims += _claims_of(flag.variant_flag)
+    return claims
 
 
-def _rank(claim: tuple[str, ExportedFlag]) -> tuple[bool, Path]:
+def _rank(claim: tuple[str, ExportedFlag]) -> tuple[bool, bool, Path]:
     """Order claims. Of several to one name, the last wins."""
     name, flag = claim
-    return name == flag.name and is_entry(flag.path), flag.path
+    return flag.kind is not VARIANT, name == flag.name and is_entry(flag.path), flag.path
 
 
 def _index_entry(flags: Export, name: str) -> tuple[Value] | None:

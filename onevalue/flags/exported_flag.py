@@ -1,19 +1,22 @@
 """One flag of an export (export.py): its kind, its definition in flagd's format, and the room that it needs."""
 
 import json
+from copy import copy
 from typing import Any
 
 from onevalue.common.caching import cached_property
 from onevalue.document.paths import Path
 from onevalue.document.values import Value
 from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.conditions import Attributes, Convert, unchanged
 from onevalue.flags.audiences.flag_audience import FlagAudience
+from onevalue.flags.audiences.splits import OFF, Split
 from onevalue.flags.flagd.definitions import definition_of, faults_of, missing_variant
 from onevalue.flags.flagd.limits import constant_when_off, loading_steps
 from onevalue.flags.flagd.parser_limits import FIELD_NESTING_MAX, why_unreadable
 from onevalue.flags.flagd.rule_cost import LOOP_STEPS
 from onevalue.flags.flagd.rules import Rules
-from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP, PLAIN, Kind
+from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP, PLAIN, VARIANT, Kind
 
 _RULE_WRAPPER_SIZE_MAX = 150  # bytes that a definition adds to the tests of an audience
 ascii_json = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode  # providers read files in any encoding
@@ -29,12 +32,15 @@ class ExportedFlag:
         name: the name that programs use. An entry of `flags` is served both with and without that prefix.
         value: what programs get for a PLAIN or GROUP flag. A group omits flags with an audience, and their segments.
         exceeded_limit: which limit of limits.py it exceeds. That is also its `fault`, unless it is turned off.
+        variant_flag: the string flag of its `split`.
         flag_set: the `flagSetId` in the metadata of a flag in flagd's format.
         is_in_user_list: whether it is a segment with `users`, or a key of one.
     """
 
     enabled = False
     audience: FlagAudience | None = None
+    split: Split | None = None
+    variant_flag: "VariantFlag | None" = None
     rules = Rules({})
     fault = ""
     exceeded_limit = ""
@@ -146,6 +152,57 @@ class ExportedFlag:
         if self._targeted is None or not self._targeted.extra_size:
             return 0
         return self._targeted.extra_size + _steps_of_segments(self._targeted.included)
+
+
+class VariantFlag(ExportedFlag):
+    """The string flag `NAME.variant` of a flag with a split. Its rule is that flag's, with a variant in place of "on".
+
+    Args:
+        switch: that flag.
+    """
+
+    def __init__(self, switch: ExportedFlag, split: Split) -> None:
+        path = (*switch.path, "variant")
+        super().__init__(f"{switch.name}.variant", path, VARIANT, None, is_in_user_list=switch.is_in_user_list)
+        self._switch = copy(switch)  # the original will refer to this flag
+        self._split = split
+
+    def variant_of(self, user: object, attributes: Attributes, convert: Convert = unchanged) -> str:
+        audience = self._switch.audience
+        if self._switch.enabled and audience is not None and audience.matches(user, attributes, convert):
+            return self._split.variant_of(user)
+        return OFF
+
+    def _build_definition(self, *, is_short: bool = False) -> dict[str, Value]:
+        audience = self._switch.audience
+        variants: dict[str, Value] = {name: name for name in (*self._split.weights, OFF)}
+        definition: dict[str, Value] = {"state": "ENABLED", "variants": variants, "defaultVariant": OFF}
+        if self._switch.enabled and audience is not None and not audience.is_nobody:
+            choice = self._split.rule()
+            if not audience.is_everyone:
+                definition["targeting"] = audience.rule(is_short=is_short, on=choice)
+            elif isinstance(choice, str):
+                definition["defaultVariant"] = choice
+            else:
+                definition["targeting"] = choice
+        return definition
+
+    @property
+    def off_text(self) -> str:
+        return ascii_json({"state": "ENABLED", "variants": {OFF: OFF}, "defaultVariant": OFF})
+
+    @cached_property
+    def short_text(self) -> str:
+        return ascii_json(self._build_definition(is_short=True))
+
+    @cached_property
+    def size(self) -> int:
+        names = [*self._split.weights]
+        return self._switch.size + len(ascii_json([self._split.rule(), names, names])) + len('"targeting":,')
+
+    @cached_property
+    def extra_size(self) -> int:
+        return self._switch.extra_size
 
 
 def _steps_of_segments(audience: Audience) -> int:

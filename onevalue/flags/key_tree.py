@@ -15,7 +15,8 @@ from onevalue.document.paths import ABSENT, Path, find
 from onevalue.document.values import Value, is_same
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.flag_audience import FlagAudience, segments_named_by
-from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.audiences.splits import split_of
+from onevalue.flags.exported_flag import ExportedFlag, VariantFlag
 from onevalue.flags.flagd.definitions import faults_of, labels
 from onevalue.flags.flagd.limits import constant_when_off, exceeded_limit
 from onevalue.flags.flagd.rules import Rules
@@ -219,6 +220,9 @@ class KeyTree:
         if key.kind is AUDIENCE:
             flag.enabled = item.get("enabled") is True
             flag.audience = FlagAudience(item, name, segments)
+            if split := split_of(item, name):
+                flag.split = split
+                flag.variant_flag = VariantFlag(flag, split)
         elif key.kind is FLAGD:
             self._read_rules(flag)
         return flag

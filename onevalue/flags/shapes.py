@@ -15,6 +15,7 @@ from onevalue.document.values import Value
 
 ENABLED_FOR = "enabled_for"
 DISABLED_FOR = "disabled_for"
+SPLIT = "split"
 STATES = ("ENABLED", "DISABLED")
 
 
@@ -23,9 +24,10 @@ class Kind(Enum):
     GROUP = "group"
     AUDIENCE = "audience"
     FLAGD = "flagd"
+    VARIANT = "variant"  # not a key, but the string flag that a `split` adds
 
 
-PLAIN, GROUP, AUDIENCE, FLAGD = Kind
+PLAIN, GROUP, AUDIENCE, FLAGD, VARIANT = Kind
 
 
 def kind_of(item: Value, path: Path) -> Kind:

@@ -6,13 +6,13 @@ from typing import NamedTuple
 from onevalue.common.escaping import first_few
 from onevalue.common.problems import NAMED_MAX
 from onevalue.document.values import Value
-from onevalue.flags.audiences.conditions import SPELLINGS_RELEASE, Form, Release
+from onevalue.flags.audiences.conditions import SPELLINGS_RELEASE, SPLITS_RELEASE, Form, Release
 from onevalue.flags.controls import describe
 from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.flagd.limits import constant_when_off
 from onevalue.flags.flagd.rules import shown
-from onevalue.flags.shapes import DISABLED_FOR, FLAGD
+from onevalue.flags.shapes import DISABLED_FOR, FLAGD, SPLIT
 
 ENTRIES_SHOWN_MAX = 3
 
@@ -81,7 +81,10 @@ def new_forms(flag: ExportedFlag) -> list[Form]:
     if flag.audience.has_exclusions:
         forms.append(Form(DISABLED_FOR, SPELLINGS_RELEASE))
         forms += [form for form in flag.audience.excluded.new_forms() if form.release > SPELLINGS_RELEASE]
-    return [*forms, *flag.audience.included.new_forms()]
+    forms += flag.audience.included.new_forms()
+    if flag.split is not None:
+        forms.append(Form(SPLIT, SPLITS_RELEASE))
+    return forms
 
 
 def _ignored_forms(flag: ExportedFlag) -> Iterator[str]:

@@ -6,6 +6,7 @@ A driver takes its settings from the environment, and speaks this line protocol:
 - Each line of input is a JSON array of questions, such as `{"flag": "shop.nav", "user": "ann", "attributes": {}}`.
   It responds with `results 10-`. An empty user means none.
 - A result is 1 for true, 0 for false, and - if the program would use its default.
+- A question with `"variant": true` asks for the flag's variant. The result is its first character, or -.
 - It exits at the end of its input.
 
 To run one by hand, build it with `python -m tests.conformance --build --programs go`, which prints its command. Then:
@@ -113,6 +114,7 @@ class Program:
 
     Attributes:
         history: each change of what it reads, as the monotonic time and the results by flag.
+        variants: its last results of the step `Splits`, by flag.
         ended: when the scenario ended it.
         joined_minority: when it was sent to a member that had been partitioned, where the others cannot see it.
     """
@@ -122,6 +124,7 @@ class Program:
         self.host = host
         self.process = process
         self.history = []
+        self.variants = {}
         self.ended = inf
         self.joined_minority = inf
         self._flags = flags

@@ -79,6 +79,18 @@ def percentage(percent, marker):
     )
 
 
+def split(percent, marker):
+    """Like `percentage`, for a flag with variants. Two of their names look like other types, and one has no users."""
+    weights = {"light": 2, "true": 1, "2": 1, "unused": 0}
+    percents = {name: percent * weight / 4 for name, weight in weights.items()}
+    return (
+        do.StartClock(),
+        do.Write({"shop.theme": audience(percent=percent) | {"split": weights}, marker: False}),
+        do.Reads({marker: False}),
+        do.Splits("shop.theme", percents | {"off": 100 - percent}, other_users=OLD_BUCKETING),
+    )
+
+
 def failover(*failure, idle_s=0, deadlines_s=None):
     """Kill a switch, let n1 fail, and write a later switch at n2."""
     return (
@@ -177,6 +189,7 @@ MEANING = (
         "10,000 users at three percentages",
         (*percentage(2.5, CHECKOUT), *percentage(25, SEARCH), *percentage(90, BANNER)),
     ),
+    Scenario("meaning", "variants of 10,000 users, as a percentage rises", (*split(40, CHECKOUT), *split(100, SEARCH))),
     Scenario(
         "meaning",
         "string, number and missing attributes",

@@ -8,6 +8,7 @@ import shutil
 import signal
 import time
 from dataclasses import dataclass, field
+from operator import ne
 
 import onevalue
 from tests.conformance.network import POD_ADDRESSES
@@ -335,6 +336,41 @@ class Selects:
                 world.problems[program.name].append(f"selects {percent}% of the users instead of {self.percent}%")
             elif bool(different) != (program.name in self.other_users):
                 world.problems[program.name].append(f"differs for {different} users at {self.percent}%")
+
+
+@step
+class Splits:
+    """Programs give 10,000 users the variants of `onevalue.FixedFlags`, and one that they had before stays theirs.
+
+    Attributes:
+        percents: the expected share of each variant, including "off". Their first characters must differ.
+        other_users: programs that are known to select the right shares, but other users.
+    """
+
+    flag: str
+    percents: dict
+    other_users: tuple = ()
+
+    def run(self, world):
+        users = ["", *(f"user-{number}" for number in range(10_000))]
+        reference = onevalue.FixedFlags(world.members["n1"].value())
+        expected = "".join(reference.variant(self.flag, user)[0] for user in users)
+        questions = [{"flag": self.flag, "user": user, "attributes": {}, "variant": True} for user in users]
+        for program in world.programs:
+            results = _results(program, questions)
+            problems = world.problems[program.name]
+            for variant, wanted in self.percents.items():
+                percent = 100 * results.count(variant[0]) / len(users)
+                if abs(percent - wanted) > 1.5:
+                    problems.append(f"gives {variant} to {percent:.1f}% of the users instead of {wanted}%")
+            if "-" in results or results[0] != expected[0]:
+                problems.append("uses its default, or differs for a check without a user")
+            if (results != expected) != (program.name in self.other_users):
+                problems.append(f"differs for {sum(map(ne, results, expected))} users")
+            earlier = program.variants.get(self.flag, results)
+            if moved_count := sum(old not in {"o", new} for old, new in zip(earlier, results, strict=True)):
+                problems.append(f"moves {moved_count} users to another variant")
+            program.variants[self.flag] = results
 
 
 @step

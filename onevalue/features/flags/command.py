@@ -2,7 +2,7 @@
 
 import argparse
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from itertools import combinations
 from typing import Any, TextIO
 
@@ -38,6 +38,7 @@ List feature flags, or show, evaluate or change one. Only `on` turns a flag on a
   onevalue flag .shop.nav --add users=acme --for 14d  also for this user, for two weeks
   onevalue flag .shop.nav --add segments=staff        or for a segment; plan=pro matches an attribute
   onevalue flag .shop.nav --exclude users=initech     never for this user; --remove takes that back
+  onevalue flag .shop.theme --split light=75,dark=25  divide its users among variants (experimental)
   onevalue flag .shop.nav off -m INC-412              false for everyone; keeps the audience or the rules
   onevalue flag .shop.nav                             whether it is on, and for whom
   onevalue flag .shop.nav --user 7 --with plan=pro    true or false for this user, and why"""
@@ -47,6 +48,12 @@ List feature flags, or show, evaluate or change one. Only `on` turns a flag on a
     parser.add_argument("--add", metavar="LIST=NAME", help="add one name to the audience; repeatable", **entries)
     parser.add_argument("--exclude", metavar="LIST=NAME", help="keep one name out of it; repeatable", **entries)
     parser.add_argument("--remove", metavar="LIST=NAME", help="undo an --add or an --exclude; repeatable", **entries)
+    parser.add_argument(
+        "--split",
+        type=_typed(controls.weights),
+        metavar="VARIANT=WEIGHT,...",
+        help='experimental: replace the variants and their weights; "" removes them',
+    )
     parser.add_argument("--description", type=_label, metavar="TEXT", help='what the flag is for; "" removes it')
     parser.add_argument("--owner", type=_label, metavar="NAME", help='who is responsible for it; "" removes it')
     parser.add_argument("--user", metavar="ID", help="evaluate the flag for this user")
@@ -79,7 +86,7 @@ def _setting(text: str) -> Value:
 
 
 def flag(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    settings = (options.to, options.description, options.owner)
+    settings = (options.to, options.description, options.owner, options.split)
     writes = any(setting is not None for setting in settings) or bool(options.add or options.remove or options.exclude)
     evaluates = options.user is not None or bool(options.context)
     if not options.path and (writes or evaluates):
@@ -122,10 +129,14 @@ def _read(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO, *
     found = controls.flag_at(flags, path)
     notes = controls.problems_of(flags, found)
     if evaluates:
-        value, reason = _evaluate(found, options.user, controls.attributes(options.context))
+        attributes = controls.attributes(options.context)
+        value, reason = _evaluate(found, options.user, attributes)
         fields = {"value": value, "reason": reason}
         lines = [f"{json_text(value)}: {reason}"]
-        notes += _portability_notes(found, options.user)
+        if found.variant_flag is not None:
+            fields["variant"] = found.variant_flag.variant_of(options.user, attributes)
+            lines.append(f"variant: {fields['variant']}")
+        notes += controls.portability_notes(found, options.user)
     else:
         lines = [controls.describe(found)]
         fields = {"on": controls.is_on(found), "description": lines[0], "value": found.source}
@@ -158,15 +169,6 @@ def _evaluate(found: ExportedFlag, user: str | None, attributes: dict[str, Any])
     from onevalue.features.flags.evaluation import Flag, explain_response  # noqa: PLC0415  # as above
 
     return explain_response(found, Flag(found, {}).evaluate(EvaluationContext(user, attributes)))
-
-
-def _portability_notes(found: ExportedFlag, user: str | None) -> Iterator[str]:
-    """Say when flagd's providers may give this user another result."""
-    if found.kind is Kind.FLAGD and controls.is_on(found) and '"fractional":' in found.text:
-        yield "with `fractional`, languages other than Python may select other users. An audience avoids that"
-    is_bucketed = found.enabled and found.audience is not None and found.audience.has_percentage
-    if is_bucketed and user and not user.isascii():
-        yield "this user is not ASCII, so other languages may disagree about the percentage. Pass an ASCII id"
 
 
 FLAG = Subcommand(add_flag_options, flag)

@@ -31,7 +31,8 @@ from onevalue.flags.edits import Edit, EditPlan, plan_edit
 from onevalue.flags.expiries import turning_on
 from onevalue.flags.export import export
 from onevalue.flags.findings import first_warnings
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, is_audience_flag
+from onevalue.flags.flagd.rules import PERCENT
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, SPLIT, is_audience_flag
 from onevalue.flags.slips.fields import slips_in_flag
 from onevalue.flags.upgrade import about_older_members, newly_misread
 
@@ -41,13 +42,14 @@ def overrides_of(nodes: Nodes, path: Path) -> list[Document]:
     return [override for override in pending if tuple(override.get("names", ())[: len(path)]) == path]
 
 
-def change(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO) -> None:
+def change(given: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO) -> None:
     """Write the change. One that depends on what was read is conditional, and planned again after another write."""
-    path = options.path
+    path = given.path
     asked: set[str] = set()
     for attempts_left in reversed(range(ATTEMPTS_MAX)):
         before = nodes.whole()
         old = find(before.value, path, None)
+        options = _with_default_audience(given, old)
         plan = _plan(options, before)
         write = with_options(_planned_write(before, path, plan), options)
         prompt_key = json.dumps([old, before.state.stage is None])
@@ -61,13 +63,20 @@ def change(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO) 
                 write.dry_run(nodes)
                 before, write = _prepare_override(options, before, plan, nodes)
             written = send_and_report(write, before, nodes, out, err, as_json=options.json)
-            if options.exclude:
+            if options.exclude or options.split:
                 _warn_of_older_members(before, written, nodes, err)
             _report(options, before.value, written.value, nodes, out, err)
             break
         except ConditionFailedError:
             if options.if_match or options.if_none_match or not attempts_left:
                 raise
+
+
+def _with_default_audience(options: argparse.Namespace, old: Value) -> argparse.Namespace:
+    """Let a split create a missing flag for everyone, unless the command names other users."""
+    if old is None and options.split and options.to is None and not options.add:
+        return argparse.Namespace(**{**vars(options), "to": PERCENT})
+    return options
 
 
 def _prepare_override(
@@ -108,6 +117,7 @@ def _edit_of(options: argparse.Namespace, flag: Value) -> Edit:
         if fields != [DISABLED_FOR]:  # also if it is not listed, which makes a temporary removal permanent
             entries[entry] = False
     edit = Edit(entries=entries, exclusions=exclusions, description=options.description, owner=options.owner)
+    edit = replace(edit, split=options.split)
     if isinstance(options.to, bool):
         return replace(edit, on=options.to)
     return replace(edit, percent=options.to)
@@ -140,7 +150,7 @@ def _write(before: Reading, path: Path, patch: Value, *, is_new: bool = False) -
     if sets_list_element({path: patch}, before.value):
         raise CommandError(f"{key_name(path)} is inside a list. `onevalue edit` changes it")
     sent = patch_of({path: patch}, before.value) if is_new else patch_at(path, patch)
-    is_conditional = is_new or find(patch, ("targeting",)) is not ABSENT
+    is_conditional = is_new or any(find(patch, (field,)) is not ABSENT for field in ("targeting", SPLIT))
     write = Write(sent, patched(before.value, sent), method="PATCH")
     return write.depending_on([path], before) if is_conditional else write
 
@@ -203,7 +213,7 @@ def _protect_overridden_lists(nodes: Nodes, path: Path, plan: EditPlan) -> None:
 
 
 def _warn_of_older_members(before: Reading, written: Reading, nodes: Nodes, err: TextIO) -> None:
-    """Name the members that ignore an exclusion, unless the node has. It cannot if it is one, or serves no flags."""
+    """Name the members that ignore an exclusion or a split, unless the node has. Only a new one with flags does."""
     misread = newly_misread(export(written.value), before.value)
     for warning in about_older_members(partial(_members_older_than, nodes), misread):
         if warning not in written.document.get("warnings", ()):

@@ -17,7 +17,7 @@ from openfeature.exception import ErrorCode, GeneralError, OpenFeatureError, Par
 
 from onevalue.document.values import Value
 from onevalue.flags.controls import is_boolean, is_on
-from onevalue.flags.exported_flag import ExportedFlag, ascii_json
+from onevalue.flags.exported_flag import ExportedFlag, VariantFlag, ascii_json
 from onevalue.flags.flagd.definitions import labels
 from onevalue.flags.flagd.limits import evaluation_steps
 from onevalue.flags.flagd.rules import shown
@@ -70,7 +70,10 @@ class Flag:
         if self.static is not None:
             return self.static
         try:
-            if (audience := self.exported.audience) is None:
+            result: object
+            if isinstance(self.exported, VariantFlag):
+                result = self.exported.variant_of(user.targeting_key, user.attributes)
+            elif (audience := self.exported.audience) is None:
                 result = targeting(self._key, self._definition["targeting"], user)
             else:
                 result = "on" if audience.matches(user.targeting_key, user.attributes) else "off"

@@ -7,7 +7,7 @@ if a probe shows that the provider does not.
 
 import hashlib
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from onevalue.document.values import Value
 from onevalue.flags.audiences.json_logic import as_text
@@ -53,10 +53,19 @@ def bucket_of(seed: str, user: str) -> int:
 
 def in_first_buckets(seed: str, count: int) -> Value:
     """Return a rule that is true if `bucket_of` the user is below `count`."""
-    user: Value = {"substr": [{"cat": ["." * USER_LENGTH, {"var": USER}]}, -USER_LENGTH]}
-    buckets: list[Value] = [["in", count], ["out", BUCKETS - count]]
-    bucket: Value = {"fractional": [{"cat": [_PROBE, seed, user]}, *buckets]}
+    bucket = _fractional(seed, {"in": count, "out": BUCKETS - count})
     return {"and": [as_text(USER), {"==": [bucket, "in"]}]}
+
+
+def label_of_bucket(seed: str, counts: Mapping[str, int], without_user: str) -> Value:
+    """Return a rule whose result is the label of `bucket_of` the user. Each label has the next `count` buckets."""
+    return {"if": [as_text(USER), _fractional(seed, counts), without_user]}
+
+
+def _fractional(seed: str, counts: Mapping[str, int]) -> Value:
+    user: Value = {"substr": [{"cat": ["." * USER_LENGTH, {"var": USER}]}, -USER_LENGTH]}
+    buckets: list[Value] = [[label, count] for label, count in counts.items()]
+    return {"fractional": [{"cat": [_PROBE, seed, user]}, *buckets]}
 
 
 def _cbor_header(size: int) -> bytes:

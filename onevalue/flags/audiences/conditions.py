@@ -22,6 +22,7 @@ NAMES_SHOWN_MAX = 5
 Release = tuple[int, int]
 AUDIENCES_RELEASE = (0, 4)
 SPELLINGS_RELEASE = (0, 5)  # the first that reads lists, single values, "10%" and `disabled_for`
+SPLITS_RELEASE = (0, 6)
 
 _ATTRIBUTE = re.compile(r"[^.\\$][^.\\]*(\.(?!length\b)[^.\\0-9][^.\\]*)*")  # what all evaluators look up alike
 _BOOLEANS = {"true": "True", "True": "true", "false": "False", "False": "false"}  # Python's evaluator capitalizes them
@@ -316,8 +317,8 @@ class InSegment(NameList):
 CONDITIONS: tuple[type[Condition], ...] = (Percent, InSegment, Listed)
 """The first kind that reads an entry parses it. `Listed` reads any entry, so it stays last."""
 
-NEWEST_RELEASE = max(SPELLINGS_RELEASE, *(kind.release for kind in CONDITIONS))
-"""The first release that reads every condition."""
+NEWEST_RELEASE = max(SPLITS_RELEASE, *(kind.release for kind in CONDITIONS))
+"""The first release that reads every part of a flag."""
 
 
 def parse_condition(key: str, given: Value, surroundings: Surroundings) -> Condition:

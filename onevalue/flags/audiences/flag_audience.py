@@ -71,15 +71,15 @@ class FlagAudience:
             return f"not listed, and not in the first {self.included.percent:g}%"
         return "not listed, and a percentage needs a user"
 
-    def rule(self, *, is_short: bool = False) -> Value:
-        """Return the JsonLogic that selects the variant "on" or "off"."""
+    def rule(self, *, is_short: bool = False, on: Value = "on") -> Value:
+        """Return the JsonLogic whose result is that of the rule `on` for the audience, and "off" for all others."""
         branches: list[Value] = []
         if self.has_exclusions:
             branches += [{"or": self.excluded.tests(is_short=False)}, "off"]
         if self.included.is_everyone:
-            return {"if": [*branches, "on"]}
+            return {"if": [*branches, on]}
         tests = self.included.tests(is_short=is_short)
-        return {"if": [*branches, {"or": tests}, "on", "off"]}
+        return {"if": [*branches, {"or": tests}, on, "off"]}
 
     @cached_property
     def segments_size(self) -> int:

@@ -8,16 +8,17 @@ from collections.abc import Iterator
 from functools import partial
 
 from onevalue.document.values import Value
+from onevalue.flags.audiences.splits import split_problem
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.findings import Finding, note
 from onevalue.flags.flagd.limits import constant_when_off
 from onevalue.flags.flagd.rules import shown
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, FLAGD
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, FLAGD, SPLIT
 from onevalue.flags.slips.entries import ineffective_exclusions, slips_in_audience
 from onevalue.flags.slips.words import AUDIENCE_FIELDS, ENTRIES, EXCLUSIONS, LABELS, fold, resembles
 
-_KNOWN = {"enabled", ENABLED_FOR, DISABLED_FOR, "key", *LABELS}  # `key` names a flag in the list `flags`
+_KNOWN = {"enabled", ENABLED_FOR, DISABLED_FOR, SPLIT, "key", *LABELS}  # `key` names a flag in the list `flags`
 _KNOWN_TO_FLAGD = {
     "state",
     "variants",
@@ -51,6 +52,8 @@ def slips_in_flag(flags: Export, flag: ExportedFlag) -> Iterator[Finding]:
         return
     for name in sorted(flag.source.keys() - _KNOWN):
         yield _of_unknown_field(name, flag.source[name], is_on=flag.enabled)
+    if problem := split_problem(flag.source.get(SPLIT)):
+        yield Finding(f"{SPLIT} is invalid, so programs get no variant: {problem}", is_invalid=True)
     has_segment = partial(flags.has_segment, flag.path)
     for field, audience in ((ENABLED_FOR, flag.audience.included), (DISABLED_FOR, flag.audience.excluded)):
         for slip in slips_in_audience(audience, has_segment):

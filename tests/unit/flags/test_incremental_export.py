@@ -16,7 +16,21 @@ from onevalue.flags.export import Export, export
 from onevalue.flags.upgrade import with_new_forms
 from tests.support.skips import takes_long
 
-STEPS = ("a", "b", "a.b", "flags", "segments", "segments", "s", "users", "0", "$evaluators", "metadata", "x" * 120)
+STEPS = (
+    "a",
+    "b",
+    "a.b",
+    "a.variant",
+    "flags",
+    "segments",
+    "segments",
+    "s",
+    "users",
+    "0",
+    "$evaluators",
+    "metadata",
+    "x" * 120,
+)
 SELECTORS = ("", "a", "flags", "segments", "flagSetId=a", "flagSetId=web")
 ON = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 ITEMS = (
@@ -31,6 +45,7 @@ ITEMS = (
     {"enabled": True, "enabled_for": {"segments": ["s", "0"]}},
     {"enabled": False, "enabled_for": {"segments": {"s": False, "a": True}}},
     {"enabled": True, "enabled_for": {"percent": 100}, "disabled_for": {"segments": ["s"]}},
+    {"enabled": True, "enabled_for": {"percent": 50, "segments": ["s"]}, "split": {"a": 1, "b": 2}},
     {"users": {"ann": True}},
     {"s": {"users": ["bob"]}},
     {"s": {"plan": ["pro"]}},

@@ -21,12 +21,18 @@ type question struct {
 	Flag       string
 	User       string
 	Attributes map[string]any
+	Variant    bool
 }
 
 func evaluate(client *openfeature.Client, questions []question) string {
 	var results strings.Builder
 	for _, asked := range questions {
 		user := openfeature.NewEvaluationContext(asked.User, asked.Attributes)
+		if asked.Variant {
+			variant, _ := client.StringValue(context.Background(), asked.Flag+".variant", "-", user)
+			results.WriteByte(variant[0])
+			continue
+		}
 		value, err := client.BooleanValue(context.Background(), asked.Flag, false, user)
 		switch {
 		case err != nil:

@@ -18,13 +18,17 @@ public class Driver {
     private static final Client CLIENT = OpenFeatureAPI.getInstance().getClient();
     private static String lastSample = "";
 
-    public record Question(String flag, String user, Map<String, Object> attributes) {}
+    public record Question(String flag, String user, Map<String, Object> attributes, boolean variant) {}
 
     private static String evaluate(Question[] questions) {
         var results = new StringBuilder();
         for (var question : questions) {
             var attributes = Structure.mapToStructure(question.attributes()).asMap();
             var context = new ImmutableContext(question.user(), attributes);
+            if (question.variant()) {
+                results.append(CLIENT.getStringValue(question.flag() + ".variant", "-", context).charAt(0));
+                continue;
+            }
             var details = CLIENT.getBooleanDetails(question.flag(), false, context);
             if (details.getErrorCode() != null) {
                 results.append('-');
@@ -49,7 +53,9 @@ public class Driver {
         } catch (RuntimeException error) {
             System.err.println(error); // the provider retries
         }
-        var followed = Arrays.stream(flags).map(flag -> new Question(flag, "", Map.of())).toArray(Question[]::new);
+        var followed = Arrays.stream(flags)
+                .map(flag -> new Question(flag, "", Map.of(), false))
+                .toArray(Question[]::new);
         Executors.newSingleThreadScheduledExecutor()
                 .scheduleWithFixedDelay(() -> sample(followed), 0, SAMPLE_INTERVAL_MS, TimeUnit.MILLISECONDS);
 

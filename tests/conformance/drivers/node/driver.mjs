@@ -11,8 +11,12 @@ const client = OpenFeature.getClient();
 
 async function evaluate(questions) {
   let results = '';
-  for (const { flag, user, attributes } of questions) {
+  for (const { flag, user, attributes, variant } of questions) {
     const context = user ? { ...attributes, targetingKey: user } : { ...attributes };
+    if (variant) {
+      results += (await client.getStringValue(`${flag}.variant`, '-', context))[0];
+      continue;
+    }
     const details = await client.getBooleanDetails(flag, false, context);
     results += details.errorCode ? '-' : Number(details.value);
   }

@@ -10,12 +10,18 @@ CHARACTERS = {True: "1", False: "0", None: "-"}
 
 
 def say(word, results):
-    sys.stdout.write(f"{word} {''.join(CHARACTERS[result] for result in results)}\n")
+    sys.stdout.write(f"{word} {''.join(CHARACTERS.get(result) or result[0] for result in results)}\n")
     sys.stdout.flush()
 
 
+def evaluate_with(flags, flag, user, attributes, variant=False):
+    """Answer a question with one of our clients."""
+    check = flags.variant if variant else flags.enabled
+    return check(flag, user or None, default=None, **attributes)
+
+
 def serve(evaluate):
-    """Run until standard input ends. `evaluate(flag, user, attributes)` returns None for the program's default."""
+    """Run until standard input ends. `evaluate` takes a question's fields, and returns None for the default."""
     threading.Thread(target=_follow, args=(evaluate, sys.argv[1:]), daemon=True).start()
     for line in sys.stdin:
         say("results", [evaluate(**question) for question in json.loads(line)])

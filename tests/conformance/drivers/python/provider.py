@@ -10,8 +10,12 @@ from openfeature.exception import ProviderNotReadyError
 from protocol import serve
 
 
-def evaluate(flag, user, attributes):
-    details = client.get_boolean_details(flag, False, EvaluationContext(user or None, attributes))
+def evaluate(flag, user, attributes, variant=False):
+    context = EvaluationContext(user or None, attributes)
+    if variant:
+        details = client.get_string_details(f"{flag}.variant", "", context)
+    else:
+        details = client.get_boolean_details(flag, False, context)
     return None if details.error_code else details.value
 
 

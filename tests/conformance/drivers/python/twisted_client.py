@@ -2,7 +2,7 @@
 
 import os
 
-from protocol import serve
+from protocol import evaluate_with, serve
 from twisted.internet.task import react
 from twisted.internet.threads import blockingCallFromThread, deferToThread
 
@@ -12,8 +12,8 @@ from onevalue.client import Client
 def main(reactor):
     flags = Client(reactor, [os.environ["ONEVALUE_URL"]]).watch()
 
-    def evaluate(flag, user, attributes):
-        return blockingCallFromThread(reactor, lambda: flags.enabled(flag, user or None, default=None, **attributes))
+    def evaluate(*question, **fields):
+        return blockingCallFromThread(reactor, evaluate_with, flags, *question, **fields)
 
     return deferToThread(serve, evaluate)
 

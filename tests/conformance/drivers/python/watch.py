@@ -1,8 +1,10 @@
 """The conformance driver for `onevalue.watch()`."""
 
-from protocol import serve
+from functools import partial
+
+from protocol import evaluate_with, serve
 
 import onevalue
 
 flags = onevalue.watch()
-serve(lambda flag, user, attributes: flags.enabled(flag, user or None, default=None, **attributes))
+serve(partial(evaluate_with, flags))

@@ -6,8 +6,9 @@ import signal
 import subprocess
 import sys
 import threading
+from functools import partial
 
-from protocol import serve
+from protocol import evaluate_with, serve
 
 import onevalue
 
@@ -31,4 +32,4 @@ flags = onevalue.FixedFlags({})
 command = [sys.executable, "-m", "onevalue.cli.main", "watch", "--exec", "sh", "-c", PRINT_INPUT_AS_ONE_LINE]
 watcher = subprocess.Popen([*END_WITH_PARENT, *command], stdout=subprocess.PIPE)
 threading.Thread(target=receive, daemon=True).start()
-serve(lambda flag, user, attributes: flags.enabled(flag, user or None, default=None, **attributes))
+serve(partial(evaluate_with, flags))

@@ -418,3 +418,56 @@ class RolloutTests(FlagTestCase):
         self.hold(True)
         self.roll_out(nav=True, new=NAV)
         assert "rollout --back" in self.refused(".shop.new off")
+
+
+class SplitTests(FlagTestCase):
+    def test_a_split_creates_a_flag_for_everyone_unless_the_command_names_users(self):
+        for options, audience in (("", {"percent": 100}), ("5%", {"percent": 5}), ("--add a=b", {"a": {"b": True}})):
+            self.hold(None)
+            self.flag(f".shop.nav {options} --split light=50,dark=12.5%")
+            assert self.nav == {"enabled": True, "enabled_for": audience, "split": {"light": 50, "dark": 12.5}}
+
+    def test_a_split_replaces_all_weights_and_says_who_moves(self):
+        self.hold({**NAV, "split": {"a": 1, "b": 1}})
+        self.before_the_write({"nav": {"split": {"z": 0}}})
+        _, err = self.flag(".shop.nav --split a=3,c=1")
+        assert self.nav == {**NAV, "split": {"a": 3, "c": 1}}
+        assert "moves 50% of its users" in err
+
+    def test_an_empty_split_removes_the_variants(self):
+        self.hold({**NAV, "split": {"a": 1}})
+        self.flag(".shop.nav --split ''")
+        assert self.nav == NAV
+
+    def test_a_temporary_split_expires(self):
+        self.hold({**NAV, "split": {"a": 1, "b": 1}})
+        self.flag(".shop.nav --split a=3,c=1 --for 1h")
+        assert self.nav["split"] == {"a": 3, "c": 1}
+        self.node.clock.pump([0, 3601, 0])
+        assert self.nav["split"] == {"a": 1, "b": 1}
+
+    def test_a_plain_switch_keeps_its_position(self):
+        self.hold(False)
+        self.flag(".shop.nav --split a=1 --yes")
+        assert self.nav == {"enabled": False, "enabled_for": {"percent": 100}, "split": {"a": 1}}
+
+    def test_an_invalid_split_is_refused(self):
+        self.hold(NAV, other=ON_OFF)
+        for text in ("a", "a=1,a=2", "off=1", "a=-1", "a=0", "a=1,", "=1", "a=nan", "'a b=1'"):
+            assert "--split" in self.refused(f".shop.nav --split {text}", 2)
+        check_wording(self.refused(".shop.other --split a=1"))
+
+    def test_the_variant_of_a_user_is_shown(self):
+        self.hold({"enabled": True, "enabled_for": {"users": ["ann"]}, "split": {"dark": 1}})
+        assert self.flag(".shop.nav --user ann")[0] == "true: the user is listed\nvariant: dark\n"
+        assert json.loads(self.flag(".shop.nav --user bob --json")[0])["variant"] == "off"
+        assert self.flag(".shop.nav")[0] == "on: the user ann; variants: dark 100%\n"
+
+    def test_a_split_names_older_members_once_at_any_node(self):
+        older = replace(make_member("n2"), tags={HTTP_TAG: "http:8080", VERSION_TAG: "0.5.0"})
+        for options in ([], ["--ofrep"]):
+            self.node = WebNode(options=options)
+            self.node.context.membership.set_members(replace(make_member("n1"), tags={VERSION_TAG: "0.6.0"}), older)
+            self.node.put(json.dumps({"shop": {"nav": NAV}}).encode())
+            self.script = {"GET /v1/fleet": [json_response(404, {})]}  # n2 would never respond to the poll
+            assert self.flag(".shop.nav --split a=1")[1].count("older release on n2 ignores split") == 1
