@@ -73,6 +73,8 @@ def plan_edit(document: Value, path: Path, edit: Edit, pending: Value = None) ->
 def plan_segment_edit(segment: Value, edit: Edit) -> EditPlan:
     if edit.exclusions:
         raise InputError("a segment cannot keep anyone out. Do that in each flag")
+    if edit.split is not None:
+        raise InputError("a segment has no variants. Give them to a flag")
     plan = _audience_plan({ENABLED_FOR: segment}, edit)
     return EditPlan(find(plan.patch, (ENABLED_FOR,), {}), conversion=find(plan.conversion, (ENABLED_FOR,), {}))
 

@@ -2,6 +2,7 @@
 
 from selenium.webdriver.common.keys import Keys
 
+from onevalue import FixedFlags
 from tests.support.page_actions import NEEDS_BROWSER, patch, shop, value_of, violations
 from tests.support.secured_processes import ADMIN, AS_ADMIN, issue, secured
 from tests.support.switchboard import ON_OFF, Switchboard, row, switch
@@ -46,6 +47,7 @@ async def test_an_audience_is_edited_and_evaluated_without_json(sandbox, browser
     await page.shows("#variants", "25% of users")
     page.fill("#trial-user", "ann")
     await page.shows("#trial-result", "the rules select the variant")
+    await page.shows("#trial-result", "languages other than Python may select other users")
     assert (violations(browser), browser.overflow()) == ([], 0)
     assert browser.console_errors() == []
 
@@ -161,3 +163,30 @@ async def test_a_pasted_column_is_shown_and_written_as_separate_names(sandbox, b
     await page.shows("#kept-out", "Acme, Inc.")
     value = (await node.call("GET", "/v1/value.json", headers=AS_ADMIN)).json()
     assert set(value["shop"]["nav"]["disabled_for"]["users"]) == {"1001", "1002", "Acme, Inc."}
+
+
+@ensure_deferred
+async def test_variants_are_edited_and_a_change_says_who_moves(sandbox, browser):
+    [node], page = await shop(sandbox), Switchboard(browser)
+    await patch(node, {"nav": {**NAV, "split": {"dark": 1, "light": 1}}})
+    browser.open(f"{node.url}/?key=.nav")
+    await page.shows("#split-rows .share", "50%")
+    await page.click("[aria-label='Remove the variant dark']")
+    await page.click("#split-add")
+    page.fill("#split-rows > :last-child [name=variant]", "off" + Keys.ENTER)
+    await page.shows("#change-problem", "off is reserved")
+    await page.click("#change-cancel")
+    await page.click("#split-rows > :last-child [name=variant]")
+    page.fill("#split-rows > :last-child [name=variant]", "blue")
+    await patch(node, {"nav": {"owner": "a colleague"}})
+    page.fill("#split-rows > :last-child [name=weight]", "3" + Keys.ENTER)
+    await page.confirm("moves 75% of its users")
+    await page.shows("#split-rows .share", "75%")
+    assert (await value_of(node))["nav"]["split"] == {"blue": 3, "light": 1}
+    page.fill("#trial-user", "acme")
+    variant = FixedFlags(await value_of(node)).variant("nav", "acme")
+    await page.shows("#trial-result", f"Gets the variant {variant}: the user is listed")
+    for width, dark in ((1280, False), (390, True)):
+        browser.set_viewport(width, dark=dark)
+        assert violations(browser) == []
+        assert browser.overflow() == 0

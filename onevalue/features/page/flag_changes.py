@@ -17,7 +17,7 @@ from onevalue.flags.shapes import Kind, is_segment, is_switch
 from onevalue.store.crdt.registers import is_within, leaves, value_at
 from onevalue.store.state import State, context_of
 
-FLAG_ACTIONS = ("create", "create_segment", "label", "percent", "include", "exclude", "keep_out", "let_in")
+FLAG_ACTIONS = ("create", "create_segment", "label", "percent", "split", "include", "exclude", "keep_out", "let_in")
 """`include` and `exclude` add and remove a name in `enabled_for`; `keep_out` and `let_in` do so in `disabled_for`."""
 
 BECOMES_OBJECT = (
@@ -68,7 +68,8 @@ def plan_for(state: State, path: Path, action: str, text: str) -> Plan:
     if not plan.patch:
         return Plan({})
     if not (plan.creation or plan.conversion):
-        return Plan(patch_at(path, plan.patch))
+        patch = patch_at(path, plan.patch)
+        return Plan({}, patch) if action == "split" else Plan(patch)  # a split removes the variants that were read
     base = patch_at(path, plan.creation or plan.conversion)
     _require_no_override(state, [path] if isinstance(old, bool) else [key[:-1] for key, _ in leaves(base)])
     return Plan(patch_at(path, plan.patch), base)
@@ -86,6 +87,8 @@ def _edit_of(action: str, text: str) -> Edit:
         return Edit(description=form.get("description"), owner=form.get("owner"))
     if action == "percent":
         return Edit(percent=controls.percentage(text))
+    if action == "split":
+        return Edit(split=controls.weights(_form(text).get("weights", "")))
     if action in {"include", "exclude"}:
         return Edit(entries=_entry_change(text, is_added=action == "include"))
     return Edit(exclusions=_entry_change(text, is_added=action == "keep_out"))

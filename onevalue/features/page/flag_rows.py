@@ -8,6 +8,7 @@ from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value, canonical
 from onevalue.features.page.segments import audience_of
 from onevalue.flags.audiences.flag_audience import FlagAudience
+from onevalue.flags.audiences.splits import Split
 from onevalue.flags.controls import describe, flag_to_turn_off, is_boolean, is_on, labels_of, problems_of
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
@@ -41,12 +42,21 @@ def flag_fields(path: Path, flags: Export) -> Row:
     if flag.audience is None:
         return fields | _flagd_fields(flag)
     fields["who"] = _who(flag.audience)
-    fields["audience"] = {
+    audience: Row = {
         "percent": f"{flag.audience.included.percent:g}",
         "lists": [*flag.audience.included.written_names().items()],
         "kept_out": [*flag.audience.excluded.written_names().items()],
     }
-    return fields
+    if flag.split is not None:
+        audience["split"] = _variants_of(flag.split)
+    return fields | {"audience": audience}
+
+
+def _variants_of(split: Split) -> list[Row]:
+    return [
+        {"name": name, "weight": str(split.weights[name]), "share": f"{percent:.3g}%"}
+        for name, percent in split.percents.items()
+    ]
 
 
 def _who(audience: FlagAudience) -> str:
@@ -68,7 +78,7 @@ def segment_fields(path: Path, segment: Value, used_by: list[Path]) -> Row:
         "control": "segment",
         "state": audience.describe(),
         "scope": path_text(path[:-2]),
-        "used_by": [*map(path_text, used_by)],
+        "used_by": [*map(path_text, sorted(used_by))],
         "audience": {
             "percent": f"{audience.percent:g}",
             "lists": [*audience.written_names().items()],

@@ -22,7 +22,12 @@ def evaluation(document: Value, path: Path, user: str, text: str) -> dict[str, o
             reason = f"the flag is off. When it is on, {outcome} ({flag.audience.reason(user, attributes)})"
     if value is None:
         return {"reason": reason}
-    return {"text": canonical(value).decode(), "reason": reason}
+    result: dict[str, object] = {"text": canonical(value).decode(), "reason": reason}
+    if value and flag.split is not None:
+        result["variant"] = flag.split.variant_of(user)
+    if notes := [*controls.portability_notes(flag, user)]:
+        result["notes"] = notes
+    return result
 
 
 def _by_rules(flag: ExportedFlag, user: str, attributes: dict[str, Any]) -> tuple[Value, str]:

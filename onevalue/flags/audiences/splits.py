@@ -69,9 +69,14 @@ class Split:
                 moved_count += end - start
         return moved_count * PERCENT / BUCKETS
 
+    @property
+    def percents(self) -> dict[str, float]:
+        """Each variant's share of the users who get the flag."""
+        return {name: count * PERCENT / BUCKETS for name, count in self._bucket_counts().items()}
+
     def describe(self) -> str:
         """Return a phrase such as "dark 25%, light 75%"."""
-        return ", ".join(f"{name} {count * PERCENT / BUCKETS:.3g}%" for name, count in self._bucket_counts().items())
+        return ", ".join(f"{name} {percent:.3g}%" for name, percent in self.percents.items())
 
 
 def split_of(flag: dict[str, Value], name: str) -> Split | None:

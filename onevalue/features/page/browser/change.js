@@ -28,6 +28,7 @@ const WORDS = {
   create_segment: ["New segment", "Create"],
   label: ["Change the description or owner of KEY?", "Save"],
   percent: ["Set KEY to NAME?", "Save"],
+  split: ["Change the variants of KEY?", "Save"],
   include: ["Add to KEY?", "Add"],
   exclude: ["Remove from KEY?", "Remove"],
   keep_out: ["Keep out of KEY?", "Keep out"],
@@ -82,7 +83,7 @@ export class Change {
     byId("change-text").rows = Math.max(3, Math.min(16, byId("change-text").value.split("\n").length + 1));
     const isExtension = action === "extend";
     this.duration.reset({
-      isOffered: !strict && form === undefined && !["keep", "end", "label"].includes(action),
+      isOffered: !strict && form === undefined && !["keep", "end", "label", "split"].includes(action),
       isRequired: isExtension || request.forS !== undefined,
       label: isExtension ? "Extend by" : "Duration",
       initialS: isExtension ? 3600 : request.forS,

@@ -7,6 +7,7 @@ import { percentage } from "./new_flag.js";
 import { previewOf } from "./previews.js";
 import { isWithin } from "./route.js";
 import { whyLocked } from "./session.js";
+import { SplitForm } from "./split.js";
 import { brief, counted, sentence } from "./words.js";
 
 const TYPING_PAUSE_MS = 250;
@@ -44,6 +45,7 @@ export class FlagView {
     this.requestId = 0; // a counter, to ignore responses to earlier evaluations
     this.included = new Members(byId("included"), "enabled_for", this);
     this.keptOut = new Members(byId("kept-out"), "disabled_for", this);
+    this.split = new SplitForm(this);
     this.percent = new Field("percent");
     this.labels = { description: new Field("flag-description"), owner: new Field("flag-owner") };
     const onSubmit = (id, submit) =>
@@ -142,6 +144,8 @@ export class FlagView {
       enable(step, mayChangePercent);
       setIfChanged(step, "aria-current", step.textContent === `${audience.percent}%` ? "true" : undefined);
     }
+    byId("split-form").hidden = isSegment;
+    this.split.render(audience.split ?? [], this.mayChange("split"), isAnother);
     const usable = this.board.allRows.filter((row) => row.control === "segment" && isWithin(path, row.scope));
     const segments = [...new Set(usable.map(({ names }) => names.at(-1)))];
     const overridesOf = (key) => this.board.overrides.filter((override) => isWithin(override.path, key));
@@ -204,9 +208,11 @@ export class FlagView {
   }
 }
 
-function resultOf({ text, reason }) {
+function resultOf({ text, reason, variant, notes = [] }) {
   if (text === undefined) return sentence(reason);
-  return `${RESULTS[text] ?? `Gets ${brief(text)}`}: ${reason}.`;
+  let result = RESULTS[text] ?? `Gets ${brief(text)}`;
+  if (variant !== undefined) result = `Gets the variant ${variant}`;
+  return [`${result}: ${reason}.`, ...notes.map(sentence)].join(" ");
 }
 
 /** Who gets a variant while its flag is on. */

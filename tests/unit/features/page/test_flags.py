@@ -32,6 +32,13 @@ class FlagTests(SynchronousTestCase):
         self.node.write("PATCH", {"nav": 7}, force="true")
         assert self.node.preview("percent", ".nav", "5%").status == 400
 
+    def test_a_split_replaces_the_variants_that_were_read_and_so_is_conditional(self):
+        self.node.write("PATCH", {"nav": {"split": {"a": 1, "b": 1}}})
+        preview = self.node.preview("split", ".nav", '{"weights": "a=3,c=1"}').json
+        assert json.loads(preview["patch"]) == {"nav": {"split": {"a": 3, "b": None, "c": 1}}}
+        assert "if_key" in preview
+        assert self.node.change("split", ".nav", '{"weights": ""}') == {"nav": {"split": None}}
+
     def test_evaluation(self):
         self.node.write("PATCH", {"nav": {"enabled_for": {"percent": 0, "seats": {"5": True}}}})
         for user, text, value in (("a", "", "true"), ("c", "", "false"), ("", "x=y\n\nseats=5", "true")):
