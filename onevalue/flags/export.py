@@ -105,31 +105,31 @@ class Export:
 
     def _assign_names(self, old_flags: dict[Path, ExportedFlag]) -> list[str]:
         """Update `named` for the keys that have changed, and return their names."""
-        claims: dict[str, list[ExportedFlag]] = {}
-        replaced = set()
-        for path in self._tree.changed:
-            if old := old_flags.get(path):
-                for name, flag in _claims_of(old):
-                    replaced.add(flag)
-                    claims.setdefault(name, [])
-            if new := self._tree.flags.get(path):
-                for name, flag in _claims_of(new):
-                    claims.setdefault(name, []).append(flag)
-        for name, rivals in claims.items():
-            if name in self.named:
-                holders = (*self._outranked.pop(name, ()), self.named[name])
-                rivals.extend(flag for flag in holders if flag not in replaced)
-            self._assign(name, rivals)
-        return [*claims]
+        replaced: dict[str, list[ExportedFlag]] = {}
+        for old in filter(None, map(old_flags.get, self._tree.changed)):
+            for name, flag in _claims_of(old):
+                replaced.setdefault(name, []).append(flag)
+        for name, flags in replaced.items():
+            self._assign(name, [rival for rival in self._rivals(name) if rival not in flags])
+        names = dict.fromkeys(replaced)
+        for new in filter(None, map(self._tree.flags.get, self._tree.changed)):
+            for name, flag in _claims_of(new):
+                names[name] = None
+                if self.named.setdefault(name, flag) is not flag:
+                    self._assign(name, [*self._rivals(name), flag])
+        return [*names]
+
+    def _rivals(self, name: str) -> list[ExportedFlag]:
+        return [*self._outranked.get(name, ()), self.named[name]]
 
     def _assign(self, name: str, rivals: list[ExportedFlag]) -> None:
+        self._outranked.pop(name, None)
         if not rivals:
             del self.named[name]
             return
-        if len(rivals) > 1:
-            rivals.sort(key=lambda flag: _rank((name, flag)))
-            self._outranked[name] = rivals[:-1]
-        self.named[name] = rivals[-1]
+        *outranked, self.named[name] = sorted(rivals, key=lambda flag: _rank((name, flag)))
+        if outranked:
+            self._outranked[name] = outranked
 
     def having(self, test: FlagTest) -> list[tuple[str, ExportedFlag]]:
         """Return the items of `named` that pass a test, by path. Later exports test only the flags that change."""

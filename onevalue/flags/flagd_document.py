@@ -49,8 +49,8 @@ class _Entries:
             else:
                 self.texts[need.name] = self._entry(need.name, flag.text)
             return need.size
-        off = self._entry(need.name, flag.off_text)
-        if flag.off_text and len(off) < share_size:
+        off_text = flag.off_text
+        if off_text and len(off := self._entry(need.name, off_text)) < share_size:
             self.texts[need.name] = off
             self.off.add(need.name)
             return len(off) + 1

@@ -244,11 +244,7 @@ class KeyTree:
                 changed_steps.setdefault(path, set())
             else:
                 self._group_values.pop(path, None)
-            for end in reversed(range(len(path))):
-                steps = changed_steps.setdefault(path[:end], set())
-                if path[end] in steps:
-                    break
-                steps.add(path[end])
+            _mark_ancestors(path, changed_steps)
         for path in sorted(changed_steps, key=len, reverse=True):
             parent = self._parents.get(path)
             if path and parent is not None and parent.key.kind is GROUP:
@@ -257,12 +253,14 @@ class KeyTree:
     def _update_group(self, path: Path, group: _Parent, changed_steps: set[str]) -> None:
         value = self._group_values.get(path, {}).copy()
         for step in changed_steps:
-            child_path = (*path, step)
             child = group.children.get(step, ABSENT)
-            if child is ABSENT or self._is_private(child_path, child):
+            is_container = isinstance(child, (dict, list))
+            if child is ABSENT or (is_container and self._is_private((*path, step), child)):
                 value.pop(step, None)
+            elif is_container:
+                value[step] = self._group_values.get((*path, step), child)
             else:
-                value[step] = self._group_values.get(child_path, child)
+                value[step] = child
         self._group_values[path] = value
         key = group.key
         old = self.flags.get(path)
@@ -273,9 +271,7 @@ class KeyTree:
         self._put(path, flag)
 
     def _is_private(self, path: Path, item: Value) -> bool:
-        """Return whether the value of a group omits this key, because it may name users."""
-        if not isinstance(item, dict | list):
-            return False
+        """Return whether the value of a group omits this object or list, because it may name users."""
         return path in self.segments or path in self.user_lists or kind_of(item, path) is AUDIENCE
 
     def _put(self, path: Path, flag: ExportedFlag | None) -> None:
@@ -286,6 +282,17 @@ class KeyTree:
             del self.flags[path]
         else:
             self.flags[path] = flag
+
+
+def _mark_ancestors(path: Path, changed_steps: dict[Path, set[str]]) -> None:
+    """Add each step of a path to its parent's changed steps. A parent that already has some is itself marked."""
+    while path:
+        parent = path[:-1]
+        if steps := changed_steps.get(parent):
+            steps.add(path[-1])
+            return
+        changed_steps[parent] = {path[-1]}
+        path = parent
 
 
 def _children_of(item: Value) -> dict[str, Value]:

@@ -5,6 +5,8 @@ equal shares.
 """
 
 from collections.abc import Callable, Sequence
+from itertools import repeat
+from operator import attrgetter
 from typing import NamedTuple
 
 from onevalue.document.paths import Path
@@ -16,14 +18,19 @@ class Need(NamedTuple):
     size: int
 
 
+_size: Callable[[Need], int] = attrgetter("size")
+
+
 def divide(needs: Sequence[Need], budget_size: int, take: Callable[[Need, int], int], depth: int = 0) -> int:
     """Offer each need its share of a budget, and return the size used.
 
     Args:
         take: called with each need and its share, which may be too small. It returns the size that it uses.
     """
-    if len(needs) == 1 or total_size(needs) <= budget_size:
-        return sum(take(need, budget_size) for need in needs)
+    if len(needs) == 1:
+        return take(needs[0], budget_size)
+    if total_size(needs) <= budget_size:
+        return sum(map(take, needs, repeat(budget_size)))
     subtrees: dict[object, list[Need]] = {}
     for need in needs:
         key = need.path[depth] if depth < len(need.path) else need
@@ -36,4 +43,4 @@ def divide(needs: Sequence[Need], budget_size: int, take: Callable[[Need, int], 
 
 
 def total_size(needs: Sequence[Need]) -> int:
-    return sum(need.size for need in needs)
+    return sum(map(_size, needs))
