@@ -42,6 +42,7 @@ nav:
           - docs/recipes/node.md
           - docs/recipes/go.md
           - docs/recipes/php.md
+          - docs/recipes/opentelemetry.md
       - Reference:
           - docs/command.md
           - docs/http.md

@@ -66,6 +66,7 @@ setup(
     extras_require={
         "flags": [],  # this and the next: names that released install commands use
         "schema": [],
+        "openfeature": ["openfeature-sdk>=0.11,<1"],  # for `onevalue.openfeature`, as in client/setup.py
         "test": [
             "pytest>=8",
             "pytest-twisted>=1.14",
@@ -80,6 +81,8 @@ setup(
             "axe-core-python>=0.1",  # accessibility checks; bundles the axe-core script
             "openfeature-provider-flagd>=0.6",  # feature flags through --flagd and --flags-file
             "openfeature-provider-ofrep>=0.3",  # feature flags through --ofrep
+            "openfeature-hooks-opentelemetry>=0.3",  # docs/recipes/opentelemetry.md
+            "opentelemetry-sdk>=1.30",  # likewise
             "fastapi>=0.110",  # the example in docs/python-client.md
             "httpx>=0.27",  # FastAPI's test client
             "redis>=8.2",  # clients of --redis

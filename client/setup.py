@@ -20,7 +20,14 @@ SOURCE = HERE if IS_SDIST else HERE.parent
 VERSIONS = runpy.run_path(str(SOURCE / "onevalue" / "common" / "version.py"))
 VERSION: str = VERSIONS["version_of"](SOURCE)
 
-PUBLIC_MODULES = ("onevalue", "onevalue.aio", "onevalue.client", "onevalue.errors", "onevalue.common.version")
+PUBLIC_MODULES = (
+    "onevalue",
+    "onevalue.aio",
+    "onevalue.client",
+    "onevalue.errors",
+    "onevalue.openfeature",
+    "onevalue.common.version",
+)
 """What programs import. The last one is loaded by name, for `onevalue.__version__`."""
 
 GUARD_MODULES = ("onevalue.cli", "onevalue.node")
@@ -116,6 +123,7 @@ setup(
             "hyperlink>=21",
             "zope-interface>=6.2",
         ],
+        "openfeature": ["openfeature-sdk>=0.11,<1", "openfeature-flagd-core>=2,<3"],  # for `onevalue.openfeature`
     },
     classifiers=[
         "Operating System :: OS Independent",

@@ -6,8 +6,10 @@
     onevalue.patch({"shop": {"checkout": False}})
     flags = onevalue.watch()                 # flags.value is in memory from then on
     flags.enabled("shop.new_nav", user="7")
+    flags.get("shop.limits.rps", default=100)
 
-`onevalue.aio` is the asyncio client, and `onevalue.client` is the Twisted client. See docs/python-client.md.
+`onevalue.aio` is the asyncio client, `onevalue.client` the Twisted client, and `onevalue.openfeature` has a provider
+for OpenFeature. See docs/python-client.md.
 """
 
 TYPE_CHECKING = False  # importing `typing` would more than double the load time
@@ -26,6 +28,7 @@ if TYPE_CHECKING:
     from onevalue.client import UnreachableError as UnreachableError
     from onevalue.client import aio as aio
     from onevalue.client.flags import FixedFlags as FixedFlags
+    from onevalue.client.flags import FlagReader as FlagReader
     from onevalue.client.in_memory import Watched as Watched
     from onevalue.client.nodes import Nodes as Nodes
     from onevalue.client.nodes import here
@@ -46,7 +49,13 @@ def __getattr__(name: str) -> object:
         return import_module("onevalue.common.version").own_version()
     if name == "aio":
         return import_module("onevalue.client.aio")
-    modules = {"Nodes": ".nodes", "Watched": ".in_memory", "FixedFlags": ".flags", "Reading": ""}
+    modules = {
+        "Nodes": ".nodes",
+        "Watched": ".in_memory",
+        "FixedFlags": ".flags",
+        "FlagReader": ".flags",
+        "Reading": "",
+    }
     if name in modules or name.endswith("Error"):
         return getattr(import_module("onevalue.client" + modules.get(name, "")), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

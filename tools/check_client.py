@@ -89,15 +89,15 @@ def check_installers(directory: Path, wheel: Path, sdist: Path) -> None:
 
 
 def check_program(directory: Path, wheel: Path) -> None:
-    """Use the client alone, and then with its extra."""
+    """Use the client alone, and then with its extras."""
     python = new_environment(directory)
     with running_node(PYTHON, directory) as url:
         environ = {"ONEVALUE_URL": url, "ONEVALUE_CACHE_DIR": str(directory / "cache")}
         install("pip", python, str(wheel))
         check_installed(python, wheel, "pip with the wheel")
         run(python, "python", "-I", str(PROGRAM), environ=environ)
-        install("uv", python, f"{wheel}[twisted]")
-        run(python, "python", "-I", str(PROGRAM), "--twisted", environ=environ)
+        install("uv", python, f"{wheel}[twisted,openfeature]")
+        run(python, "python", "-I", str(PROGRAM), "--extras", environ=environ)
 
 
 def check_refusal(python: Path, command: Sequence[str]) -> None:

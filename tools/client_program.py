@@ -11,7 +11,7 @@ import onevalue
 from onevalue import errors
 from onevalue.aio import get, patch, watch
 
-TWISTED_PACKAGES = ("OpenSSL", "hyperlink", "service_identity", "treq", "twisted", "zope")
+EXTRA_PACKAGES = ("OpenSSL", "hyperlink", "openfeature", "service_identity", "treq", "twisted", "zope")
 FLAGS = {"checkout": True, "nav": {"enabled": True, "enabled_for": {"percent": 50}}}
 
 
@@ -69,14 +69,23 @@ async def use_twisted_client(reactor: object) -> None:
     await client.stop()
 
 
+def use_provider() -> None:
+    onevalue.set(FLAGS)
+    api = import_module("openfeature.api")
+    api.set_provider_and_wait(import_module("onevalue.openfeature").Provider())
+    assert api.get_client().get_boolean_value("checkout", default_value=False)
+    api.shutdown()
+
+
 def main() -> None:
-    if "--twisted" in sys.argv[1:]:
+    if "--extras" in sys.argv[1:]:
         import_everything(may_be_missing=())
+        use_provider()
         import_module("twisted.internet.task").react(use_twisted_client)
     else:
         use_blocking_client()
         asyncio.run(use_asyncio_client())
-        import_everything(may_be_missing=TWISTED_PACKAGES)
+        import_everything(may_be_missing=EXTRA_PACKAGES)
 
 
 if __name__ == "__main__":

@@ -1,19 +1,20 @@
-"""Evaluate boolean feature flags in the program, from a document in memory (docs/feature-flags.md)."""
+"""Evaluate feature flags and read settings in the program, from a document in memory (docs/feature-flags.md)."""
 
+import json
 import logging
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sized
 from copy import deepcopy
 from enum import Enum
-from typing import Any, TypeGuard
+from typing import TYPE_CHECKING, Any, TypeGuard, overload
 
-from onevalue.document.values import Value
+from onevalue.document.values import Value, canonical, type_name
 from onevalue.flags.audiences.flag_audience import FlagAudience
 from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.near_misses import near_misses
-from onevalue.flags.shapes import GROUP
+from onevalue.flags.shapes import FLAGD, GROUP, VARIANT
 
 NAMES_MAX = 10_000  # maximum number of flag names that are cached, and for which a warning is logged
 _LOG = logging.getLogger("onevalue")
@@ -22,14 +23,31 @@ _FIELD = re.compile(r"([\w.<>]+\()?\w+=[^=]")
 _JSON_SCALARS = {str, int, float, bool, type(None)}
 
 _Check = bool | FlagAudience | None  # None selects the caller's default
+_Prepared = tuple[Value, Export, dict[str, _Check]]
+
+
+class _UnusableError(Exception):
+    """The message completes "using the default of flag NAME, which "."""
+
+
+_NO_DOCUMENT = "is unknown, because no node has sent a value"
 
 
 class FlagReader(ABC):
-    """Adds `enabled` to a holder of a document. It is thread-safe: all that derives from a document is one tuple."""
+    """The type of every watch, and of `FixedFlags`. Use it to annotate code that reads flags.
+
+    It is thread-safe: all that derives from a document is one tuple.
+    """
+
+    if TYPE_CHECKING:  # each subclass has it in another form
+
+        @property
+        def value(self) -> Any:
+            """The whole document."""
 
     def __init__(self, selector: str | None = None) -> None:
         self._selector = selector
-        self._prepared: tuple[Value, Export, dict[str, _Check]] = None, export(None), {}
+        self._prepared: _Prepared = None, export(None), {}
         self._warned: set[tuple[str, str]] = set()
 
     @abstractmethod
@@ -51,9 +69,7 @@ class FlagReader(ABC):
         document, flags, checks = self._prepared
         current = self._document()
         if current is not document:
-            flags = export(current, flags)
-            checks = {}
-            self._prepared = (current, flags, checks)
+            _, flags, checks = self._prepare_document(current)
         try:
             check = checks[name]
         except KeyError:
@@ -77,7 +93,7 @@ class FlagReader(ABC):
         """
         self.enabled(name)  # brings `_prepared` up to date, and warns of a missing flag
         _, flags, _ = self._prepared
-        flag = flags.flags.get(_exported_name(name, flags))
+        flag = flags.flags.get(exported_name(name, flags))
         if flag is None or flag.variant_flag is None:
             if flag is not None and self._is_first_warning(name, "has no split"):
                 _LOG.warning("using the default variant of flag %r, which has no valid split", name)
@@ -86,14 +102,64 @@ class FlagReader(ABC):
             user = attributes.get("targetingKey")
         return flag.variant_flag.variant_of(self._user(user), attributes, self._attribute)
 
+    @overload
+    def get(self, name: str, /, default: bool) -> bool: ...  # as in `dict.get`
+    @overload
+    def get(self, name: str, /, default: int) -> int: ...
+    @overload
+    def get(self, name: str, /, default: float) -> float: ...
+    @overload
+    def get(self, name: str, /, default: str) -> str: ...
+    @overload
+    def get(self, name: str, /, default: list[Any]) -> list[Any]: ...
+    @overload
+    def get(self, name: str, /, default: dict[str, Any]) -> dict[str, Any]: ...
+    @overload
+    def get(self, name: str, /, default: None = None) -> Any: ...
+
+    def get(self, name: str, /, default: object = None) -> object:
+        """Return a setting such as "shop.limits.rps", which has the type of `default` unless that is None.
+
+        Return `default`, and log a warning once, if the key is missing, has another type, or depends on the user.
+        A list or an object is a copy, whose elements are not checked.
+
+        Raises:
+            TypeError: `default` has no JSON type.
+        """
+        wanted = _json_type_of(default)
+        flags = self._export()
+        if flags is None:
+            self._warn_of_default(name, _NO_DOCUMENT)
+            return default
+        self._warn_if_unselected(name, flags)
+        try:
+            return _converted(_constant_of(_flag_of(name, flags)), wanted)
+        except _UnusableError as error:
+            self._warn_of_default(name, str(error))
+            return default
+
+    def _export(self) -> Export | None:
+        """Return the flags of the current document; None if there is none yet."""
+        document, flags, _ = self._prepared
+        current = self._document()
+        if current is not document:
+            _, flags, _ = self._prepare_document(current)
+        return None if current is None else flags
+
+    def _prepare_document(self, document: Value) -> _Prepared:
+        _, before, _ = self._prepared
+        prepared: _Prepared = (document, export(document, before), {})
+        self._prepared = prepared
+        return prepared
+
     def _user(self, user: object) -> object:
         if type(user) in _JSON_SCALARS:
             return user
         if getattr(user, "is_anonymous", False) is True:  # all of Django's visitors print as "AnonymousUser"
             return None
-        type_name = type(user).__qualname__
-        if _is_record(user) and self._is_first_warning(type_name, "is a record"):
-            _LOG.warning("a %s as `user` gets other flags whenever one of its fields changes. Pass its id", type_name)
+        class_name = type(user).__qualname__
+        if _is_record(user) and self._is_first_warning(class_name, "is a record"):
+            _LOG.warning("a %s as `user` gets other flags whenever one of its fields changes. Pass its id", class_name)
         return self._scalar(user)
 
     def _attribute(self, attribute: object) -> object:
@@ -113,9 +179,9 @@ class FlagReader(ABC):
             return given.decode(errors="backslashreplace")
         if not _ADDRESS.search(str(given)):
             return given
-        type_name = type(given).__qualname__
-        if self._is_first_warning(type_name, "prints as an address"):
-            _LOG.warning("ignoring a %s in a flag's context: it prints as its memory address. Pass its id", type_name)
+        class_name = type(given).__qualname__
+        if self._is_first_warning(class_name, "prints as an address"):
+            _LOG.warning("ignoring a %s in a flag's context: it prints as its memory address. Pass its id", class_name)
         return None
 
     def _is_first_warning(self, subject: str, problem: str) -> bool:
@@ -125,7 +191,7 @@ class FlagReader(ABC):
         return True
 
     def _warn_if_unselected(self, name: str, flags: Export) -> None:
-        name = _exported_name(name, flags)
+        name = exported_name(name, flags)
         if not self._selector or name not in flags.flags or flags.is_selected(name, self._selector):
             return
         if self._is_first_warning(name, "is not selected"):
@@ -134,22 +200,30 @@ class FlagReader(ABC):
             )
 
     def _prepare(self, name: str, flags: Export, *, has_document: bool) -> _Check:
-        check = _check_of(name, flags) if has_document else "is unknown, because no node has sent a value"
+        if not has_document:
+            self._warn_of_default(name, _NO_DOCUMENT)
+            return None
         self._warn_if_unselected(name, flags)
-        if not isinstance(check, str):
-            return check
-        if self._is_first_warning(name, check):
-            reason = None if has_document else self._why_no_document()
-            if reason:
-                check += f": {reason}"
-            _LOG.warning("using the default of flag %r, which %s", name, check)
-        return None
+        try:
+            return _check_of(_flag_of(name, flags))
+        except _UnusableError as error:
+            self._warn_of_default(name, str(error))
+            return None
+
+    def _warn_of_default(self, name: str, problem: str) -> None:
+        if not self._is_first_warning(name, problem):
+            return
+        if problem is _NO_DOCUMENT and (reason := self._why_no_document()):
+            problem += f": {reason}"
+        _LOG.warning("using the default of flag %r, which %s", name, problem)
 
 
 class FixedFlags(FlagReader):
     """A stand-in for `onevalue.watch()` in tests. Assign `value` to change the flags."""
 
-    def __init__(self, value: Value) -> None:
+    value: Any = None
+
+    def __init__(self, value: Any) -> None:
         super().__init__()
         self.value = value
         self._copied: tuple[Value, Value] = None, None
@@ -182,35 +256,77 @@ def _is_record(given: object) -> bool:
     return isinstance(given, Mapping) or _FIELD.match(str(given)) is not None
 
 
-def _exported_name(name: str, flags: Export) -> str:
+def exported_name(name: str, flags: Export) -> str:
     if name.removeprefix(".") in flags.named:  # it wins over a key whose own name starts with a dot
         return name.removeprefix(".")
     return name
 
 
-def _check_of(name: str, flags: Export) -> bool | FlagAudience | str:
-    """Return a flag's value for all users, or its audience, or else why it has neither."""
-    name = _exported_name(name, flags)
-    flag = flags.flags.get(name)
-    if flag is None:
-        return f"is invalid: {flags.invalid[name]}" if name in flags.invalid else "does not exist"
+def _flag_of(name: str, flags: Export) -> ExportedFlag:
+    name = exported_name(name, flags)
+    if name in flags.invalid:
+        raise _UnusableError(f"is invalid: {flags.invalid[name]}")
+    if name not in flags.flags:
+        raise _UnusableError("does not exist")
+    return flags.flags[name]
+
+
+def _check_of(flag: ExportedFlag) -> bool | FlagAudience:
+    """Return a flag's value for all users, or its audience."""
     if flag.audience is not None:
         return flag.audience if flag.enabled else False
     if flag.kind is GROUP and (mistakes := near_misses(flag.source, flag.path)):
-        return f"is not a flag: {mistakes[0]}"
-    return _static_value(flag)
+        raise _UnusableError(f"is not a flag: {mistakes[0]}")
+    value = None if flag.kind is VARIANT else _constant_of(flag)
+    if not isinstance(value, bool):
+        raise _UnusableError("is not a boolean")
+    return value
 
 
-def _static_value(flag: ExportedFlag) -> bool | str:
+def _constant_of(flag: ExportedFlag) -> Value:
+    """Return the value that a flag has for all users."""
     definition: Any = flag.definition
     match definition.get("targeting"):
         case _ if definition["state"] != "ENABLED":
-            return "is null or DISABLED"
+            raise _UnusableError("is null or DISABLED")
         case None:
             variant = definition["defaultVariant"]
+        case _ if flag.kind is not FLAGD:
+            raise _UnusableError("depends on the user; call `enabled` or `variant`")
         case {"if": [True, str(variant), *_]}:  # as `onevalue flag NAME off` writes it
             pass
         case _:
-            return "has rules in flagd's format; those need an OpenFeature provider"
-    value = definition["variants"].get(variant)
-    return value if isinstance(value, bool) else "is not a boolean"
+            raise _UnusableError("has rules in flagd's format; those need an OpenFeature provider")
+    value: Value = definition["variants"].get(variant)
+    if value is None:
+        raise _UnusableError("has no default variant")
+    return value
+
+
+def _json_type_of(default: object) -> type | None:
+    if default is None:
+        return None
+    for json_type in (bool, int, float, str, list, dict):
+        if isinstance(default, json_type):
+            return json_type
+    raise TypeError(f"default must be a bool, int, float, str, list, dict or None, not {type(default).__name__}")
+
+
+def own_copy(value: Any) -> Any:
+    """Return a value that the caller may modify. Its keys are sorted, whatever the order of the writes was."""
+    if isinstance(value, dict | list):
+        return json.loads(canonical(value))
+    return value
+
+
+def _converted(value: Value, wanted: type | None) -> object:
+    """Return a value of the wanted type, which the caller may modify. JSON's 5 and 5.0 are the same number."""
+    if wanted is None or type(value) is wanted:
+        return own_copy(value)
+    if wanted is float and type(value) is int:
+        return float(value)
+    if wanted is int and isinstance(value, float):
+        if not value.is_integer():
+            raise _UnusableError("is not a whole number")
+        return int(value)
+    raise _UnusableError(f"is {type_name(value)}, not {type_name(wanted())}")

@@ -9,6 +9,7 @@ import threading
 import weakref
 from collections.abc import AsyncIterator, Callable, Generator, Iterator
 from time import monotonic
+from typing import Any
 
 from onevalue.client.cache_file import CacheFile
 from onevalue.client.flags import FlagReader
@@ -66,7 +67,7 @@ class Watched(FlagReader):
         _ALL.add(self)
 
     @property
-    def value(self) -> Value:
+    def value(self) -> Any:
         """The value, which all callers share. Raises like `reading`, unless there is a default."""
         reading = self._copy().reading
         if reading is None and self._default is not None:
@@ -104,6 +105,17 @@ class Watched(FlagReader):
         if not self._is_stopped:
             _OBSERVED.add(self)
         self._start()
+        return unsubscribe
+
+    def _listen(self, listener: Callable[[str | None], object]) -> Callable[[], None]:
+        """Call `listener` after each contact with a node and each failure of all, with the reason for any outage."""
+        disconnect = self._setup.listeners.connect(listener)
+        unobserve = self.observe(lambda _: None)  # an observed watch keeps running, also after a fork
+
+        def unsubscribe() -> None:
+            disconnect()
+            unobserve()
+
         return unsubscribe
 
     def __iter__(self) -> Iterator[Reading]:

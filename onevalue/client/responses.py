@@ -17,7 +17,6 @@ from onevalue.common.errors import (
 )
 from onevalue.common.escaping import blanked
 from onevalue.common.types import Generation
-from onevalue.document.values import Value
 from onevalue.store.stage import Place
 from onevalue.store.state import GENERATION_MAX, State
 
@@ -56,7 +55,7 @@ class Reading:
     document: Document = field(compare=False)
 
     @property
-    def value(self) -> Value:
+    def value(self) -> Any:
         """The value: any JSON."""
         return self.state.value
 

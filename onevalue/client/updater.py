@@ -44,6 +44,7 @@ class Setup:
     Attributes:
         observers: by the token that `observe` made for each.
         wakers: notified of each change, and of the end of the watch.
+        listeners: see `Watched._listen`. They run in the observers' thread.
     """
 
     nodes: Streams
@@ -53,6 +54,7 @@ class Setup:
     has_default: bool
     observers: dict[object, Callable[[Reading], object]] = field(default_factory=dict)
     wakers: Signal[[]] = field(default_factory=lambda: Signal(lambda _: None))  # a waker raises if its loop has closed
+    listeners: Signal[[str | None]] = field(default_factory=lambda: Signal(_log_failure))
 
 
 @dataclass(frozen=True)
@@ -220,6 +222,11 @@ class Updater:
         else:
             self.copy = replace(self.copy, held=held, current_at=time.time())
             self._save(held)
+        self._notify_listeners(None)
+
+    def _notify_listeners(self, outage: str | None) -> None:
+        if self._setup.listeners:
+            self._observing.submit(partial(self._setup.listeners.send, outage))
 
     def _note_dropped(self, dropped: ForeignState | None) -> None:
         if dropped is None or dropped is self._dropped:
@@ -272,6 +279,7 @@ class Updater:
         self._warn_offline(reason)
         self._show(self.copy)
         self._known.set()
+        self._notify_listeners(reason)
 
     def _warn_offline(self, reason: str) -> None:
         """Say once per outage what the program reads, and why."""
@@ -312,6 +320,10 @@ class Updater:
                 observer(reading)
             except BaseException:  # noqa: BLE001  # even `sys.exit` in an observer must not end the notifications
                 _LOG.exception("an observer of the value failed")
+
+
+def _log_failure(error: Exception) -> None:
+    _LOG.error("a listener of the watch failed", exc_info=error)
 
 
 def _reason_with_advice(event: Disconnected) -> str:

@@ -104,7 +104,7 @@ class TwistedWatch(FlagReader):
         loop.addCallback(self._finish)
 
     @cached_property
-    def value(self) -> Value:
+    def value(self) -> Any:
         """The value, which all callers share; None until the first state arrives (see `ready`)."""
         return None if self.reading is None else self.reading.value
 

@@ -26,6 +26,7 @@ TITLES = {
     "watch": "`watch()`",
     "twisted": "Twisted",
     "exec": "`watch --exec`",
+    "openfeature": "`Provider`",
     "python": "Python",
     "node": "Node.js",
     "go": "Go",
@@ -40,7 +41,9 @@ STARTING = threading.Semaphore(2)
 def run(scenario, programs, quick):
     """Return the finished world. Keep its logs if anything went wrong."""
     if quick and scenario.is_audited:
-        programs = [name for name in programs if name not in {"go", "java"}]
+        programs = [name for name in programs if name not in {"go", "java", "openfeature"}]
+    if scenario.older_release:
+        programs = [name for name in programs if name != "openfeature"]  # no earlier release has it
     directory = Path(tempfile.mkdtemp(prefix="conformance-"))
     with ExitStack() as cleanup:
         world = World(directory, cleanup, programs)
@@ -125,7 +128,7 @@ def parse_arguments():
     parser.add_argument("words", nargs="*", help="run only scenarios with one of these in their name or row")
     parser.add_argument("--programs", type=lambda text: text.split(","), default=PROGRAMS, help=",".join(PROGRAMS))
     parser.add_argument(
-        "--quick", action="store_true", help="leave out slow scenarios, and Go and Java where they cost most"
+        "--quick", action="store_true", help="leave out slow scenarios, and some programs where they cost most"
     )
     parser.add_argument("--jobs", type=int, default=10, help="scenarios at once (default: 10)")
     parser.add_argument("--build", action="store_true", help="only build the drivers, and print their commands")

@@ -31,11 +31,16 @@ GUIDE = Path(__file__).parents[2] / "docs" / "providers.md"
 BUILD_TIME_MAX_S = 900
 RESULTS_TIME_MAX_S = 120
 
-OUR_CLIENTS = ("watch", "twisted", "exec")
+OUR_CLIENTS = ("watch", "twisted", "exec", "openfeature")
 PROVIDERS = ("python", "node", "go", "java")
 PROGRAMS = OUR_CLIENTS + PROVIDERS
 
-_OUR_DRIVERS = {"watch": "watch.py", "twisted": "twisted_client.py", "exec": "watch_exec.py"}
+_OUR_DRIVERS = {
+    "watch": "watch.py",
+    "twisted": "twisted_client.py",
+    "exec": "watch_exec.py",
+    "openfeature": "our_provider.py",
+}
 _BUILDS = {
     "python": f"{sys.executable} -m pip install --quiet --no-deps --target lib --requirement requirements.txt",
     "node": "npm ci --ignore-scripts --no-audit --no-fund",

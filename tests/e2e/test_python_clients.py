@@ -1,5 +1,6 @@
 """Python programs without Twisted, at a real node: `onevalue`, and the web applications of docs/python-client.md."""
 
+import json
 import os
 import shutil
 import sys
@@ -95,6 +96,20 @@ async def test_the_documented_web_application_reads_a_flag(sandbox):
     await node.call("PUT", "/v1/value", json={"checkout": True})
     output = await runs(f"{example}\n{REQUEST_ROOT}", node, sandbox)
     assert output.endswith("{'checkout': True}\n"), output
+
+
+@ensure_deferred
+async def test_the_opentelemetry_recipe_traces_and_counts_each_evaluation(sandbox):
+    [example] = [each.code for each in blocks_of("docs/recipes/opentelemetry.md")]
+    node = await sandbox.node("n").start()
+    nav = {"enabled": True, "enabled_for": {"users": {"ann": True}}}
+    await node.call("PUT", "/v1/value", json={"shop": {"nav": nav}})
+    output = await runs(f"{example}flags.get_boolean_value('shop.removed', False)", node, sandbox)
+    span, end = json.JSONDecoder().raw_decode(output)
+    assert [event["attributes"]["feature_flag.result.variant"] for event in span["events"]] == ["on", "off", "off"]
+    [metric] = json.loads(output[end:])["resource_metrics"][0]["scope_metrics"][0]["metrics"]
+    counts = {tuple(point["attributes"].values()): point["value"] for point in metric["data"]["data_points"]}
+    assert counts == {("shop.nav", "on"): 1, ("shop.nav", "off"): 2, ("shop.removed", "FLAG_NOT_FOUND"): 1}
 
 
 READ_WITH_CACHE = "import onevalue; print(onevalue.watch(cache_dir='cache').value)"

@@ -215,6 +215,7 @@ def python(page: str) -> Iterator[str]:
         "onevalue.aio": FUNCTIONS,
         "onevalue.client": client.__all__,
         "onevalue.errors": errors,
+        "onevalue.openfeature": ("Provider",),
         "onevalue.common.errors": errors,  # the page has named the file
     }
     for module, names in modules.items():

@@ -38,7 +38,7 @@ LAYERS = (
 )
 """A package may import itself and those in lower rows."""
 
-REEXPORTS = ("aio", "errors")
+REEXPORTS = ("aio", "errors", "openfeature")
 """Modules that only keep a documented import path."""
 
 PURE = (
@@ -199,9 +199,9 @@ class ImportTests(SynchronousTestCase):
         trees = modules()
         admitted = ("__version__", "common.installation", *COMMANDS, *PURE)
         for name, tree in trees.items():
-            if is_within(name, COMMANDS) and name not in WITH_TWISTED:
+            if is_within(name, COMMANDS) and name not in WITH_EXTRAS:
                 top = [each for node in when_imported(tree) for each in _imported_by(node)]
-                wrong = [each for each in own(top) if not is_within(each, admitted) or is_within(each, WITH_TWISTED)]
+                wrong = [each for each in own(top) if not is_within(each, admitted) or is_within(each, WITH_EXTRAS)]
                 assert wrong == [], name
                 others = [each.partition(".")[0] for each in top]
                 assert [each for each in others if each not in {*sys.stdlib_module_names, "onevalue"}] == [], name
@@ -224,6 +224,9 @@ COMMANDS = (
 
 WITH_TWISTED = ("client.api", "client.tls", "client.watched_value", "client.dialling")
 """The client for Twisted programs."""
+
+WITH_EXTRAS = (*WITH_TWISTED, "client.provider")
+"""The modules of `onevalue-client` that need one of its extras."""
 
 
 class PackageTests(SynchronousTestCase):

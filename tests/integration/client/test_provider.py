@@ -1,0 +1,173 @@
+"""`onevalue.openfeature.Provider`, through the OpenFeature SDK."""
+
+import json
+import os
+import socket
+import tempfile
+from queue import Queue
+from unittest import mock
+
+import pytest
+from openfeature import api
+from openfeature.contrib.tools.flagd.core import FlagdCore
+from openfeature.evaluation_context import EvaluationContext
+from openfeature.event import ProviderEvent
+from openfeature.exception import ErrorCode, OpenFeatureError, ProviderNotReadyError
+from openfeature.provider import ProviderStatus
+
+import onevalue
+from onevalue.client import reconnection
+from onevalue.client.cache_file import CacheFile
+from onevalue.client.held_state import Held
+from onevalue.client.responses import reading_of
+from onevalue.flags.controls import is_boolean
+from onevalue.flags.export import export
+from onevalue.openfeature import Provider
+from tests.support.blocking_client import PATIENCE_S, BlockingClientTestCase, stream_of
+from tests.support.command_process import NOBODY
+from tests.support.scripted_node import event, raw_response, state_json
+
+THEMES = {"state": "ENABLED", "variants": {"a": "light", "b": "dark"}, "defaultVariant": "a"}
+NAV = {"enabled": True, "enabled_for": {"percent": 50, "plan": {"pro": True}}, "split": {"light": 1, "dark": 1}}
+DOCUMENT = {
+    "metadata": {"team": "all"},
+    "flags": {"sale": True},
+    "shop": {
+        "limits": {"rps": 100, "ratio": 0.5, "hosts": ["a"], "mode": "fast", "empty": None},
+        "nav": NAV,
+        "killed": {**NAV, "enabled": False},
+        "launched": {**NAV, "enabled_for": {"percent": 100}},
+        "fixed": {**THEMES, "metadata": {"team": "shop"}},
+        "disabled": {**THEMES, "state": "DISABLED"},
+        "hashed": {**THEMES, "targeting": {"fractional": [["a", 1], ["b", 1]]}},
+        "for_pro": {**THEMES, "targeting": {"if": [{"==": [{"var": "plan"}, "pro"]}, "b", None]}},
+        "unknown_variant": {**THEMES, "targeting": {"var": "plan"}},
+        "invalid": {**THEMES, "defaultVariant": "c"},
+    },
+}
+DEFAULTS = {"boolean": False, "string": "default", "integer": -1, "float": -1.5, "object": {"default": True}}
+CONTEXTS = [None, *(EvaluationContext(f"user{number}", {"plan": ["pro", "free"][number % 2]}) for number in range(8))]
+UNAVAILABLE = raw_response(503, {"detail": "starting"})
+
+
+def outcome(resolve, *arguments):
+    try:
+        details = resolve(*arguments)
+    except OpenFeatureError as error:
+        return error.error_code
+    return json.dumps(details.value), details.variant, details.reason, details.flag_metadata
+
+
+class ProviderTestCase(BlockingClientTestCase):
+    def setUp(self):
+        super().setUp()
+        self.addCleanup(api.clear_providers)
+        self.client = api.get_client()
+
+
+class EvaluationTests(ProviderTestCase):
+    def setUp(self):
+        super().setUp()
+        self.provider = Provider(onevalue.FixedFlags(DOCUMENT))
+        api.set_provider_and_wait(self.provider)
+
+    def test_every_flag_resolves_as_with_flagds_provider_for_every_type(self):
+        flags = export(DOCUMENT)
+        reference = FlagdCore()
+        reference.set_flags(flags.flagd_json().decode())
+        assert "shop.nav.variant" in flags.flags
+        for name in [*flags.flags, "missing"]:
+            for kind, default in DEFAULTS.items():
+                for context in CONTEXTS:
+                    ours = outcome(getattr(self.provider, f"resolve_{kind}_details"), name, default, context)
+                    theirs = outcome(getattr(reference, f"resolve_{kind}_value"), name, default, context)
+                    if kind == "float" and isinstance(theirs, tuple) and theirs[1] and is_boolean(flags.flags[name]):
+                        theirs = ErrorCode.TYPE_MISMATCH  # flagd's library reads true as 1.0
+                    assert ours == theirs, (name, kind, context)
+
+    def test_an_error_gives_the_default_and_its_code(self):
+        codes = {
+            "shop.missing": ErrorCode.FLAG_NOT_FOUND,
+            "shop.nav": ErrorCode.TYPE_MISMATCH,
+            "shop.invalid": ErrorCode.PARSE_ERROR,
+            "shop.unknown_variant": ErrorCode.GENERAL,
+        }
+        for name, code in codes.items():
+            details = self.client.get_string_details(name, "default", CONTEXTS[1])
+            assert details.value == "default"
+            assert details.error_code is code
+
+    def test_modifying_an_object_changes_no_later_result(self):
+        self.client.get_object_value("shop.limits.hosts", []).clear()
+        assert self.client.get_object_value("shop.limits.hosts", []) == ["a"]
+
+    def test_anything_but_a_watch_is_refused(self):
+        with pytest.raises(TypeError, match="not str"):
+            Provider("http://127.0.0.1:8080")
+
+
+class EventTests(ProviderTestCase):
+    def setUp(self):
+        super().setUp()
+        self.patch(reconnection, "PAUSE_MAX_S", reconnection.RETRY_MIN_S)
+        self.events = {kind: Queue() for kind in ProviderEvent}
+
+    def start(self, watched):
+        try:
+            api.set_provider_and_wait(Provider(watched))
+        finally:  # the SDK at once calls the handler of the current status
+            for kind, queue in self.events.items():
+                self.client.add_handler(kind, queue.put)
+                self.addCleanup(self.client.remove_handler, kind, queue.put)
+
+    def next_event(self, kind):
+        return self.events[kind].get(timeout=PATIENCE_S)
+
+    def test_a_change_names_the_selected_flags_and_their_groups(self):
+        shop = {"checkout": True, "old": 1, "same": 1}
+        member = self.member(stream_of(1, {"shop": shop, "ads": 1}))
+        self.start(self.watch(member.url, select="shop"))
+        member.send(event(2, {"shop": shop, "ads": 2}))
+        member.send(event(3, {"shop": {"checkout": False, "same": 1}, "ads": 3}))
+        changed = self.next_event(ProviderEvent.PROVIDER_CONFIGURATION_CHANGED)
+        assert changed.flags_changed == ["shop", "shop.checkout", "shop.old"]
+        assert self.client.get_boolean_value("shop.checkout", default_value=True) is False
+
+    def test_an_outage_makes_it_stale_until_a_node_responds(self):
+        member = self.member(stream_of(1, {"checkout": True}), UNAVAILABLE, b"")
+        self.start(self.watch(member.url))
+        self.next_event(ProviderEvent.PROVIDER_READY)
+        member.connection().link.shutdown(socket.SHUT_RDWR)
+        assert "starting" in self.next_event(ProviderEvent.PROVIDER_STALE).message
+        assert self.client.get_boolean_value("checkout", default_value=False) is True
+        member.send(stream_of(1, {"checkout": True}), index=2)
+        self.next_event(ProviderEvent.PROVIDER_READY)
+        assert self.client.get_provider_status() is ProviderStatus.READY
+
+    def test_without_a_value_it_is_not_ready_until_one_arrives(self):
+        member = self.member(UNAVAILABLE, b"")
+        with pytest.raises(ProviderNotReadyError, match="starting"):
+            self.start(self.watch(member.url))
+        self.next_event(ProviderEvent.PROVIDER_ERROR)
+        details = self.client.get_boolean_details("checkout", default_value=False)
+        assert details.error_code is ErrorCode.PROVIDER_NOT_READY
+        member.send(stream_of(1, {"checkout": True}), index=1)
+        self.next_event(ProviderEvent.PROVIDER_READY)
+        assert self.client.get_boolean_value("checkout", default_value=False) is True
+
+    def test_it_starts_from_the_cache_file_and_becomes_stale(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory())
+        CacheFile(directory, onevalue.Nodes([NOBODY]).urls).save(Held(reading_of(state_json(4, {"checkout": False}))))
+        self.start(self.watch(NOBODY, cache_dir=directory))
+        assert self.client.get_boolean_value("checkout", default_value=True) is False
+        self.next_event(ProviderEvent.PROVIDER_STALE)
+
+    def test_its_own_watch_ends_with_the_shutdown_and_can_start_again(self):
+        member = self.member(stream_of(1, {"checkout": True}), stream_of(2, {"checkout": False}))
+        self.enterContext(mock.patch.dict(os.environ, ONEVALUE_URL=member.url))
+        provider = Provider()
+        api.set_provider_and_wait(provider)
+        api.clear_providers()
+        assert member.connection().closed.wait(PATIENCE_S)
+        api.set_provider_and_wait(provider)
+        assert self.client.get_boolean_value("checkout", default_value=True) is False
