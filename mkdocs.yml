@@ -19,6 +19,7 @@ nav:
   - Trying it:
       - README.md
       - docs/getting-started.md
+      - docs/production.md
       - docs/layouts.md
       - docs/guarantees.md
       - docs/limits.md

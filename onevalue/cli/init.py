@@ -5,7 +5,7 @@ import os
 import re
 import secrets
 import socket
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from hashlib import sha256
 from pathlib import Path
 from shlex import join, quote
@@ -29,6 +29,7 @@ write {write}
 """
 
 _PLAIN_NAME = re.compile(r"\w[\w. -]{0,63}")  # needs no escaping in /etc/default/onevalue
+_HOST_NAME = re.compile(r"[\w-]+(\.[\w-]+)*", re.ASCII)
 
 
 def add_init_options(parser: argparse.ArgumentParser) -> None:
@@ -37,7 +38,9 @@ Secure a cluster: create a key file, which hosts need in order to join, and a to
 order to write. Run this on one host, and follow the printed steps. Existing files are never changed.
 
   onevalue init --digests --join 10.0.0.1,10.0.0.2,10.0.0.3     for a cluster: list all its hosts
-  onevalue init                                                 for a single node"""
+  onevalue init                                                 for a single node
+
+For nodes behind one address, as in docs/production.md, add --proxy."""
     parser.add_argument(
         "--digests",
         action="store_true",
@@ -51,6 +54,12 @@ order to write. Run this on one host, and follow the printed steps. Existing fil
         metavar="NAME",
         help="keeps this cluster apart from others. If it already has a name, use that "
         "(default: $ONEVALUE_CLUSTER_NAME, or a name derived from the key)",
+    )
+    parser.add_argument(
+        "--proxy",
+        metavar="HOST",
+        help="the name of a proxy in front of the nodes, such as flags.example. "
+        "The printed commands then serve programs and browsers through it",
     )
     parser.add_argument(
         "--dir",
@@ -70,6 +79,7 @@ def init(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
             f"--cluster-name: invalid name {name!r}: use up to 64 letters, digits, spaces, '.', '-' or '_'"
         )
     hosts = [host for text in options.join for host in items(text)]
+    proxy_options = _proxy_options(options.proxy, hosts)
     elsewhere = [host for host in map(_host_of, hosts) if not _is_local(host)]
     is_root = hasattr(os, "geteuid") and os.geteuid() == 0  # Windows has no root
     directory = (options.dir or (SERVICE_DIRECTORY if is_root else Path.home())).absolute()
@@ -94,8 +104,19 @@ def init(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
                 f"warning: {tokens} was kept, and has a token in clear text. docs/access.md shows how to hash it\n"
             )
     out.writelines(f"{'made' if new else 'kept'}  {path}\n" for path, new in made.items())
-    out.write(_next_steps(key, tokens, own, name, hosts, elsewhere))
+    out.write(_next_steps(key, tokens, own, name, hosts, elsewhere, proxy_options))
     return Exit.DONE
+
+
+def _proxy_options(proxy: str | None, hosts: list[str]) -> dict[str, str]:
+    """Return the options, without their dashes, that a node needs behind deploy/haproxy.cfg."""
+    if proxy is None:
+        return {}
+    if not _HOST_NAME.fullmatch(proxy):
+        raise UsageError(f"--proxy: {proxy!r} is not a host name. Give it without scheme or port, as in flags.example")
+    if not hosts:
+        raise UsageError("--proxy needs --join, with the hosts behind the proxy")
+    return {"host-names": proxy, "flagd": "0.0.0.0:8015", "flagd-proxied": "0.0.0.0:8016"}
 
 
 def _digest_entry(path: Path) -> str:
@@ -122,7 +143,15 @@ def _create(path: Path, text: str) -> bool:
     return True
 
 
-def _next_steps(key: Path, tokens: Path, own: Path, name: str, hosts: Iterable[str], elsewhere: Iterable[str]) -> str:
+def _next_steps(
+    key: Path,
+    tokens: Path,
+    own: Path,
+    name: str,
+    hosts: Iterable[str],
+    elsewhere: Iterable[str],
+    proxy_options: Mapping[str, str],
+) -> str:
     directory = f"{key.parent}/".replace("//", "/")
     copies = [join(["scp", "-p", str(key), str(tokens), f"{host}:{directory}"]) for host in elsewhere]
     joined = ["--join", ",".join(hosts)] if hosts else []
@@ -133,6 +162,9 @@ def _next_steps(key: Path, tokens: Path, own: Path, name: str, hosts: Iterable[s
     if hosts:
         settings.append(f"echo ONEVALUE_JOIN={quote(','.join(hosts))} >> /etc/default/onevalue")
     settings.append(f"echo {quote(f'ONEVALUE_CLUSTER_NAME={name}')} >> /etc/default/onevalue")
+    for option, text in proxy_options.items():
+        run += f" --{option} {text}"
+        settings.append(f"echo ONEVALUE_{option.upper().replace('-', '_')}={text} >> /etc/default/onevalue")
     finds_both = key.parent == SERVICE_DIRECTORY
     keep = "Keep that token for administrators. To record who uses it, add a name after it in the file: write TOKEN ann"
     if own != tokens:

@@ -19,6 +19,7 @@ pytestmark = pytest.mark.clients
 FOLLOWED = [page for page in PAGES if marks_of(page).exists()]
 
 NEEDED = {
+    "docs/production.md": ["haproxy", "nginx", "prometheus"],
     "docs/serf-tools.md": ["serf"],
     "docs/ofrep.md": ["nginx"],
     "docs/redis.md": ["redis-cli"],
@@ -89,7 +90,7 @@ def run_page(directory: Path, page: str) -> subprocess.CompletedProcess[str]:
 
 def clone(directory: Path) -> None:
     """Link in what a clone has after `make run`, so that pages do not write into this checkout."""
-    for name in ("Makefile", "setup.py", "tools"):
+    for name in ("Makefile", "setup.py", "tools", "deploy"):
         (directory / name).symlink_to(ROOT / name)
     (directory / ".venv").mkdir()
     for name in ("bin", "lib", "pyvenv.cfg"):

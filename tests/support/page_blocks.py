@@ -9,6 +9,7 @@ Each mark is followed by the first line of its block, indented. Entries are in t
 
     run                      run the block in the language that it names, or with bash; it must exit with status 0
     run: with OPTIONS        the same, with these options added at the end
+    run: exports             run it, and keep the variables that it exports for all later blocks
     run: until "TEXT"        repeat it until it prints TEXT, a regular expression
     run: up to "TEXT"        start it, wait until it prints TEXT, and end it
     run: background "TEXT"   the same, but leave it running; without a TEXT, continue immediately
@@ -50,7 +51,7 @@ _CODE = re.compile(
 )
 _MARK = re.compile(
     r"(?P<how>(?:run: (?:with|until|up to|background|hosts|stops)|(?:dry run|not run|afresh|without):)(?= )"
-    r"|(?:run|run: background|no command)$)"
+    r"|(?:run|run: background|run: exports|no command)$)"
     r'(?: "?(?P<what>.+?)"?)?'
 )
 

@@ -14,6 +14,7 @@ import tempfile
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 from tests.support.page_blocks import Block, PageError, blocks_of, setup
 from tests.support.page_teams import OtherTeams
@@ -129,6 +130,8 @@ class Reader:
                 _run(block)
             case "run: with":
                 _run(block, options=block.what)
+            case "run: exports":
+                _run_and_keep_exports(block)
             case "run: until":
                 _repeat(block)
             case "run: up to":
@@ -169,6 +172,14 @@ def _run(block: Block, *, options: str = "", environ: dict[str, str] | None = No
         raise PageError(f"it ended with {done.returncode}")
     if block.says is not None and done.stdout.splitlines()[-1:] != [block.says]:
         raise PageError(f"it says {done.stdout!r}, not {block.says!r}")
+
+
+def _run_and_keep_exports(block: Block) -> None:
+    with tempfile.NamedTemporaryFile("r") as exported:
+        _run(replace(block, code=f"{block.code}env -0 > {exported.name}\n"))
+        for variable in exported.read().split("\0")[:-1]:
+            name, _, text = variable.partition("=")
+            os.environ[name] = text
 
 
 def _repeat(block: Block) -> None:

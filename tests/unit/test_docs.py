@@ -136,6 +136,14 @@ class OptionTests(SynchronousTestCase):
         assert re.findall(r"^\| `--.*", page, re.MULTILINE) == rows, "\n".join(advice)
 
 
+class WalkThroughTests(SynchronousTestCase):
+    def test_its_deploy_script_is_that_of_the_guide_to_git(self):
+        """Only the guide's copy is tested with failed, cancelled and retried jobs."""
+        [script] = [block.code for block in blocks_of("docs/production.md") if block.code.startswith("cat > deploy.sh")]
+        [pipeline] = [block.code for block in blocks_of("docs/git.md") if "cat > deploy.sh" in block.code]
+        assert script.removesuffix("chmod +x deploy.sh\n") in pipeline
+
+
 class ArchitectureTests(SynchronousTestCase):
     def test_every_observer_of_the_store_is_listed(self):
         page = (ROOT / "docs" / "architecture.md").read_text(encoding="utf-8")

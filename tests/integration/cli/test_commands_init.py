@@ -1,13 +1,17 @@
 """`onevalue init`, which creates a key and tokens, and `onevalue completion`."""
 
+import re
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from textwrap import indent
 from unittest.mock import patch
 
 from onevalue.cli import init
 from onevalue.common.secret_files import key_file
 from onevalue.common.tokens import Right, token_file
 from tests.support.command_in_memory import CommandTestCase
+from tests.support.every_option import variables as variables_of_options
+from tests.support.page_blocks import blocks_of
 
 
 class InitTests(CommandTestCase):
@@ -101,7 +105,7 @@ class InitTests(CommandTestCase):
         hosts = ["10.0.0.1", "10.0.0.2"]
         etc, elsewhere = (
             init._next_steps(
-                Path(directory, "onevalue.key"), *[Path(directory, "onevalue.tokens")] * 2, "shop", hosts, []
+                Path(directory, "onevalue.key"), *[Path(directory, "onevalue.tokens")] * 2, "shop", hosts, [], {}
             )
             for directory in ("/etc", "/srv")
         )
@@ -109,6 +113,28 @@ class InitTests(CommandTestCase):
         settings += "    echo ONEVALUE_CLUSTER_NAME=shop >> /etc/default/onevalue\n"
         assert f"{settings}    systemctl restart onevalue\n" in etc
         assert "systemctl" not in elsewhere
+
+    def test_with_a_proxy_it_prints_the_commands_of_the_walk_through(self):
+        """tests/e2e/test_doc_examples.py runs that page."""
+        blocks = [block.code for block in blocks_of("docs/production.md")]
+        [command] = [code for code in blocks if code.startswith("onevalue init")]
+        [service] = [code for code in blocks if "systemctl restart onevalue" in code]
+        with patch.object(init, "SERVICE_DIRECTORY", self.directory):
+            out = self.init(*command.split()[2:])
+        assert indent(service, "    ") in out
+        [run] = [line.split() for line in out.splitlines() if line.startswith("    onevalue run")]
+        options = dict(zip(run[2::2], run[3::2], strict=True))
+        assert options.pop("--key-file") == str(self.key)
+        assert options.pop("--token-file") == str(self.tokens)
+        variables = {variables_of_options()[option.removeprefix("--")]: text for option, text in options.items()}
+        assert variables == dict(re.findall(r"echo (\w+)=(\S+)", service))
+
+    def test_a_proxy_needs_a_host_name_and_hosts(self):
+        in_directory = ("init", "--dir", str(self.directory))
+        for proxy in ("", "https://flags.example", "flags.example:8080", "a b", "$(id)"):
+            assert "not a host name" in self.usage(*in_directory, "--join", "192.0.2.77", "--proxy", proxy)
+        assert "needs --join" in self.usage(*in_directory, "--proxy", "flags.example")
+        assert list(self.directory.iterdir()) == []
 
     def test_usage_errors_create_no_file(self) -> None:
         assert "--join" in self.usage("init", "--join", "a:b", "--dir", str(self.directory))
