@@ -12,7 +12,18 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
-from tools.bench import checks, flag_delivery, footprint, latency, overhead, peers, receipts, sync_peer, throughput
+from tools.bench import (
+    capacity,
+    checks,
+    flag_delivery,
+    footprint,
+    latency,
+    overhead,
+    peers,
+    receipts,
+    sync_peer,
+    throughput,
+)
 from tools.bench.tables import with_tables
 
 PAGE = Path(__file__).parents[2] / "docs" / "benchmarks.md"
@@ -24,6 +35,7 @@ BENCHMARKS: dict[str, Callable[..., str]] = {
     "writes": throughput.writes,
     "cost": throughput.cost,
     "key": latency.key,
+    "capacity": capacity.capacity,
     "delivery": latency.delivery,
     "programs": flag_delivery.programs,
     "fanout": flag_delivery.fanout,

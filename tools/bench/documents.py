@@ -1,6 +1,7 @@
 """The documents that the benchmarks store: feature flags in flagd's format, and a key `counter` to write to."""
 
 import json
+from collections.abc import Iterator
 
 
 def flag_document(count: int, *, rule_every: int = 3) -> bytes:
@@ -32,3 +33,17 @@ def describe(document: bytes) -> str:
 SMALL = flag_document(60)
 LARGE = flag_document(400)
 ALL_RULES = flag_document(60, rule_every=1)
+
+TEAM_COUNT = 20
+
+
+def described_flags(count: int, group_count: int = TEAM_COUNT) -> Iterator[tuple[str, str, dict[str, object]]]:
+    """Yield the group, name and fields of flags with a percentage, an owner and a description. Each takes 188 bytes."""
+    for number in range(count):
+        flag = {
+            "enabled": True,
+            "enabled_for": {"percent": 100 if number < TEAM_COUNT else 1 + number % 99},
+            "owner": f"team{number % TEAM_COUNT:02}@example.com",
+            "description": f"Shows the redesigned step {number:04} of the checkout to returning customers",
+        }
+        yield f"team{number % group_count:02}", f"checkout_step_{number:04}", flag

@@ -99,9 +99,14 @@ def fanout(directory: Path, *, quick: bool) -> str:
 def _installed_programs(directory: Path) -> Iterator[tuple[str, list[str]]]:
     if "openfeature-provider-flagd" in packages_distributions().get("openfeature", ()):
         yield "a Python program", [sys.executable, "-c", PYTHON]
-    install = ["npm", "install", "--no-audit", "--no-fund", "--prefix", str(directory), *NPM_PACKAGES]
-    if shutil.which("npm") and subprocess.run(install, capture_output=True, check=False).returncode == 0:
+    if install_node_packages(directory):
         yield "a Node.js program", ["node", "--input-type=module", "-e", JAVASCRIPT]
+
+
+def install_node_packages(directory: Path) -> bool:
+    """Install flagd's provider for Node.js, and return whether that worked."""
+    install = ["npm", "install", "--no-audit", "--no-fund", "--prefix", str(directory), *NPM_PACKAGES]
+    return bool(shutil.which("npm")) and subprocess.run(install, capture_output=True, check=False).returncode == 0
 
 
 @contextmanager

@@ -33,7 +33,7 @@ SHARING_TIME_S = 2.0  # members share and save the receipts within a second
 
 def overhead(directory: Path, *, quick: bool) -> str:
     """CPU time of a write to 10,000 sync streams, in this release and the previous one."""
-    older_code = _extract(PREVIOUS_RELEASE, directory / "code")
+    older_code = extract(PREVIOUS_RELEASE, directory / "code")
     with ExitStack() as stack:
         clusters = [stack.enter_context(_serving(directory, code)) for code in (ROOT, older_code)]
         rounds_ms = [_write_cpu_ms(clusters, value) for value in range(2 if quick else 12)]
@@ -42,7 +42,7 @@ def overhead(directory: Path, *, quick: bool) -> str:
     return table(HEADER, [("CPU per write, ms", this_ms, previous_ms, ratio)])
 
 
-def _extract(commit: str, directory: Path) -> Path:
+def extract(commit: str, directory: Path) -> Path:
     archive = subprocess.check_output(["git", "archive", commit, "onevalue", "twisted"], cwd=ROOT)
     directory.mkdir()
     subprocess.run(["tar", "x"], cwd=directory, input=archive, check=True)

@@ -3,6 +3,7 @@
 import mmap
 import os
 import random
+import selectors
 import subprocess
 import sys
 import time
@@ -75,6 +76,21 @@ def running(command: Sequence[str], host: str, directory: Path, code: Path | Non
     finally:
         process.kill()  # the data is discarded, and a graceful leave takes seconds
         process.wait()
+
+
+@contextmanager
+def reporting_program(
+    command: Sequence[str], directory: Path, outputs: selectors.BaseSelector, name: str, code: Path | None = None
+) -> Iterator[Server]:
+    """Run a program that prints a number per line, and register its output under a name."""
+    environ = None if code is None else os.environ | {"PYTHONPATH": str(code)}
+    with subprocess.Popen(command, stdout=subprocess.PIPE, cwd=directory, env=environ) as process:
+        assert process.stdout is not None
+        outputs.register(process.stdout.fileno(), selectors.EVENT_READ, (name, b"%d\n"))
+        try:
+            yield Server("", process)
+        finally:
+            process.kill()
 
 
 def node(host: str, name: str, directory: Path, *options: str) -> list[str]:

@@ -51,23 +51,32 @@ def _node(directory: Path) -> Iterator[Source]:
 
 @contextmanager
 def _flagd(directory: Path) -> Iterator[Source]:
+    def document(counter: int) -> bytes:
+        return export(json.loads(SMALL) | {"counter": counter}).flagd_json()
+
+    with flagd_with_file(directory, document(0)) as (server, port, replace_file):
+        yield Source("flagd", server, port, lambda counter: replace_file(document(counter)))
+
+
+@contextmanager
+def flagd_with_file(directory: Path, first: bytes) -> Iterator[tuple[Server, int, Callable[[bytes], float]]]:
+    """Run flagd. Yield it, its sync port, and a function that replaces its file and returns when that began."""
     path = directory / "flags.json"
     draft = directory / "flags.new"
 
-    def write(counter: int) -> float:
-        document = export(json.loads(SMALL) | {"counter": counter}).flagd_json()
+    def replace_file(document: bytes) -> float:
         start_s = time.monotonic()
         draft.write_bytes(document)
         draft.replace(path)
         return start_s
 
-    write(0)
+    replace_file(first)
     sources = [{"uri": str(path), "provider": "fsnotify"}]  # by default, flagd polls the file
     ports = [f"{option}={port}" for option, port in PEER_PORTS.items()]
     with running(["flagd", "start", "--sources", json.dumps(sources), *ports], "127.0.0.1", directory) as server:
         port = PEER_PORTS["--sync-port"]
         until(lambda: _is_listening(server.host, port), "flagd's port")
-        yield Source("flagd", server, port, write)
+        yield server, port, replace_file
 
 
 def _is_listening(host: str, port: int) -> bool:

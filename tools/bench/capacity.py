@@ -1,0 +1,234 @@
+"""The cost of changing one boolean, with 50 to 5,000 flags.
+
+Each setup has two nodes. The second serves a `watch()` with all keys, and a Node.js provider with one team's selector.
+All setups run at the same time and get their writes in turn, so that the machine's variation affects them alike.
+"""
+
+import json
+import os
+import selectors
+import shutil
+import statistics
+import sys
+import time
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+from itertools import islice
+from pathlib import Path
+from typing import NamedTuple
+
+from onevalue.flags.export import export
+from tools.bench import peers
+from tools.bench.documents import TEAM_COUNT, described_flags
+from tools.bench.flag_delivery import FLAGD_PORT, arrivals_s, install_node_packages
+from tools.bench.latency import WRITE_INTERVAL_S
+from tools.bench.overhead import PREVIOUS_RELEASE, ROOT, extract
+from tools.bench.processes import Server, cluster, reporting_program
+from tools.bench.sync_peer import flagd_with_file
+from tools.bench.tables import table
+
+GROUP = "team00"
+FLAG = "checkout_step_0000"  # it is on for everyone, so programs see each change of `enabled`
+VERSIONS_KEPT = 1000  # the default of --history-max
+CONSUL_SIZE_MAX = 512 * 1024
+
+WATCH = f"""
+import sys, onevalue
+
+flags = onevalue.Nodes([sys.argv[1]]).watch(cache_dir=".")
+for _ in flags:
+    print(int(flags.enabled("{GROUP}.{FLAG}", user="ann")), flush=True)
+"""
+
+PROVIDER = f"""
+import {{ OpenFeature, ProviderEvents }} from '@openfeature/server-sdk';
+import {{ FlagdProvider }} from '@openfeature/flagd-provider';
+
+const [host, port, selector] = process.argv.slice(1);
+const options = {{ resolverType: 'in-process', deadlineMs: 30000, host, port: Number(port), selector }};
+await OpenFeature.setProviderAndWait(new FlagdProvider(options));
+const client = OpenFeature.getClient();
+const read = () => client.getBooleanValue('{GROUP}.{FLAG}', false, {{ targetingKey: 'ann' }});
+const show = async () => console.log(await read() ? '1' : '0');
+client.addHandler(ProviderEvents.ConfigurationChanged, show);
+show();
+"""
+
+COLUMNS = ("Accepting node, CPU ms", "Other node, CPU ms", "`watch()`, CPU ms", "To Python, ms", "To Node.js, ms")
+ACCEPTING, OTHER, WATCHING, TO_PYTHON, TO_NODE = COLUMNS
+
+
+class Workload(NamedTuple):
+    flag_count: int
+    group_count: int = TEAM_COUNT
+    is_previous: bool = False
+
+    @property
+    def label(self) -> str:
+        groups = " in one group" if self.group_count == 1 else ""
+        release = ", release 0.5" if self.is_previous else ""
+        return f"{self.flag_count:,} flags{groups}{release}"
+
+    def document(self, *, is_on: bool = True) -> dict[str, dict[str, dict[str, object]]]:
+        document: dict[str, dict[str, dict[str, object]]] = defaultdict(dict)
+        for group, name, flag in described_flags(self.flag_count, self.group_count):
+            document[group][name] = flag
+        document[GROUP][FLAG]["enabled"] = is_on
+        return dict(document)
+
+
+LARGEST = Workload(5000)
+WORKLOADS = (Workload(50, is_previous=True), Workload(50), Workload(500), LARGEST)
+WORKLOADS_IN_ONE_GROUP = (Workload(50, 1), Workload(500, 1), Workload(5000, 1))
+
+
+class Setup:
+    """Two nodes with a workload's flags, and their programs."""
+
+    def __init__(self, stack: ExitStack, workload: Workload, directory: Path, code: Path, batch_size: int) -> None:
+        self.workload = workload
+        self.samples: dict[str, list[float]] = defaultdict(list)
+        self._nodes = stack.enter_context(cluster(2, directory, flagd_port=FLAGD_PORT, code=code))
+        accepting, other = self._nodes
+        self._empty_mib = accepting.rss_mib()
+        self._data = directory / accepting.host
+        self._write_count = _create_flags(accepting, workload, batch_size)
+        self._outputs = stack.enter_context(selectors.DefaultSelector())
+        command = [sys.executable, "-c", WATCH, f"http://{other.host}:8080"]
+        self._watch = stack.enter_context(reporting_program(command, directory, self._outputs, TO_PYTHON, code))
+        if (directory / "node_modules").exists():
+            stack.enter_context(
+                reporting_program(_provider(other.host, FLAGD_PORT, GROUP), directory, self._outputs, TO_NODE)
+            )
+        arrivals_s(self._outputs, 1)
+
+    def flip(self, *, is_on: bool) -> None:
+        processes = dict(zip((ACCEPTING, OTHER, WATCHING), (*self._nodes, self._watch), strict=True))
+        before_s = {name: process.cpu_s() for name, process in processes.items()}
+        start_s = time.monotonic()
+        self._nodes[0].request("PATCH", "/v1/value", json.dumps({GROUP: {FLAG: {"enabled": is_on}}}).encode())
+        for name, arrival_s in arrivals_s(self._outputs, is_on).items():
+            self.samples[name].append(1000 * (arrival_s - start_s))
+        time.sleep(WRITE_INTERVAL_S)  # for receipts and the disk, and within the limit on broadcasts
+        for name, process in processes.items():
+            self.samples[name].append(1000 * (process.cpu_s() - before_s[name]))
+        self._write_count += 1
+
+    def begin_rollout(self) -> None:
+        """Roll out another key to the second node."""
+        accepting, other = self._nodes
+        value = json.loads(accepting.request("GET", "/v1/value.json"))
+        stage = {"id": "bench", "on": ["n1"], "next": {**value, "release": "v2"}}
+        accepting.request("PUT", "/v1/rollout?ack=all", json.dumps(stage).encode())
+        other.wait_for("/v1/value.json", b'"release"')
+        time.sleep(1)
+        for key, _ in self._outputs.select(0):  # the programs report the stage too
+            os.read(key.fd, 1 << 16)
+
+    def medians(self) -> list[float | None]:
+        """Return the median of each column, and begin again."""
+        samples, self.samples = self.samples, defaultdict(list)
+        return [statistics.median(samples[name]) if samples[name] else None for name in COLUMNS]
+
+    def footprint(self) -> tuple[str, float, float, float]:
+        memory_mib = max(node.rss_mib() for node in self._nodes)
+        disk_kb = sum(file.stat().st_size for file in self._data.iterdir()) / 1000
+        version_kb = disk_kb / min(self._write_count, VERSIONS_KEPT)
+        return self.workload.label, memory_mib, memory_mib / self._empty_mib, version_kb
+
+
+def _create_flags(node: Server, workload: Workload, batch_size: int) -> int:
+    """Write the flags in batches of this size, and return the number of writes."""
+    flags = described_flags(workload.flag_count, workload.group_count)
+    write_count = 0
+    with closing(node.connect()) as connection:
+        while batch := [*islice(flags, batch_size)]:
+            patch: dict[str, dict[str, object]] = defaultdict(dict)
+            for group, name, flag in batch:
+                patch[group][name] = flag
+            connection.request("PATCH", "/v1/value", json.dumps(patch).encode())
+            response = connection.getresponse()
+            content = response.read()
+            if response.status != 200:
+                raise ConnectionError(f"creating flags returned {response.status}: {content[:200]!r}")
+            write_count += 1
+    node.request("PATCH", "/v1/value?ack=all", b'{"release": "v1"}')
+    return write_count + 1
+
+
+def _provider(host: str, port: int, selector: str) -> list[str]:
+    return ["node", "--input-type=module", "-e", PROVIDER, host, str(port), selector]
+
+
+def capacity(directory: Path, *, quick: bool) -> str:
+    """One changed boolean among 50, 500 and 5,000 described flags, against the previous release, Consul and flagd."""
+    has_node = install_node_packages(directory)
+    previous_code = extract(PREVIOUS_RELEASE, directory / "code")
+    positions = [False, True] * (4 if quick else 20)
+    with ExitStack() as stack:
+        setups = [
+            Setup(stack, workload, directory, previous_code if workload.is_previous else ROOT, 100 if quick else 1)
+            for workload in (*WORKLOADS, *WORKLOADS_IN_ONE_GROUP)
+        ]
+        rows = _measure(setups, positions, "")
+        largest = [setup for setup in setups if setup.workload.flag_count == LARGEST.flag_count]
+        footprints = [setup.footprint() for setup in largest]
+        for setup in largest:
+            setup.begin_rollout()
+        rows += _measure(largest, positions, ", during a rollout")
+    rows += _consul_rows(directory, positions)
+    if has_node and shutil.which("flagd"):
+        rows.append(_flagd_row(directory, positions))
+    header = ("After writing each flag", "Memory, MiB", "Ratio to an empty node", "Disk per kept version, KB")
+    return table(("One boolean changes", *COLUMNS), rows) + "\n\n" + table(header, footprints)
+
+
+def _measure(setups: list[Setup], positions: list[bool], suffix: str) -> list[tuple[object, ...]]:
+    for is_on in positions:
+        for setup in setups:
+            setup.flip(is_on=is_on)
+    return [(setup.workload.label + suffix, *setup.medians()) for setup in setups]
+
+
+def _consul_rows(directory: Path, positions: list[bool]) -> Iterator[tuple[object, ...]]:
+    """Store the document as one key of a single server, where it fits."""
+    with peers.consul(directory) as server:
+        for workload in WORKLOADS:
+            if server is None or workload.is_previous or len(json.dumps(workload.document())) > CONSUL_SIZE_MAX:
+                continue
+            costs_ms = []
+            for is_on in positions:
+                before_s = server.cpu_s()
+                server.request("PUT", "/v1/kv/flags", json.dumps(workload.document(is_on=is_on)).encode())
+                costs_ms.append(1000 * (server.cpu_s() - before_s))
+            yield f"Consul, {workload.label}", statistics.median(costs_ms), None, None, None, None
+
+
+def _flagd_row(directory: Path, positions: list[bool]) -> tuple[object, ...]:
+    documents = {is_on: _flagd_document(is_on=is_on) for is_on in (False, True)}
+    costs_ms = []
+    times_ms = []
+    with (
+        flagd_with_file(directory, documents[True]) as (server, port, replace_file),
+        selectors.DefaultSelector() as outputs,
+        reporting_program(_provider(server.host, port, f"flagSetId={GROUP}"), directory, outputs, TO_NODE),
+    ):
+        arrivals_s(outputs, 1)
+        for is_on in positions:
+            before_s = server.cpu_s()
+            start_s = replace_file(documents[is_on])
+            times_ms.append(1000 * (arrivals_s(outputs, is_on)[TO_NODE] - start_s))
+            time.sleep(WRITE_INTERVAL_S)
+            costs_ms.append(1000 * (server.cpu_s() - before_s))
+    return f"flagd, {LARGEST.label}", statistics.median(costs_ms), None, None, None, statistics.median(times_ms)
+
+
+def _flagd_document(*, is_on: bool) -> bytes:
+    """Return the exported flags, each in the flag set of its team, since flagd selects by that."""
+    exported = export(json.loads(json.dumps(LARGEST.document(is_on=is_on))))
+    flags = {}
+    for group in LARGEST.document():
+        for name, flag in json.loads(exported.flagd_json(group))["flags"].items():
+            flags[name] = {**flag, "metadata": {"flagSetId": group}}
+    return json.dumps({"flags": flags}).encode()
