@@ -18,6 +18,7 @@ from twisted.internet.interfaces import (
     IStreamServerEndpoint,
 )
 from twisted.internet.protocol import Protocol, ServerFactory
+from twisted.internet.tcp import Port
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -36,6 +37,9 @@ ACCEPT_QUEUE_MAX = 1024
 Twisted's default is 50. When thousands of watchers reconnect at once, the kernel drops the excess, and those clients
 retry only after 1 s, 2 s, 4 s and so on.
 """
+
+ACCEPTS_PER_TURN_MAX = 100
+"""Twisted accepts more connections in each turn while a queue lasts. A gRPC stream takes a millisecond to set up."""
 
 CONNECTIONS_PERCENT_MAX = 20
 """The share of the node's connection limit for each server that programs use besides HTTP, which gets the rest."""
@@ -165,6 +169,8 @@ class ClientsService(ListeningService, ServerFactory):
         return ClientFigures(self.name, f"the {self.meaning}", self._at, *counts)
 
     def admits(self, peer: IAddress | None) -> bool:
+        if isinstance(self._port, Port):
+            self._port.numberAccepts = min(self._port.numberAccepts, ACCEPTS_PER_TURN_MAX)
         limit = self.connections_max
         has_room = len(self.connections) < limit and self.hosts.admit(peer, limit) and bool(self.running)
         if not has_room:

@@ -37,6 +37,9 @@ APPENDED_SIZE_MAX: Final = 1024 * 1024
 """Bytes that may be appended before the file is replaced, besides as many as it began with."""
 
 FILE_SIZE_MAX: Final = 128 * 1024 * 1024  # more than twice the size of the largest table
+BATCHES_PER_TICK_MAX: Final = 20
+"""Encoding this many batches of streams takes a tenth of a second. A longer table takes several ticks."""
+
 LOCAL_HEARTBEAT_INTERVAL_S: Final = 60.0
 STOP_TIME_MAX_S: Final = 1.0
 
@@ -88,6 +91,7 @@ class Saving(RepeatingService):
         self._changes = ChangeLog(member, programs, lambda _: True)
         self._progress = ReceiverProgress()
         self._room_size = 0  # for appending; 0 until the file has been replaced
+        self._lines: list[bytes] = []  # encoded, but not written until the last batch has joined them
         self._threads = daemon_thread_pool(self.name)
         self._writes_pending = 0
         self._failures = LimitedLog(_log, reactor.seconds)
@@ -123,10 +127,13 @@ class Saving(RepeatingService):
 
     def _save(self, *, is_last: bool) -> Deferred[None]:
         is_replacing = self._room_size <= 0
-        if is_replacing:
+        if is_replacing and not self._lines:
             self._changes.prune()
             self._progress = ReceiverProgress()
-        text = self._unsaved_lines(is_last=is_last)
+        if not self._encode_batches(is_last=is_last):
+            return succeed(None)
+        text = b"".join(self._lines)
+        self._lines = []
         if is_replacing:
             self._room_size = APPENDED_SIZE_MAX + len(text)
         else:
@@ -139,15 +146,17 @@ class Saving(RepeatingService):
         )
         return writing.addBoth(self._written)
 
-    def _unsaved_lines(self, *, is_last: bool) -> bytes:
+    def _encode_batches(self, *, is_last: bool) -> bool:
+        """Add unsaved changes to the lines, and return whether that was all of them."""
         now = self._reactor.seconds()
-        lines = []
-        while True:
+        count_max = len(self._lines) + BATCHES_PER_TICK_MAX
+        while is_last or len(self._lines) < count_max:
             changes = self._changes.changes_since(self._progress.revision, is_last=is_last)
-            lines.append(encode_changes(changes, now, time=self._wall_clock()) + b"\n")
+            self._lines.append(encode_changes(changes, now, time=self._wall_clock()) + b"\n")
             self._progress.received(changes, now)
             if changes.revision == self._changes.revision:
-                return b"".join(lines)
+                return True
+        return False
 
     def _written(self, result: Failure | None) -> None:
         self._writes_pending -= 1

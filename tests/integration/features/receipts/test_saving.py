@@ -9,6 +9,7 @@ from twisted.trial.unittest import TestCase
 
 from onevalue.features.receipts import saving
 from onevalue.features.receipts.saving import Saving
+from onevalue.programs import stream_changes
 from onevalue.programs.streams import REMEMBERED_S, Ending
 from tests.support.web_node import WebNode
 
@@ -67,6 +68,17 @@ class SavingTests(TestCase):
         await run.tick()
         assert run.missing() == {"worker": Ending.FAILED}
         assert Run(self, self.path, 1020).count.total().missing == 2  # after a second crash, each counts once
+
+    async def test_a_long_table_is_encoded_over_several_ticks_and_written_whole(self):
+        self.patch(stream_changes, "BATCH_LENGTH_MAX", 1)
+        run = Run(self, self.path)
+        count = 2 * saving.BATCHES_PER_TICK_MAX
+        for number in range(count):
+            run.connect(f"api{number}")
+        await run.tick()
+        assert not self.path.exists()
+        await run.tick()
+        assert len(Run(self, self.path, 1010).missing()) == count
 
     async def test_a_graceful_stop_is_recorded(self):
         await (await self.first_run()).saving.stopService()
