@@ -1,6 +1,7 @@
 """An in-memory node, with shortcuts for the page's routes."""
 
 import json
+from operator import itemgetter
 from urllib.parse import urlencode
 
 from onevalue.store.schema import Schema
@@ -36,7 +37,9 @@ class PageNode(WebNode):
         return [(each["path"], each["for_s"]) for each in self.get("/v1/status").json.get("temporary", [])]
 
     def groups(self):
-        return self.get("/v1/page/keys").json["groups"]
+        """Return the groups and their rows in the order in which the page shows them."""
+        groups = sorted(self.get("/v1/page/keys").json["groups"], key=lambda group: group["rows"][0]["names"][:-1])
+        return [{**group, "rows": sorted(group["rows"], key=itemgetter("names"))} for group in groups]
 
     def rows(self):
         return {row["path"]: row for group in self.groups() for row in group["rows"]}

@@ -1,8 +1,8 @@
 """The routes behind the page's list of keys. They are internal, and write nothing: the page sends the PATCH itself."""
 
-import json
 from dataclasses import dataclass
 from math import inf
+from secrets import token_hex
 
 from twisted.internet.defer import DeferredLock
 from twisted.web.iweb import IRequest
@@ -19,7 +19,8 @@ from onevalue.features.page.flag_trials import evaluation
 from onevalue.features.page.key_changes import rebased, rewriting_override, setting, switching
 from onevalue.features.page.last_writes import LastWrites
 from onevalue.features.page.narration import narrate
-from onevalue.features.page.rows import serialize_groups
+from onevalue.features.page.row_log import RowLog
+from onevalue.features.page.rows import Rows
 from onevalue.flags.checks import flag_findings, flag_warnings
 from onevalue.flags.controls import describe
 from onevalue.flags.export import export
@@ -31,7 +32,8 @@ from onevalue.store.state import State
 from onevalue.store.write_options import WriteOptions
 from onevalue.web.context import Context
 from onevalue.web.requests import Body
-from onevalue.web.responses import ProblemError, respond_json, respond_json_bytes
+from onevalue.web.requests import text as query_text
+from onevalue.web.responses import ProblemError, respond_json
 from onevalue.web.server.request import BODY_SIZE_MAX
 
 ACTIONS = ("set", "add", "remove", "on", "off", "keep", "end", *FLAG_ACTIONS, "evaluate", "narrate", "review")
@@ -44,10 +46,10 @@ RETRY_AFTER_S = 5.0
 
 
 @dataclass(frozen=True, slots=True)
-class _Rows:
+class _Listed:
     state: State
     schema: Schema | None
-    body: bytes
+    log: RowLog
     until: float
 
     def is_valid(self, state: State, schema: Schema | None, now: float) -> bool:
@@ -59,27 +61,36 @@ class KeyRoutes:
         self._context = context
         self._last_writes = LastWrites(context.clock, context.journal)
         self._lock = DeferredLock()
-        self._cached: _Rows | None = None
+        self._listed: _Listed | None = None
 
     async def list_rows(self, request: IRequest) -> bytes:
-        """Respond with a row for each key. All pages share the result for one state."""
+        """Respond with the next rows after the cursor `since`. A first request may name a `key` that it needs."""
+        try:
+            first = path_of(query_text(request.args, "key") or ".")
+        except PathError:  # the page says that there is no such key
+            first = ()
         async with self._lock:
-            writer = self._context.writer
-            state = self._context.store.current
-            cached = self._cached
-            clock = self._context.clock
-            if cached is None or not cached.is_valid(state, writer.schema, clock.seconds()):
-                until = inf if await self._last_writes.update(state) else clock.seconds() + RETRY_AFTER_S
-                schema = writer.schema
-                annotations = Annotations({} if schema is None else schema.documents)
-                document = {
-                    "generation": state.generation,
-                    "strict": writer.voters is not None or state.is_strict,
-                    "groups": serialize_groups(state, annotations, self._last_writes),
-                }
-                body = json.dumps(document, separators=(",", ":")).encode()
-                cached = self._cached = _Rows(state, schema, body, until)
-            return respond_json_bytes(request, cached.body)
+            listed = await self._update_rows()
+        is_strict = self._context.writer.voters is not None or listed.state.is_strict
+        batch = listed.log.batch(query_text(request.args, "since") or "", first)
+        return respond_json(request, {"generation": listed.state.generation, "strict": is_strict, **batch})
+
+    async def _update_rows(self) -> _Listed:
+        state = self._context.store.current
+        clock = self._context.clock
+        old = self._listed
+        if old is not None and old.is_valid(state, self._context.writer.schema, clock.seconds()):
+            return old
+        until = inf if await self._last_writes.update(state) else clock.seconds() + RETRY_AFTER_S
+        schema = self._context.writer.schema
+        rows = Rows(state, Annotations({} if schema is None else schema.documents), self._last_writes)
+        if old is not None and old.schema is schema:
+            log = old.log
+            log.update(rows)
+        else:
+            log = RowLog(token_hex(8), rows)
+        self._listed = _Listed(state, schema, log, until)
+        return self._listed
 
     async def preview(self, request: IRequest) -> bytes:
         """Respond with the merge patch for a change of one key, its effect, and what speaks against it."""
@@ -112,8 +123,7 @@ class KeyRoutes:
         except SchemaError as error:  # the only refusal that the page offers to force
             refusal = error.reason
         found = [*within_lists(differences(value_at(state.value, path), value_at(new, path), path))]
-        known = set(flag_warnings(state.value))
-        warnings += [finding.text for finding in flag_findings(new, before=state.value) if finding.text not in known]
+        warnings += _new_findings(state.value, new)
         review = review_of(state, new, self._context.countdown, path, action)
         warnings += review.warnings
         preview = {
@@ -136,6 +146,12 @@ class KeyRoutes:
             preview["if_key"] = KeyTag.of(state.value, path).text
         preview |= _in_words(state.value, new, path, named, is_from_form=action in FLAG_ACTIONS)
         return respond_json(request, preview)
+
+
+def _new_findings(old: Value, new: Value) -> list[str]:
+    texts = [finding.text for finding in flag_findings(new, before=old)]
+    known = set(flag_warnings(old)) if texts else set()  # this reads all flags
+    return [text for text in texts if text not in known]
 
 
 def _in_words(old: Value, new: Value, path: Path, named: list[Path], *, is_from_form: bool) -> dict[str, object]:

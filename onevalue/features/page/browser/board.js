@@ -3,10 +3,10 @@
 import { arrange, byId, element, enable, enabled, refresh, setIfChanged, setText } from "./dom.js";
 import { withExpiries } from "./expiries.js";
 import { FlagView } from "./flag.js";
-import { ListTools, isByName, matcher, ordered } from "./listing.js";
+import { KeyList } from "./key_list.js";
+import { ListTools, headingOf, isByName, matcher, sorted } from "./listing.js";
 import { NewFlagForm } from "./new_flag.js";
 import { totalsOf } from "./programs.js";
-import { fetchBody } from "./requests.js";
 import { linkTo, navigate, overlap, route } from "./route.js";
 import { Row } from "./row.js";
 import { inScope, touchesScope, whyLocked, whyUnavailable } from "./session.js";
@@ -14,17 +14,24 @@ import { counted, quoted, sentence } from "./words.js";
 
 const RETRY_MS = 2000;
 const MANY_ROWS = 200; // beyond this, rows outside the window are not laid out
+const ROWS_STEP = 400; // rows of a section that are drawn at first, and with each "Show more"
 const ALL_POLLED_MAX = 100; // of more hosts, the node polls a sample
 const RECEIPT_MS = 10 * 60_000; // how long a row offers to undo its change
 const SECTIONS = { switch: "switches", segment: "segments" }; // by control; other rows are settings
+const SECTION_NAMES = ["switches", "segments", "settings"];
+
+const idOf = ({ control, path }) => `${control} ${path}`;
+const sectionOf = ({ control }) => SECTIONS[control] ?? "settings";
 
 export class Board {
   /** `actions` has `change(request)`, `undo(state)`, `signIn()` and `redraw()`. */
   constructor(page, actions) {
     this.page = page;
     this.actions = actions;
-    this.keys = null; // the node's last response
+    this.list = new KeyList();
+    this.keys = null; // the list's last snapshot
     this.allRows = []; // the data of each row in it
+    this.shownMax = {}; // by section, if the user has asked for more rows
     this.rows = new Map(); // by control and path
     this.groups = new Map(); // by section and path
     this.receipts = new Map(); // by path
@@ -38,11 +45,19 @@ export class Board {
     when("add-segment", () => this.create("create_segment"));
     when("key-edit", () => this.single.editJson());
     when("key-remove", () => this.change({ action: "remove", path: route.key }));
+    for (const section of SECTION_NAMES) {
+      byId(`${section}-more`).addEventListener("click", () => this.showMore(section));
+    }
     byId("teams").addEventListener("change", ({ target }) => {
       const key = target.value;
       target.value = "";
       navigate(linkTo({ key }));
     });
+  }
+
+  showMore(section) {
+    this.shownMax = { ...this.shownMax, [section]: (this.shownMax[section] ?? ROWS_STEP) + ROWS_STEP };
+    this.actions.redraw();
   }
 
   pressed(control, press) {
@@ -104,8 +119,9 @@ export class Board {
     this.isStale = false;
     this.isLoading = true;
     try {
-      this.keys = JSON.parse(await fetchBody("v1/page/keys"));
-      this.allRows = this.keys.groups.flatMap(({ rows }) => rows);
+      this.keys = await this.list.load(route.key);
+      this.allRows = this.keys.rows;
+      this.isStale ||= this.keys.has_more;
       this.problem = "";
     } catch (error) {
       this.problem = `Cannot load the keys: ${error.message}. Retrying.`;
@@ -134,7 +150,8 @@ export class Board {
     // Each second only the countdowns change, and relative times at most every ten seconds.
     const now = page.now();
     const tick = Math.floor(now / (page.state.temporary.length > 0 ? 1 : 10));
-    const inputs = [this.keys, page.state, page.hosts, page.access, page.writable, JSON.stringify(route), tick];
+    const { state, hosts, access, writable } = page;
+    const inputs = [this.keys, this.shownMax, state, hosts, access, writable, JSON.stringify(route), tick];
     if (inputs.every((input, at) => input === this.inputs?.[at])) return;
     this.inputs = inputs;
     this.draw(page, now);
@@ -158,58 +175,64 @@ export class Board {
   }
 
   draw(page, now) {
-    const { access, state } = page;
-    const matches = matcher(page, now);
-    const sections = { switches: [], segments: [], settings: [] };
-    const isGrouped = isByName();
-    const rows = new Map();
-    const visible = [];
-    const unavailable = whyUnavailable(page);
+    const matches = matcher(page, now, (data) => this.overrideOf(data));
     // With a scoped token, the groups that it can change come first.
-    const isMine = (group) => group.rows.some(({ names }) => touchesScope(access, names));
+    const isMine = (group) => group.rows.some(({ names }) => touchesScope(page.access, names));
     const groups = new Set([...this.keys.groups.filter(isMine), ...this.keys.groups]);
-    for (const group of groups) {
-      const members = { switches: [], segments: [], settings: [] };
-      for (const data of group.rows) {
-        const id = `${data.control} ${data.path}`;
-        const overrideOf = (key) => this.overrides.find(({ path }) => overlap(path, key));
-        const override = (data.audience ? overrideOf(`${data.path}.enabled`) : undefined) ?? overrideOf(data.path);
-        if (!matches(data, override)) {
-          if (this.rows.has(id)) rows.set(id, this.rows.get(id)); // it may hold what the user has typed
-          continue;
-        }
-        const row = this.rows.get(id) ?? new Row(data, this);
-        const on = (list) => list.some(({ path }) => overlap(path, data.path));
-        const badges = { override, conflict: on(state.lost), stale: on(state.left_off) };
-        const locked = whyLocked(access, data.names) || unavailable;
-        // A token may be limited to the switch of a flag with an audience.
-        const controlLocked = data.audience ? whyLocked(access, [...data.names, "enabled"]) || unavailable : locked;
-        const section = SECTIONS[data.control] ?? "settings";
-        const isFullyNamed = section === "switches" && !isGrouped;
-        const owner = data.path === route.key ? undefined : group.owner;
-        row.render(data, { access, badges, locked, controlLocked, now, owner, isFullyNamed });
-        row.showReceipt(this.receiptFor(data), page);
-        rows.set(id, row);
-        visible.push(row);
-        if (!isFullyNamed) members[section].push(row.node);
-      }
-      for (const [section, nodes] of Object.entries(members))
-        if (nodes.length > 0) sections[section].push(this.group(section, group, nodes));
+    const found = [...groups].flatMap(({ rows }) => rows.filter(matches));
+    for (const section of SECTION_NAMES) {
+      const members = found.filter((data) => sectionOf(data) === section);
+      this.drawSection(section, members, page, now);
     }
-    if (!isGrouped) {
-      for (const [title, sorted] of ordered(visible.filter(({ data }) => data.control === "switch"))) {
-        const nodes = sorted.map(({ node }) => node);
-        sections.switches.push(this.group("sorted", { title }, nodes));
-      }
-    }
-    this.rows = rows;
-    for (const [section, groups] of Object.entries(sections)) {
-      arrange(byId(section), groups);
-      byId(`${section}-section`).hidden = groups.length === 0;
+    // A row that is not shown is kept only if it holds what the user has typed.
+    for (const [id, row] of this.rows) {
+      const isEdited = row.save !== undefined && this.list.has(row.data.path);
+      if (!row.node.isConnected && !isEdited) this.rows.delete(id);
     }
     for (const [id, node] of this.groups) if (!node.isConnected) this.groups.delete(id);
-    this.drawFrame(page, visible);
+    this.drawFrame(page, found);
     this.drawTeams();
+  }
+
+  drawSection(section, members, page, now) {
+    const isFullyNamed = section === "switches" && !isByName();
+    const shown = (isFullyNamed ? sorted(members) : members).slice(0, this.shownMax[section] ?? ROWS_STEP);
+    const boxes = new Map(); // by path or title
+    for (const data of shown) {
+      const group = isFullyNamed ? { title: headingOf(data) } : data.group;
+      const id = group.path ?? group.title;
+      if (!boxes.has(id)) boxes.set(id, { group, nodes: [] });
+      boxes.get(id).nodes.push(this.drawRow(data, page, now, isFullyNamed).node);
+    }
+    const kind = isFullyNamed ? "sorted" : section;
+    const nodes = [...boxes.values()].map(({ group, nodes }) => this.group(kind, group, nodes));
+    arrange(byId(section), nodes);
+    byId(`${section}-section`).hidden = nodes.length === 0;
+    const rest = members.length - shown.length;
+    setText(`${section}-more`, rest === 0 ? "" : `Show more (${rest.toLocaleString("en")} left)`);
+  }
+
+  drawRow(data, page, now, isFullyNamed) {
+    const { access, state } = page;
+    const id = idOf(data);
+    if (!this.rows.has(id)) this.rows.set(id, new Row(data, this));
+    const row = this.rows.get(id);
+    const on = (list) => list.some(({ path }) => overlap(path, data.path));
+    const badges = { override: this.overrideOf(data), conflict: on(state.lost), stale: on(state.left_off) };
+    const unavailable = whyUnavailable(page);
+    const locked = whyLocked(access, data.names) || unavailable;
+    // A token may be limited to the switch of a flag with an audience.
+    const controlLocked = data.audience ? whyLocked(access, [...data.names, "enabled"]) || unavailable : locked;
+    const owner = data.path === route.key ? undefined : data.group.owner;
+    row.render(data, { access, badges, locked, controlLocked, now, owner, isFullyNamed });
+    row.showReceipt(this.receiptFor(data), page);
+    return row;
+  }
+
+  /** The override that a row shows. That of a flag's switch comes before those of its audience. */
+  overrideOf({ audience, path }) {
+    const at = (key) => this.overrides.find((override) => overlap(override.path, key));
+    return (audience ? at(`${path}.enabled`) : undefined) ?? at(path);
   }
 
   /** This page's last change of a key, until the key changes again. */
@@ -249,9 +272,10 @@ export class Board {
   /** Everything around the rows: the counts, and the actions on the key that the URL names. */
   drawFrame(page, visible) {
     const { access, writable } = page;
-    this.single = visible.length === 1 && visible[0].data.path === route.key ? visible[0] : undefined;
+    const only = visible.length === 1 ? this.rows.get(idOf(visible[0])) : undefined;
+    this.single = only?.data.path === route.key ? only : undefined;
     // Overrides and the history link to the fields of a flag.
-    const around = visible.length === 1 && route.key.startsWith(`${visible[0].data.path}.`) ? visible[0] : undefined;
+    const around = only !== undefined && route.key.startsWith(`${only.data.path}.`) ? only : undefined;
     this.flag.render((this.single ?? around)?.data, page);
     byId("board").classList.toggle("single", (this.single ?? around) !== undefined);
     byId("board").classList.toggle("many", visible.length > MANY_ROWS);
@@ -260,7 +284,7 @@ export class Board {
       isShown: (this.single ?? around) === undefined && this.allRows.length > 0,
       hasProblems: this.allRows.some(({ problems }) => problems !== undefined),
     });
-    const settings = visible.filter(({ data }) => !(data.control in SECTIONS));
+    const settings = visible.filter((data) => sectionOf(data) === "settings");
     setText("switches-count", flagCounts(visible));
     setText("settings-count", counted(settings.length, "key"));
     const isFiltered = route.key === "" || route.filter !== "" || route.state !== "";
@@ -269,6 +293,7 @@ export class Board {
     const isOnItsWay = this.keys.generation < this.receipts.get(route.key)?.generation; // it has just been created
     let notice = "";
     if (visible.length === 0 && !isOnItsWay) notice = isEmpty ? "There are no keys yet." : missing;
+    if (visible.length === 0 && this.keys.has_more) notice = "Loading…";
     setText("board-empty", notice);
     byId("key-actions").hidden = route.key === "";
     for (const id of ["key-add", "key-add-flag"]) {
@@ -285,14 +310,13 @@ export class Board {
   }
 }
 
-/** Why no key can be changed at the moment; "" if the node accepts writes. */
 function groupLink(path) {
   return path === "." ? "Top level" : element("a", { href: linkTo({ key: path }), text: path.slice(1) });
 }
 
 /** How many flags have each state: "12 on, 3 partly on, 1 off". */
 function flagCounts(rows) {
-  const count = (status) => rows.filter(({ data }) => data.control === "switch" && data.status === status).length;
+  const count = (status) => rows.filter((data) => data.control === "switch" && data.status === status).length;
   const unlessNone = (status) => count(status) > 0 && `${count(status)} ${status}`;
   const parts = [`${count("on")} on`, unlessNone("partly on"), `${count("off")} off`, unlessNone("invalid")];
   return parts.filter(Boolean).join(", ");

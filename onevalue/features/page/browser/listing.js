@@ -17,14 +17,14 @@ const STATES = {
   problems: ({ problems }) => problems !== undefined,
 };
 
-const changedAt = ({ data }) => data.by?.time ?? 0;
+const changedAt = ({ by }) => by?.time ?? 0;
 
 /** Each order other than by name: how it compares two rows, and the heading under which it puts a row. */
 const ORDERS = {
   owner: {
-    compare: ({ data: one }, { data: other }) =>
+    compare: (one, other) =>
       Number(!one.owner) - Number(!other.owner) || (one.owner ?? "").localeCompare(other.owner ?? ""),
-    heading: ({ data }) => data.owner ?? "No owner",
+    heading: ({ owner }) => owner ?? "No owner",
   },
   newest: { compare: (one, other) => changedAt(other) - changedAt(one), heading: () => "Newest change first" },
   oldest: { compare: (one, other) => changedAt(one) - changedAt(other), heading: () => "Oldest change first" },
@@ -35,32 +35,26 @@ const chosen = (table, name) => (Object.hasOwn(table, name) ? table[name] : unde
 /** Whether flags are listed by name, under their groups. */
 export const isByName = () => chosen(ORDERS, route.sort) === undefined;
 
-/** Put rows into the order of the URL. Returns a Map from each heading to its rows. */
-export function ordered(rows) {
-  const { compare, heading } = ORDERS[route.sort];
-  const groups = new Map();
-  for (const row of [...rows].sort(compare)) {
-    const title = heading(row);
-    if (!groups.has(title)) groups.set(title, []);
-    groups.get(title).push(row);
-  }
-  return groups;
-}
+/** The rows in the order of the URL, which is not by name. */
+export const sorted = (rows) => [...rows].sort(ORDERS[route.sort].compare);
+
+/** The heading under which that order puts a row. */
+export const headingOf = (row) => ORDERS[route.sort].heading(row);
 
 /** Return a function that says whether a row belongs in the view that the URL describes. */
-export function matcher({ access }, now) {
+export function matcher({ access }, now, overrideOf) {
   const words = route.q.toLowerCase().split(/\s+/).filter(Boolean);
   const midnight = new Date(now * 1000).setHours(0, 0, 0, 0) / 1000;
   const me = access.author || forDevice.get(AUTHOR);
   const filters = {
-    overridden: (_, override) => override !== undefined,
+    overridden: (data) => overrideOf(data) !== undefined,
     today: ({ by }) => by?.time >= midnight,
     mine: ({ names, owner, by }) => touchesScope(access, names) || (me && [owner, by?.author].includes(me)),
     unchanged: ({ control, by }) => control === "switch" && now - by?.time >= UNCHANGED_S,
   };
   const tests = [chosen(filters, route.filter), chosen(STATES, route.state)].filter(Boolean);
-  return (data, override) => {
-    if (!inView(data.path) || !tests.every((test) => test(data, override))) return false;
+  return (data) => {
+    if (!inView(data.path) || !tests.every((test) => test(data))) return false;
     if (words.length === 0) return true;
     const text = [data.path, data.text, data.description, data.owner].join(" ").toLowerCase();
     return words.every((word) => text.includes(word));

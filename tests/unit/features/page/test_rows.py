@@ -37,7 +37,7 @@ class RowTests(SynchronousTestCase):
         assert node.rows()['.x.y."a.b c"']["text"] == str(2**60)
 
     def test_a_value_that_is_not_an_object_has_no_rows(self):
-        assert WebNode().get("/v1/page/keys").json == {"generation": 0, "strict": False, "groups": []}
+        assert WebNode().get("/v1/page/keys").json["groups"] == []
 
     def test_the_control_follows_the_type(self):
         controls = {

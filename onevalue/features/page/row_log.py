@@ -1,0 +1,93 @@
+"""Send a page only the rows that have changed, and a long list in batches.
+
+The log orders the rows by their last change. A page presents a cursor, and gets the rows after it. A first load is the
+same request without a cursor, so no page has state on the node.
+"""
+
+from itertools import islice
+from typing import NamedTuple
+
+from onevalue.document.paths import Path, path_text
+from onevalue.features.page.flag_rows import Row
+from onevalue.features.page.rows import Rows, Source
+
+BATCH_LENGTH_MAX = 500
+REMOVED_MAX = 10_000  # removed rows that are remembered. A page that has missed more loads all rows again
+
+
+class _Entry(NamedTuple):
+    revision: int
+    source: Source | None  # None for a removed row
+
+
+class RowLog:
+    """The rows of the newest state.
+
+    Args:
+        run: distinguishes this log's cursors from those of other nodes and earlier runs.
+    """
+
+    def __init__(self, run: str, rows: Rows) -> None:
+        self._run = run
+        self._entries: dict[Path, _Entry] = {}
+        self._revision = 0
+        self._oldest_cursor = 0
+        self.update(rows)
+
+    def update(self, rows: Rows) -> None:
+        self._rows = rows
+        sources = rows.sources()
+        for path, source in sources.items():
+            old = self._entries.get(path)
+            if old is None or old.source is None or old.source.fingerprint != source.fingerprint:
+                self._append(path, source)
+        if len(self._entries) == len(sources):
+            return
+        removed = [path for path in self._entries if path not in sources]
+        for path in removed:
+            if self._entries[path].source is not None:
+                self._append(path, None)
+        if len(removed) > REMOVED_MAX:
+            self._oldest_cursor = self._revision
+            self._entries = {}
+            for path, source in sources.items():
+                self._append(path, source)
+
+    def _append(self, path: Path, source: Source | None) -> None:
+        self._revision += 1
+        self._entries.pop(path, None)
+        self._entries[path] = _Entry(self._revision, source)
+
+    def batch(self, cursor: str, first: Path = ()) -> dict[str, object]:
+        """Return the changes after a cursor. With an unknown one, begin again, and include the rows around `first`."""
+        since = self._revision_of(cursor)
+        newer = ((path, entry) for path, entry in self._entries.items() if entry.revision > (since or 0))
+        entries = dict(islice(newer, BATCH_LENGTH_MAX))
+        revision = self._revision
+        if next(newer, None) is not None:
+            revision = max(entry.revision for entry in entries.values())
+        if since is None and first:
+            wanted = (item for item in self._entries.items() if item[0][: len(first)] == first[: len(item[0])])
+            entries.update(islice(wanted, BATCH_LENGTH_MAX))
+        return {
+            "cursor": f"{self._run}:{revision}",
+            "is_first": since is None,
+            "has_more": revision < self._revision,
+            "groups": self._groups([entry.source for entry in entries.values() if entry.source is not None]),
+            "removed": [path_text(path) for path, entry in entries.items() if entry.source is None],
+        }
+
+    def _revision_of(self, cursor: str) -> int | None:
+        run, _, digits = cursor.rpartition(":")
+        if run != self._run or not (digits.isascii() and digits.isdigit() and len(digits) < len(str(2**63))):
+            return None
+        revision = int(digits)
+        return revision if self._oldest_cursor < revision <= self._revision else None
+
+    def _groups(self, sources: list[Source]) -> list[Row]:
+        rows: dict[Path, list[Row]] = {}
+        abouts: dict[Path, Row] = {}
+        for source in sources:
+            rows.setdefault(source.path[:-1], []).append(self._rows.row(source))
+            abouts[source.path[:-1]] = source.group.about
+        return [{"path": path_text(path), **abouts[path], "rows": members} for path, members in rows.items()]

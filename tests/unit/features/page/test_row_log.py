@@ -1,0 +1,86 @@
+"""A page that follows the changes has the same rows as one that loads them all."""
+
+from random import Random
+from urllib.parse import urlencode
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.features.page import row_log
+from onevalue.features.page.row_log import BATCH_LENGTH_MAX
+from tests.support.page_node import ON_OFF, PageNode
+
+NAMES = ("a", "b", "segments", "enabled_for")
+VALUES = (
+    *(None, True, False, 0, 1, "text", {}, ON_OFF),
+    {"users": ["ann"]},
+    {"enabled": True, "enabled_for": {"segments": ["a"]}},
+    {"enabled": False, "enabled_for": {"percent": 10}},
+)
+
+
+class Page:
+    def __init__(self, node):
+        self.node = node
+        self.cursor = ""
+        self.rows = {}
+
+    def load_batch(self, **query):
+        batch = self.node.get(f"/v1/page/keys?{urlencode({'since': self.cursor, **query})}").json
+        if batch["is_first"]:
+            self.rows = {}
+        for path in batch["removed"]:
+            self.rows.pop(path, None)
+        sent = {row["path"]: row for group in batch["groups"] for row in group["rows"]}
+        self.rows |= sent
+        self.cursor = batch["cursor"]
+        return sent, batch["has_more"]
+
+    def load(self):
+        while self.load_batch()[1]:
+            pass
+        return self.rows
+
+
+def many_flags():
+    flag = {"enabled": True, "enabled_for": {"percent": 10}}
+    return {"ads": {f"f{number}": flag for number in range(BATCH_LENGTH_MAX)}, "shop": {"nav": flag, "pay": flag}}
+
+
+class RowLogTests(SynchronousTestCase):
+    def test_random_writes_and_expiries(self):
+        self.patch(row_log, "BATCH_LENGTH_MAX", 3)
+        self.patch(row_log, "REMOVED_MAX", 4)
+        for seed in range(6):
+            rng = Random(seed)
+            node = PageNode({"first": 1})
+            page = Page(node)
+            for _ in range(25):
+                patch = rng.choice(VALUES)
+                for _ in range(rng.randint(1, 3)):
+                    patch = {rng.choice(NAMES): patch}
+                node.write("PATCH", patch, force="true", **rng.choice([{}, {}, {"for": 3}]))
+                if rng.random() < 0.3:
+                    page.load_batch()
+                else:
+                    assert page.load() == Page(node).load(), seed
+
+    def test_a_change_sends_one_row(self):
+        node = PageNode(many_flags())
+        page = Page(node)
+        assert len(page.load()) == BATCH_LENGTH_MAX + 2
+        node.write("PATCH", {"shop": {"nav": {"enabled": False}}})
+        sent, _ = page.load_batch()
+        assert list(sent) == [".shop.nav"]
+        assert sent[".shop.nav"]["on"] is False
+
+    def test_the_first_batch_has_the_key_of_a_link(self):
+        sent, has_more = Page(PageNode(many_flags())).load_batch(key=".shop.pay.enabled")
+        assert has_more
+        assert ".shop.pay" in sent
+        assert ".shop.nav" not in sent
+
+    def test_a_cursor_of_another_node_begins_again(self):
+        page = Page(PageNode({"a": 1}))
+        page.load()
+        page.node = PageNode({"b": 1})
+        assert list(page.load()) == [".b"]
