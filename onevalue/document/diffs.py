@@ -4,6 +4,7 @@
 """
 
 import marshal
+from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import compress, repeat, zip_longest
 from operator import is_not
@@ -18,7 +19,12 @@ T = TypeVar("T")
 VALUE_SHOWN_MAX = 80  # maximum number of characters of a value, or of a path, in the report of a conflict
 DIFFERENCES_SHOWN_MAX = 5
 
+REMEMBERED_LENGTH_MIN = 1000
+"""Dozens of steps of a write ask what it changes. For an object with this many fields, they share one comparison."""
+
 _CONTEXT_LENGTH = 20
+
+_recent_comparisons: deque[tuple[object, object, Mapping[str, object]]] = deque(maxlen=6)
 
 
 class MergeConflictError(OneValueError):
@@ -60,9 +66,24 @@ def differences(old: Any, new: Any, path: Path = ()) -> list[Difference]:
 
 
 def differing_names(one: dict[str, Any], other: dict[str, Any]) -> Mapping[str, object]:
-    """Return the field names whose values may differ: those of `one` in its order, then those only in `other`."""
+    """Return the field names whose values may differ: those of `one` in its order, then those only in `other`.
+
+    A large object must not be modified afterwards, because the result may be remembered.
+    """
     if not (one and other):
         return one or other
+    if len(one) < REMEMBERED_LENGTH_MIN:
+        return _compare_fields(one, other)
+    for first, second, names in tuple(_recent_comparisons):
+        if (first is one and second is other) or (first is other and second is one):
+            return names
+    names = _compare_fields(one, other)
+    if len(names) <= 1:  # then the result is the same in both directions
+        _recent_comparisons.append((one, other, names))
+    return names
+
+
+def _compare_fields(one: dict[str, Any], other: dict[str, Any]) -> Mapping[str, object]:
     # A patch leaves most of a large document shared, and identity is the cheapest comparison.
     counterparts = map(other.get, one, repeat(ABSENT))
     is_replaced = map(is_not, one.values(), counterparts)

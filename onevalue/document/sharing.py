@@ -81,7 +81,7 @@ class Incremental(Generic[T]):
 def _likeness(one: Value, other: Value) -> tuple[bool, int]:
     if not (isinstance(one, dict) and isinstance(other, dict)):
         return False, -1
-    return len(one) == len(other), _count_shared(other, one)
+    return one.keys() == other.keys(), _count_shared(other, one)
 
 
 def _count_shared(one: dict[str, Value], other: dict[str, Value]) -> int:
