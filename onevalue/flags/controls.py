@@ -107,10 +107,15 @@ def flag_to_turn_off(flags: Export, path: Path) -> ExportedFlag:
 
     That is one that only exceeds a limit, or one that a merge has left half off.
     """
-    for flag in flags.named.values():
-        if flag.path == path and (flag.exceeded_limit or _is_half_off(flag)):
-            return flag
+    if flags.at(path) is None:
+        for _, flag in flags.having(_is_repaired_when_off):
+            if flag.path == path:
+                return flag
     return flag_at(flags, path)
+
+
+def _is_repaired_when_off(_name: str, flag: ExportedFlag) -> bool:
+    return bool(flag.exceeded_limit) or _is_half_off(flag)
 
 
 def _is_half_off(flag: ExportedFlag) -> bool:

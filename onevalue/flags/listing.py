@@ -11,6 +11,8 @@ from onevalue.flags.flagd.limits import unwrapped_rules
 from onevalue.flags.near_misses import is_almost_flag
 from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP, is_inside_segment, is_switch
 
+SETTLED_AFTER_S = 30 * 86400
+
 
 class FlagState(Enum):
     """What programs get, taking all users together."""
@@ -85,6 +87,13 @@ def state_of(flag: ExportedFlag) -> FlagState:
     if _has_rules(flag):
         return FlagState.PARTLY_ON
     return FlagState.ON
+
+
+def removable_from(state: FlagState, changed_at: float) -> float | None:
+    """Return when a flag has been fully on or off for long enough to suggest its removal; None if it is neither."""
+    if state not in {FlagState.ON, FlagState.OFF} or not changed_at:
+        return None
+    return changed_at + SETTLED_AFTER_S
 
 
 def _audience_of(flag: ExportedFlag) -> str:

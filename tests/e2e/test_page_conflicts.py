@@ -40,7 +40,7 @@ async def test_an_overwritten_change_can_be_restored(sandbox: Sandbox, browser: 
     await browser.wait_for_text("conflicts", 'release was set to "v1.5" by ann')
     assert 'Concurrently, bob changed it to "v1.4".' in browser.text("conflicts")
     await browser.wait_for_text("headline", "A concurrent write overwrote a change to .release.")
-    browser.driver.find_element("link text", "Keys").click()
+    browser.driver.find_element("link text", "Flags").click()
     await browser.wait_for_text("settings", "conflict")
     assert violations(browser) == []
     browser.driver.back()

@@ -296,7 +296,7 @@ async def test_every_view_has_a_url(sandbox: Sandbox, browser: Browser) -> None:
     await page.click("[data-filter=today]")
     await page.shows(row(".shop.checkout"))
     browser.script("const now = Date.now; Date.now = () => now() + 2 * 86_400_000")
-    await page.shows("#board-empty", "No key matches.")
+    await page.shows("#board-empty", "Nothing matches.")
     assert browser.console_errors() == []
 
 

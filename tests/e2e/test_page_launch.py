@@ -1,12 +1,10 @@
 """A product manager launches a feature in Chromium, without typing or reading JSON. A Python client follows."""
 
-import time
-
 import pytest
 from selenium.webdriver.common.keys import Keys
 
 import onevalue
-from onevalue.store.crdt.registers import leaves
+from tests.support.old_flags import receive_old_flags
 from tests.support.page_actions import NEEDS_BROWSER, SMALL_TARGETS, violations
 from tests.support.switchboard import Switchboard, row, switch
 from tests.support.waiting import ensure_deferred, eventually
@@ -15,24 +13,6 @@ pytestmark = NEEDS_BROWSER
 
 FLAG = ".shop.new_menu"
 CUSTOMERS = [f"customer-{number}" for number in range(1000)]
-OLD_FLAGS = {
-    "shop": {
-        "checkout": True,
-        "gift_wrap": {"enabled": True, "enabled_for": {"percent": 100}, "description": "Wrapping", "owner": "tom"},
-        "reviews": {"enabled": True, "enabled_for": {"percent": 50}, "owner": "bob"},
-        "rps": 800,
-    }
-}
-
-
-async def receive_old_flags(node):
-    """Give the node a value that another host wrote 40 days ago."""
-    then = time.time() - 40 * 86400
-    keys = [[], *(list(path) for path, _ in leaves(OLD_FLAGS))]
-    past = {"cluster": then, "seen": {"n2": 1}, "parts": [[then, 1, "n2", "bob", keys]]}
-    state = {"generation": 1, "value": OLD_FLAGS, "origin": "n2", "time": then, "past": past}
-    response = await node.call("POST", "/notify", json={"name": "n2", "learning": False, "state": state})
-    assert response.status == 200, response.text
 
 
 class Launch(Switchboard):
@@ -140,11 +120,11 @@ async def turn_it_off_and_read_the_history(page):
 async def find_the_old_flags(page):
     await page.click("#crumbs a")
     await page.shows(row(FLAG))
-    await page.click("[data-filter=unchanged]")
-    await page.lists(".shop.checkout", ".shop.gift_wrap", ".shop.reviews")
+    await page.click("#removable")
+    await page.lists(".shop.checkout", ".shop.gift_wrap")  # the others are recent, or only partly on
     page.choose("#sort", "Owner")
     await page.shows("#switches", "No owner")
-    assert page.texts("#switches .name") == ["shop.reviews", "shop.gift_wrap", "shop.checkout"]
+    assert page.texts("#switches .name") == ["shop.gift_wrap", "shop.checkout"]
     await page.click("[data-state=on]")
     await page.lists(".shop.checkout", ".shop.gift_wrap")
     await page.shows(row(".shop.gift_wrap"), "40 days ago")

@@ -141,7 +141,7 @@ async def test_axe_finds_nothing(sandbox: Sandbox, browser: Browser, layouts: tu
     await page.shows(".key .fault")
     await page.shows(".receipt")
     check("the keys")
-    if browser.shown("tools-toggle"):
+    if not browser.shown("add"):
         await page.click("#tools-toggle")
     await page.click("#add")
     page.fill("#change-path", "a")
@@ -174,15 +174,15 @@ async def test_a_change_touches_only_its_row(sandbox: Sandbox, browser: Browser)
     browser.open(node.url)
     await page.shows("#switches-count", "1000 on")
     browser.script("const now = Date.now(); Date.now = () => now")  # or "just now" would age
-    await patch(node, {"team_20": {"key_01": False}})  # rows that aged since the last redraw change with this one
+    await patch(node, {"team_10": {"key_01": False}})  # rows that aged since the last redraw change with this one
     await page.shows("#switches-count", "999 on, 1 off")
     browser.script(WATCH_ROWS)
-    await patch(node, {"team_39": {"key_00": 7}}, "author=tom")
+    await patch(node, {"team_15": {"key_00": 7}}, "author=tom")
     await page.click(switch(".team_00.key_01"))
     await page.confirm()
     await page.shows("#switches-count", "998 on, 2 off")
-    assert page.get(row(".team_39.key_00", "input"), "value") == "7"
-    assert browser.script("return [...touched].sort()") == [".team_00.key_01", ".team_39.key_00"]
+    assert page.get(row(".team_15.key_00", "input"), "value") == "7"
+    assert browser.script("return [...touched].sort()") == [".team_00.key_01", ".team_15.key_00"]
     assert browser.console_errors() == []
 
 

@@ -42,10 +42,15 @@ class Browser:
     def close(self) -> None:
         self.driver.quit()
 
-    def open(self, url: str, width: int = 1280, *, dark: bool = False, touch: bool = False) -> None:
-        """Open the page at `url` in a window of this width, in a tab that has no token."""
+    def open(self, url: str, width: int = 1280, *, dark: bool = False, touch: bool = False, calm: bool = False) -> None:
+        """Open the page at `url` in a window of this width, in a tab that has no token.
+
+        The user has pressed More on an earlier visit, unless this is a phone or `calm` is set.
+        """
         self.driver.get(urljoin(url, "/healthz"))
         self.driver.execute_script("sessionStorage.clear(); localStorage.clear()")
+        if not (calm or touch):
+            self.driver.execute_script("localStorage['onevalue.details'] = 'shown'")
         self.set_viewport(width, dark=dark, touch=touch)
         self.console_errors()
         self.driver.get(url)

@@ -2,29 +2,32 @@
 
 import time
 from contextlib import suppress
-from typing import TextIO
+from math import inf
+from typing import NamedTuple, TextIO
 
 from onevalue.cli.subcommand import cell, printable, table, utc
 from onevalue.cli.terminal import ago, write_json
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
-from onevalue.common.escaping import ellipsized
+from onevalue.common.escaping import ellipsized, first_few
 from onevalue.document.paths import Path, path_text
 from onevalue.flags.export import Export
 from onevalue.flags.listing import FlagSummary, list_flags
 
 PROBLEMS_SHOWN_MAX = 10
+REMOVABLE_SHOWN_MAX = 10
 TEXT_SHOWN_MAX = 48  # characters of an audience or a description on a terminal
 COLUMNS = ("FLAG", "STATE", "AUDIENCE", "OWNER", "CHANGED", "BY", "DESCRIPTION")
 
 
 def print_flags(flags: Export, group: Path, nodes: Nodes, out: TextIO, err: TextIO, *, as_json: bool) -> None:
     summaries = list_flags(flags, group)
-    changes, owners = _last_changes_and_owners(nodes)
+    changes, owners, removable = _facts_of_rows(nodes)
     summaries = [flag._replace(owner=flag.owner or owners.get(flag.path, "")) for flag in summaries]
     if as_json:
-        write_json({"flags": [_serialize(flag, changes.get(flag.path)) for flag in summaries]}, out)
+        fields = [_serialize(flag, changes.get(flag.path), is_removable=flag.path in removable) for flag in summaries]
+        write_json({"flags": fields}, out)
         return
     if not summaries:
         if group:
@@ -38,26 +41,38 @@ def print_flags(flags: Export, group: Path, nodes: Nodes, out: TextIO, err: Text
     err.writelines(f"onevalue: {printable(problem)}\n" for problem in problems[:PROBLEMS_SHOWN_MAX])
     if len(problems) > PROBLEMS_SHOWN_MAX:
         err.write(f"onevalue: {len(problems) - PROBLEMS_SHOWN_MAX} more flags have problems, which --json lists\n")
+    if paths := [printable(path_text(flag.path)) for flag in summaries if flag.path in removable]:
+        listed = first_few(paths, REMOVABLE_SHOWN_MAX)
+        err.write(f"onevalue: ready to remove, after 30 days fully on or off: {listed}\n")
 
 
-def _last_changes_and_owners(nodes: Nodes) -> tuple[dict[Path, Document], dict[Path, str]]:
+class _Facts(NamedTuple):
+    changes: dict[Path, Document]
+    owners: dict[Path, str]
+    removable: set[Path]
+
+
+def _facts_of_rows(nodes: Nodes) -> _Facts:
     """Read the page's rows, which know each key's last write even beyond the history, and the schema's owners."""
     changes: dict[Path, Document] = {}
     owners: dict[Path, str] = {}
+    removable: set[Path] = set()
     with suppress(ClientError, RemoteProtocolError):  # the list is useful without them
         for group in document_of(nodes.read("/v1/page/keys")).get("groups", ()):
             for row in group["rows"]:
                 path = tuple(row["names"])
                 owners[path] = row.get("owner", "")
+                if row.get("removable_at", inf) <= time.time():
+                    removable.add(path)
                 if "by" not in row:
                     continue
                 for key in (path, path[:-1]):  # a group that is almost a flag has a row for each field
                     if key not in changes or row["by"]["time"] > changes[key]["time"]:
                         changes[key] = row["by"]
-    return changes, owners
+    return _Facts(changes, owners, removable)
 
 
-def _serialize(flag: FlagSummary, change: Document | None) -> dict[str, object]:
+def _serialize(flag: FlagSummary, change: Document | None, *, is_removable: bool) -> dict[str, object]:
     return {
         "name": flag.name,
         "path": path_text(flag.path),
@@ -67,6 +82,7 @@ def _serialize(flag: FlagSummary, change: Document | None) -> dict[str, object]:
         "owner": flag.owner,
         "problems": flag.problems,
         "last_change": change and {field: change.get(field) for field in ("time", "author", "message")},
+        "ready_to_remove": is_removable,
     }
 
 

@@ -11,6 +11,7 @@ from onevalue.web.responses import ProblemError
 
 DIRECTORY = Path(__file__).with_name("browser")
 INDEX = "index.html"
+DIALOGS = "dialogs.html"  # a part of INDEX
 
 MEDIA_TYPES = {
     ".html": b"text/html; charset=utf-8",
@@ -72,7 +73,9 @@ def load() -> dict[str, File]:
     found = {}
     for path in sorted(DIRECTORY.iterdir()):
         media_type = MEDIA_TYPES.get(path.suffix)
-        if media_type is not None and path.is_file():
+        if media_type is not None and path.is_file() and path.name != DIALOGS:
             body = path.read_bytes()
+            if path.name == INDEX:
+                body = body.replace(f"<!-- {DIALOGS} -->".encode(), (DIRECTORY / DIALOGS).read_bytes())
             found[path.name] = File(media_type, body, hashlib.sha256(body).hexdigest()[:16])
     return found

@@ -5,6 +5,7 @@ from math import inf
 from secrets import token_hex
 
 from twisted.internet.defer import DeferredLock
+from twisted.internet.task import deferLater
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import InputError, NoJsonError, SchemaError
@@ -19,7 +20,7 @@ from onevalue.features.page.flag_trials import evaluation
 from onevalue.features.page.key_changes import rebased, rewriting_override, setting, switching
 from onevalue.features.page.last_writes import LastWrites
 from onevalue.features.page.narration import narrate
-from onevalue.features.page.row_log import RowLog
+from onevalue.features.page.row_log import Batch, RowLog
 from onevalue.features.page.rows import Rows
 from onevalue.flags.checks import flag_findings, flag_warnings
 from onevalue.flags.controls import describe
@@ -64,7 +65,10 @@ class KeyRoutes:
         self._listed: _Listed | None = None
 
     async def list_rows(self, request: IRequest) -> bytes:
-        """Respond with the next rows after the cursor `since`. A first request may name a `key` that it needs."""
+        """Respond with the next rows after the cursor `since`. A first request may name a `key` that it needs.
+
+        `onevalue flag` sends no `since`, and gets all rows.
+        """
         try:
             first = path_of(query_text(request.args, "key") or ".")
         except PathError:  # the page says that there is no such key
@@ -72,8 +76,19 @@ class KeyRoutes:
         async with self._lock:
             listed = await self._update_rows()
         is_strict = self._context.writer.voters is not None or listed.state.is_strict
-        batch = listed.log.batch(query_text(request.args, "since") or "", first)
-        return respond_json(request, {"generation": listed.state.generation, "strict": is_strict, **batch})
+        cursor = query_text(request.args, "since")
+        batch = await self._all_rows(listed.log) if cursor is None else listed.log.batch(cursor, first)
+        return respond_json(request, {"generation": listed.state.generation, "strict": is_strict, **batch._asdict()})
+
+    async def _all_rows(self, log: RowLog) -> Batch:
+        """Join all batches. A row that changes meanwhile is listed twice."""
+        batch = log.batch("")
+        groups = batch.groups
+        while batch.has_more:
+            await deferLater(self._context.clock, 0, lambda: None)
+            batch = log.batch(batch.cursor)
+            groups += batch.groups
+        return batch._replace(groups=groups)
 
     async def _update_rows(self) -> _Listed:
         state = self._context.store.current

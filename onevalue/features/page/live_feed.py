@@ -36,8 +36,10 @@ T = TypeVar("T")
 
 PREAMBLE = b": what the page at / shows: access, state, hosts, history\n"
 
-BEAT_INTERVAL_S = 5.0
-"""The interval between heartbeats on a page's stream. A page reconnects after missing two of them."""
+BEAT_INTERVAL_S = 1.0
+"""The interval between heartbeats on a page's stream. A page that misses three says that the node is silent."""
+
+REFRESH_INTERVAL_S = 5.0  # for the topics that can change without an observer being called
 
 PAUSE_S = 0.4  # the minimum interval between two events of a topic
 
@@ -91,6 +93,8 @@ class LiveFeed:
         self._making: Deferred[None] | None = None
         self._beating = LoopingCall(self._beat)
         self._beating.clock = context.clock
+        self._refreshing = LoopingCall(self._refresh)
+        self._refreshing.clock = context.clock
         self._events.add("started", "this node started", context.wall_clock())
         context.store.observe(self._changed)
         context.store.observe_explanations(self._explained)
@@ -128,6 +132,7 @@ class LiveFeed:
         self._arm()
         self._touch(self._state)
         self._beating.start(BEAT_INTERVAL_S)
+        self._refreshing.start(REFRESH_INTERVAL_S)
         reading = self._context.journal.history(
             HISTORY_SENT_MAX + 1, size_max=(HISTORY_SENT_MAX + 1) * VALUE_SIZE_DEFAULT
         )
@@ -144,6 +149,7 @@ class LiveFeed:
         self._pages -= 1
         if not self._pages:
             self._beating.stop()
+            self._refreshing.stop()
             cancel(self._next_poll)
             self._next_poll = None
             self._touched = {}
@@ -158,9 +164,10 @@ class LiveFeed:
         return result
 
     def _beat(self) -> None:
-        """Send a heartbeat, and refresh the topics that can change without an observer being called."""
         self._heartbeat.renew(HEARTBEAT)
         self._watchers.notify()
+
+    def _refresh(self) -> None:
         self._touch(self._hosts)
         if self._context.countdown.due:  # a peer's remainder or a jump of the wall clock may have moved a deadline
             self._touch(self._state)

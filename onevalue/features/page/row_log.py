@@ -20,6 +20,14 @@ class _Entry(NamedTuple):
     source: Source | None  # None for a removed row
 
 
+class Batch(NamedTuple):
+    cursor: str
+    is_first: bool  # whether the page must forget the rows that it has
+    has_more: bool
+    groups: list[Row]
+    removed: list[str]
+
+
 class RowLog:
     """The rows of the newest state.
 
@@ -58,7 +66,7 @@ class RowLog:
         self._entries.pop(path, None)
         self._entries[path] = _Entry(self._revision, source)
 
-    def batch(self, cursor: str, first: Path = ()) -> dict[str, object]:
+    def batch(self, cursor: str, first: Path = ()) -> Batch:
         """Return the changes after a cursor. With an unknown one, begin again, and include the rows around `first`."""
         since = self._revision_of(cursor)
         newer = ((path, entry) for path, entry in self._entries.items() if entry.revision > (since or 0))
@@ -66,16 +74,21 @@ class RowLog:
         revision = self._revision
         if next(newer, None) is not None:
             revision = max(entry.revision for entry in entries.values())
-        if since is None and first:
-            wanted = (item for item in self._entries.items() if item[0][: len(first)] == first[: len(item[0])])
+        if since is None:
+            wanted = (item for item in self._entries.items() if self._is_urgent(item[0], first))
             entries.update(islice(wanted, BATCH_LENGTH_MAX))
-        return {
-            "cursor": f"{self._run}:{revision}",
-            "is_first": since is None,
-            "has_more": revision < self._revision,
-            "groups": self._groups([entry.source for entry in entries.values() if entry.source is not None]),
-            "removed": [path_text(path) for path, entry in entries.items() if entry.source is None],
-        }
+        return Batch(
+            cursor=f"{self._run}:{revision}",
+            is_first=since is None,
+            has_more=revision < self._revision,
+            groups=self._groups([entry.source for entry in entries.values() if entry.source is not None]),
+            removed=[path_text(path) for path, entry in entries.items() if entry.source is None],
+        )
+
+    def _is_urgent(self, path: Path, first: Path) -> bool:
+        """The page shows overrides above the list, in words that their rows supply."""
+        is_linked = bool(first) and path[: len(first)] == first[: len(path)]
+        return is_linked or self._rows.is_overridden(path)
 
     def _revision_of(self, cursor: str) -> int | None:
         run, _, digits = cursor.rpartition(":")

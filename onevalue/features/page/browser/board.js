@@ -4,13 +4,14 @@ import { arrange, byId, element, enable, enabled, refresh, setIfChanged, setText
 import { withExpiries } from "./expiries.js";
 import { FlagView } from "./flag.js";
 import { KeyList } from "./key_list.js";
-import { ListTools, headingOf, isByName, matcher, sorted } from "./listing.js";
+import { ListTools, headingOf, isByName, isRemovable, matcher, sorted } from "./listing.js";
 import { NewFlagForm } from "./new_flag.js";
 import { totalsOf } from "./programs.js";
-import { linkTo, navigate, overlap, route } from "./route.js";
+import { isWithin, linkTo, navigate, overlap, route } from "./route.js";
 import { Row } from "./row.js";
 import { inScope, touchesScope, whyLocked, whyUnavailable } from "./session.js";
-import { counted, quoted, sentence } from "./words.js";
+import { UsageView } from "./usage.js";
+import { quoted, sentence } from "./words.js";
 
 const RETRY_MS = 2000;
 const MANY_ROWS = 200; // beyond this, rows outside the window are not laid out
@@ -18,7 +19,8 @@ const ROWS_STEP = 400; // rows of a section that are drawn at first, and with ea
 const ALL_POLLED_MAX = 100; // of more hosts, the node polls a sample
 const RECEIPT_MS = 10 * 60_000; // how long a row offers to undo its change
 const SECTIONS = { switch: "switches", segment: "segments" }; // by control; other rows are settings
-const SECTION_NAMES = ["switches", "segments", "settings"];
+const NOUNS = { switches: "flag", segments: "segment", settings: "setting" };
+const SECTION_NAMES = Object.keys(NOUNS);
 
 const idOf = ({ control, path }) => `${control} ${path}`;
 const sectionOf = ({ control }) => SECTIONS[control] ?? "settings";
@@ -36,6 +38,7 @@ export class Board {
     this.groups = new Map(); // by section and path
     this.receipts = new Map(); // by path
     this.flag = new FlagView(this);
+    this.usage = new UsageView();
     this.tools = new ListTools();
     this.newFlag = new NewFlagForm();
     const when = (id, press) => byId(id).addEventListener("click", () => this.pressed(byId(id), press));
@@ -119,9 +122,14 @@ export class Board {
     this.isStale = false;
     this.isLoading = true;
     try {
-      this.keys = await this.list.load(route.key);
-      this.allRows = this.keys.rows;
-      this.isStale ||= this.keys.has_more;
+      do {
+        const keys = await this.list.load(route.key);
+        // Draw the first batch at once. Drawing the others would only delay the last.
+        if (keys.has_more && this.keys !== null) continue;
+        this.keys = keys;
+        this.allRows = keys.rows;
+        this.actions.redraw();
+      } while (this.list.hasMore);
       this.problem = "";
     } catch (error) {
       this.problem = `Cannot load the keys: ${error.message}. Retrying.`;
@@ -195,16 +203,17 @@ export class Board {
   }
 
   drawSection(section, members, page, now) {
-    const isFullyNamed = section === "switches" && !isByName();
-    const shown = (isFullyNamed ? sorted(members) : members).slice(0, this.shownMax[section] ?? ROWS_STEP);
+    const isSorted = section === "switches" && !isByName();
+    const isFullyNamed = isSorted || (members.length === 1 && isWithin(route.key, members[0].path));
+    const shown = (isSorted ? sorted(members) : members).slice(0, this.shownMax[section] ?? ROWS_STEP);
     const boxes = new Map(); // by path or title
     for (const data of shown) {
-      const group = isFullyNamed ? { title: headingOf(data) } : data.group;
+      const group = isSorted ? { title: headingOf(data) } : data.group;
       const id = group.path ?? group.title;
       if (!boxes.has(id)) boxes.set(id, { group, nodes: [] });
       boxes.get(id).nodes.push(this.drawRow(data, page, now, isFullyNamed).node);
     }
-    const kind = isFullyNamed ? "sorted" : section;
+    const kind = isSorted ? "sorted" : section;
     const nodes = [...boxes.values()].map(({ group, nodes }) => this.group(kind, group, nodes));
     arrange(byId(section), nodes);
     byId(`${section}-section`).hidden = nodes.length === 0;
@@ -277,6 +286,7 @@ export class Board {
     // Overrides and the history link to the fields of a flag.
     const around = only !== undefined && route.key.startsWith(`${only.data.path}.`) ? only : undefined;
     this.flag.render((this.single ?? around)?.data, page);
+    this.usage.render((this.single ?? around)?.data);
     byId("board").classList.toggle("single", (this.single ?? around) !== undefined);
     byId("board").classList.toggle("many", visible.length > MANY_ROWS);
     this.isMissing = visible.length === 0;
@@ -285,14 +295,17 @@ export class Board {
       hasProblems: this.allRows.some(({ problems }) => problems !== undefined),
     });
     const settings = visible.filter((data) => sectionOf(data) === "settings");
-    setText("switches-count", flagCounts(visible));
-    setText("settings-count", counted(settings.length, "key"));
+    setText("switches-count", this.keys.has_more ? "loading…" : flagCounts(visible));
+    const removableCount = visible.filter((data) => isRemovable(data, page.now())).length;
+    const isOffered = removableCount > 0 && route.filter === "" && route.key === "" && route.q === "";
+    setText("removable", isOffered ? `${removableCount} ready to remove` : "");
+    setText("settings-count", String(settings.length));
     const isFiltered = route.key === "" || route.filter !== "" || route.state !== "";
-    const missing = isFiltered ? "No key matches." : `There is no key ${route.key.slice(1)}.`;
+    const missing = isFiltered ? "Nothing matches." : `There is no key ${route.key.slice(1)}.`;
     const isEmpty = this.keys.groups.length === 0 && route.key === "";
     const isOnItsWay = this.keys.generation < this.receipts.get(route.key)?.generation; // it has just been created
     let notice = "";
-    if (visible.length === 0 && !isOnItsWay) notice = isEmpty ? "There are no keys yet." : missing;
+    if (visible.length === 0 && !isOnItsWay) notice = isEmpty ? "There are no flags yet." : missing;
     if (visible.length === 0 && this.keys.has_more) notice = "Loading…";
     setText("board-empty", notice);
     byId("key-actions").hidden = route.key === "";
@@ -300,6 +313,7 @@ export class Board {
       byId(id).hidden = (this.single ?? around) !== undefined;
       enable(byId(id), writable && access.write);
     }
+    if (this.single !== undefined) setText("key-remove", `Remove this ${NOUNS[sectionOf(this.single.data)]}`);
     for (const id of ["key-edit", "key-remove"]) {
       byId(id).hidden = this.single?.data.text === undefined;
       enable(byId(id), this.single?.locked === "");

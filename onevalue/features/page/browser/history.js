@@ -118,8 +118,10 @@ export function changes({ differences, differences_count: count, rollout }, stor
 function about({ author, message, origin, spread_s: spread }) {
   const who = element("b", { text: author ?? `at ${origin || "an unknown host"}` });
   const soon = typeof spread === "number" && `replicated in ${duration(spread)}`;
-  const rest = [message?.replace(/^rollout taken back: /, ""), soon];
-  return element("p", { class: "muted small" }, who, ...rest.filter(Boolean).map((text) => ` · ${text}`));
+  const reason = message?.replace(/^rollout taken back: /, "");
+  const line = element("p", { class: "muted small" }, who, reason ? ` · ${reason}` : "");
+  if (soon) line.append(element("span", { class: "detail", text: ` · ${soon}` }));
+  return line;
 }
 
 function eventRow({ text, time: at, times }, now) {

@@ -7,6 +7,7 @@ export class KeyList {
     this.groups = new Map(); // by path; each has the rows of one object
     this.rows = new Map(); // by path
     this.cursor = "";
+    this.hasMore = true;
     this.generation = 0;
   }
 
@@ -15,7 +16,7 @@ export class KeyList {
   }
 
   /**
-   * Get the next batch, and return all `groups` and `rows` in order. Call it again if the result `has_more`.
+   * Get the next batch, and return all `groups` and `rows` in order. Call it again while the list `hasMore`.
    * The first batch includes the rows of `key`.
    */
   async load(key) {
@@ -28,6 +29,7 @@ export class KeyList {
     const changed = new Set([...batch.removed.map((path) => this.remove(path)), ...batch.groups.map(this.add, this)]);
     for (const group of changed) if (group !== undefined) this.order(group);
     this.cursor = batch.cursor;
+    this.hasMore = batch.has_more;
     // Changed rows come last, so only a complete list shows a write.
     if (!batch.has_more) this.generation = batch.generation;
     const groups = [...this.groups.values()].sort((one, other) => compareLists(one.names, other.names));

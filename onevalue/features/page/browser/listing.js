@@ -5,9 +5,8 @@ import { adjust, inView, route } from "./route.js";
 import { touchesScope } from "./session.js";
 import { AUTHOR, forDevice } from "./storage.js";
 
-const UNCHANGED_S = 30 * 86400;
 const UNCHANGED_HINT =
-  "A flag that everyone or nobody has had for this long can often be removed, first from the code and then here. " +
+  "These flags have been fully on or off for 30 days. Remove one from the code first, and then here. " +
   "Keep the kill switches.";
 
 const STATES = {
@@ -41,23 +40,30 @@ export const sorted = (rows) => [...rows].sort(ORDERS[route.sort].compare);
 /** The heading under which that order puts a row. */
 export const headingOf = (row) => ORDERS[route.sort].heading(row);
 
+export const isRemovable = (data, now) => data.removable_at <= now;
+
+/** Whether these texts have all words of the search. */
+export function matchesSearch(texts) {
+  if (route.q === "") return true;
+  const text = texts.join(" ").toLowerCase();
+  const words = route.q.toLowerCase().split(/\s+/);
+  return words.every((word) => text.includes(word));
+}
+
 /** Return a function that says whether a row belongs in the view that the URL describes. */
 export function matcher({ access }, now, overrideOf) {
-  const words = route.q.toLowerCase().split(/\s+/).filter(Boolean);
   const midnight = new Date(now * 1000).setHours(0, 0, 0, 0) / 1000;
   const me = access.author || forDevice.get(AUTHOR);
   const filters = {
     overridden: (data) => overrideOf(data) !== undefined,
     today: ({ by }) => by?.time >= midnight,
     mine: ({ names, owner, by }) => touchesScope(access, names) || (me && [owner, by?.author].includes(me)),
-    unchanged: ({ control, by }) => control === "switch" && now - by?.time >= UNCHANGED_S,
+    unchanged: (data) => isRemovable(data, now),
   };
   const tests = [chosen(filters, route.filter), chosen(STATES, route.state)].filter(Boolean);
   return (data) => {
     if (!inView(data.path) || !tests.every((test) => test(data))) return false;
-    if (words.length === 0) return true;
-    const text = [data.path, data.text, data.description, data.owner].join(" ").toLowerCase();
-    return words.every((word) => text.includes(word));
+    return matchesSearch([data.path, data.text, data.description, data.owner]);
   };
 }
 

@@ -12,7 +12,7 @@ import { RolloutView } from "./rollout.js";
 import { followRoute, route } from "./route.js";
 import { Session, whyNoUndo } from "./session.js";
 import { StaleView } from "./stale.js";
-import { SILENCE_MAX_MS, Stream } from "./stream.js";
+import { QUIET_MS, Stream } from "./stream.js";
 import { TemporaryView } from "./temporary.js";
 import { Toolbar } from "./toolbar.js";
 import { ValueView } from "./value.js";
@@ -23,6 +23,7 @@ import { Writing } from "./writing.js";
 
 const TRANSIENT_MS = 1500; // shorter states are neither shown as waiting nor announced
 const TITLE_VALUE_MAX = 24;
+const HOSTS_OFFERED_MAX = 3;
 
 /** What the page knows: the newest of each kind of event, and the connection. */
 const page = {
@@ -96,7 +97,7 @@ const board = new Board(page, { change: changeKey, undo, signIn: () => session.o
 const views = [
   { render: frame },
   session,
-  new Toolbar(edit),
+  new Toolbar(edit, draw),
   new TemporaryView(changeKey, board),
   new ConflictsView(ifWritable((conflict, who) => writing.open(Restoration).start(conflict, who))),
   new StaleView(),
@@ -132,7 +133,11 @@ function frame() {
   const { connection, hosts, state } = page;
   document.body.dataset.connection = connection;
   byId("all").hidden = state === null || hosts === null;
-  setText("connection", { live: "live", lost: "disconnected", denied: "no token" }[connection] ?? connection);
+  const isSilent = connection === "live" && hosts !== null && Date.now() - stream.freshAt > QUIET_MS;
+  const words = { live: isSilent ? "not responding" : "live", lost: "disconnected", denied: "no token" };
+  setText("connection", words[connection] ?? connection);
+  document.body.classList.toggle("silent", isSilent);
+  showSilence(isSilent);
   const { level, text, more } = sentence();
   const remedies = connection === "live" ? (hosts?.health?.troubles ?? []).map(({ mend }) => mend) : [];
   const items = [...new Set(remedies)].filter(Boolean).map((text) => element("li", { text }));
@@ -141,6 +146,7 @@ function frame() {
   setText("more", more);
   byId("now").hidden = text === "";
   byId("now").dataset.level = level;
+  document.body.classList.toggle("well", level === "good" && !hasNewsOfHosts());
   document.title = title(level, text, state?.text ?? "");
   if (hosts === null) return;
   loaded ??= hosts.version;
@@ -153,12 +159,31 @@ function frame() {
   setText("exposure", hosts.exposure.map((warning) => `${warning[0].toUpperCase()}${warning.slice(1)}.`).join(" "));
 }
 
+/** Whether the hosts show something that the headline does not. */
+function hasNewsOfHosts() {
+  return page.state?.rollout !== undefined || !byId("programs-lacking").hidden;
+}
+
+/** In an open confirmation, say that the node is silent, and link to the same view on other hosts. */
+function showSilence(isSilent) {
+  byId("change-silence").hidden = !isSilent;
+  if (!isSilent) return;
+  const { members, name } = page.hosts;
+  const others = members.filter((host) => host.name !== name && host.http && host.condition !== "down");
+  const links = others.slice(0, HOSTS_OFFERED_MAX).map((host) => {
+    const link = element("a", { href: `${host.http}/${location.search}`, text: host.name });
+    return element("span", {}, " ", link);
+  });
+  const text = `${name} is not responding.${links.length > 0 ? " Use another host:" : ""}`;
+  refresh(byId("change-silence"), [element("span", { text }), ...links]);
+}
+
 /** The headline. Problems of the page itself take precedence over the node's. */
 function sentence() {
   const { connection, detail, hosts } = page;
   if (connection === "denied") return { level: "wait", text: "This node requires a token.", more: "" };
   const age = Date.now() - stream.freshAt;
-  const since = duration(Math.max(10, age / 1000)); // in whole seconds
+  const since = duration(Math.max(1, Math.round(age / 1000))); // in whole seconds
   const old = hosts === null ? "" : `The data below is ${since} old. `;
   if (connection === "lost") {
     const who = hosts === null ? "Not connected." : `Disconnected from ${hosts.name}.`;
@@ -166,7 +191,7 @@ function sentence() {
     return { level: "bad", text: who, more: `${old}${why}Retrying.` };
   }
   if (hosts === null) return { level: "wait", text: "", more: "" };
-  if (age > SILENCE_MAX_MS) return { level: "wait", text: `Waiting for ${hosts.name}.`, more: old };
+  if (age > QUIET_MS) return { level: "wait", text: `Waiting for ${hosts.name}.`, more: old };
   if (loaded !== null && hosts.version !== loaded)
     return {
       level: "wait",

@@ -3,7 +3,8 @@
 
 import { detailOf, unexpected } from "./requests.js";
 
-export const SILENCE_MAX_MS = 12_000; // the node sends something every 5 s
+export const QUIET_MS = 3000; // the node sends something every second; after this long, the page says that it waits
+const SILENCE_MAX_MS = 12_000; // and after this long, it reconnects
 export const PAUSE_FIRST_MS = 500;
 export const PAUSE_MAX_MS = 10_000;
 

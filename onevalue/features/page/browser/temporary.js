@@ -1,30 +1,42 @@
 // Temporary overrides, each with its countdown, the value that it reverts to, and the buttons that change it.
 
-import { button, byId, element, enable, enabled, keyLink, setIfChanged } from "./dom.js";
+import { button, byId, element, enable, enabled, keyLink, setIfChanged, setText } from "./dom.js";
+import { matchesSearch } from "./listing.js";
 import { inView, isWithin } from "./route.js";
 import { whyLocked } from "./session.js";
-import { brief, clock, countdown, duration } from "./words.js";
+import { brief, clock, countdown, counted, duration } from "./words.js";
 
 const ACTIONS = { extend: "Extend", keep: "Make permanent", end: "End" };
+const ROUTINE_SHOWN_MAX = 2; // more trials are folded into one line
+const SHOWN_MAX = 3; // so are other overrides beyond this many, or they would push the switches off a phone's screen
 
 export class TemporaryView {
   /** `change(request)` opens the confirmation. `board` knows the flags, and handles a button that is disabled. */
   constructor(change, board) {
     this.change = change;
     this.board = board;
-    this.signature = "";
+    this.signatures = {}; // by list
   }
 
   render(page) {
     const overrides = this.overrides(page);
+    const routine = overrides.filter(isRoutine);
+    const urgent = routine.length > ROUTINE_SHOWN_MAX ? overrides.filter((each) => !isRoutine(each)) : overrides;
+    const shown = urgent.length > SHOWN_MAX + 1 ? urgent.slice(0, SHOWN_MAX) : urgent;
+    const folded = overrides.filter((override) => !shown.includes(override));
+    this.list("temporary", shown, page);
+    this.list("routine-list", folded, page);
+    byId("temporary").hidden = shown.length === 0;
+    byId("routine").hidden = folded.length === 0;
+    setText("routine-count", folded.length === 0 ? "" : summaryOf(folded, shown.length > 0, page.now()));
+  }
+
+  list(id, overrides, page) {
     const signature = JSON.stringify(overrides.map(({ path, expiry }) => [path, expiry]));
-    if (signature !== this.signature) {
-      byId("temporary").replaceChildren(...overrides.map((override) => this.row(override)));
-    }
-    this.signature = signature;
-    byId("temporary").hidden = overrides.length === 0;
+    if (signature !== this.signatures[id]) byId(id).replaceChildren(...overrides.map((each) => this.row(each)));
+    this.signatures[id] = signature;
     overrides.forEach((override, at) => {
-      const row = byId("temporary").children[at];
+      const row = byId(id).children[at];
       setIfChanged(row.querySelector(".badge"), "text", `${countdown(override, page.now())} left`);
       setIfChanged(row.querySelector(".what"), "text", sentence(override, page.now()));
       const usable = page.writable && whyLocked(page.access, override.names) === "";
@@ -37,8 +49,9 @@ export class TemporaryView {
     const all = view === "json" ? (state?.temporary ?? []) : this.board.overrides;
     const isOfRules = ({ path, expiry }) => expiry !== undefined && isWithin(path, `${expiry.flag}.targeting`);
     const firstOfRules = (flag) => all.find((override) => isOfRules(override) && override.expiry.flag === flag);
+    const isFound = ({ path, author }) => view !== "keys" || matchesSearch([path, author]);
     const isListed = (override) => !isOfRules(override) || override === firstOfRules(override.expiry.flag);
-    return all.filter((override) => inView(override.path) && isListed(override));
+    return all.filter((override) => inView(override.path) && isFound(override) && isListed(override));
   }
 
   row({ path, expiry }) {
@@ -52,6 +65,15 @@ export class TemporaryView {
     const actions = element("div", { class: "row" }, ...(path === "." ? [] : buttons));
     return element("li", {}, element("span", { class: "badge override" }), words, actions);
   }
+}
+
+/** Whether an override changes who gets a flag, as a trial does. Those of switches and settings are not routine. */
+const isRoutine = ({ expiry }) => expiry?.is_routine === true;
+
+function summaryOf(overrides, isRest, now) {
+  const next = overrides.reduce((one, other) => (other.until < one.until ? other : one));
+  const count = counted(overrides.length, isRest ? "more temporary change" : "temporary change");
+  return `${count}. The first ends in ${countdown(next, now)}`;
 }
 
 /** What the confirmation says about an override inside a flag. */

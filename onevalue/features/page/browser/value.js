@@ -1,5 +1,6 @@
 // The whole value: a number or a word large, an object as coloured JSON that folds and can be searched.
 
+import { copy } from "./clipboard.js";
 import { byId, element, enable, setText } from "./dom.js";
 import { indented, member, parsed, plain } from "./json.js";
 import { fetchBody } from "./requests.js";
@@ -16,7 +17,7 @@ export class ValueView {
     this.tag = null;
     this.tree = null; // null: it is being fetched
     this.retryAt = Infinity; // performance.now() from which on it is fetched again
-    byId("copy").addEventListener("click", () => this.copy());
+    byId("copy").addEventListener("click", () => this.tree !== null && copy(indented(this.tree), byId("copy")));
   }
 
   render(page) {
@@ -78,15 +79,6 @@ export class ValueView {
     if (state.generation === 0) setText("by", "Never changed.");
     else showAttribution("by", "Changed", state, now);
   }
-
-  async copy() {
-    if (this.tree === null) return;
-    const text = indented(this.tree);
-    if (navigator.clipboard) await navigator.clipboard.writeText(text);
-    else copied(text); // over plain HTTP browsers have no clipboard for scripts
-    byId("copy").textContent = "Copied";
-    setTimeout(() => (byId("copy").textContent = "Copy"), 1500);
-  }
 }
 
 /** The font size for a single value: the shorter its text, the larger. */
@@ -109,16 +101,6 @@ export function showAttribution(id, what, { author, message, origin, time }, now
 }
 
 export const prefersReducedMotion = () => matchMedia("(prefers-reduced-motion: reduce)").matches;
-
-function copied(text) {
-  const area = element("textarea", { class: "unseen" });
-  area.value = text;
-  document.body.append(area);
-  area.select();
-  document.execCommand("copy");
-  area.remove();
-  byId("copy").focus();
-}
 
 /** How many levels may be open so that all fits; at least the first is. */
 function depthThatFits(tree) {

@@ -19,18 +19,20 @@ class ServedTests(SynchronousTestCase):
     def test_the_page_is_at_the_root(self) -> None:
         response = self.node.get("/")
         assert (response.status, response.headers["content-type"]) == (200, "text/html; charset=utf-8")
-        assert response.body == (DIRECTORY / "index.html").read_bytes()
+        assert response.body.startswith(b"<!doctype html>")
+        assert (DIRECTORY / "dialogs.html").read_bytes() in response.body
         for name, value in HEADERS.items():
             assert response.headers[name.decode().lower()] == value.decode()
 
     def test_each_file_is_served_with_its_type(self) -> None:
         for name, file in load().items():
             response = self.node.get(f"/page/{name}")
-            assert (response.status, response.body) == (200, (DIRECTORY / name).read_bytes()), name
+            assert response.status == 200, name
+            assert name == "index.html" or response.body == (DIRECTORY / name).read_bytes(), name
             assert response.headers["content-type"] == MEDIA_TYPES["." + name.rsplit(".", 1)[1]].decode()
             assert response.headers["etag"] == f'"{file.tag}"'
             assert response.headers["x-content-type-options"] == "nosniff"
-        assert sorted(load()) == sorted(path.name for path in DIRECTORY.iterdir())
+        assert sorted([*load(), "dialogs.html"]) == sorted(path.name for path in DIRECTORY.iterdir())
 
     def test_a_client_with_the_current_etag_gets_304(self) -> None:
         tag = self.node.get("/").headers["etag"]

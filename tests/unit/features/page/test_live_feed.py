@@ -11,7 +11,7 @@ from onevalue.common.errors import BusyError
 from onevalue.common.members import MemberEvent, QueryRequest, QueryResult, Status
 from onevalue.common.tokens import parse_tokens
 from onevalue.common.types import Generation
-from onevalue.features.page.live_feed import BEAT_INTERVAL_S, PAUSE_S, PREAMBLE
+from onevalue.features.page.live_feed import BEAT_INTERVAL_S, PAUSE_S, PREAMBLE, REFRESH_INTERVAL_S
 from onevalue.features.page.poll_schedule import ASK_PAUSE_S, ASK_SOON_S
 from onevalue.features.page.polled_hosts import REPORT_AGE_MAX_S
 from onevalue.features.page.topics import VALUE_SENT_SIZE_MAX
@@ -133,7 +133,7 @@ class StreamTests(LiveTestCase):
     def test_an_unavailable_agent_is_reported(self) -> None:
         wire = self.open_page()
         self.node.membership.reported_problem = "The Serf agent is away."
-        self.settle(BEAT_INTERVAL_S)
+        self.settle(REFRESH_INTERVAL_S)
         assert dict(self.take_events(wire))["hosts"]["headline"]["text"] == "The Serf agent is away."
 
     def test_a_page_learns_what_its_token_allows(self) -> None:
@@ -197,7 +197,7 @@ class StreamTests(LiveTestCase):
         wire.take_bytes()
         self.patch(self.node.membership, "problem", lambda: 1 / 0)
         self.change(7)
-        self.settle(BEAT_INTERVAL_S)
+        self.settle(REFRESH_INTERVAL_S)
         assert len(logged_errors(self, ZeroDivisionError)) >= 1
         assert "state" in dict(self.take_events(wire))
 

@@ -7,7 +7,7 @@ from twisted.internet.defer import succeed
 
 from onevalue.common.members import QueryResult
 from onevalue.document.values import Value
-from onevalue.features.page.live_feed import BEAT_INTERVAL_S, PAUSE_S
+from onevalue.features.page.live_feed import PAUSE_S, REFRESH_INTERVAL_S
 from onevalue.features.page.poll_schedule import ASK_PAUSE_S
 from onevalue.features.page.topics import VALUE_SENT_SIZE_MAX
 from onevalue.programs.reports import Report
@@ -72,11 +72,11 @@ class FailedRunTests(LiveTestCase):
         assert [member.get("failed") for member in hosts["members"]] == ["no database", None, None]
         assert hosts["headline"]["text"] == "A program on n2 failed to apply the value: no database."
         self.respond(state, n2=old, n3=good)
-        self.settle(3 * BEAT_INTERVAL_S)
+        self.settle(3 * REFRESH_INTERVAL_S)
         assert all("failed" not in member for member in self.of_kind(wire, "hosts")[-1]["members"])
 
     def test_local_failures_need_no_poll(self) -> None:
         wire = self.open_page()
         self.node.applied.take(Report(self.node.store.here.value_tag, ok=False))
-        self.settle(BEAT_INTERVAL_S)
+        self.settle(REFRESH_INTERVAL_S)
         assert self.of_kind(wire, "hosts")[-1]["members"][0]["failed"] == ""
