@@ -29,6 +29,7 @@ nav:
       - docs/feature-flags.md
       - docs/git.md
       - docs/rollouts.md
+      - docs/ramps.md
       - Programs:
           - docs/python-client.md
           - docs/providers.md

@@ -68,6 +68,7 @@ _OF_CHECK = dict.fromkeys(("--ch", "--che", "--chec"), "--check")
 
 ABBREVIATIONS = {
     "apply": _OF_CHECK,
+    "flag": {"--c": "--ca-file", "--e": "--exclude"},
     "get": {"--c": "--ca-file"},
     "init": {"--d": "--dir"},
     "rollout": _OF_CHECK,

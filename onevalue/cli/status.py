@@ -14,7 +14,7 @@ from typing import TextIO
 from onevalue.cli.fleet import NAMED_MAX, SETTLE_TIME_S, FleetReport, fleet_of
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.subcommand import CELL_SHOWN_MAX, Exit, Subcommand, cell, json_text, pairs, utc
-from onevalue.cli.terminal import Style, ago, span, styled, write_json
+from onevalue.cli.terminal import Style, ago, span, styled, time_left, write_json
 from onevalue.cli.ttl import override_lines
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import RemoteProtocolError
@@ -25,6 +25,7 @@ from onevalue.store.stage import and_replicas, plain
 
 CHECK_TIME_S = 5.0  # how long `--check` waits for all hosts to be in sync, so that a slow host does not page anyone
 STALE_SWITCHES_SHOWN_MAX = 3
+FOLDED_MIN = 2  # fewer routine overrides are listed like any other
 
 DEPARTED_SHOWN_MAX = 5
 
@@ -93,7 +94,9 @@ def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, s
         raise RemoteProtocolError("invalid response: the state is missing")
     me = f"{cell(document.get('name'))}, version {cell(document.get('version'))}"
     remedies = _remedies(fleet)
-    overrides = override_lines(document.get("temporary") or [], time.time())
+    temporary = document.get("temporary") or []
+    overrides = [override for override in temporary if "ramp_percent" not in override]
+    ramps = _labelled("ramp", [_ramp_line(step, time.time()) for step in temporary if "ramp_percent" in step])
     is_terminal = out.isatty()  # in a pipe, the labels and the positions of lines are those that scripts know
     value_length_max = get_terminal_size().columns - LABEL_WIDTH if is_terminal else CELL_SHOWN_MAX
 
@@ -103,7 +106,11 @@ def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, s
     lines["value"] = _value(state, value_length_max)
     lines["changed"] = _changed(document.get("changed") or state)
     lines |= _rollout(document, fleet)
-    lines |= _labelled("override" if is_terminal else "for now", overrides)
+    if is_terminal:
+        lines |= ramps
+        lines |= _labelled("override", _folded(overrides, time.time()))
+    else:
+        lines |= _labelled("for now", override_lines(overrides, time.time()))
     lines |= _labelled("lost", conflict_lines(document.get("lost") or [], time.time()))
     lines |= _stale_switches(document.get("left_off") or [], time.time())
     lines["hosts"] = _hosts(document, fleet)
@@ -115,7 +122,27 @@ def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, s
         lines["cluster"] = fleet.cluster
     if fleet.programs and not is_terminal:
         lines["programs"] = fleet.programs
-    return lines
+    return lines | ramps
+
+
+def _ramp_line(step: Document, now: float) -> str:
+    flag = cell(path_text(tuple(step["names"][:-2])))
+    fallback = cell(step.get("back", 0)).removesuffix("%")
+    return (
+        f"{flag} is on trial at {cell(step['ramp_percent'])}%, by {_who(step)}."
+        f" If the command has died, it falls back to {fallback}% in {time_left(max(0.0, step['until'] - now))}"
+    )
+
+
+def _folded(overrides: Sequence[Document], now: float) -> list[str]:
+    """Describe the overrides, with one line for all routine ones, so that they cannot hide a kill switch."""
+    routine = [override for override in overrides if override.get("routine")]
+    if len(routine) < FOLDED_MIN:
+        return override_lines(overrides, now)
+    lines = override_lines([override for override in overrides if not override.get("routine")], now)
+    first = utc(min(override["until"] for override in routine))
+    summary = f"{len(routine)} names are in audiences temporarily, the first until {first}"
+    return [*lines, f"{summary}. To list them: onevalue status --all"]
 
 
 def _remedies(fleet: FleetReport) -> str:

@@ -82,3 +82,17 @@ class Trial:
         if stream.ended_s < added_s:
             return inf
         return max(added_s, stream.began_s)
+
+
+class RampTrial(Trial):
+    """A percentage that rises. Each step is a new change for every program, and is judged as one."""
+
+    def record(self, stage: Stage, now: float) -> None:
+        self._steps.append(_Step(now, stage))
+
+    def changed_s(self, stream: Stream) -> float:
+        """Return when a stream got the last step that it has lived to see; infinity if it ended before the first."""
+        times_s = [step.time_s for step in self._steps if step.time_s <= stream.ended_s]
+        if not times_s:
+            return inf
+        return max(times_s[-1], stream.began_s)

@@ -35,6 +35,7 @@ INTERNAL_ROUTES = (
     "/peer/heartbeats",
     "/peer/tokens",
     "/v1/backup",
+    "/v1/ramp",
     "/page/{name}",
     "/v1/page/keys",
     "/v1/page/preview",

@@ -69,6 +69,7 @@ PURE = (
     *(f"features.{name}" for name in ("ttl.schedule", "ttl.clock_skew", "tasks.register", "rollouts.plan")),
     *(f"features.rollouts.{name}" for name in ("older_release", "node_judge", "fleet_judge", "news")),
     *(f"features.rollouts.{name}" for name in ("selections", "wording")),
+    *(f"features.ramps.{name}" for name in ("plan", "position")),
     "features.consensus.lineage",
     "features.apply.audiences",
     "features.apply.plan",
@@ -162,7 +163,13 @@ class ImportTests(SynchronousTestCase):
             for each in own(imports(tree))
             if feature_of(each) not in {"", feature_of(name)}
         }
-        assert found == {("tasks", "consensus"), ("apply", "rollouts"), ("page", "flags")}
+        assert found == {
+            ("tasks", "consensus"),
+            ("apply", "rollouts"),
+            ("ramps", "rollouts"),
+            ("flags", "ramps"),
+            ("page", "flags"),
+        }
 
     def test_packages_import_only_lower_layers(self) -> None:
         """Imports for type checking count too."""
@@ -217,8 +224,9 @@ COMMANDS = (
     *(f"features.flags.{name}" for name in ("command", "command_change", "command_list")),
     *(
         f"features.rollouts.{name}"
-        for name in ("command", "hosts", "runner", "writes", "preparation", "oversight", "checks")
+        for name in ("command", "hosts", "runner", "writes", "preparation", "oversight", "checks", "options")
     ),
+    *(f"features.ramps.{name}" for name in ("command", "options", "runner", "writes")),
 )
 """What runs without a node."""
 

@@ -18,6 +18,7 @@ from onevalue.document.paths import Path, find
 from onevalue.document.values import Value, is_same
 from onevalue.features.flags.command_change import change, overrides_of
 from onevalue.features.flags.command_list import print_flags
+from onevalue.features.ramps.options import add_ramp_options, is_ramp, parse_steps
 from onevalue.flags import controls
 from onevalue.flags.export import export
 from onevalue.flags.exported_flag import ExportedFlag
@@ -35,6 +36,7 @@ List feature flags, or show, evaluate or change one. Only `on` turns a flag on a
 
   onevalue flag                                       list all flags, or with .shop those of a group
   onevalue flag .shop.nav 25%                         create it, or change its percentage of users
+  onevalue flag .shop.nav 1%,10%,100% --check ./ok    a ramp: raise it step by step, and roll back on failure
   onevalue flag .shop.nav --add users=acme --for 14d  also for this user, for two weeks
   onevalue flag .shop.nav --add segments=staff        or for a segment; plan=pro matches an attribute
   onevalue flag .shop.nav --exclude users=initech     never for this user; --remove takes that back
@@ -60,6 +62,7 @@ List feature flags, or show, evaluate or change one. Only `on` turns a flag on a
     parser.add_argument("--with", dest="context", metavar="NAME=VALUE", help="an attribute of that user", **entries)
     add_write_options(parser)
     parser.add_argument("-y", "--yes", action="store_true", help="do not ask before a plain boolean becomes an object")
+    add_ramp_options(parser)
     add_node_options(parser)
 
 
@@ -77,7 +80,9 @@ def _typed(parse: Callable[[str], object]) -> Callable[[str], object]:
     return parsed
 
 
-def _setting(text: str) -> Value:
+def _setting(text: str) -> "Value | tuple[float, ...]":
+    if "," in text:
+        return parse_steps(text)
     if text.lower() in _POSITIONS:
         return _POSITIONS[text.lower()]
     if text.isalpha():
@@ -86,6 +91,10 @@ def _setting(text: str) -> Value:
 
 
 def flag(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    if is_ramp(options):
+        from onevalue.features.ramps.command import ramp  # noqa: PLC0415  # a kill switch must start quickly
+
+        return ramp(options, out, err)
     settings = (options.to, options.description, options.owner, options.split)
     writes = any(setting is not None for setting in settings) or bool(options.add or options.remove or options.exclude)
     evaluates = options.user is not None or bool(options.context)

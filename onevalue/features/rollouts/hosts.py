@@ -61,7 +61,7 @@ def query_evidence(nodes: Nodes, question: Question) -> dict[str, Evidence]:
 
 
 def query_news(nodes: Nodes, query: NewsQuery) -> dict[str, News]:
-    response = nodes.ask(_ROUTE, {"id": query.rollout_id, "within_s": query.within_s}, QUERY_TIME_S)
+    response = nodes.ask(_ROUTE, {"id": query.rollout_id or None, "within_s": query.within_s}, QUERY_TIME_S)
     return _decoded(response, "programs", decode_news)
 
 

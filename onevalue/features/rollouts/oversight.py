@@ -39,7 +39,7 @@ class Oversight(Protocol):
         """Take the last look before the first stage."""
 
     def begin(self, stage: Selection, message: str) -> None:
-        """Write a stage."""
+        """Begin a stage, and write it if it is a rollout's."""
 
     def watch(self) -> Objection | None:
         """Look at the programs while a stage runs, and return any harm."""
@@ -51,19 +51,18 @@ class Oversight(Protocol):
         """Return the words of ONEVALUE_CANARIES."""
 
 
-class ReplicaOversight:
-    """Stages replicas, and judges them over the whole fleet."""
+class FleetOversight:
+    """Judges the programs of the whole fleet, and writes nothing. `rollout_id` is "" for a ramp."""
 
     def __init__(
-        self, nodes: Nodes, writes: RolloutWrites, judge: FleetJudge, hosts: Collection[str], say: Callable[[str], None]
+        self, nodes: Nodes, rollout_id: str, judge: FleetJudge, hosts: Collection[str], say: Callable[[str], None]
     ) -> None:
         self._nodes = nodes
-        self._writes = writes
+        self._rollout_id = rollout_id
         self._judge = judge
         self._hosts = hosts
         self._say = say
         self._finished: set[str] = set()
-        self._next_addition_s = 0.0
 
     def survey(self) -> list[str]:
         """Fetch all streams, and return the hosts that have not sent theirs.
@@ -73,7 +72,7 @@ class ReplicaOversight:
         """
         began_s = time.monotonic()
         for _ in range(QUERIES_MAX):
-            self._poll(NewsQuery(self._writes.rollout_id))
+            self._poll(NewsQuery(self._rollout_id))
             unreported = self._judge.streams.unreported(self._hosts, began_s)
             if not unreported:
                 break
@@ -117,6 +116,44 @@ class ReplicaOversight:
         for sentence in judge.blind_spots():
             self._say(sentence)
 
+    def begin(self, stage: Selection, message: str) -> None:  # noqa: ARG002  # the caller writes
+        self._judge.begin(stage, time.monotonic())
+
+    def watch(self) -> Objection | None:
+        if not self._try_poll(query_during_stage(self._rollout_id, len(self._hosts))):
+            return None
+        return self._act()
+
+    def _act(self) -> Objection | None:
+        if harm := self._judge.harm():
+            return harm
+        for application, verdict in self._judge.verdicts.items():
+            if verdict.exemption is Exemption.FINISHED and application.name not in self._finished:
+                self._finished.add(application.name)
+                self._say(f"Not judged: {application.name}, {verdict.exemption}")
+        return None
+
+    def conclude(self, left: Collection[str], *, needs_witness: bool) -> tuple[Objection | None, Objection | None]:
+        self._judge.left = left
+        if not self._try_poll(NewsQuery(self._rollout_id)):
+            return None, Objection("the node does not report on the programs")
+        harm = self._act()
+        return harm, self._judge.missing_proof(self._hosts, time.monotonic(), needs_witness=needs_witness)
+
+    def canary_words(self) -> Sequence[str]:
+        return self._judge.canary_words()
+
+
+class ReplicaOversight(FleetOversight):
+    """Also chooses the canaries, and writes the stages."""
+
+    def __init__(
+        self, nodes: Nodes, writes: RolloutWrites, judge: FleetJudge, hosts: Collection[str], say: Callable[[str], None]
+    ) -> None:
+        super().__init__(nodes, writes.rollout_id, judge, hosts, say)
+        self._writes = writes
+        self._next_addition_s = 0.0
+
     def begin(self, stage: Selection, message: str) -> None:
         judge = self._judge
         judge.begin(stage, time.monotonic())
@@ -142,31 +179,11 @@ class ReplicaOversight:
         judge.add(more, now)
         return True
 
-    def watch(self) -> Objection | None:
-        if not self._try_poll(query_during_stage(self._writes.rollout_id, len(self._hosts))):
-            return None
-        return self._act()
-
     def _act(self) -> Objection | None:
-        if harm := self._judge.harm():
-            return harm
-        if self._add_canaries():
+        harm = super()._act()
+        if harm is None and self._add_canaries():
             self._describe_stage()
-        for application, verdict in self._judge.verdicts.items():
-            if verdict.exemption is Exemption.FINISHED and application.name not in self._finished:
-                self._finished.add(application.name)
-                self._say(f"Not judged: {application.name}, {verdict.exemption}")
-        return None
-
-    def conclude(self, left: Collection[str], *, needs_witness: bool) -> tuple[Objection | None, Objection | None]:
-        self._judge.left = left
-        if not self._try_poll(NewsQuery(self._writes.rollout_id)):
-            return None, Objection("the node does not report on the programs")
-        harm = self._act()
-        return harm, self._judge.missing_proof(self._hosts, time.monotonic(), needs_witness=needs_witness)
-
-    def canary_words(self) -> Sequence[str]:
-        return self._judge.canary_words()
+        return harm
 
 
 class MemberOversight:

@@ -5,8 +5,9 @@ outcomes through `send`. A missing response never counts as success: the next st
 current one has confirmed.
 """
 
-from collections.abc import Collection, Generator, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from math import inf
 from typing import Any, TypeAlias
 
@@ -103,8 +104,8 @@ def plan(
             continue
         yield Begin(selection)
         checked = yield Observe()
-        stage = _Stage(rollout_id, selection.on, before.on, hosts, reporting)
-        why = yield from _verify_stage(stage, checked, proof_time_s(every_s))
+        stage = StageResponses(selection.on, before.on, hosts, partial(_problem, rollout_id, reporting))
+        why = yield from verify_stage(stage, checked, proof_time_s(every_s))
         if why is not None:
             yield RollBack(why)
             return
@@ -119,14 +120,18 @@ def proof_time_s(every_s: float) -> float:
 
 
 @dataclass
-class _Stage:
-    """One stage, and the responses that the members have recently sent about it."""
+class StageResponses:
+    """One stage, and the responses that the members have recently sent about it.
 
-    rollout_id: str
+    Attributes:
+        before: the hosts of the previous stage.
+        problem_of: given a host and its status, says why it is not confirmed to work with the new value, or "".
+    """
+
     on: Sequence[str]
     before: Collection[str]
     hosts: Collection[str]
-    reporting: Collection[str]
+    problem_of: Callable[[str, HostStatus], str]
     left: Collection[str] = ()
     _statuses: dict[str, HostStatus] = field(default_factory=dict)
     _received_s: dict[str, float] = field(default_factory=dict)
@@ -151,12 +156,14 @@ class _Stage:
         for name in self.on:
             if name in self.left and not self._is_added(name):
                 continue
-            if problem := _problem(self._statuses.get(name), name in self.reporting, self.rollout_id):
+            if name not in self._statuses:
+                return f"{name} does not respond"
+            if problem := self.problem_of(name, self._statuses[name]):
                 return f"{name} {problem}"
         return None
 
 
-def _verify_stage(stage: _Stage, checked: str | None, proof_s: float) -> Generator[Step, Any, str | None]:
+def verify_stage(stage: StageResponses, checked: str | None, proof_s: float) -> Generator[Step, Any, str | None]:
     """Query the members until a stage's hosts and programs work with the new value, or the deadline passes.
 
     A host that this stage did not add can also stop responding, but not because of the stage. A partition is likely,
@@ -191,14 +198,12 @@ def _verify_stage(stage: _Stage, checked: str | None, proof_s: float) -> Generat
             return f"nothing proved the new value: {cluster.missing_proof}"
 
 
-def _problem(status: HostStatus | None, reports: bool, rollout_id: str) -> str:
+def _problem(rollout_id: str, reporting: Collection[str], name: str, status: HostStatus) -> str:
     """Return why a host is not yet confirmed to work with the new value, or "" once it is confirmed."""
-    if status is None:
-        return "does not respond"
     if status.rollout != rollout_id:
         return "does not have the new value"
     if status.works is None:
-        is_expected = reports or status.report is not None
+        is_expected = name in reporting or status.report is not None
         return "has not reported that it works with the new value" if is_expected else ""
     # Omit the report's reason: it may come from a client without a token, and this text goes into the history.
     return "" if status.works else FAILS

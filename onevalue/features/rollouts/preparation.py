@@ -8,7 +8,7 @@ from functools import partial
 from typing import TextIO
 
 from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, fleet_of
-from onevalue.cli.subcommand import CommandError, UsageError, printable, seconds
+from onevalue.cli.subcommand import CommandError, UsageError, printable
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of
 from onevalue.common.errors import (
@@ -24,6 +24,7 @@ from onevalue.document.values import SMALL_SIZE_MAX, WHOLE_SIZE_MAX, Value, cano
 from onevalue.features.rollouts.checks import Checks
 from onevalue.features.rollouts.fleet_judge import FleetJudge
 from onevalue.features.rollouts.hosts import members_of, query_before_rollout
+from onevalue.features.rollouts.options import add_check_options
 from onevalue.features.rollouts.oversight import MemberOversight, Oversight, ReplicaOversight
 from onevalue.features.rollouts.plan import (
     RESPONSE_TIME_MAX_S,
@@ -58,17 +59,7 @@ def add_stage_options(parser: "argparse._ActionsContainer", stages_default: str)
         help="KEY=VALUE for hosts with this tag, 10%% for a tenth of the hosts and replicas, or host names;"
         f" repeatable (default: {stages_default.replace('%', '%%')})",
     )
-    parser.add_argument("--every", type=seconds, metavar="TIME", help="time between stages: 30s, 2m, 1h (default: 1m)")
-    parser.add_argument(
-        "--check",
-        action="append",
-        metavar="COMMAND",
-        help="run this command at the end of each stage; repeatable. For shell syntax, use --check 'sh -c \"...\"'",
-    )
-    parser.add_argument("--check-every", type=seconds, metavar="TIME", help="also repeat the checks during a stage")
-    parser.add_argument(
-        "--ignore", action="append", metavar="NAME", help="do not judge this program, such as a job; repeatable"
-    )
+    add_check_options(parser, "stage")
 
 
 def require_no_rollout(state: State) -> None:
@@ -93,14 +84,14 @@ def _warn_of_unmatched(stages: Sequence[str], hosts: Mapping[str, Mapping[str, s
         err.write(f"onevalue: warning: stage {stage!r} matches no available host and will be skipped{hint}\n")
 
 
-def _require_healthy_fleet(nodes: Nodes, present: Sequence[Document]) -> None:
+def _require_healthy_fleet(nodes: Nodes, present: Sequence[Document], risk: str) -> None:
     """Raise CommandError unless most hosts are up, and all of those support rollouts."""
     up = [member for member in present if member["status"] != "failed"]
     expected = fleet_of(nodes, QUICK_SETTLE_TIME_S).expected
     if present and 2 * len(up) <= expected:
         raise CommandError(
-            f"{expected - len(up)} of {expected} hosts are down or unreachable. A rollout could overwrite changes made"
-            " there. Retry when they are back; `onevalue status` says how to remove a host permanently"
+            f"{expected - len(up)} of {expected} hosts are down or unreachable. {risk}."
+            " Retry when they are back; `onevalue status` says how to remove a host permanently"
         )
     for member in up:
         if is_too_old(member["tags"]):
@@ -109,9 +100,10 @@ def _require_healthy_fleet(nodes: Nodes, present: Sequence[Document]) -> None:
             raise CommandError(f"{name} runs a release before {oldest}. Upgrade it before a rollout")
 
 
-def _tags_of_healthy_fleet(nodes: Nodes) -> dict[str, Mapping[str, str]]:
+def tags_of_healthy_fleet(nodes: Nodes, risk: str) -> dict[str, Mapping[str, str]]:
+    """Return the tags of each host. `risk` is the sentence that says why a majority is needed."""
     present = [member for member in members_of(nodes) if "http" in member["tags"] and member["status"] != "left"]
-    _require_healthy_fleet(nodes, present)
+    _require_healthy_fleet(nodes, present, risk)
     return {member["name"]: member["tags"] for member in present}
 
 
@@ -135,10 +127,9 @@ def prepare(
         CommandError: the value is unsuitable, or at least half of the hosts are down, so this may be the minority
             side of a partition.
     """
-    if options.check_every is not None and not options.check:
-        raise UsageError("--check-every requires --check")
     options.every = options.every or EVERY_DEFAULT_S
-    members = _tags_of_healthy_fleet(nodes)
+    checks_of(options)  # refuse them before any query
+    members = tags_of_healthy_fleet(nodes, "A rollout could overwrite changes made there")
     responses = query_before_rollout(nodes, members)
     voters = _voters(nodes)  # they get the change last
     hosts = {name: members.get(name, {}) for name in responses if name not in voters}
@@ -178,8 +169,6 @@ def prepare(
     reporting = frozenset(name for name, response in responses.items() if response.report is not None)
     if not options.check and reporting.isdisjoint(first_hosts):
         oversight.require_witnesses(stages[0])
-    checks = Checks(options.check, max(options.every, RESPONSE_TIME_MAX_S), keeps_stdout=options.json)
-    checks.require_commands()
     return RunningRollout(
         nodes=nodes,
         hosts=hosts,
@@ -187,10 +176,19 @@ def prepare(
         reporting=reporting,
         writes=writes,
         oversight=oversight,
-        checks=checks,
+        checks=checks_of(options),  # the token's pace may have raised --every
         options=options,
         err=err,
     )
+
+
+def checks_of(options: argparse.Namespace) -> Checks:
+    """Return the checks of `--check`. Raise UsageError if one cannot be run."""
+    if options.check_every is not None and not options.check:
+        raise UsageError("--check-every requires --check")
+    checks = Checks(options.check, max(options.every, RESPONSE_TIME_MAX_S), keeps_stdout=options.json)
+    checks.require_commands()
+    return checks
 
 
 def _oversight(

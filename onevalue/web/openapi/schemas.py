@@ -131,7 +131,11 @@ def temporary(value: Part) -> Part:
                 "author": {**TEXT, "description": "who set it; empty if unknown"},
                 "origin": {**TEXT, "description": "the node that accepted the write"},
             },
-            {"back": {**value, "description": "the value after expiry; missing if the key will be removed"}},
+            {
+                "back": {**value, "description": "the value after expiry; missing if the key will be removed"},
+                "ramp_percent": {"type": "number", "description": "experimental: the step, if a ramp has it on trial"},
+                "routine": {"type": "boolean", "description": "it only adds a name to an audience or a segment"},
+            },
         ),
         description="pending overrides, the next to expire first",
     )

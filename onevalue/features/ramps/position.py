@@ -1,0 +1,114 @@
+"""Where a flag stands, as far as a ramp is concerned. A node reports it, and checks it before each of a ramp's writes.
+
+A ramp keeps no state of its own. The last step that passed is the permanent percentage, and the step on trial is an
+override of it. The ramp goes on while that override exists, and nobody else has written the percentage or the switch.
+"""
+
+import json
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+from typing import Final
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.document.paths import Path, find, path_text
+from onevalue.document.values import canonical, tag_of
+from onevalue.flags.audiences.spellings import percent_of
+from onevalue.flags.shapes import ENABLED_FOR, Kind, kind_of
+from onevalue.store.countdown import timer_id
+from onevalue.store.crdt.local_writes import is_backdated
+from onevalue.store.crdt.rebasing import overlaps
+from onevalue.store.crdt.stamps import Override
+from onevalue.store.state import State
+
+STRICT: Final = "a strict cluster has no overrides, so a ramp could not fall back by itself"
+
+
+@dataclass(frozen=True, slots=True)
+class Position:
+    """One flag in one state.
+
+    Attributes:
+        percent: the permanent percentage; None if the flag has none.
+        trials: the percentage of each override that a ramp has written, by its id. A failover can leave two.
+        surroundings: changes with each write that ends a ramp, except a permanent write of the percentage.
+        version: changes with `surroundings`, and with each permanent write of the percentage.
+        is_by_ramp: whether the last such write was backdated, as a ramp's is.
+        refusal: why the flag cannot be ramped; "" if it can.
+        author: who last wrote the percentage or the switch, apart from ramps.
+    """
+
+    generation: int
+    percent: float | None
+    trials: Mapping[str, float]
+    surroundings: str
+    version: str
+    is_by_ramp: bool
+    refusal: str
+    author: str
+
+    def to_json(self) -> dict[str, object]:
+        return asdict(self)
+
+
+def position_from_json(obj: object) -> Position:
+    match obj:
+        case {
+            "generation": int(generation),
+            "percent": int() | float() | None as percent,
+            "trials": dict(trials),
+            "surroundings": str(surroundings),
+            "version": str(version),
+            "is_by_ramp": bool(is_by_ramp),
+            "refusal": str(refusal),
+            "author": str(author),
+        }:
+            return Position(generation, percent, trials, surroundings, version, is_by_ramp, refusal, author)
+    raise RemoteProtocolError("invalid response: expected the position of a ramp")
+
+
+def percent_path(flag: Path) -> Path:
+    return (*flag, ENABLED_FOR, "percent")
+
+
+def trials_of(state: State, flag: Path) -> list[Override]:
+    view = state.view
+    path = percent_path(flag)
+    return sorted(trial for trial in view.context.overrides if trial.path == path and is_backdated(view, trial))
+
+
+def position_of(state: State, flag: Path) -> Position:
+    view = state.view
+    keys = [percent_path(flag), (*flag, "enabled")]
+    percent_stamp, switch_stamp = map(view.stamp, keys)
+    trials = trials_of(state, flag)
+    others = sorted(other for other in view.context.overrides.difference(trials) if overlaps(keys, [other.path]))
+    refusal = _refusal(state, flag, keys, others)
+    surroundings = tag_of(canonical([*switch_stamp.dot, refusal, *(timer_id(other.timer) for other in others)]))
+    stamps = [percent_stamp, switch_stamp, *(other.stamp for other in others)]
+    last = max(stamps, key=lambda stamp: (not stamp.clock, stamp.time))
+    return Position(
+        generation=state.generation,
+        percent=percent_of(find(view.permanent, keys[0], None)),
+        trials={timer_id(trial.timer): percent_of(json.loads(trial.text or b"0")) or 0 for trial in trials},
+        surroundings=surroundings,
+        version=tag_of(canonical([surroundings, *percent_stamp.dot])),
+        is_by_ramp=bool(percent_stamp.clock),
+        refusal=refusal,
+        author=last.author or last.host,
+    )
+
+
+def _refusal(state: State, flag: Path, keys: list[Path], other_overrides: list[Override]) -> str:
+    item = find(state.value, flag, None)
+    name = path_text(flag)
+    if state.is_strict:
+        return STRICT
+    if kind_of(item, flag) is not Kind.AUDIENCE or not isinstance(find(item, (ENABLED_FOR,)), dict):
+        return f"{name} is not a flag with an audience"
+    if find(item, ("enabled",)) is False:
+        return f"{name} is off"
+    if other_overrides:
+        return f"{path_text(other_overrides[0].path)} has an override"
+    if overlaps(keys, [change.path for change in state.pending]):
+        return f"a rollout is changing {name}"
+    return ""

@@ -1,0 +1,25 @@
+"""The options that rollouts and ramps share."""
+
+import argparse
+
+from onevalue.cli.subcommand import seconds
+
+
+def add_check_options(parser: "argparse._ActionsContainer", stage: str, check_every_default: str = "") -> None:
+    """Add the options for timing and judging. `stage` is the help's word for a stage."""
+    repeat_help = f"also repeat the checks during a {stage}"
+    if check_every_default:
+        repeat_help += f" (default: {check_every_default})"
+    parser.add_argument(
+        "--every", type=seconds, metavar="TIME", help=f"time between {stage}s: 30s, 2m, 1h (default: 1m)"
+    )
+    parser.add_argument(
+        "--check",
+        action="append",
+        metavar="COMMAND",
+        help=f"run this command at the end of each {stage}; repeatable. For shell syntax, use --check 'sh -c \"...\"'",
+    )
+    parser.add_argument("--check-every", type=seconds, metavar="TIME", help=repeat_help)
+    parser.add_argument(
+        "--ignore", action="append", metavar="NAME", help="do not judge this program, such as a job; repeatable"
+    )

@@ -1,0 +1,142 @@
+"""Ramps on real members, and the recipes of docs/ramps.md."""
+
+import json
+import shlex
+import shutil
+import subprocess
+import threading
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+import pytest
+from twisted.internet.defer import Deferred, gatherResults
+from twisted.internet.threads import deferToThread
+
+from onevalue.client.nodes import Nodes
+from tests.support.command_process import printed, run
+from tests.support.page_blocks import blocks_of
+from tests.support.skips import skip_if_missing
+from tests.support.waiting import ensure_deferred, eventually
+from tools.loopback import refusing_port, reserve_port
+
+USER_COUNT = 2000
+
+
+def recipe(word):
+    return next(block.code for block in blocks_of("docs/ramps.md") if word in block.code.partition("\n")[0])
+
+
+async def percent_of(node, name):
+    return (await node.value())["value"]["shop"][name]["enabled_for"]["percent"]
+
+
+@contextmanager
+def serving_shop(node):
+    """Yield the port of a shop's metrics. Between scrapes, each user makes a request, which `shop.broken` fails."""
+    counts = {"200": 0, "500": 0}
+
+    class Metrics(BaseHTTPRequestHandler):
+        def do_GET(self):
+            for user in range(USER_COUNT):
+                counts["500" if flags.enabled("shop.broken", user=str(user)) else "200"] += 1
+            self.send_response(200)
+            self.send_header("Content-Type", "text/plain; version=0.0.4")
+            self.end_headers()
+            for code, count in counts.items():
+                self.wfile.write(f'http_requests_total{{code="{code}"}} {count}\n'.encode())
+
+        def log_message(self, *_):
+            pass
+
+    flags = Nodes([node.url]).watch()
+    with HTTPServer(("127.0.0.1", 0), Metrics) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield server.server_port
+        finally:
+            server.shutdown()
+            flags.stop()
+
+
+@contextmanager
+def running_prometheus(directory, target_port):
+    job = {"job_name": "shop", "static_configs": [{"targets": [f"127.0.0.1:{target_port}"]}]}
+    config = {"global": {"scrape_interval": "500ms"}, "scrape_configs": [job]}
+    (directory / "prometheus.yml").write_text(json.dumps(config))
+    address = f"127.0.0.1:{reserve_port()}"
+    command = [
+        "prometheus",
+        "--config.file=prometheus.yml",
+        "--storage.tsdb.path=tsdb",
+        f"--web.listen-address={address}",
+    ]
+    with subprocess.Popen(command, cwd=directory, stderr=subprocess.DEVNULL) as process:
+        try:
+            yield f"http://{address}"
+        finally:
+            process.kill()
+
+
+@pytest.mark.clients
+@ensure_deferred
+async def test_a_flag_that_causes_http_500_stops_at_the_first_step(sandbox):
+    missing = [program for program in ("prometheus", "curl", "jq") if shutil.which(program) is None]
+    skip_if_missing(f"install Debian's packages {' '.join(missing)}" if missing else None)
+    node = await sandbox.node("n1").start()
+    for name in ("nav", "broken"):
+        await printed(node, sandbox, "flag", f".shop.{name}", "0%")
+    await deferToThread(subprocess.run, ["sh", "-ec", recipe("cat > errors.sh")], cwd=sandbox.directory, check=True)
+
+    async def passes(url):
+        command = ["env", f"PROMETHEUS={url}", "./errors.sh"]
+        done = await deferToThread(subprocess.run, command, cwd=sandbox.directory, capture_output=True, check=False)
+        return done.returncode == 0
+
+    assert not await passes(f"http://127.0.0.1:{refusing_port()}")
+    with serving_shop(node) as port, running_prometheus(sandbox.directory, port) as url:
+        await eventually(lambda: passes(url), 60, "Prometheus has samples")
+        check = ("--check", f"env PROMETHEUS={url} ./errors.sh", "--check-every", "1s")
+        await printed(node, sandbox, "flag", ".shop.nav", "100%", "--every", "1s", *check)
+        status, _, err = await run(node, sandbox, "flag", ".shop.broken", "1%,10%,100%", "--every", "10m", *check)
+    assert await percent_of(node, "nav") == 100
+    assert status == 1, err
+    assert "step 2" not in err
+    assert await percent_of(node, "broken") == 0
+
+
+@ensure_deferred
+async def test_ramps_run_at_once_and_a_kill_switch_ends_only_its_own(sandbox):
+    one, two = await sandbox.cluster(2)
+    names = ["killed", "nav", "search"]
+    for name in names:
+        await printed(one, sandbox, "flag", f".shop.{name}", "0%", "--ack", "all")
+    ramps = []
+    for name in names:
+        every = "10m" if name == "killed" else "1s"
+        arguments = ("flag", f".shop.{name}", "10%,100%", "--every", every, "--check", "true")
+        ramps.append(Deferred.fromCoroutine(run(one, sandbox, *arguments)))
+
+    async def is_on_trial():
+        return await percent_of(two, "killed") == 10
+
+    await eventually(is_on_trial, 30, "the first step has arrived")
+    await printed(two, sandbox, "flag", ".shop.killed", "off")
+    results = await gatherResults(ramps)
+    assert [status for status, _, _ in results] == [3, 0, 0], results
+    assert [await percent_of(one, name) for name in names] == [0, 100, 100]
+
+
+@ensure_deferred
+async def test_a_timed_launch_does_not_turn_on_a_flag_that_is_off(sandbox):
+    skip_if_missing(None if shutil.which("systemd-analyze") else "install Debian's package systemd")
+    words = shlex.split(recipe("systemd-run").replace("\\\n", ""))
+    calendar = words[words.index("--on-calendar") + 1]
+    await deferToThread(subprocess.run, ["systemd-analyze", "calendar", calendar], check=True)
+    launch = words[words.index("onevalue") + 1 :]
+    node = await sandbox.node("n1").start()
+    await printed(node, sandbox, "flag", ".shop.nav", "0%")
+    await printed(node, sandbox, *launch)
+    assert (await printed(node, sandbox, "flag", ".shop.nav", "--user", "7")).startswith("true")
+    await printed(node, sandbox, "flag", ".shop.nav", "off")
+    await printed(node, sandbox, *launch)
+    assert (await printed(node, sandbox, "flag", ".shop.nav", "--user", "7")).startswith("false")
