@@ -1,4 +1,4 @@
-"""What an optional feature may add to the HTTP service."""
+"""What a feature may add to the HTTP service."""
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
