@@ -46,6 +46,7 @@ nav:
           - docs/recipes/php.md
           - docs/recipes/opentelemetry.md
       - Reference:
+          - docs/flag-reference.md
           - docs/command.md
           - docs/http.md
           - docs/promises.md
