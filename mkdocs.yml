@@ -18,7 +18,6 @@ validation:
 nav:
   - Trying it:
       - README.md
-      - docs/getting-started.md
       - docs/production.md
       - docs/layouts.md
       - docs/guarantees.md
