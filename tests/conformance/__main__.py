@@ -46,7 +46,7 @@ def run(scenario, programs, quick):
         programs = [name for name in programs if name != "openfeature"]  # no earlier release has it
     directory = Path(tempfile.mkdtemp(prefix="conformance-"))
     with ExitStack() as cleanup:
-        world = World(directory, cleanup, programs)
+        world = World(directory, cleanup, programs, is_secured=scenario.is_secured)
         try:
             with STARTING:
                 world.start(scenario.balancer, scenario.older_release)

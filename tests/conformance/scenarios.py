@@ -3,6 +3,7 @@
 from dataclasses import dataclass, replace
 from signal import SIGKILL
 
+from tests.conformance import company_steps as company
 from tests.conformance import count_steps as count
 from tests.conformance import steps as do
 from tests.conformance import upgrade_steps as upgrading
@@ -10,6 +11,7 @@ from tests.conformance.document import BANNER, CHECKOUT, SEARCH, audience, trial
 from tests.conformance.network import Haproxy, Nat
 from tests.conformance.programs import OUR_CLIENTS, PROGRAMS, PROVIDERS
 from tests.support.audience_cases import TEAM, generate
+from tests.support.company import CUSTOMERS, OUTSIDER
 from tests.support.releases import PREVIOUS, WITHOUT_CURSORS
 
 ALL_MEMBERS = ("n1", "n2", "n3")
@@ -43,6 +45,7 @@ class Scenario:
         final_count: the last step of an audited scenario.
         is_slow: whether `--quick` leaves it out.
         is_alone: whether it runs after all others, because it keeps the providers busy, or its times depend on that.
+        is_secured: whether the members have a key, a token file, and all other options that go together.
         older_release: the release on which the members and our clients start; None for today's code.
     """
 
@@ -54,6 +57,7 @@ class Scenario:
     final_count: count.AllCounted = count.AllCounted()  # noqa: RUF009  # it is frozen
     is_slow: bool = False
     is_alone: bool = False
+    is_secured: bool = False
     older_release: str | None = None
 
     @property
@@ -578,6 +582,58 @@ UPGRADES = (
 )
 
 
+def loyalty(*, of_outsider):
+    """Evaluate a flag for the first and last user of a large segment, and for one who may have been added."""
+    results = {CUSTOMERS[0]: "1", CUSTOMERS[-1]: "1", OUTSIDER: str(int(of_outsider)), "ann": "0"}
+    return do.Evaluates(tuple(("shop.loyalty", user, {}, result) for user, result in results.items()))
+
+
+WHOLE_COMPANY = Scenario(
+    "capacity",
+    "4,000 flags: a rollout, a partition, a new member and a restore",
+    (
+        company.ApplyCompany(),
+        *switch_off(BANNER),
+        loyalty(of_outsider=False),
+        do.Selects("shop.feature_40", 41, other_users=OLD_BUCKETING),
+        do.Command("rollout .shop.search=false --stages 50%,100% --every 2s"),
+        do.StartClock(),
+        do.Reads({SEARCH: False}),
+        # The programs are on n1, so they read the switch only from the merged state.
+        do.Partition("n1"),
+        do.Command(f'set .segments.customers.users."{OUTSIDER}"=true'),
+        do.Command("set .shop.checkout=false", at="n2"),
+        do.NoticesIsolation("n1"),
+        do.StartClock(),
+        do.Heal("n1"),
+        do.Reads({CHECKOUT: False}, FAILOVER_S, measured=True),
+        loyalty(of_outsider=True),
+        company.AddMember("n4", "10.0.0.4"),
+        do.InSync(),
+        company.HoldCompany(),
+        do.Command("backup FILE", at="n4"),
+        do.Stop((*ALL_MEMBERS, "n4"), SIGKILL),
+        do.LoseDisks(),
+        do.Start((*ALL_MEMBERS, "n4")),
+        do.SendTo(("n4",)),
+        do.Command("restore FILE"),
+        do.StartClock(),
+        do.Write({BANNER: True}),
+        do.Reads({BANNER: True}, FAILOVER_S),
+        do.InSync(),
+        company.HoldCompany(),
+        loyalty(of_outsider=True),
+        do.Selects("shop.feature_40", 41, other_users=OLD_BUCKETING),
+        do.StayedOff(SEARCH),
+        do.StayedOff(CHECKOUT),
+        company.NeverDefaults(),
+    ),
+    is_slow=True,
+    is_alone=True,
+    is_secured=True,
+)
+
+
 def behind_haproxy(scenario):
     """Return the scenario for HAProxy. It closes the sessions of a failed member, so idle time makes no difference."""
     steps = []
@@ -599,4 +655,5 @@ SCENARIOS = (
     SILENT_HOSTS,
     *OPERATION,
     *UPGRADES,
+    WHOLE_COMPANY,
 )

@@ -13,7 +13,7 @@ from operator import ne
 import onevalue
 from tests.conformance.network import POD_ADDRESSES
 from tests.conformance.programs import PROGRAMS, example_of
-from tests.conformance.world import MEMBERS, ONEVALUE, SETUP_TIME_MAX_S, require, settings_of, wait_until
+from tests.conformance.world import MEMBERS, ONEVALUE, SETUP_TIME_MAX_S, TOKEN, require, settings_of, wait_until
 
 BUSY_MACHINE_S = 20
 """Added to every deadline, because other work may take most of the CPU. The table shows the real times."""
@@ -66,14 +66,15 @@ class StartRollout:
 
 @step
 class Command:
-    """Run `onevalue` at n1. FILE stands for a file of the scenario."""
+    """Run `onevalue` at a member. FILE stands for a file of the scenario."""
 
     line: str
+    at: str = "n1"
 
     def run(self, world):
-        host = world.members["n1"].host
+        host = world.members[self.at].host
         arguments = self.line.replace("FILE", str(world.directory / "file")).split()
-        host.run(*ONEVALUE, *arguments, "--url", host.address)
+        host.run("env", f"ONEVALUE_TOKEN={TOKEN}", *ONEVALUE, *arguments, "--url", host.address)
 
 
 @step

@@ -13,11 +13,15 @@ from tests.conformance.network import POD_ADDRESSES, ROUTER, Host, create_router
 from tests.conformance.programs import GUIDE, OUR_CLIENTS, Program, command_of
 from tests.conformance.writers import Writer
 from tests.drills.http_client import request
+from tests.support.every_option import every_option
 from tests.support.manifests import STATEFUL_SET, object_in
 from tests.support.releases import code_of
 
 MEMBERS = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"}
 COUNT = "count"
+TOKEN = "write-token-of-tests"
+"""Requests and commands always send it. Only secured members require it."""
+
 SETUP_TIME_MAX_S = 120
 POLL_S = 0.1
 ONEVALUE = (sys.executable, "-m", "onevalue.cli.main")
@@ -56,8 +60,16 @@ def tree(older_release, *, is_upgraded):
     return TREE_UNDER_TEST if is_upgraded else {"PYTHONPATH": code_of(older_release)}
 
 
+def secured_options(directory, name):
+    """Return all options that go together, including a key, and a token file."""
+    tokens = directory / "tokens"
+    tokens.touch(0o600)
+    tokens.write_text(f"write {TOKEN}\n", "ascii")
+    return every_option(directory, name, "127.0.0.1") | {"ONEVALUE_TOKEN_FILE": str(tokens)}
+
+
 class Member:
-    def __init__(self, name, host, volume, older_release):
+    def __init__(self, name, host, volume, older_release, more_options=()):
         self.name = name
         self.host = host
         self.volume = volume
@@ -65,9 +77,11 @@ class Member:
         self.is_upgraded = older_release is None
         self.is_reachable = True  # by the other members
         self.process = None
+        self._more_options = dict(more_options)
 
     def spawn(self):
         options = {
+            **self._more_options,
             "ONEVALUE_NAME": self.name,
             "ONEVALUE_ADVERTISE": self.host.address,
             "ONEVALUE_JOIN": ",".join(MEMBERS.values()),
@@ -85,7 +99,7 @@ class Member:
 
     def call(self, method, path, value=None, timeout_s=60):
         body = None if value is None else json.dumps(value).encode()
-        headers = {"Content-Type": "application/json"}
+        headers = {"Content-Type": "application/json", "Authorization": f"Bearer {TOKEN}"}
         inside = self.host.namespace.inside
         return request(self.host.address, path, method, body, place=inside, timeout_s=timeout_s, headers=headers)
 
@@ -115,7 +129,7 @@ class World:
         seconds: how long each program needed for the scenario's measured step.
     """
 
-    def __init__(self, directory, cleanup, program_names):
+    def __init__(self, directory, cleanup, program_names, *, is_secured=False):
         self.directory = directory
         self.program_names = program_names
         self.members = {}
@@ -126,6 +140,7 @@ class World:
         self.began = time.monotonic()
         self.problems = defaultdict(list)
         self.seconds = {}
+        self._is_secured = is_secured
         self._cleanup = cleanup
         self._router = None
         self._pods = {}
@@ -134,8 +149,7 @@ class World:
         """Start the members and one program of each kind, in a pod of that name."""
         self._router = create_router(self.directory, self._cleanup)
         for name, address in MEMBERS.items():
-            host = self._attached_host(address)
-            self.members[name] = Member(name, host, self.directory / name, older_release)
+            self.add_member(name, address, older_release)
         self.start_members(MEMBERS)
         response = self.members["n1"].call("PUT", "/v1/value", document())
         assert response.status == 200, response.text
@@ -153,6 +167,11 @@ class World:
             writer = Writer(team, self.members.values())
             self.writers.append(writer)
             self._cleanup.callback(writer.stop)
+
+    def add_member(self, name, address, older_release=None):
+        """Create a member's host, without starting it."""
+        options = secured_options(self.directory, name) if self._is_secured else {}
+        self.members[name] = Member(name, self._attached_host(address), self.directory / name, older_release, options)
 
     def pod(self, name):
         """Return the host of this name. The first call creates it."""

@@ -1,0 +1,128 @@
+"""A document close to the size limit on real nodes. tests/conformance has the same story for all languages."""
+
+import json
+import os
+import sys
+
+import pytest
+
+from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical
+from tests.support.command_process import printed
+from tests.support.company import CUSTOMERS, OUTSIDER, company, yaml_of
+from tests.support.harness import SEEN_WITHIN_S
+from tests.support.namespaces import HostNode
+from tests.support.processes import Process
+from tests.support.secured_processes import ADMIN, token_file
+from tests.support.waiting import at_once, ensure_deferred, eventually
+
+PROGRAM = """
+import sys, time, onevalue
+flags, last = onevalue.watch(), None
+while True:
+    results = [flags.enabled("shop.checkout", default=None), flags.enabled("shop.search", default=None)]
+    results += [flags.enabled("shop.loyalty", user, default=None) for user in sys.argv[1:]]
+    if results != last:
+        print("".join({True: "1", False: "0", None: "-"}[result] for result in results), flush=True)
+    last = results
+    time.sleep(0.05)
+"""
+
+
+class Company:
+    """Nodes with a token file, in network namespaces."""
+
+    def __init__(self, sandbox, network):
+        self.hosts = {}
+        self._sandbox = sandbox
+        self._network = network
+        self._options = ["--token-file", str(token_file(sandbox, f"write {ADMIN}"))]
+        self._admin = sandbox.directory / "admin.token"
+        self._admin.touch(0o600)
+        self._admin.write_text(ADMIN)
+
+    async def start(self, name, join=()):
+        self.hosts[name] = host = await self._network.host()
+        addresses = [node.host for node in join]
+        directory = self._sandbox.directory
+        node = HostNode(name, host.address, directory, join=addresses, options=self._options, prefix=host.enter)
+        self._sandbox.nodes.append(node)
+        return await node.start()
+
+    async def command(self, node, *arguments):
+        return await printed(node, self._sandbox, *arguments, "--token-file", str(self._admin))
+
+    def program(self, node):
+        """Start a program that prints its results for checkout, search, a customer and the outsider."""
+        command = [*node.prefix, sys.executable, "-c", PROGRAM, CUSTOMERS[-1], OUTSIDER]
+        environ = {"PATH": os.environ["PATH"], "ONEVALUE_URL": node.url}
+        return Process(f"program at {node.name}", command, environ, self._sandbox.directory)
+
+
+async def reads(program, results):
+    async def check():
+        program.assert_running()
+        assert program.output.split()[-1:] == [results], program.output
+        return True
+
+    await eventually(check, SEEN_WITHIN_S, f"{program.name} reads {results}")
+
+
+async def has_everywhere(node, document):
+    """Wait until the API, the value file and the value directory have the document."""
+
+    async def check():
+        has_value = (await node.value())["value"] == document
+        has_file = json.loads((node.directory / f"{node.name}.value").read_bytes()) == document
+        has_key = json.loads((node.directory / f"{node.name}.values" / "shop").read_bytes()) == document["shop"]
+        return has_value and has_file and has_key
+
+    await eventually(check, SEEN_WITHIN_S, f"{node.name} has the document")
+
+
+@pytest.mark.long
+@ensure_deferred
+async def test_a_company_survives_a_rollout_a_partition_a_new_member_and_a_restore(sandbox, network):
+    document = company()
+    document["shop"] |= {"checkout": True, "search": False}
+    assert len(canonical(document)) > 0.85 * VALUE_SIZE_DEFAULT
+    (sandbox.directory / "company.yaml").write_text(yaml_of(document))
+    fleet = Company(sandbox, network)
+    one = await fleet.start("n1")
+    two = await fleet.start("n2", join=[one])
+    await one.sees({"n2": "alive"})
+
+    await fleet.command(one, "apply", "company.yaml")
+    await has_everywhere(two, document)
+    program = fleet.program(two)
+    await reads(program, "1010")
+
+    await fleet.command(one, "rollout", ".shop.search=true", "--stages", "n2,100%", "--every", "1s")
+    await reads(program, "1110")
+
+    await network.drop(fleet.hosts["n1"], fleet.hosts["n2"])
+    await at_once(
+        fleet.command(one, "set", ".shop.checkout=false"),
+        fleet.command(two, "set", f'.segments.customers.users."{OUTSIDER}"=true'),
+    )
+    await reads(program, "1111")
+    await network.heal(fleet.hosts["n1"], fleet.hosts["n2"])
+    await reads(program, "0111")
+    document["shop"] |= {"checkout": False, "search": True}
+    document["segments"]["customers"]["users"][OUTSIDER] = True
+    await has_everywhere(one, document)
+
+    three = await fleet.start("n3", join=[one])
+    await has_everywhere(three, document)
+    await fleet.command(three, "backup", "company.backup")
+    await at_once(*(node.kill() for node in (one, three)))
+    await two.kill()
+    (sandbox.directory / "n2").rename(sandbox.directory / "lost")
+    two.join = ()
+    await two.start()
+    await fleet.command(two, "restore", "company.backup")
+    await has_everywhere(two, document)
+    await fleet.command(two, "set", ".shop.search=false")
+    await reads(program, "0011")
+
+    assert program.output.split()[-5:] == ["1010", "1110", "1111", "0111", "0011"]
+    assert [node.name for node in sandbox.nodes if "Traceback" in node.output] == []
