@@ -61,6 +61,8 @@ def rejected_token(text: str, what: str, *, token: str = "", name: str = "") -> 
 
 def lost_digits(text: str) -> tuple[int, str, str] | None:
     """Find the first decimal that loses digits when stored, such as 1.10. Return its line and both spellings."""
+    if not re.search(r"\.[0-9]", text):  # this is only faster
+        return None
     for found in _TOKENS.finditer(text):
         if not _DECIMAL.fullmatch(found[0]):
             continue

@@ -11,10 +11,13 @@ from onevalue.common.text_files import text_of
 from onevalue.document.excerpts import located
 from onevalue.document.formats.literals import TOO_DEEP, Ambiguous
 from onevalue.document.paths import ABSENT, Path, find
-from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, parse_json
+from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_dense, parse_json
 
 YAML_EXTENSIONS = (".yaml", ".yml")
 TOML_EXTENSIONS = (".toml",)
+
+SLOW_FORMAT_SIZE_MAX = 2 * VALUE_SIZE_MAX
+"""The most bytes of a YAML or TOML file. Their parsers need seconds for each megabyte."""
 
 AMBIGUITIES_MAX = 10  # maximum number of warnings about the literals of one file
 _JSON_START = re.compile(rb'\s*(?:$|[{"]|\[\s*[-0-9"{])')
@@ -46,10 +49,15 @@ def json_of(data: bytes, path: str, typing: Typing | None = None) -> bytes:
         NoJsonError: the file is malformed, or holds something that has no exact JSON form.
     """
     name = path.lower()
+    is_slow_format = name.endswith(YAML_EXTENSIONS + TOML_EXTENSIONS)
+    if is_slow_format and len(data) > SLOW_FORMAT_SIZE_MAX:
+        raise NoJsonError(f"the file is {len(data)} bytes, over the limit of {SLOW_FORMAT_SIZE_MAX} for YAML and TOML")
     try:
         text = text_of(data)
     except UnicodeDecodeError:
         return data  # `parse_json` reports where
+    if is_dense(data) and not is_slow_format:  # parsing may take much memory, so the caller checks the size first
+        return _converted(text, name, Typing())
     with suppress(RemoteProtocolError):
         if isinstance(parse_json(data), list) and name.endswith(TOML_EXTENSIONS):
             with suppress(NoJsonError):

@@ -17,6 +17,8 @@ from onevalue.document.values import ITEMS_MAX, VALUE_DEPTH_MAX, Value
 NESTINGS_MAX = ITEMS_MAX
 """Maximum number of dots and opening brackets outside strings. `tomllib` needs about a kilobyte for each."""
 
+VALUES_MAX = 2 * ITEMS_MAX  # of keys, and of list elements. No write has more, and parsing is slow.
+
 _STRING_OR_COMMENT = r"""
     \#.* | "{3}(?:[^\\]|\\[\s\S]?)*?(?:"{3,5}|\Z) | '{3}[\s\S]*?(?:'{3,5}|\Z) | "(?:[^"\\\n]|\\.)*+"? | '[^'\n]*'?
 """
@@ -35,7 +37,7 @@ _CLEARER = {
 
 def parse_toml(text: str) -> Value:
     """Parse a TOML document. Raise NoJsonError if it is malformed or empty, or has no exact JSON form."""
-    _check_nesting(text)
+    _check_bounds(text)
     try:
         tomllib.loads(text + "\n")  # so that an error in the last line has a position
     except tomllib.TOMLDecodeError as error:
@@ -51,13 +53,15 @@ def parse_toml(text: str) -> Value:
     return value
 
 
-def _check_nesting(text: str) -> None:
-    """Refuse what would exhaust memory: `tomllib` stores every prefix of a dotted key."""
+def _check_bounds(text: str) -> None:
+    """Refuse what would take too long or exhaust memory: `tomllib` stores every prefix of a dotted key."""
     masked = re.sub(_STRING_OR_COMMENT, lambda found: "_" * len(found[0]), text, flags=re.VERBOSE)
     if found := _LONG_KEY.search(masked):
         raise located(text, found.start(), TOO_DEEP)
     if sum(map(masked.count, ".[{")) > NESTINGS_MAX:
         raise NoJsonError(f"the file has more than {NESTINGS_MAX} tables, lists and dots")
+    if max(masked.count("="), masked.count(",")) > VALUES_MAX:
+        raise NoJsonError(f"the file has more than {VALUES_MAX} keys and list elements")
 
 
 def _checked_literals(text: str) -> tuple[str, deque[Value]]:

@@ -54,9 +54,14 @@ class Live:
         return {} if self.is_blank and isinstance(file, dict) else self.reading.value
 
 
-def read_live(nodes: Nodes) -> Live:
-    """Read the state. If the overrides belong to a later state, a write that is conditional on this one fails."""
+def read_live(nodes: Nodes, earlier: Live | None = None) -> Live:
+    """Read the state. If the overrides belong to a later state, a write that is conditional on this one fails.
+
+    The reading of `earlier` is kept if it is still current, so that its flags need not be exported again.
+    """
     state = nodes.whole()
+    if earlier is not None and earlier.reading.tag == state.tag:
+        state = earlier.reading
     status = document_of(nodes.read("/v1/status"))
     overrides = status.get("temporary") or ()
     stage = state.state.stage

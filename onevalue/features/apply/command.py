@@ -30,6 +30,7 @@ from onevalue.common.errors import (
     UnconfirmedError,
 )
 from onevalue.document.paths import ABSENT, Path, patched, path_text
+from onevalue.document.sharing import shared
 from onevalue.document.values import Value, is_same
 from onevalue.features.apply.advice import conflict_advice, overwriting
 from onevalue.features.apply.arguments import FILE_HELP, add_at_option, read_file, require_subtree
@@ -157,8 +158,8 @@ class _Apply:
             stale=self.stale,
         )
 
-    def _plan(self) -> tuple[list[Step], Live]:
-        live = read_live(self.nodes)
+    def _plan(self, earlier: Live | None = None) -> tuple[list[Step], Live]:
+        live = read_live(self.nodes, earlier)
         value = live.value_for(self.file)
         require_subtree(self.options.at, value, self.file)
         policy = self._policy(live)
@@ -257,7 +258,7 @@ class _Apply:
     def _write_while_valid(self, report: Report) -> int | None:
         """Write a plan, again and again if others write other keys. Return None if their writes change the plan."""
         for _ in range(ATTEMPTS_MAX):
-            steps, live = self._plan()  # as late as possible, since any write in between fails the condition
+            steps, live = self._plan(report.live)  # as late as possible, since any write in between fails the condition
             if _effect(steps, live) != _effect(report.steps, report.live):
                 return None
             with suppress(ConditionFailedError):
@@ -283,7 +284,7 @@ class _Apply:
         written, where = _deliver(write, self.nodes, self.host_count)
         if notice := check_overwritten(written, before, self.nodes):
             self.err.write(f"onevalue: {notice}\n")
-        warn_about_flags(written.value, "written", self.err, written.document, before.value)
+        warn_about_flags(shared(written.value, new), "written", self.err, written.document, before.value)
         return self._finish(report, Exit.DONE, f"Wrote {_count(report.steps)}{where}", written)
 
     def _roll_out(self, report: Report, live: Live) -> int:

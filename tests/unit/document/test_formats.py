@@ -7,8 +7,8 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import NoJsonError
-from onevalue.document.formats import from_yaml
-from onevalue.document.formats.conversion import Typing, json_of
+from onevalue.document.formats import from_toml, from_yaml
+from onevalue.document.formats.conversion import SLOW_FORMAT_SIZE_MAX, Typing, json_of
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, is_same, parse_json
 
 SETTINGS = {"checkout": True, "limits": {"rps": 25, "share": 0.5}, "hosts": ["a", "b"], "note": "größer\n// #1\n"}
@@ -41,6 +41,20 @@ def check_refusals(path: str, first_line: str, cases: dict[str, str]) -> None:
 
 
 class ConversionTests(SynchronousTestCase):
+    def test_huge_yaml_and_toml_are_refused_unparsed(self):
+        for path in ("a.yaml", "a.toml"):
+            assert "over the limit" in refusal("#" * (SLOW_FORMAT_SIZE_MAX + 1), path).what
+
+    def test_dense_json_is_not_parsed_before_its_size_is_checked(self):
+        data = b"[" + b"[]," * 50_000 + b"0]"
+        tracemalloc.start()
+        try:
+            assert json_of(data, "a.json") == data
+            _, peak = tracemalloc.get_traced_memory()
+        finally:
+            tracemalloc.stop()
+        assert peak < 10 * len(data)
+
     def test_encodings_and_line_endings_do_not_matter(self) -> None:
         for path, text in FILES.items():
             for encoding in ("utf-8", "utf-8-sig", "utf-16", "utf-16-be"):
@@ -245,6 +259,12 @@ class TomlTests(SynchronousTestCase):
 
     def test_depth_is_bounded(self) -> None:
         assert "nested" in refusal("a = " + "[" * 5000, "a.toml").what
+
+    def test_the_number_of_values_is_bounded(self):
+        self.patch(from_toml, "VALUES_MAX", 2)
+        assert read("a = '=,,,'\nb = [1, 2]", "a.toml") == {"a": "=,,,", "b": [1, 2]}
+        for text in ("a = 1\nb = 1\nc = 1", "a = [1, 2, 3, 4]"):
+            assert "more than 2" in refusal(text, "a.toml").what
 
     def test_dotted_keys_are_refused_before_they_exhaust_memory(self):
         many = "".join(f"k{n}{'.a' * 60} = 1\n" for n in range(2000))
