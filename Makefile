@@ -70,7 +70,7 @@ promises: $(VENV)/installed-test ## record the current public interface as promi
 figures: $(VENV)/installed-plot ## the experiments of docs/simulation.md; ARGS="spread detect" for some of them; takes an hour
 	$(BIN)/python -m tools.simulation_figures $(ARGS)
 
-bench: $(VENV)/installed ## the tables of docs/benchmarks.md; needs wrk
+bench: $(VENV)/installed-test ## the tables of docs/benchmarks.md; needs wrk
 	$(BIN)/python -m tools.bench $(ARGS)
 
 simulate: $(VENV)/installed-test ## a campaign of SEEDS fresh seeds, then injected bugs that must be detected

@@ -19,6 +19,7 @@ from tools.bench import (
     footprint,
     latency,
     overhead,
+    page,
     peers,
     receipts,
     sync_peer,
@@ -36,6 +37,7 @@ BENCHMARKS: dict[str, Callable[..., str]] = {
     "cost": throughput.cost,
     "key": latency.key,
     "capacity": capacity.capacity,
+    "page": page.page,
     "delivery": latency.delivery,
     "programs": flag_delivery.programs,
     "fanout": flag_delivery.fanout,
@@ -73,9 +75,9 @@ def main() -> None:
         with tempfile.TemporaryDirectory() as directory:
             tables = BENCHMARKS[name](Path(directory), quick=options.quick)
         print(f"\n{tables}", flush=True)
-        page = with_tables(PAGE.read_text(encoding="utf-8"), tables)
+        text = with_tables(PAGE.read_text(encoding="utf-8"), tables)
         if not options.quick:
-            PAGE.write_text(page if chosen else re.sub("(?m)^Machine: .*", line, page), encoding="utf-8")
+            PAGE.write_text(text if chosen else re.sub("(?m)^Machine: .*", line, text), encoding="utf-8")
 
 
 if __name__ == "__main__":

@@ -93,7 +93,7 @@ class Setup:
         accepting, other = self._nodes
         self._empty_mib = accepting.rss_mib()
         self._data = directory / accepting.host
-        self._write_count = _create_flags(accepting, workload, batch_size)
+        self._write_count = create_flags(accepting, workload, batch_size)
         self._outputs = stack.enter_context(selectors.DefaultSelector())
         command = [sys.executable, "-c", WATCH, f"http://{other.host}:8080"]
         self._watch = stack.enter_context(reporting_program(command, directory, self._outputs, TO_PYTHON, code))
@@ -138,7 +138,7 @@ class Setup:
         return self.workload.label, memory_mib, memory_mib / self._empty_mib, version_kb
 
 
-def _create_flags(node: Server, workload: Workload, batch_size: int) -> int:
+def create_flags(node: Server, workload: Workload, batch_size: int) -> int:
     """Write the flags in batches of this size, and return the number of writes."""
     flags = described_flags(workload.flag_count, workload.group_count)
     write_count = 0
