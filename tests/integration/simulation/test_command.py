@@ -110,7 +110,7 @@ class TerminalTests(SynchronousTestCase):
             ("--duration", "inf"),
             ("--latency", "moon"),
             ("--document", "0"),
-            ("--document", "1000000"),
+            ("--document", "2000000"),
         ]
         for option, value in wrong:
             status, out, err = run(option, value)

@@ -38,7 +38,7 @@ class CostTests(SynchronousTestCase):
 
             return calls(run)
 
-        assert cost(4000) == cost(1000)
+        assert cost(4000) < cost(1000) + 100  # the number of recent documents to compare with varies a little
 
     def test_describing_a_large_override_takes_linear_time(self):
         def cost(count):
