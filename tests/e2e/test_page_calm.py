@@ -1,7 +1,9 @@
 """The page of a product manager: flags, search and New flag, also with thousands of flags and many trials."""
 
 import pytest
+from twisted.internet.defer import Deferred
 
+from tests.support.command_process import run
 from tests.support.page_actions import NEEDS_BROWSER, SMALL_TARGETS, patch, shop, value_of, violations
 from tests.support.switchboard import Switchboard, row, switch
 from tests.support.waiting import ensure_deferred
@@ -63,6 +65,24 @@ async def test_a_flag_shows_its_full_name_and_how_to_read_it(sandbox, browser):
     await page.shows("#usage-code", 'flags.enabled("shop.nav", user=user_id)')
     await page.click("#usage-copy")
     await page.shows("#usage-copy", "Copied")
+
+
+@ensure_deferred
+async def test_a_ramp_is_shown_until_someone_sets_the_percentage(sandbox, browser):
+    [node], page = await shop(sandbox), Switchboard(browser)
+    await patch(node, {"shop": {"nav": FLAG}})
+    ramp = Deferred.fromCoroutine(
+        run(node, sandbox, "flag", ".shop.nav", "25%,100%", "--every", "1h", "--check", "true")
+    )
+    browser.open(f"{node.url}/?key=.shop.nav", calm=True)
+    await page.shows("#temporary", "shop.nav is on trial at 25%", within_s=20)
+    await page.shows(row(".shop.nav", ".badge"), "ramp at 25%")
+    await page.click("#percent-steps button")
+    await page.confirm()
+    status, _, errors = await ramp
+    assert status == 3, errors
+    await page.lacks("#temporary")
+    assert (await value_of(node))["shop"]["nav"]["enabled_for"]["percent"] == 0
 
 
 @ensure_deferred

@@ -4,7 +4,7 @@ import { isWithin } from "./route.js";
 
 /**
  * Return the overrides, with one entry for each overridden field of a flag. That entry has an `expiry`, with the
- * `flag`, a `subject` such as "acme's trial", an `outcome`, and whether it `is_routine`.
+ * `flag`, a `subject` such as "acme's trial", and an `outcome`.
  *
  * If trials have created the list `users`, the node reports the last of them as the removal of that list. Ending that
  * key would end every trial, so the entry gets the path of its own name instead.
@@ -18,8 +18,8 @@ export function withExpiries(temporary, rows) {
     const isOwn = ({ path }) => isWithin(path, override.path) && !deeper.some((other) => isWithin(path, other.path));
     const fields = flag.expiring.filter(isOwn);
     if (fields.length === 0) return [override]; // the rows are older than the overrides
-    return fields.map(({ path, names, ...words }) => {
-      return { ...override, path, names, expiry: { flag: flag.path, ...words } };
+    return fields.map(({ path, names, subject, outcome }) => {
+      return { ...override, path, names, expiry: { flag: flag.path, subject, outcome } };
     });
   });
 }

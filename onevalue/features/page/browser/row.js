@@ -241,6 +241,7 @@ function badgesOf(data, { override, conflict, stale }, now) {
 
 /** What expires, and when: "acme's trial ends in 14 days". */
 function expiryOf(override, now) {
+  if (override.ramp_percent !== undefined) return `ramp at ${override.ramp_percent}%`;
   const subject = override.expiry?.subject;
   const what = subject === undefined ? "reverts" : `${brief(subject, 32)} ends`;
   return `${what} in ${countdown(override, now)}`;

@@ -20,8 +20,8 @@ export class TemporaryView {
 
   render(page) {
     const overrides = this.overrides(page);
-    const routine = overrides.filter(isRoutine);
-    const urgent = routine.length > ROUTINE_SHOWN_MAX ? overrides.filter((each) => !isRoutine(each)) : overrides;
+    const routine = overrides.filter((each) => each.routine);
+    const urgent = routine.length > ROUTINE_SHOWN_MAX ? overrides.filter((each) => !each.routine) : overrides;
     const shown = urgent.length > SHOWN_MAX + 1 ? urgent.slice(0, SHOWN_MAX) : urgent;
     const folded = overrides.filter((override) => !shown.includes(override));
     this.list("temporary", shown, page);
@@ -32,12 +32,12 @@ export class TemporaryView {
   }
 
   list(id, overrides, page) {
-    const signature = JSON.stringify(overrides.map(({ path, expiry }) => [path, expiry]));
+    const signature = JSON.stringify(overrides.map(({ path, expiry, ramp_percent: step }) => [path, expiry, step]));
     if (signature !== this.signatures[id]) byId(id).replaceChildren(...overrides.map((each) => this.row(each)));
     this.signatures[id] = signature;
     overrides.forEach((override, at) => {
       const row = byId(id).children[at];
-      setIfChanged(row.querySelector(".badge"), "text", `${countdown(override, page.now())} left`);
+      setIfChanged(row.querySelector(".badge"), "text", badgeOf(override, page.now()));
       setIfChanged(row.querySelector(".what"), "text", sentence(override, page.now()));
       const usable = page.writable && whyLocked(page.access, override.names) === "";
       for (const control of row.querySelectorAll("button")) enable(control, usable);
@@ -54,7 +54,7 @@ export class TemporaryView {
     return all.filter((override) => inView(override.path) && isFound(override) && isListed(override));
   }
 
-  row({ path, expiry }) {
+  row({ path, expiry, ramp_percent: step }) {
     const buttons = Object.entries(ACTIONS).map(([action, text]) => {
       const request = { action, path, ...wordsFor(action, expiry) };
       const press = () => (enabled(control) ? this.change(request) : this.board.refuse());
@@ -62,13 +62,10 @@ export class TemporaryView {
       return control;
     });
     const words = element("p", {}, keyLink(expiry?.flag ?? path), element("span", { class: "what" }));
-    const actions = element("div", { class: "row" }, ...(path === "." ? [] : buttons));
+    const actions = element("div", { class: "row" }, ...(path === "." || step !== undefined ? [] : buttons));
     return element("li", {}, element("span", { class: "badge override" }), words, actions);
   }
 }
-
-/** Whether an override changes who gets a flag, as a trial does. Those of switches and settings are not routine. */
-const isRoutine = ({ expiry }) => expiry?.is_routine === true;
 
 function summaryOf(overrides, isRest, now) {
   const next = overrides.reduce((one, other) => (other.until < one.until ? other : one));
@@ -85,7 +82,13 @@ function wordsFor(action, expiry) {
   return { heading: headings[action], name: `${expiry.subject} in ${flag}`, summary };
 }
 
-function sentence({ back, until, author, origin, expiry }, now) {
+/** A ramp's command renews its override, so the time that is left says nothing. */
+const badgeOf = (override, now) => (override.ramp_percent === undefined ? `${countdown(override, now)} left` : "ramp");
+
+function sentence({ back, until, author, origin, expiry, ramp_percent: step }, now) {
+  if (step !== undefined) {
+    return ` is on trial at ${step}% (by ${author || origin}). To end the ramp, set a percentage or turn the flag off.`;
+  }
   let then = back === undefined ? " will be removed" : ` reverts to ${brief(back)}`;
   if (expiry !== undefined) then = `: ${expiry.outcome}`;
   const time = clock(until, now);

@@ -25,6 +25,7 @@ function codeFor({ audience, control, names, near_miss: isNearMiss, text, varian
     return `openfeature_client.${method}(${name}, default, context)`;
   }
   if (control !== "switch") return `flags.get(${name}, default)`;
+  if (audience?.split !== undefined) return `flags.variant(${name}, user=user_id)`;
   return audience === undefined ? `flags.enabled(${name}, default=False)` : `flags.enabled(${name}, user=user_id)`;
 }
 
