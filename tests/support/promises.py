@@ -11,6 +11,7 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 from importlib import import_module
+from itertools import filterfalse
 from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any
@@ -132,7 +133,7 @@ def routes(document: Mapping[str, Any]) -> Iterator[str]:
             if path in INTERNAL_ROUTES:
                 continue
             yield f"{route} operation {operation['operationId']}"  # generated clients have a function of this name
-            for parameter in operation["parameters"]:
+            for parameter in filterfalse(_is_internal, operation["parameters"]):
                 name, schema = f"{route} {parameter['in']} {parameter['name']}", parameter["schema"]
                 yield name
                 if "default" in schema:
@@ -144,6 +145,10 @@ def routes(document: Mapping[str, Any]) -> Iterator[str]:
                 f"{route} status {each}" for each in operation["responses"] if int(each) not in {200, *ANYWHERE}
             )
     yield from _fields(parts["schemas"]["Problem"], parts, "errors answer ")
+
+
+def _is_internal(described: Mapping[str, Any]) -> bool:
+    return str(described.get("description", "")).startswith("internal:")
 
 
 def _contents(described: Mapping[str, Any], parts: Mapping[str, Any], place: str) -> Iterator[str]:
@@ -158,6 +163,8 @@ def _fields(schema: Mapping[str, Any], parts: Mapping[str, Any], place: str) -> 
     for each in (*schema.get("allOf", ()), *schema.get("anyOf", ())):
         yield from _fields(each, parts, place)
     for name, each in schema.get("properties", {}).items():
+        if _is_internal(each):
+            continue
         kinds = _whole(each, parts).get("type", "any")
         kind = kinds if isinstance(kinds, str) else "|".join(sorted(kinds))
         yield f"{place}.{name}{'' if name in schema.get('required', ()) else '?'} {kind}"
