@@ -62,6 +62,17 @@ def _require_unwritten(keys: Iterable[Path], old: State, new: State) -> None:
             raise MergeConflictError(key)
 
 
+def is_passed_step(before: State, write: State, current: State) -> bool:
+    """Return whether a write was a ramp's step, which has become permanent. It is undone like a permanent write."""
+    keys = [change.path for change in differences(before.value, write.value)]
+    if len(keys) != 1:
+        return False
+    [key] = keys
+    stamp = current.view.stamp(key)
+    is_backdated_later = bool(stamp.clock) and stamp.generation > write.generation
+    return is_backdated_later and text_at(key, current.view.permanent) == text_at(key, write.value)
+
+
 def is_same_rollout(one: State, other: State) -> bool:
     if one.stage is None or other.stage is None:
         return False

@@ -34,7 +34,7 @@ from onevalue.store.crdt.stamps import NO_STAMP
 from onevalue.store.crdt.undo_layers import before_newest, changes_overrides, undone
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HistoryEntry
-from onevalue.store.reversal import Reversal, is_same_rollout
+from onevalue.store.reversal import Reversal, is_passed_step, is_same_rollout
 from onevalue.store.stage import STAGE_PATH, is_same_stage
 from onevalue.store.state import EPOCH_SIZE, State, context_of, generation_of
 from onevalue.store.store import Store
@@ -207,7 +207,7 @@ class Undo:
         return states_with_overrides(await self._journal.history(limit, generation))
 
     async def _reversal(self, current: State, write: State, before: State, history: Sequence[State]) -> Reversal:
-        is_layered = changes_overrides(before, write, current)
+        is_layered = changes_overrides(before, write, current) and not is_passed_step(before, write, current)
         old, new, now = (Layers.of(state) if is_layered else Layers(state.value) for state in (before, write, current))
         untouched = {} if is_layered else _untouched(differences(before.value, write.value), current.value)
         try:

@@ -8,6 +8,8 @@ from types import SimpleNamespace
 from onevalue.client.failover import Lost, NotSent
 from onevalue.client.responses import Response
 from onevalue.features.rollouts import checks
+from onevalue.store.journal.records import HISTORY_MAX_DEFAULT
+from onevalue.store.journal.storage import MemoryStorage
 from onevalue.web.service import make_site
 from tests.support.command_in_memory import CommandTestCase
 from tests.support.program_cluster import ProgramCluster
@@ -41,6 +43,8 @@ class RampTestCase(CommandTestCase):
     def start_cluster(self, seed=1):
         self.cluster = ProgramCluster(seed=seed)
         self.cluster.releases = dict.fromkeys(range(3), "0.6.0")
+        self.cluster.hosts[0].disk.history = history = MemoryStorage(HISTORY_MAX_DEFAULT)
+        self.addCleanup(history.close)
         self.cluster.start_all()
         self.cluster.write(0, DOCUMENT)
         self.check = lambda _: 0

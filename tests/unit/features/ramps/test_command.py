@@ -124,6 +124,13 @@ class StepTests(RampTestCase):
         assert self.states()[0].newest["release"] == "v2"
         assert self.states()[0].newest["shop"]["nav"]["enabled_for"]["percent"] == 10
 
+    def test_undo_of_the_flag_reverts_the_last_step(self):
+        self.ramp("1%,10%", "--every", "1s")
+        status, _, err = self.run_("undo", ".shop.nav", "--yes")
+        assert status == Exit.DONE, err
+        assert self.percents() == {1}
+        assert self.override_count() == 0
+
     def test_status_shows_a_ramp(self):
         self.after(10, self.kill)
         self.ramp()
@@ -250,7 +257,7 @@ class PersonTests(RampTestCase):
     def test_a_person_s_write_stands_through_random_faults(self):
         first = random.randrange(10**6) if os.environ.get("NEW_SEEDS") else 0
         checked_count = 0
-        for seed in range(first, first + int(os.environ.get("SEEDS", "4"))):
+        for seed in range(first, first + int(os.environ.get("SEEDS", "6"))):
             self.start_cluster(seed)
             self.check_faults(seed)
             checked_count += len(self.checked)
@@ -259,18 +266,18 @@ class PersonTests(RampTestCase):
     def check_faults(self, seed):
         rng = random.Random(seed)
         written_s = rng.uniform(3, 25)
-        changes = rng.choice([percent(0), percent(0.5), {"enabled": False}, {"enabled": False, **percent(0.5)}])
-        self.after(written_s, self.write_flag, rng.choice([0, 1, 1, 2]), changes, rng.choice(["", "", "&for=3600"]))
+        changes = rng.choice([percent(0.2), percent(0.5), {"enabled": False}, {"enabled": False, **percent(0.5)}])
+        self.after(written_s, self.write_flag, rng.choice([0, 1, 1, 2, 2]), changes, rng.choice(["", "", "&for=3600"]))
         if rng.random() < 0.8:
             parted_s = max(1, written_s - rng.expovariate(0.3))
             self.after(parted_s, self.partition)
             self.after(parted_s + rng.uniform(3, 70), self.heal)
         if rng.random() < 0.4:
             self.after(rng.uniform(2, 60), self.kill)
-        failing_s = self.cluster.clock.now + rng.uniform(5, 120)
+        failing_s = self.cluster.clock.now + written_s + rng.choice([rng.uniform(0, 3), 60])
         self.check = lambda _: int(self.cluster.clock.now > failing_s)
         self.loses_response = lambda request: request.method != "GET" and rng.random() < 0.1
-        self.ramp("1%,2%,5%,10%,20%,50%,100%", "--every", "3s")
+        self.ramp("1%,2%,5%,10%,20%,50%,100%", "--every", "3s", "--check-every", "1s")
         self.cluster.run_for(160)
         assert len({state.digest for state in self.states()}) == 1, f"seed {seed}"
         for state in self.states():
