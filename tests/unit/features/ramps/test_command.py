@@ -254,6 +254,17 @@ class PersonTests(RampTestCase):
         assert self.override_count() == 0
 
     @takes_long
+    def test_the_renewed_step_of_a_dead_command_does_not_hide_an_earlier_write(self):
+        self.after(10, self.partition)
+        self.after(12, self.write_flag, 1, percent(0))
+        self.after(70, self.kill)
+        assert self.ramp()[0] is None
+        assert self.percents() == {0, 1}
+        self.heal()
+        self.cluster.run_for(30)
+        assert self.percents() == {0}
+
+    @takes_long
     def test_a_person_s_write_stands_through_random_faults(self):
         first = random.randrange(10**6) if os.environ.get("NEW_SEEDS") else 0
         checked_count = 0
