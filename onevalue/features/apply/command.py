@@ -127,8 +127,12 @@ class _Apply:
 
     def with_stale_keys(self, mark: Mark) -> "_Apply":
         live = read_live(self.nodes)
-        steps = plan(live.value_for(self.file), self.file, self.base, self._policy(live))
-        return replace(self, stale=stale_keys(self.nodes, live, steps, mark, self.options.at, self.err))
+        # Unchanged keys then have the cluster's order of fields, which makes every later comparison faster.
+        file = shared(self.file, live.reading.value)
+        base = shared(self.base, file)
+        steps = plan(live.value_for(file), file, base, self._policy(live))
+        stale = stale_keys(self.nodes, live, steps, mark, self.options.at, self.err)
+        return replace(self, file=file, base=base, stale=stale)
 
     def run(self) -> int:
         report = self._show(*self._plan())
