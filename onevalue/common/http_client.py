@@ -1,6 +1,6 @@
 """Helpers for Twisted HTTP clients: a connection pool that does not log, and size-limited reading of responses."""
 
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from typing import Any, Self
 
 from hyperlink import EncodedURL
@@ -46,9 +46,18 @@ class Url(EncodedURL):
         return self
 
 
-def read_body(response: IResponse, size_max: int) -> Deferred[bytes]:
-    """Read the body of a response. The result fails above `size_max` bytes; cancelling it closes the connection."""
-    collector = _Body(size_max)
+def ignore_transfer(_size: int) -> None:
+    """Do nothing, for callers that do not follow the progress of a request."""
+
+
+def read_body(
+    response: IResponse, size_max: int, on_transfer: Callable[[int], None] = ignore_transfer
+) -> Deferred[bytes]:
+    """Read the body of a response. The result fails above `size_max` bytes; cancelling it closes the connection.
+
+    `on_transfer` gets the size of each piece that arrives.
+    """
+    collector = _Body(size_max, on_transfer)
     response.deliverBody(collector)
     return collector.done
 
@@ -56,14 +65,16 @@ def read_body(response: IResponse, size_max: int) -> Deferred[bytes]:
 class _Body(Protocol):
     """Collect a body. treq's collector cannot be cancelled and has no size limit."""
 
-    def __init__(self, size_max: int) -> None:
+    def __init__(self, size_max: int, on_transfer: Callable[[int], None]) -> None:
         self._size_max = size_max
+        self._on_transfer = on_transfer
         self._parts: list[bytes] = []
         self._size = 0
         self.done: Deferred[bytes] = Deferred(lambda _: self._close())
 
     def dataReceived(self, data: bytes) -> None:
         self._size += len(data)
+        self._on_transfer(len(data))
         if self._size > self._size_max:
             self._close()
             self._end(Failure(RemoteProtocolError(f"the response exceeds {self._size_max} bytes")))

@@ -26,7 +26,7 @@ from onevalue.node.log_messages import ChangeLogger, DebugLogger, log_start, nam
 from onevalue.node.own_address import own_address
 from onevalue.node.reloading import make_reloader
 from onevalue.node.world import World
-from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S
+from onevalue.replication.exchange_deadline import EXCHANGE_TIME_MAX_S
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S, call_member
 from onevalue.replication.http_exchange import exchange_states, quiet_client
 from onevalue.replication.signing import Signer

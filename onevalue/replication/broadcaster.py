@@ -6,7 +6,6 @@ When woken, it performs the exchanges, events and writes that `Replicator` has d
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import NoReturn
 
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred, DeferredList, maybeDeferred, succeed
@@ -16,11 +15,12 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.deferreds import InFlight
-from onevalue.common.errors import ConflictError, RemoteProtocolError, UndecipherableError, WriteRefusedError
+from onevalue.common.errors import ConflictError, UndecipherableError, WriteRefusedError
 from onevalue.common.logs import LimitedLog, shown
 from onevalue.common.membership import IMembership
 from onevalue.common.scheduler import cancel
 from onevalue.replication import Replicator, Rumour
+from onevalue.replication.exchange_deadline import ExchangeDeadline
 from onevalue.replication.peers import Contact
 from onevalue.replication.sync_messages import Exchange, SyncMessage
 from onevalue.store.state import State
@@ -28,11 +28,10 @@ from onevalue.store.store import Condition, Source
 from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 
-EXCHANGE_TIME_MAX_S = 2.0  # the deadline of one exchange, from dialling to the last byte of the response
 TIMER_PAUSE_MIN_S = 0.001  # the shortest timer, so that a deadline in the past cannot make the reactor spin
 FAULT_PAUSE_S = 1.0  # the pause after an unexpected error, so that a recurring one does not flood the log
 
-ExchangeStates = Callable[[Exchange, SyncMessage], "Deferred[SyncMessage | None]"]
+ExchangeStates = Callable[[Exchange, SyncMessage, Callable[[int], None]], "Deferred[SyncMessage | None]"]
 """The type of `http_exchange.exchange_states`, with its client and signer bound."""
 
 
@@ -197,9 +196,10 @@ class Broadcaster(Service):
         asked.addBoth(ended).addErrback(self._failed, "an exchange")
 
     def _exchange(self, exchange: Exchange, sync_message: SyncMessage) -> "Deferred[SyncMessage | None]":
-        """Exchange states with a member. This is cancelled after EXCHANGE_TIME_MAX_S, or when the service stops."""
-        started = maybeDeferred(self._exchange_states, exchange, sync_message)
-        return self._in_flight.add(started.addTimeout(EXCHANGE_TIME_MAX_S, self._reactor, _timed_out))
+        """Exchange states with a member. This is cancelled at its deadline, or when the service stops."""
+        deadline = ExchangeDeadline(self._reactor)
+        started = maybeDeferred(self._exchange_states, exchange, sync_message, deadline.note_transfer)
+        return self._in_flight.add(deadline.enforce(started))
 
     def _log_ready(self) -> None:
         not_ready = self._writer.not_ready  # at this point, only for lack of voters
@@ -242,7 +242,3 @@ class Broadcaster(Service):
 def _state_before(response: SyncMessage | None) -> State | None:
     before = None if response is None else response.before
     return before if isinstance(before, State) else None
-
-
-def _timed_out(_: object, timeout_s: float) -> NoReturn:
-    raise RemoteProtocolError(f"it did not respond within {timeout_s:g} s")

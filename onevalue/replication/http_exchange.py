@@ -4,7 +4,7 @@
 simulator can use them. `call` carries all requests between nodes, including those of consensus.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple, NoReturn
 from urllib.parse import quote
@@ -23,7 +23,7 @@ from twisted.web.iweb import IAgentEndpointFactory, IResponse
 from zope.interface import implementer
 
 from onevalue.common.errors import RemoteProtocolError, UndecipherableError
-from onevalue.common.http_client import QuietPool, Url, read_body
+from onevalue.common.http_client import QuietPool, Url, ignore_transfer, read_body
 from onevalue.common.logs import shown
 from onevalue.gossip.wire.encryption import ENVELOPE_SIZE_MAX, Envelope
 from onevalue.replication import Replicator
@@ -102,15 +102,18 @@ def call(
     signed: Mapping[str, str] | None = None,
     *,
     size_max: int = SYNC_MESSAGE_SIZE_MAX,
+    on_transfer: Callable[[int], None] = ignore_transfer,
 ) -> Deferred[CallResponse]:
     """POST to a member. The Deferred fails without a complete response, and cancelling it closes the connection.
 
     Args:
         envelope: wraps request and response on the gossip port.
         size_max: the largest response, in bytes.
+        on_transfer: gets the size of the request, and then that of each piece of the response.
     """
     content: dict[str, Any] = {}
     if body is not None:
+        on_transfer(len(body))
         headers = {"Content-Type": "application/json", **(signed or {})}
         content["headers"] = Headers({name: [value] for name, value in headers.items()})
         content["data"] = envelope.seal_request(body) if contact.sealed else body
@@ -118,7 +121,7 @@ def call(
 
     def responded(response: IResponse) -> Deferred[CallResponse]:
         room = size_max + ENVELOPE_SIZE_MAX if contact.sealed else size_max
-        return read_body(response, room).addCallback(parse, response)
+        return read_body(response, room, on_transfer).addCallback(parse, response)
 
     def parse(content: bytes, response: IResponse) -> CallResponse:
         if contact.sealed and response.code == 200:  # errors are plaintext: the member may have another key
@@ -131,7 +134,11 @@ def call(
 
 
 def exchange_states(
-    client: HTTPClient, signer: Signer, exchange: Exchange, sync_message: SyncMessage
+    client: HTTPClient,
+    signer: Signer,
+    exchange: Exchange,
+    sync_message: SyncMessage,
+    on_transfer: Callable[[int], None] = ignore_transfer,
 ) -> Deferred[SyncMessage | None]:
     """Send a sync message to a member, and fire with its response, or with None if it runs the original Go program.
 
@@ -150,7 +157,7 @@ def exchange_states(
         body = encode_sync_message(sync_message)
         signed = signer.request(body)
         path = "/notify" if contact.sealed else f"/notify?notifier={notifier}"
-        asked = call(client, signer.envelope, contact, path, body, signed)
+        asked = call(client, signer.envelope, contact, path, body, signed, on_transfer=on_transfer)
 
     def parse(response: CallResponse) -> SyncMessage | None:
         if response.status != 200:

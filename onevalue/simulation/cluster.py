@@ -29,7 +29,7 @@ from onevalue.node.lag import LagProbe
 from onevalue.node.service import Node
 from onevalue.node.store_service import StoreService
 from onevalue.node.world import World
-from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S
+from onevalue.replication.exchange_deadline import EXCHANGE_TIME_MAX_S
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S, had_no_effect
 from onevalue.replication.http_exchange import handle_sync_request, parse_sync_response
 from onevalue.replication.peers import Contact
@@ -239,7 +239,7 @@ class Cluster:
 
 
 def _exchange_states(
-    endpoint: Endpoint, signer: Signer, exchange: Exchange, sync_message: SyncMessage
+    endpoint: Endpoint, signer: Signer, exchange: Exchange, sync_message: SyncMessage, _on_transfer: object
 ) -> Deferred[SyncMessage | None]:
     """Implement `http_exchange.exchange_states` on the simulated network."""
     body = encode_sync_message(sync_message)

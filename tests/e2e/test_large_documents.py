@@ -126,3 +126,15 @@ async def test_a_company_survives_a_rollout_a_partition_a_new_member_and_a_resto
 
     assert program.output.split()[-5:] == ["1010", "1110", "1111", "0111", "0011"]
     assert [node.name for node in sandbox.nodes if "Traceback" in node.output] == []
+
+
+@pytest.mark.extended
+@ensure_deferred
+async def test_a_new_member_gets_the_document_over_a_slow_link(sandbox, network):
+    (sandbox.directory / "company.json").write_bytes(canonical(company()))
+    fleet = Company(sandbox, network)
+    one = await fleet.start("n1")
+    await fleet.command(one, "set", "@company.json")
+    shaping = "qdisc add dev eth0 root tbf rate 2mbit burst 16kb latency 200ms"
+    await fleet.hosts["n1"].run("tc", *shaping.split())
+    await has_everywhere(await fleet.start("n2", join=[one]), company())

@@ -204,7 +204,7 @@ class WebNode:
             journal=self.journal,
             home=DirectoryIdentity("n1", config.cluster_name),
             transport=None,  # only the gossip engine uses it
-            exchange_states=lambda exchange, message: self.exchange_states(exchange, message),  # noqa: PLW0108  # tests replace it
+            exchange_states=lambda exchange, message, _: self.exchange_states(exchange, message),  # tests replace it
             call_member=lambda contact, body, **_: self.call_member(contact.name, body),
             envelope=envelope,
             signer=Signer(envelope, random.Random(2).randbytes),

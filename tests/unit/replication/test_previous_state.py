@@ -13,7 +13,8 @@ from onevalue.document.values import VALUE_SIZE_MAX, Value
 from onevalue.gossip.settings import ReplicationSettings
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.replication import Replicator
-from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S, Broadcaster
+from onevalue.replication.broadcaster import Broadcaster
+from onevalue.replication.exchange_deadline import EXCHANGE_TIME_MAX_S
 from onevalue.replication.http_exchange import handle_sync_request
 from onevalue.replication.signing import Signer
 from onevalue.replication.sync_messages import Exchange, SyncMessage, decode_sync_message, encode_sync_message
@@ -64,7 +65,9 @@ class PreviousStateQueryTests(SynchronousTestCase):
         self.clock.advance(0)
         self.is_old = False
 
-    def exchange(self, _exchange: Exchange, sync_message: SyncMessage) -> "Deferred[SyncMessage | None]":
+    def exchange(
+        self, _exchange: Exchange, sync_message: SyncMessage, _on_transfer: object
+    ) -> "Deferred[SyncMessage | None]":
         fields = json.loads(encode_sync_message(sync_message))
         if self.is_old:
             fields.pop("before", None)
