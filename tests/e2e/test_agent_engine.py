@@ -8,6 +8,7 @@ import pytest
 from onevalue import __version__
 from onevalue.common.members import CLUSTER_TAG, KEYS_TAG, VERSION_TAG
 from tests.support.agent_sidecar import NodeWithAgent
+from tests.support.company import company
 from tests.support.harness import HTTP_PORT, Node, Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
@@ -209,3 +210,17 @@ async def test_a_missing_rpc_key_and_a_wrong_name_are_reported_clearly(sandbox: 
     right = node("a1", "--agent-auth-file", str(key))
     await right.start()
     assert (await right.engine())["connected"] is True
+
+
+@pytest.mark.extended
+@ensure_deferred
+async def test_a_large_document_and_its_changes_spread_through_agents(sandbox: Sandbox) -> None:
+    first, *others = await three(sandbox, *NO_ANTI_ENTROPY)
+    for method, change in (("PUT", company()), ("PATCH", {"shop": {"checkout": False}})):
+        response = await first.call(method, "/v1/value", json=change)
+        assert response.status == 200, response.text
+
+        async def have_it(tag: str = response.json()["tag"]) -> bool:
+            return all([(await node.value())["tag"] == tag for node in others])
+
+        await eventually(have_it, 20, f"all nodes have the {method}")

@@ -16,9 +16,11 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from onevalue.common.data_directory import sync_directory
-from onevalue.document.values import bare_text
+from onevalue.document.sharing import Incremental
+from onevalue.document.values import Value, bare_text
 from onevalue.node.value_file import (
     Fingerprint,
     InTheWayError,
@@ -69,14 +71,34 @@ class ValueDir(ValueFile):
         return {**super().status(), "left_out": left_out[:LEFT_OUT_SHOWN_MAX]}
 
 
-def files_of(state: State) -> dict[str, bytes]:
+class _Files(NamedTuple):
+    fields: Mapping[str, Value]
+    contents: Mapping[str, bytes]
+
+
+def _serialized(value: Value, before: _Files | None) -> _Files:
+    """Serialize the keys that `before` does not share."""
+    fields = value if isinstance(value, dict) else {}
+    contents = {}
+    for name, field in fields.items():
+        if before is not None and name in before.contents and before.fields[name] is field:
+            contents[name] = before.contents[name]
+        elif _NAME.fullmatch(name):
+            contents[name] = bare_text(field)
+    return _Files(fields, contents)
+
+
+_recent_files = Incremental(_serialized, kept=1)
+
+
+def files_of(state: State) -> Mapping[str, bytes]:
     """Return the content of each file, by name.
 
     Raises:
         UnfitStateError: the value is not an object. The initial value, before any write, is exempt.
     """
     if isinstance(state.value, dict):
-        return {name: bare_text(field) for name, field in state.value.items() if _NAME.fullmatch(name)}
+        return _recent_files(state.value).contents
     if state.generation == 0:  # never written: give programs an empty directory to watch
         return {}
     raise UnfitStateError("the value is not an object, so it has no keys")

@@ -46,6 +46,13 @@ class ContentTests(DirectoryTestCase):
         good = ["a", ".a", "a.b", "app.conf", "A-b_c.9", "x" * 253]
         assert list(files_of(state(1, dict.fromkeys([*bad, *good])))) == good
 
+    def test_only_a_changed_key_is_serialized_again(self) -> None:
+        shop = {"checkout": True}
+        first = files_of(state(1, {"shop": shop, "ads": {"slots": 1}}))
+        second = files_of(state(2, {"shop": shop, "ads": {"slots": 2}}))
+        assert second["shop"] is first["shop"]
+        assert second["ads"] == b'{"slots":2}'
+
     def test_a_written_value_must_be_an_object(self) -> None:
         assert files_of(state(0, 42)) == {}
         with pytest.raises(UnfitStateError) as raised:
