@@ -89,7 +89,7 @@ async def test_a_member_of_0_5_blocks_a_large_value_until_it_is_upgraded(sandbox
     assert "a release before 0.6 runs on late" in output
 
 
-@pytest.mark.long
+@pytest.mark.extended
 @ensure_deferred
 async def test_a_merge_stays_small_enough_for_a_member_of_0_5(sandbox, network):
     assert len(canonical(HUNDRED_KB)) + 2 * len(canonical(TWENTY_KB)) > SMALL_SIZE_MAX
