@@ -6,7 +6,7 @@ from base64 import b64decode
 
 from twisted.web.iweb import IRequest
 
-from onevalue.document.values import TEXT_SIZE_MAX
+from onevalue.document.values import TEXT_SIZE_MAX, require_few_items
 from onevalue.features.backup.plan import notes_on, notes_on_programs, plan_restore
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
@@ -113,7 +113,9 @@ class BackupRoutes:
 def _unpack(text: str, now: float) -> tuple[State, dict[str, float]]:
     """Return a state and the seconds left on its timers. They are compressed, since stamps can exceed a request."""
     try:
-        found = load_json(zlib.decompressobj().decompress(b64decode(text), SYNC_MESSAGE_SIZE_MAX), "state")
+        unpacked = zlib.decompressobj().decompress(b64decode(text), SYNC_MESSAGE_SIZE_MAX)
+        require_few_items(unpacked, SYNC_MESSAGE_SIZE_MAX)
+        found = load_json(unpacked, "state")
     except (ValueError, zlib.error):
         found = None
     if not isinstance(found, dict):

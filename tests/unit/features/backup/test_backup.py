@@ -3,6 +3,8 @@
 import json
 import random
 import stat
+import zlib
+from base64 import b64encode
 from hashlib import sha256
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -312,6 +314,12 @@ class RestoreTests(BackupTestCase):
         self.rebuild()
         self.ok("restore", self.file)
         assert self.value == value
+
+    @takes_long
+    def test_a_state_with_far_too_many_items_is_refused_unparsed(self):
+        packed = b64encode(zlib.compress(b"[" + b"[]," * 40 * ITEMS_MAX + b"0]")).decode()
+        response = self.node.call(ADMIN, "POST /v1/backup", {"cluster_name": "prod", "state": packed})
+        assert response.status == 413
 
     def test_the_backup_of_each_release_opens(self):
         """Each file has VALUE, an override with a day left, a valid token and a revoked one. Never regenerate them."""
