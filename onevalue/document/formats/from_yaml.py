@@ -1,13 +1,12 @@
 """Convert YAML 1.2 to JSON.
 
-ruamel.yaml parses the syntax, unless simple_yaml.py can. The value is built here from the events, because the library's
-own loader drops the spelling and position of scalars, and does not bound aliases. Unquoted scalars follow the core
-schema (YAML 1.2.2, section 10.3), so `on`, `no` and dates are strings. Merge keys (`<<`) work as in YAML 1.1.
+ruamel.yaml parses the syntax. The value is built here from its events, because the library's own loader drops the
+spelling and position of scalars, and does not bound aliases. Unquoted scalars follow the core schema (YAML 1.2.2,
+section 10.3), so `on`, `no` and dates are strings. Merge keys (`<<`) work as in YAML 1.1.
 """
 
 import re
 from collections.abc import Iterator
-from contextlib import suppress
 from itertools import count
 from typing import Any
 
@@ -30,7 +29,6 @@ from onevalue.document.formats.literals import (
     needs_quotes,
     shown,
 )
-from onevalue.document.formats.simple_yaml import NotSimpleError, simple_events
 from onevalue.document.values import ITEMS_MAX, VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_deeper
 
 ALIASED_SIZE_MAX = 2 * VALUE_SIZE_MAX
@@ -59,10 +57,8 @@ def parse_yaml(text: str) -> Value:
     """Parse a YAML document. Raise NoJsonError if it is malformed or empty, or has no exact JSON form."""
     if found := re.search(r"^%YAML ++(?!1\.2\b)", text, re.MULTILINE):
         raise located(text, found.start(), "only YAML 1.2 is supported, where yes and on are strings: remove this line")
-    with suppress(NotSimpleError):
-        return _Builder(text, simple_events(text)).document()
     try:
-        return _Builder(text, library_events(text)).document()
+        return _Builder(text).document()
     except MarkedYAMLError as error:
         raise _syntax_error(text, error) from None
     except ReaderError as error:
@@ -100,17 +96,13 @@ class _BlockScanner(Scanner):
         return breaks + more, indent, end
 
 
-def library_events(text: str) -> Iterator[Any]:
-    parser = YAML(typ="safe", pure=True)
-    parser.Reader = _TabReader
-    parser.Scanner = _BlockScanner
-    yield from parser.parse(text)
-
-
 class _Builder:
-    def __init__(self, text: str, parsed: Iterator[Any]) -> None:
+    def __init__(self, text: str) -> None:
         self._text = text
-        self._events = parsed
+        parser = YAML(typ="safe", pure=True)
+        parser.Reader = _TabReader
+        parser.Scanner = _BlockScanner
+        self._events: Iterator[Any] = parser.parse(text)
         self._anchors: dict[str, Value] = {}
         self._aliased_size = 0
         self._nodes = 0
