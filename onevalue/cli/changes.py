@@ -1,7 +1,7 @@
 """Describe a write for display: its author, message and changes, such as `.flags.checkout: true -> false`."""
 
 import difflib
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TextIO
 
 from onevalue.cli.subcommand import CELL_SHOWN_MAX, json_text, printable, utc
@@ -19,14 +19,20 @@ VALUE_SHOWN_MAX = 40
 CHANGES_SHOWN_MAX = 5  # Changes listed per write. The rest are counted.
 
 
-def change_lines(found: Iterable[Difference], others: Mapping[Path, str] | None = None) -> list[str]:
+def brief(value: Value) -> str:
+    return ellipsized(json_text(value), VALUE_SHOWN_MAX)
+
+
+def change_lines(
+    found: Iterable[Difference], others: Mapping[Path, str] | None = None, describe: Callable[[Value], str] = brief
+) -> list[str]:
     """Return a line per changed key, such as `.percent: 10 -> 25`, or just `10 -> 25` for the whole value.
 
     `others` names the author of each key that a different write changed, as in `by ann on web-1`.
     """
     lines = []
     for path, old, new in found:
-        values = " -> ".join(brief(side) for side in (old, new) if side is not ABSENT)
+        values = " -> ".join(describe(side) for side in (old, new) if side is not ABSENT)
         if old is ABSENT:
             values += " (new)"
         elif new is ABSENT:
@@ -36,10 +42,6 @@ def change_lines(found: Iterable[Difference], others: Mapping[Path, str] | None 
         lines.append(f"{printable(path_text(path))}: {values}" if path else values)
     more = len(lines) - CHANGES_SHOWN_MAX
     return lines if more <= 1 else [*lines[:CHANGES_SHOWN_MAX], f"and {more} more"]
-
-
-def brief(value: Value) -> str:
-    return ellipsized(json_text(value), VALUE_SHOWN_MAX)
 
 
 def changes_by(transition: Transition, others: Mapping[Path, str] | None = None) -> list[str]:

@@ -1,13 +1,14 @@
 """The `status` subcommand: a six-line summary of the fleet and this node, or every detail with `--all`.
 
-Piped output has both the summary and the details, because scripts search for lines in either. Fleet health comes from
-`/v1/fleet`, and the rest from `/v1/status`.
+Piped output has both the summary and the details, because scripts search for lines in either. It keeps the labels and
+the order of earlier releases, so only a terminal gets clearer ones. Fleet health comes from `/v1/fleet`, and the rest
+from `/v1/status`.
 """
 
 import argparse
 import shlex
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from shutil import get_terminal_size
 from typing import TextIO
 
@@ -30,6 +31,9 @@ FOLDED_MIN = 2  # fewer routine overrides are listed like any other
 DEPARTED_SHOWN_MAX = 5
 
 LABEL_WIDTH = 9
+NEXT_LINE = "\n" + " " * LABEL_WIDTH  # continues the text of a label
+
+NOT_EXPOSED = "no port is open to other hosts without a key or token"
 
 
 def add_status_options(parser: argparse.ArgumentParser) -> None:
@@ -37,7 +41,7 @@ def add_status_options(parser: argparse.ArgumentParser) -> None:
 Show the cluster's health, the value and its author, which hosts are in sync, and what is exposed.
 
   onevalue status                    a summary; in a pipe, the details follow
-  onevalue status --all              every detail of this node
+  onevalue status --all              the summary, the programs, and every detail of this node
   onevalue status --check            one line for cron or monitoring
 
 With --check, the exit status is 0 if healthy, 1 if this host has a problem or its node does not respond, and 6 if
@@ -56,32 +60,54 @@ def status(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     document = {**document, "health": fleet.document["health"]}
     if options.json:
         write_json({**document, "programs": fleet.document.get("programs")}, out)
+    elif options.all and out.isatty():
+        _write_all(document, fleet, out)
     elif options.all:
         out.write(_details({**document, **_program_details(fleet)}))
     elif options.check:
         out.write(f"{_health(fleet, out)}\n")
     else:
         lines = _summary(document, fleet, out)
-        out.writelines(f"{styled(name.ljust(LABEL_WIDTH), Style.FAINT, out)}{text}\n" for name, text in lines.items())
+        _write_summary(lines, out)
         if not out.isatty():
             out.write(_details({name: fact for name, fact in document.items() if name not in lines}))
     return fleet.exit if options.check else Exit.DONE
 
 
-def _details(document: Document) -> str:
+def _write_summary(lines: Mapping[str, str], out: TextIO) -> None:
+    out.writelines(f"{styled(name.ljust(LABEL_WIDTH), Style.FAINT, out)}{text}\n" for name, text in lines.items())
+
+
+def _write_all(document: Document, fleet: FleetReport, out: TextIO) -> None:
+    """Write the summary, the programs and then the node's internals, for a terminal."""
+    width = get_terminal_size().columns
+    _write_summary(_summary(document, fleet, out), out)
+    for heading, rows in (
+        ("Programs that lack the value", fleet.lacking_programs),
+        ("Applications", fleet.applications),
+    ):
+        if rows:
+            out.write(f"\n{heading}:\n")
+            out.writelines(f"    {row}\n" for row in rows)
+    internals = {name: fact for name, fact in document.items() if name != "health"}
+    out.write(f"\nDetails of {cell(document.get('name'))}:\n")
+    out.write(_details(internals, width))
+
+
+def _details(document: Document, width: int | None = None) -> str:
     shown = dict(document)
     state = shown.get("state")
     if isinstance(state, dict) and isinstance(state.get("time"), int | float):
         when = utc(state["time"])
         shown["state"] = f"{_value(state)}, tag {cell(state.get('tag'))}, by {cell(state.get('origin'))} at {when}"
-    return pairs(shown)
+    return pairs(shown, width)
 
 
 def _program_details(fleet: FleetReport) -> dict[str, object]:
     """Return the rows for the count of programs, those that lack the value, and the applications."""
-    if not fleet.programs:
+    if not fleet.program_count:
         return {}
-    rows: dict[str, object] = {"programs": [*fleet.programs.split("; "), *fleet.lacking_programs]}
+    rows: dict[str, object] = {"programs": [*fleet.program_count.split("; "), *fleet.lacking_programs]}
     if fleet.applications:
         rows["applications"] = fleet.applications
     return rows
@@ -99,11 +125,14 @@ def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, s
     ramps = _labelled("ramp", [_ramp_line(step, time.time()) for step in temporary if "ramp_percent" in step])
     is_terminal = out.isatty()  # in a pipe, the labels and the positions of lines are those that scripts know
     value_length_max = get_terminal_size().columns - LABEL_WIDTH if is_terminal else CELL_SHOWN_MAX
+    separator = NEXT_LINE if is_terminal else "; "
 
-    lines = {"health": _health(fleet, out)}
+    lines = {"health": _health(fleet, out, separator)}
     if remedies:
-        lines["fix" if is_terminal else "mend"] = remedies
+        lines["fix" if is_terminal else "mend"] = separator.join(remedies)
     lines["value"] = _value(state, value_length_max)
+    if is_terminal and "value" not in state:
+        lines["value"] += ", too long to show here. To read it: onevalue get"
     lines["changed"] = _changed(document.get("changed") or state)
     lines |= _rollout(document, fleet)
     if is_terminal:
@@ -117,11 +146,15 @@ def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, s
     if fleet.programs and is_terminal:
         lines["programs"] = fleet.programs
     lines["node"] = f"{me}, up for {span(document.get('uptime_s'))}"
-    lines["open"] = _exposure(document.get("exposure") or [])
+    exposure = document.get("exposure") or []
+    if is_terminal:
+        lines |= _labelled("security", [cell(sentence) for sentence in exposure] or [NOT_EXPOSED])
+    else:
+        lines["open"] = _exposure(exposure)
     if fleet.cluster:
         lines["cluster"] = fleet.cluster
-    if fleet.programs and not is_terminal:
-        lines["programs"] = fleet.programs
+    if fleet.program_count and not is_terminal:
+        lines["programs"] = fleet.program_count
     return lines | ramps
 
 
@@ -145,16 +178,16 @@ def _folded(overrides: Sequence[Document], now: float) -> list[str]:
     return [*lines, f"{summary}. To list them: onevalue status --all"]
 
 
-def _remedies(fleet: FleetReport) -> str:
+def _remedies(fleet: FleetReport) -> list[str]:
     # Prefer this host's remedies: if it is partitioned, for example, its view of the others is unreliable.
     first = [problem for problem in fleet.problems if problem.here and problem.remedy] or fleet.problems
-    return "; ".join(dict.fromkeys(problem.remedy for problem in first if problem.remedy))
+    return list(dict.fromkeys(problem.remedy for problem in first if problem.remedy))
 
 
-def _health(fleet: FleetReport, out: TextIO) -> str:
+def _health(fleet: FleetReport, out: TextIO, separator: str = "; ") -> str:
     if not fleet.problems:
         return styled("healthy", Style.GOOD, out)
-    why = "; ".join(problem.text for problem in fleet.problems)
+    why = separator.join(problem.text for problem in fleet.problems)
     if all(problem.waits for problem in fleet.problems):
         return styled(f"not yet healthy: {why}", Style.WARNING, out)
     return styled(f"not healthy: {why}", Style.BAD, out)
@@ -235,7 +268,7 @@ def _stale_switches(switches: Sequence[Document], now: float) -> dict[str, str]:
 
 
 def _labelled(name: str, lines: Sequence[str]) -> dict[str, str]:
-    return {name: f"\n{' ' * LABEL_WIDTH}".join(lines)} if lines else {}
+    return {name: NEXT_LINE.join(lines)} if lines else {}
 
 
 def _json_of(document: Document, name: str) -> str:
@@ -287,7 +320,7 @@ def _since(when: object) -> str:
 
 
 def _exposure(exposure: Sequence[str]) -> str:
-    """Summarize what other hosts can access without a token or a key. `--all` shows the full text."""
+    """Summarize what other hosts can access without a token or a key, on one line for a pipe."""
     short = "; ".join(cell(sentence).partition(": ")[0] for sentence in exposure)
     summary = short or "nothing to other hosts without authentication"
     if any("onevalue init" in sentence for sentence in exposure):

@@ -8,6 +8,7 @@ import json
 import math
 import re
 import sys
+import textwrap
 import time
 from argparse import ArgumentParser, ArgumentTypeError, Namespace
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -27,6 +28,7 @@ _Number = TypeVar("_Number", int, float)
 _CAPITAL_M = re.compile(r"[0-9] ?M(?![A-Za-z])")
 
 CELL_SHOWN_MAX = 80
+WRAPPED_WIDTH_MIN = 20  # for the text of a row, however narrow the terminal is
 
 
 class Exit(IntEnum):
@@ -106,9 +108,33 @@ def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     )
 
 
-def pairs(document: Mapping[str, object]) -> str:
-    """Format an object as a two-column table, with a row per field, list element and nested object."""
-    return table((), list(_rows("", document)))
+def pairs(document: Mapping[str, object], width: int | None = None) -> str:
+    """Format an object as a two-column table, with a row per field, list element and nested object.
+
+    With a `width`, a longer row continues on further lines.
+    """
+    rows = list(_rows("", document))
+    if width is None or not rows:
+        return table((), rows)
+    label_width = max(len(label) for label, _ in rows)
+    text_width = max(width - label_width - len("  "), WRAPPED_WIDTH_MIN)
+    wrapped = []
+    for label, text in rows:
+        first, *rest = _wrapped(text, text_width) or [""]
+        wrapped.append((label, first))
+        wrapped += [("", line) for line in rest]
+    return table((), wrapped)
+
+
+def _wrapped(text: str, width: int) -> list[str]:
+    """Break a cell into lines, after a comma where possible, so that a name stays with its value."""
+    lines: list[str] = []
+    for field in re.split(r"(?<=,) ", text):
+        if lines and len(f"{lines[-1]} {field}") <= width:
+            lines[-1] += f" {field}"
+        else:
+            lines += textwrap.wrap(field, width, break_on_hyphens=False)
+    return lines
 
 
 def _rows(indent: str, document: Mapping[str, object]) -> Iterator[tuple[str, str]]:

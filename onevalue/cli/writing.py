@@ -31,6 +31,7 @@ from onevalue.document.diffs import differences
 from onevalue.document.key_tags import key_tags
 from onevalue.document.paths import ABSENT, Path, patched, with_key
 from onevalue.document.values import Value, canonical, is_same
+from onevalue.flags.shapes import is_audience_flag
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.registers import leaves
 from onevalue.store.state import MESSAGE_SIZE_MAX, author_named
@@ -317,8 +318,13 @@ def _summary(written: Reading, before: Reading | None, fleet: FleetReport | None
         what = "written" if isinstance(written.value, dict) else brief(written.value)
         return f"{what}{where}\n"
     if isinstance(written.value, dict) and isinstance(before.value, dict):
-        lines = change_lines(differences(before.value, written.value))
+        lines = change_lines(differences(before.value, written.value), describe=_in_words)
         if not lines and not written.document.get("timers"):
             lines = ["no change"]
         return f"written{where}\n" + "".join(f"    {line}\n" for line in lines)
     return f"{brief(written.value)}{where} (was {brief(before.value)})\n"
+
+
+def _in_words(value: Value) -> str:
+    """Name a flag instead of showing the start of its JSON. The effects of the write say who gets it."""
+    return "a flag" if is_audience_flag(value) else brief(value)

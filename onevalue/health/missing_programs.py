@@ -20,10 +20,6 @@ _EVENTS: Final = {
     Ending.DROPPED: "{member} disconnected it for not reading",
     Ending.SILENT: "its host went silent",
 }
-_REMEDY: Final = (
-    "give it the address of a member that is up, and restart it; `onevalue status --all` lists such programs."
-    " If it is gone: "
-)
 
 
 class Missing(NamedTuple):
@@ -70,7 +66,7 @@ def problems_of(missing: Sequence[Missing], now: float, *, here: bool) -> list[P
     worst = max(alarming, key=_urgency)
     others = f"; {len(alarming) - 1} more missing" if len(alarming) > 1 else ""
     text = f"program {worst.stream.program} lacks the value, and {worst.reason(now)}{others}"
-    return [Problem(text, _REMEDY + dismiss_command(worst.stream.name), here)]
+    return [Problem(text, _remedy(worst.stream.name), here)]
 
 
 def losses_of(missing: Sequence[Missing], now: float, uptime_s: float) -> SharedLosses | None:
@@ -86,11 +82,14 @@ def reported_problems(member: str, losses: SharedLosses) -> list[Problem]:
     if not losses.alarming:
         return []
     detail = losses.unseen or "it is missing"
-    return [
-        Problem(
-            f"{member} reports a program that lacks the value: {detail}", _REMEDY + dismiss_command("NAME"), here=False
-        )
-    ]
+    return [Problem(f"{member} reports a program that lacks the value: {detail}", _remedy("NAME"), here=False)]
+
+
+def _remedy(name: str) -> str:
+    return (
+        "restart the program with the address of a node that is up; `onevalue status --all` lists such programs."
+        f" If it is gone: {dismiss_command(name)}"
+    )
 
 
 def _urgency(program: Missing) -> tuple[bool, bool, float]:

@@ -1,5 +1,6 @@
 """Run the commands of `--check` in the background, so that the programs are still judged meanwhile."""
 
+import shlex
 import subprocess
 import sys
 import time
@@ -8,7 +9,7 @@ from contextlib import suppress
 
 from onevalue.cli.exec_errors import why_failed, why_missing, why_not_started
 from onevalue.cli.program_runner import inherited
-from onevalue.cli.subcommand import UsageError
+from onevalue.cli.subcommand import UsageError, printable
 from onevalue.cli.terminal import span
 
 
@@ -30,7 +31,7 @@ class Checks:
         self._remaining: list[Sequence[str]] = []
         self._variables: Mapping[str, str] = {}
         self._process: subprocess.Popen[bytes] | None = None
-        self._name = ""
+        self._command: Sequence[str] = ()
         self._deadline_s = 0.0
 
     @property
@@ -54,10 +55,11 @@ class Checks:
             with suppress(subprocess.TimeoutExpired):
                 self._process.wait(max(0.0, min(until_s, self._deadline_s) - time.monotonic()))
             if self._process.returncode is not None:
-                self.failure = why_failed(self._name, self._process.returncode)
+                if why := why_failed(self._command[0], self._process.returncode):
+                    self._fail(why)
                 self._start_next()
             elif time.monotonic() >= self._deadline_s:
-                self.failure = f"{self._name} timed out after {span(self._time_max_s)}"
+                self._fail(f"{self._command[0]} timed out after {span(self._time_max_s)}")
                 self.stop()
             else:
                 return
@@ -73,10 +75,17 @@ class Checks:
         if self.failure or not self._remaining:
             return
         command = self._remaining.pop(0)
-        self._name = command[0]
+        self._command = command
         self._deadline_s = time.monotonic() + self._time_max_s
         environment = {**inherited(), **self._variables}
         try:
             self._process = subprocess.Popen(command, env=environment, stdout=self._stdout)  # noqa: S603  # the user names the program
         except OSError as error:
-            self.failure = why_not_started(self._name, error)
+            self._fail(why_not_started(command[0], error))
+
+    def _fail(self, why: str) -> None:
+        # `why` is stored in the history, and a pipe may lead to a CI log. Arguments can hold a password, so only a
+        # terminal gets them.
+        self.failure = why
+        if len(self._command) > 1 and sys.stderr.isatty():
+            sys.stderr.write(f"This check failed: {printable(shlex.join(self._command))}\n")

@@ -35,7 +35,9 @@ def _text(tally: Tally, gaps: Sequence[str]) -> str:
     clauses = [f"{tally.total_have} of {tally.total}{sampled} have the value"]
     if tally.behind_s >= LAG_SHOWN_MIN_S:
         clauses.append(tally.lag)
-    if tally.missing:
+    if tally.missing and not tally.missing_lack:  # otherwise "1 of 1 have the value" seems to contradict this clause
+        clauses.append(f"{tally.missing} of them may miss the next change: {_missing(tally)}")
+    elif tally.missing:
         clauses.append(_missing(tally))
     if tally.disconnected:
         clauses.append(f"{tally.disconnected} recently disconnected")

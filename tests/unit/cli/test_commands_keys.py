@@ -126,6 +126,11 @@ class SummaryTests(KeysTestCase):
         self.script = {"GET /v1/fleet": [json_response(200, fleet)]}
         assert "25, on 30 of the 31 hosts queried (was " in self.at_terminal("set", "25")[1]
 
+    def test_a_terminal_names_a_new_flag_instead_of_truncating_its_json(self) -> None:
+        self.run_("set", '{"percent": 1}')
+        out = self.at_terminal("set", '.nav={"enabled": true, "enabled_for": {"percent": 10}}')[1]
+        assert "    .nav: a flag (new)\n" in out
+
     def test_a_terminal_shows_the_name_of_the_cluster(self) -> None:
         fleet = {"cluster": "prod\x1b", "expected": 3, "asked": 3, "have": 3, "health": {"troubles": []}}
         self.script = {"GET /v1/fleet": [json_response(200, fleet)] * 2}

@@ -5,7 +5,7 @@ from twisted.internet.defer import Deferred
 from onevalue.features.rollouts.stages import begin_stage
 from onevalue.programs.exec_watchers import NO_RUN
 from onevalue.programs.registry import FROZEN_AFTER_S
-from onevalue.programs.streams import Traits
+from onevalue.programs.streams import Ending, Traits
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.stage import Stage
 from tests.support.command_in_memory import CommandTestCase
@@ -36,6 +36,23 @@ class ProgramTests(CommandTestCase):
         assert "api (selects shop): 1 replica, 0 of 1 programs have the value" in out
         assert "api on web-3 (member n1): is frozen" in out
         assert "(pid 41)" in out
+
+    def test_a_terminal_lists_the_programs_before_the_details(self):
+        out = self.at_terminal("status", "--all")[1]
+        assert out.index("not healthy") < out.index("(member n1): is frozen") < out.index("api (selects shop)")
+        assert out.index("api (selects shop)") < out.index("uptime_s")
+
+    def test_a_terminal_says_that_no_program_is_connected_and_a_pipe_keeps_the_numbers(self):
+        self.programs.disconnect("key", Ending.CLOSED)
+        assert "none is connected; 1 recently disconnected\n" in self.at_terminal("status")[1]
+        assert "\nprograms 0 of 0 have the value; 1 recently disconnected\n" in self.run_("status")[1]
+
+    def test_a_missing_program_that_has_the_value_may_miss_the_next_change(self):
+        self.programs.confirm("key", self.programs.version)
+        self.programs.disconnect("key", Ending.SILENT)
+        assert "1 of 1 have the value; 1 of them may miss the next change: api on " in self.at_terminal("status")[1]
+        self.node.put(b'{"shop": 2}')
+        assert "0 of 1 have the value; api on " in self.at_terminal("status")[1]
 
     def test_a_dismissed_program_raises_no_alarm_but_still_lacks_the_value(self):
         assert self.dismiss() == 0

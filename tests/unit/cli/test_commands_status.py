@@ -1,7 +1,10 @@
 """`onevalue status`: a six-line summary, and the full report."""
 
 import json
+import re
 import time
+from collections.abc import Sequence
+from shutil import get_terminal_size
 from typing import Any
 
 from onevalue.cli import status as status_
@@ -241,6 +244,40 @@ class StatusTests(CommandTestCase):
         assert self.lines(exposure=exposure)["open"] == short
         exposure[1] += ". `onevalue init` makes the key that closes it"
         assert self.lines(exposure=exposure)["open"] == f"{short}. To secure it: onevalue init"
+
+    def terminal_lines(self, *arguments: str, problems: Sequence[object] = (), **changed: object) -> list[str]:
+        report = FLEET | {"health": {"level": "", "troubles": problems}}
+        self.script = {
+            "GET /v1/status": [json_response(200, STATUS | changed)],
+            "GET /v1/fleet": [json_response(200, report)],
+        }
+        return re.sub(r"\x1b\[\d+m", "", self.at_terminal("status", *arguments)[1]).splitlines()
+
+    def test_a_terminal_shows_each_exposure_with_its_risk(self) -> None:
+        assert self.terminal_lines()[-1] == f"security {status_.NOT_EXPOSED}"
+        http = "HTTP on [::]:8080 is open: anyone can write"
+        gossip = "gossip is plain: anyone can join"
+        assert self.terminal_lines(exposure=[http, gossip])[-2:] == [f"security {http}", f"         {gossip}"]
+
+    def test_a_terminal_has_a_line_for_each_problem_and_remedy(self) -> None:
+        n3_is_down = N2_IS_DOWN | {"text": "n3 is down", "mend": "start n3 again"}
+        assert self.terminal_lines(problems=[N2_IS_DOWN, n3_is_down])[:4] == [
+            "health   not healthy: n2 is down",
+            "         n3 is down",
+            "fix      start n2 again",
+            "         start n3 again",
+        ]
+
+    def test_a_terminal_says_how_to_read_a_large_value(self) -> None:
+        assert self.terminal_lines(state={"value_size": 70000})[1].endswith("onevalue get")
+
+    def test_long_details_continue_on_further_lines_of_a_terminal(self) -> None:
+        counters = {f"counter_{number}": number for number in range(200)}
+        lines = self.terminal_lines("--all", spread=counters, schema="x" * 2000)
+        details = lines[lines.index("Details of n1:") :]
+        assert max(map(len, details)) <= get_terminal_size().columns
+        for name, number in counters.items():
+            assert any(f"{name} {number}" in line for line in details)
 
     def test_both_requests_go_to_the_same_node(self) -> None:
         self.script = {"GET /v1/status": [Lost("refused"), json_response(200, STATUS)]}
