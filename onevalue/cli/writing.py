@@ -12,13 +12,13 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TextIO
 
-from onevalue.cli.changes import brief, change_lines
+from onevalue.cli.changes import VALUE_SHOWN_MAX, brief, change_lines
 from onevalue.cli.conflicts import check_overwritten
 from onevalue.cli.flag_effects import report_effects
 from onevalue.cli.flag_warnings import warn_about_flags
 from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, FleetReport, fleet_of, print_problems
 from onevalue.cli.prompts import ask
-from onevalue.cli.subcommand import CommandError, printable
+from onevalue.cli.subcommand import CommandError, json_text, printable
 from onevalue.cli.terminal import write_json
 from onevalue.cli.ttl import timer_lines
 from onevalue.client.failover import Request, proposed_state
@@ -322,6 +322,8 @@ def _summary(written: Reading, before: Reading | None, fleet: FleetReport | None
         if not lines and not written.document.get("timers"):
             lines = ["no change"]
         return f"written{where}\n" + "".join(f"    {line}\n" for line in lines)
+    if isinstance(written.value, dict) and len(json_text(written.value)) > VALUE_SHOWN_MAX:
+        return f"written{where} (was {brief(before.value)})\n"
     return f"{brief(written.value)}{where} (was {brief(before.value)})\n"
 
 

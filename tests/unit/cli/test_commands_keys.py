@@ -131,6 +131,11 @@ class SummaryTests(KeysTestCase):
         out = self.at_terminal("set", '.nav={"enabled": true, "enabled_for": {"percent": 10}}')[1]
         assert "    .nav: a flag (new)\n" in out
 
+    def test_a_terminal_shows_no_truncated_json_when_flags_replace_a_plain_value(self) -> None:
+        self.node.put(b"42")
+        out = self.at_terminal("set", '{"nav": {"enabled": true, "enabled_for": {"percent": 10}}}')[1]
+        assert out.startswith("written (was 42)\n")
+
     def test_a_terminal_shows_the_name_of_the_cluster(self) -> None:
         fleet = {"cluster": "prod\x1b", "expected": 3, "asked": 3, "have": 3, "health": {"troubles": []}}
         self.script = {"GET /v1/fleet": [json_response(200, fleet)] * 2}
