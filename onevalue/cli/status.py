@@ -120,9 +120,7 @@ def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, s
         raise RemoteProtocolError("invalid response: the state is missing")
     me = f"{cell(document.get('name'))}, version {cell(document.get('version'))}"
     remedies = _remedies(fleet)
-    temporary = document.get("temporary") or []
-    overrides = [override for override in temporary if "ramp_percent" not in override]
-    ramps = _labelled("ramp", [_ramp_line(step, time.time()) for step in temporary if "ramp_percent" in step])
+    overrides, ramps = _overrides_and_ramps(document)
     is_terminal = out.isatty()  # in a pipe, the labels and the positions of lines are those that scripts know
     value_length_max = get_terminal_size().columns - LABEL_WIDTH if is_terminal else CELL_SHOWN_MAX
     separator = NEXT_LINE if is_terminal else "; "
@@ -156,6 +154,18 @@ def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, s
     if fleet.program_count and not is_terminal:
         lines["programs"] = fleet.program_count
     return lines | ramps
+
+
+def _overrides_and_ramps(document: Document) -> tuple[list[Document], dict[str, str]]:
+    """Return the overrides that people have set, and the lines for those of ramps."""
+    overrides = []
+    ramp_lines = []
+    for override in document.get("temporary") or []:
+        if "ramp_percent" in override:
+            ramp_lines.append(_ramp_line(override, time.time()))
+        else:
+            overrides.append(override)
+    return overrides, _labelled("ramp", ramp_lines)
 
 
 def _ramp_line(step: Document, now: float) -> str:
