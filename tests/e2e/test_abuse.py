@@ -196,7 +196,7 @@ BAD_REQUESTS = [
     in_json(b'PUT /v1/value\r\nContent-Length: 8\r\n\r\n"\\ud800"', 400),
     in_json(b"PUT /v1/value?ack=0\r\nContent-Length: 1\r\n\r\n7", 400),
     in_json(b"PUT /v1/value?ack=2&timeout=99\r\nContent-Length: 1\r\n\r\n7", 400),
-    in_json(b"PUT /v1/value\r\nContent-Length: 65537\r\n\r\n" + b'"%s"' % (b"x" * 65535), 413),
+    in_json(b"PUT /v1/value\r\nContent-Length: 1048577\r\n\r\n" + b'"%s"' % (b"x" * 1048575), 413),
     in_json(b"PUT /v1/value\r\nContent-Length: 19\r\n\r\n9223372036854775808", 400),
     in_json(b"PUT /v1/value\r\nContent-Length: 0\r\n\r\n", 400),
     in_json(b"PUT /v1/value\r\nContent-Length: 2\r\n\r\n\xff\xfe", 400),
