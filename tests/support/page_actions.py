@@ -98,7 +98,7 @@ async def shop(sandbox: Sandbox, hosts: int = 1, schema: Any = SCHEMA, options: 
         if hosts > 1
         else [await sandbox.node("n1", options=options).start()]
     )
-    assert (await nodes[0].call("PUT", "/v1/value?author=ci&message=PR-1", json=SHOP)).status == 200
+    assert (await nodes[0].call("PUT", "/v1/value?author=ci&message=PR-1&ack=all", json=SHOP)).status == 200
     return nodes
 
 

@@ -52,7 +52,7 @@ export class HistoryView {
 
   row(state, now) {
     const change = { tag: state.tag, time: state.time, paths: state.differences.map(({ path }) => path) };
-    const describe = () => [...changes(state, this.stories.get(state.tag)), about(state)];
+    const describe = () => [...changes(state, this.stories.get(state.tag), listedLine), about(state)];
     const undo = undoButton(change, now, () => this.undo(change, describe()));
     const what = element("div", {}, ...describe());
     return element("li", { "data-tag": state.tag }, time(state.time, now), what, undo);
@@ -102,10 +102,23 @@ export function changeLine({ path, old, new: now, by, note }, named = path !== "
   return line;
 }
 
+/** Like `changeLine`, but say in words that an object was added, removed or replaced. Its JSON would be truncated. */
+function listedLine(change) {
+  const { path, old, new: next, by, note } = change;
+  if (note !== undefined || ![old, next].some((json) => json?.startsWith("{"))) return changeLine(change);
+  let what = "replaced";
+  if (old === undefined) what = path === "." ? "written" : "added";
+  if (next === undefined) what = "removed";
+  const line = element("p", { class: "story" }, keyLink(path), `: ${what}`);
+  if (by !== undefined) line.append(element("span", { class: "muted small", text: ` by ${by}` }));
+  return line;
+}
+
 /** One line for the rollout step, one per flag in the `story`, and one per other key with its old and new JSON. */
-export function changes({ differences, differences_count: count, rollout }, story = untold(differences)) {
+export function changes(change, story = untold(change.differences), lineOf = changeLine) {
+  const { differences, differences_count: count, rollout } = change;
   const others = differences.filter((_, at) => story.others.includes(at));
-  const lines = [...story.lines.map((line) => storyLine(line)), ...others.map((other) => changeLine(other))];
+  const lines = [...story.lines.map((line) => storyLine(line)), ...others.map((other) => lineOf(other))];
   const more = count - differences.length;
   if (more > 0) lines.push(element("p", { class: "muted small", text: `and ${more} more` }));
   const step = rollout === "taken back" ? "rolled back" : rollout; // programs may depend on the node's words
