@@ -46,6 +46,9 @@ from onevalue.programs.progress import STUCK_AFTER_S, Progress
 from onevalue.store.state import State
 from onevalue.store.transition import Transition
 
+SIGNAL_CHECK_INTERVAL_S = 0.5
+"""A signal does not interrupt a wait if it arrives just before, or at another thread. Its handler runs afterwards."""
+
 REPORT_PAUSE_S = 1.0
 
 
@@ -273,7 +276,7 @@ class Latest:
 
     def take(self) -> Reading | None:
         """Wait for a state and return it, or None after `end`."""
-        error = self._wakeups.get()
+        error = self._next_wakeup()
         if error is not None:
             raise error
         if self._ended:
@@ -282,6 +285,11 @@ class Latest:
             reading = self._waiting
             self._waiting = None
         return reading
+
+    def _next_wakeup(self) -> BaseException | None:
+        while True:
+            with suppress(queue.Empty):
+                return self._wakeups.get(timeout=SIGNAL_CHECK_INTERVAL_S)
 
 
 class Reports:

@@ -5,6 +5,7 @@ import os
 import random
 import signal
 import sys
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http.client import IncompleteRead
@@ -302,3 +303,25 @@ class RunnerTests(SynchronousTestCase):
     def test_secrets_and_old_states_are_not_passed_on(self) -> None:
         self.patch(os, "environ", {"ONEVALUE_TOKEN": "secret", "ONEVALUE_VALUE": "1", "ONEVALUE_URL": "u", "A": "b"})
         assert inherited() == {"ONEVALUE_URL": "u", "A": "b"}
+
+
+class SignalTests(SynchronousTestCase):
+    def test_a_signal_that_does_not_interrupt_the_wait_still_ends_it(self) -> None:
+        """The kernel may give a signal to any thread, but Python runs the handler only when the main one wakes."""
+        latest = Latest()
+        has_ended = threading.Event()
+        rescued = []
+
+        def signal_this_thread() -> None:
+            signal.pthread_kill(threading.get_ident(), signal.SIGUSR1)
+            if not has_ended.wait(10):
+                rescued.append(True)
+                latest.end()
+
+        with handling({signal.SIGUSR1: lambda *_: latest.end()}):
+            thread = threading.Timer(0.1, signal_this_thread)  # any earlier, and the test would pass without a wait
+            thread.start()
+            assert latest.take() is None
+            has_ended.set()
+            thread.join()
+        assert not rescued
