@@ -274,11 +274,11 @@ SINGLE_FAILURES = (
         ),
     ),
     Scenario(
-        "failure", "a member is killed", (*failover(do.Stop(("n1",), SIGKILL)), count.AllCounted(), do.Start(("n1",)))
+        "failure", "a node is killed", (*failover(do.Stop(("n1",), SIGKILL)), count.AllCounted(), do.Start(("n1",)))
     ),
     Scenario(
         "failure",
-        "a member is frozen",
+        "a node is frozen",
         (
             *failover(do.Freeze("n1"), deadlines_s=FROZEN_PEER_S),
             do.Thaw("n1"),
@@ -286,7 +286,7 @@ SINGLE_FAILURES = (
             do.Idle(3.5 * EXEC_HEARTBEAT_S),
         ),
     ),
-    Scenario("failure", "a member loses power", failover(do.LosePower("n1"), idle_s=IDLE_S, deadlines_s=SILENT_PEER_S)),
+    Scenario("failure", "a node loses power", failover(do.LosePower("n1"), idle_s=IDLE_S, deadlines_s=SILENT_PEER_S)),
 )
 
 WRITES_ARE_LOST = count.AllCounted(alarm="keeps newer values of")
@@ -294,7 +294,7 @@ WRITES_ARE_LOST = count.AllCounted(alarm="keeps newer values of")
 DIVERGED_MEMBERS = (
     Scenario(
         "failure",
-        "a member is partitioned, and returns",
+        "a node is partitioned, and returns",
         (
             *switch_off(CHECKOUT),
             do.InSync(),
@@ -311,7 +311,7 @@ DIVERGED_MEMBERS = (
     ),
     Scenario(
         "failure",
-        "failover, with one member partitioned",
+        "failover, with one node partitioned",
         (
             do.Partition("n2"),
             do.NoticesIsolation("n2"),
@@ -335,7 +335,7 @@ DIVERGED_MEMBERS = (
     ),
     Scenario(
         "failure",
-        "failover, when only a partitioned member is reachable",
+        "failover, when only a partitioned node is reachable",
         (
             do.Partition("n2"),
             do.NoticesIsolation("n2"),
@@ -368,7 +368,7 @@ DIVERGED_MEMBERS = (
     ),
     Scenario(
         "failure",
-        "a member dies with ten writes",
+        "a node dies with ten writes",
         (
             do.Partition("n1"),
             *price_changes(9),
@@ -430,7 +430,7 @@ DIVERGED_MEMBERS = (
 )
 
 UNREACHABLE_MEMBER = Scenario(
-    "failure", "programs cannot reach their member", failover(do.BlockPrograms("n1")), is_slow=True
+    "failure", "programs cannot reach their node", failover(do.BlockPrograms("n1")), is_slow=True
 )
 SILENT_HOSTS = Scenario(
     "failure",
@@ -463,7 +463,7 @@ def replace_member(member):
 OPERATION = (
     Scenario(
         "operation",
-        "programs and members are replaced",
+        "programs and nodes are replaced",
         (
             do.SendTo(ALL_MEMBERS),
             count.Launch(WORKERS * 2, "workers"),
@@ -590,7 +590,7 @@ def loyalty(*, of_outsider):
 
 WHOLE_COMPANY = Scenario(
     "capacity",
-    "4,000 flags: a rollout, a partition, a new member and a restore",
+    "4,000 flags: a rollout, a partition, a new node and a restore",
     (
         company.ApplyCompany(),
         *switch_off(BANNER),

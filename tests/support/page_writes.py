@@ -18,7 +18,7 @@ _WHOLE_WRITE = re.compile(
     )
 )
 _ANY_WRITE = re.compile(r"onevalue (set|flag|apply|undo|restore|rollout|dismiss)\b|-X PATCH|\.patch\(")
-_WARNING = re.compile(r"\*\*[^*]*\bwhole\s+value\b[^*]*\*\*")
+_WARNING = re.compile(r"\*\*[^*]*\bwhole\s+document\b[^*]*\*\*")
 
 
 def whole_writes(code: str) -> list[str]:
@@ -32,5 +32,5 @@ def writes(code: str) -> bool:
 
 
 def warns(introduction: str) -> bool:
-    """Return whether a paragraph says in bold that the whole value is replaced, and what happens to the keys."""
+    """Return whether a paragraph says in bold that the whole document is replaced, and what happens to the keys."""
     return bool(_WARNING.search(introduction) and re.search(r"\bkeys?\b", introduction))

@@ -62,7 +62,7 @@ class RecognitionTests(SynchronousTestCase):
         assert whole_writes(OTHER_COMMANDS) == []
 
     def test_a_warning_counts_only_at_the_start_of_the_same_section(self):
-        warning = "**It replaces the whole value**, and all keys."
+        warning = "**It replaces the whole document**, and all keys."
         paragraphs = ["# A", warning, "    one", "text", "    two"]
         paragraphs += ["## B", "    three"]
         paragraphs += ["## C", "text", warning, "    four"]
@@ -87,7 +87,7 @@ class ExampleTests(SynchronousTestCase):
             for paragraph in re.split(r"\n\n|\n(?=[-|] )", prose_of(text_of(page))):
                 text = " ".join(paragraph.split())
                 commands = "\n".join(re.findall(r"`(onevalue[ .][^`]+|curl [^`]+)`", text))
-                if "whole value" not in text:
+                if "whole document" not in text:
                     silent += [(page, command) for command in whole_writes(commands)]
         assert silent == []
 
