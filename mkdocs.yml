@@ -29,6 +29,7 @@ nav:
       - docs/git.md
       - docs/rollouts.md
       - docs/ramps.md
+      - docs/schemas.md
       - Programs:
           - docs/python-client.md
           - docs/providers.md
@@ -46,6 +47,9 @@ nav:
           - docs/recipes/opentelemetry.md
       - Reference:
           - docs/flag-reference.md
+          - docs/rollout-reference.md
+          - docs/apply-reference.md
+          - docs/python-reference.md
           - docs/command.md
           - docs/http.md
           - docs/promises.md
@@ -64,6 +68,7 @@ nav:
           - docs/operating.md
           - docs/monitoring.md
           - docs/receipts.md
+          - docs/receipt-reference.md
           - docs/undo-and-reset.md
           - docs/backup.md
           - docs/drills.md
@@ -72,6 +77,7 @@ nav:
           - docs/keys.md
           - docs/access.md
           - docs/tokens.md
+          - docs/token-reference.md
           - SECURITY.md
       - Upgrades:
           - docs/upgrading.md

@@ -265,7 +265,7 @@ class NodeConfig:
     )
     schema: SchemaFile | None = option(
         "--schema FILE: a JSON Schema that values written by clients must match"
-        " ([rollouts.md](rollouts.md#schema-validation)). Reloaded on SIGHUP",
+        " ([schemas.md](schemas.md)). Reloaded on SIGHUP",
         schema_file,
         None,
         words="none: clients may write any value",

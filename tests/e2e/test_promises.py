@@ -13,7 +13,7 @@ from tests.support.waiting import ensure_deferred, eventually
 TABLES = ("members", "history", "keys list", "query onevalue --ack", "set 7", "get")
 """Commands whose output in a pipe has columns."""
 
-PYTHON_PAGE = promises.ROOT / "docs" / "python-client.md"
+PYTHON_PAGES = [promises.ROOT / "docs" / name for name in ("python-client.md", "python-reference.md")]
 
 
 @ensure_deferred
@@ -27,7 +27,7 @@ async def test_all_promised_interfaces_exist_and_new_ones_are_recorded(sandbox: 
         *promises.options(),
         *promises.variables(),
         *promises.protocols(),
-        *promises.python(PYTHON_PAGE.read_text(encoding="utf-8")),
+        *promises.python("".join(page.read_text(encoding="utf-8") for page in PYTHON_PAGES)),
         *promises.metrics(full_node().get("/metrics").body.decode()),
     }
     for each in (node, voter):
