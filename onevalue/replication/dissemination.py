@@ -7,6 +7,7 @@ from onevalue.common.members import EVENT_NAME, Member, UserEvent
 from onevalue.common.types import Generation, Rng
 from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.admission import refuse_pushed
+from onevalue.replication.catching_up import CatchUp
 from onevalue.replication.cluster_name import ClusterName
 from onevalue.replication.delta_bases import KnownBases
 from onevalue.replication.fetching import Fetcher
@@ -65,6 +66,7 @@ class Dissemination:
         self.fetching = Fetcher(rng)
         self.outgoing = OutgoingRumour(name, settings, rng, self._bases, cluster)
         self.patches = IncomingPatches(store, self._bases)
+        self.catch_up = CatchUp(self._bases)
 
     def is_present(self, name: str) -> bool:
         """Return whether a member is alive or leaving."""

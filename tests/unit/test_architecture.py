@@ -56,6 +56,7 @@ PURE = (
     *(f"replication.{name}" for name in ("core", "pending_exchanges", "admission", "bootstrap", "peers", "rumours")),
     *(f"replication.{name}" for name in ("delta_bases", "fetching", "acknowledgements", "original_program")),
     *(f"replication.{name}" for name in ("sync_messages", "signing", "digest_comparison", "patches", "cluster_name")),
+    "replication.catching_up",
     "replication.dissemination",
     "replication.unrelated",
     *(f"health.{name}" for name in ("node_status", "hosts", "checks", "missing_programs", "applications")),
