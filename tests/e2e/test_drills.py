@@ -29,8 +29,6 @@ SOAK = (
     "4",
     "--minutes",
     "0.3",
-    "--timing",
-    "default",
     "--seed",
     "1",
 )

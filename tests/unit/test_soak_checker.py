@@ -5,12 +5,24 @@ from dataclasses import replace
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.health.program_count import SAMPLED
-from tests.drills.soak.checker import Fate, fates, violations
-from tests.drills.soak.evidence import Evidence, Fault, FaultKind, Outcome, Program, Read, Receipt, Write
+from tests.drills.soak.checker import FAILED_RELEASES_MAX, Fate, fates, violations
+from tests.drills.soak.document import FIRST_STEP, RELEASED
+from tests.drills.soak.evidence import (
+    Evidence,
+    Fault,
+    FaultKind,
+    Outcome,
+    Program,
+    Read,
+    Receipt,
+    Release,
+    ReleaseKind,
+    Write,
+)
 from tests.drills.soak.report import spread_s
 
 LIMIT = "shop.limit_030"
-SWITCH = "shop.switch_000"
+SWITCH = "shop.nav.enabled"
 ALL_HAVE = {"connected": 2, "have": 2, "missing": 0, "incomplete": []}
 
 
@@ -210,7 +222,58 @@ class ReceiptTests(SoakCase):
         assert self.found() == ["false receipt"]
 
 
+class ReleaseTests(SoakCase):
+    def release(self, kind, status, final, *, is_bad=False):
+        key = f"release.key_{len(self.evidence.releases)}"
+        self.evidence.releases.append(Release(kind, key, is_bad, "n1", status))
+        self.evidence.final_releases[key] = final
+        return key
+
+    def test_a_good_release_finishes_or_is_rolled_back(self):
+        self.release(ReleaseKind.ROLLOUT, 0, RELEASED)
+        self.release(ReleaseKind.RAMP, 1, 0)
+        assert self.found() == []
+
+    def test_the_key_must_agree_with_the_exit_status(self):
+        self.release(ReleaseKind.ROLLOUT, 0, 0)
+        self.release(ReleaseKind.RAMP, 1, FIRST_STEP)
+        assert self.found() == ["wrong ending", "wrong ending"]
+
+    def test_a_bad_release_must_not_finish(self):
+        self.release(ReleaseKind.RAMP, 0, RELEASED, is_bad=True)
+        assert self.found() == ["wrong status"]
+
+    def test_no_other_write_may_end_a_release(self):
+        self.release(ReleaseKind.ROLLOUT, 3, 0)
+        assert self.found() == ["wrong status"]
+
+    def test_only_the_canary_may_read_a_bad_rollout(self):
+        key = self.release(ReleaseKind.ROLLOUT, 1, 0, is_bad=True)
+        self.local.highest[key] = RELEASED
+        assert self.found() == []
+        self.remote.highest[key] = RELEASED
+        assert self.found() == ["escaped value"]
+
+    def test_a_bad_ramp_must_not_get_beyond_its_first_step(self):
+        key = self.release(ReleaseKind.RAMP, 1, 0, is_bad=True)
+        self.remote.highest[key] = FIRST_STEP
+        assert self.found() == []
+        self.remote.highest[key] = 50
+        assert self.found() == ["escaped value"]
+
+    def test_some_good_releases_must_finish(self):
+        for _ in range(FAILED_RELEASES_MAX + 1):
+            self.release(ReleaseKind.ROLLOUT, 1, 0)
+        assert self.found() == ["no progress"]
+        self.release(ReleaseKind.ROLLOUT, 0, RELEASED)
+        assert self.found() == []
+
+
 class EndingTests(SoakCase):
+    def test_the_other_keys_must_be_intact(self):
+        self.evidence.damaged = ["n2"]
+        assert self.found() == ["damaged document"]
+
     def test_nodes_must_agree(self):
         self.evidence.final["n3"] = {LIMIT: 0, SWITCH: False}
         assert self.found() == ["no convergence"]

@@ -1,5 +1,5 @@
 """The soak drill: a large cluster of real nodes under steady writes and repeated faults (docs/drills.md).
 
-`run` drives the `cluster`, its `programs`, the `teams` and the `faults`, which record `evidence`. The `checker` and the
-`report` read only that evidence.
+`run` drives the `cluster`, its `programs`, the `teams`, the `releases` and the `faults`, which record `evidence`.
+The `checker` and the `report` read only that evidence.
 """

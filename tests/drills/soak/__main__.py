@@ -15,7 +15,6 @@ from tests.drills.soak import checker, prediction, report
 from tests.drills.soak.evidence import Evidence
 from tests.drills.soak.router import HOSTS_MAX
 from tests.drills.soak.run import soak
-from tests.drills.soak.timing import TIMINGS
 from tests.drills.waiting import DrillError
 
 NODES_MIN = 4  # two on each side of a partition
@@ -59,12 +58,11 @@ def main():
 
 def _run(options, directory):
     duration_s = 60 * options.minutes
-    timing = TIMINGS[options.timing]
     say("simulating the cluster")
-    predicted = prediction.predict(options.nodes, timing, duration_s, options.seed)  # first, while the cores are free
+    predicted = prediction.predict(options.nodes, duration_s, options.seed)  # first, while the cores are free
     evidence = Evidence(options.nodes)
     try:
-        measurements = soak(evidence, timing, duration_s, options.seed, directory, say)
+        measurements = soak(evidence, duration_s, options.seed, directory, say)
     except DrillError as error:
         return [*evidence.failures, f"the drill could not continue: {error}"]
     finally:
@@ -78,11 +76,8 @@ def _parse_arguments():
         prog="python -m tests.drills.soak",
         description="Run a cluster under steady writes and faults, in network namespaces of its own. Needs root.",
     )
-    parser.add_argument("--nodes", type=int, default=100, help="the size of the cluster (default: 100)")
+    parser.add_argument("--nodes", type=int, default=40, help="the size of the cluster (default: 40)")
     parser.add_argument("--minutes", type=float, default=30, help="how long writes and faults last (default: 30)")
-    parser.add_argument(
-        "--timing", choices=TIMINGS, default="slow", help="of gossip; `default` needs more cores (default: slow)"
-    )
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6), help="for keys and faults")
     options = parser.parse_args()
     if not NODES_MIN <= options.nodes <= NODES_MAX:

@@ -9,9 +9,11 @@ from enum import Enum
 
 from onevalue.health.fleet import ALL_POLLED_MAX
 from onevalue.health.program_count import SAMPLED, SHARING_MEMBERS_MAX
-from tests.drills.soak.evidence import FaultKind, Outcome
+from tests.drills.soak.document import FIRST_STEP, RELEASED
+from tests.drills.soak.evidence import FaultKind, Outcome, ReleaseKind
 
 RETURN_TIME_MAX_S = 15.0  # after a fault has ended, a program may take this long to connect again
+FAILED_RELEASES_MAX = 5  # faults may stop good releases, but not all of more than these
 
 
 class Fate(Enum):
@@ -30,6 +32,7 @@ def violations(evidence):
         *_final_value_violations(evidence),
         *_read_violations(evidence),
         *_receipt_violations(evidence),
+        *_release_violations(evidence),
         *ending_violations(evidence),
     ]
 
@@ -168,12 +171,49 @@ def _may_be_disconnected(program, at_s, evidence):
     return False
 
 
+# Rollouts and ramps ---------------------------------------------------------------------------------------------------
+
+
+def _release_violations(evidence):
+    for release in evidence.releases:
+        name = f"the {release.kind.value} of {release.key}"
+        allowed = {1} if release.is_bad else {0, 1}
+        if release.status not in allowed:
+            yield f"wrong status: {name} exited with {release.status}"
+        final = evidence.final_releases.get(release.key)
+        expected = RELEASED if release.status == 0 else 0
+        if final != expected:
+            yield f"wrong ending: {name} exited with {release.status}, but the key is {final} in the end"
+        for program in evidence.programs:
+            highest = program.highest.get(release.key, 0)
+            if release.is_bad and highest > _first_stage_value(release, program):
+                yield f"escaped value: {name} failed in its first stage, but {program.name} read {highest}"
+    for kind in ReleaseKind:
+        statuses = [release.status for release in evidence.releases if release.kind is kind and not release.is_bad]
+        if len(statuses) > FAILED_RELEASES_MAX and 0 not in statuses:
+            yield f"no progress: none of {len(statuses)} good {kind.value}s has finished"
+
+
+def _first_stage_value(release, program):
+    """Return the highest value that the program may read in the first stage."""
+    if release.kind is ReleaseKind.RAMP:
+        return FIRST_STEP
+    if release.canary in program.nodes:
+        return RELEASED
+    return 0
+
+
+# The end --------------------------------------------------------------------------------------------------------------
+
+
 def ending_violations(evidence):
     """Yield what is wrong with the programs and their count, once the cluster should be at rest."""
     for program in evidence.programs:
         if program.final != evidence.final_keys:
             keys = sorted({key for key, _ in program.final.items() ^ evidence.final_keys.items()})
             yield f"stale program: {program.name} lacks the final value of {', '.join(keys[:5])}"
+    if evidence.damaged:
+        yield f"damaged document: other keys differ from the expected ones on {', '.join(evidence.damaged)}"
     if not _is_final_count_right(evidence):
         yield f"wrong count: {len(evidence.programs)} programs are running, but the count is {evidence.final_count}"
     for alarm in evidence.final_alarms:

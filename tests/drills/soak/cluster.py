@@ -50,12 +50,12 @@ class Member:
 class Cluster:
     """The first member is never restarted, so that a leak shows in its memory."""
 
-    def __init__(self, hosts, timing, directory, failures):
+    def __init__(self, hosts, directory, failures):
         self.members = []
         self._failures = failures
         self._closed = Event()
         self._spawning = Lock()
-        options = (*OPTIONS, *timing.options(), "--cluster-size", str(len(hosts)))
+        options = (*OPTIONS, "--cluster-size", str(len(hosts)))
         for number, host in enumerate(hosts, 1):
             node = Node(f"n{number:03}", host.address, directory, options=options, place=host.namespace.inside)
             self.members.append(Member(node, host))

@@ -6,7 +6,7 @@ from contextlib import suppress
 from http.client import HTTPException
 
 from tests.drills.soak.checker import Fate, ending_violations, fates
-from tests.drills.soak.document import flattened, nested
+from tests.drills.soak.document import initial_document, nested, release_keys, values_of, with_keys
 from tests.drills.soak.evidence import Outcome, Write
 
 SETTLE_TIME_MAX_S = 180.0  # a member needs about a minute to notice that a program's host went silent
@@ -24,7 +24,7 @@ def record_ending(cluster, watchers, evidence):
         _call(first, "/v1/dismiss", "POST", {})
     except (OSError, HTTPException) as error:
         evidence.failures.append(f"{first.name} failed in the end: {error}")
-    _poll(lambda: _record_programs(first, watchers, evidence))
+    _poll(lambda: _record_programs(cluster, watchers, evidence))
 
 
 def _poll(is_settled):
@@ -40,7 +40,7 @@ def _record_nodes(cluster, evidence):
     tags = set()
     for member in cluster.up():
         state = _call(member.node, "/v1/value")
-        evidence.final[member.name] = flattened(state["value"])
+        evidence.final[member.name] = values_of(evidence.initial, state["value"])
         tags.add(state["tag"])
     return len(tags) == 1
 
@@ -54,13 +54,26 @@ def _rewrite_lost_keys(member, evidence):
         _call(member.node, "/v1/value", "PATCH", nested({key: value}))
 
 
-def _record_programs(node, watchers, evidence):
+def _record_programs(cluster, watchers, evidence):
+    node = cluster.members[0].node
     fleet = _call(node, "/v1/fleet?programs=true&within=3")
     evidence.final_count = fleet["programs"]
     evidence.final_alarms = [json.dumps(problem) for problem in fleet["health"]["troubles"]]
     for watcher in watchers:
         watcher.program.final = watcher.keys()
+    _record_documents(cluster, watchers, evidence)
     return not any(ending_violations(evidence))
+
+
+def _record_documents(cluster, watchers, evidence):
+    documents = {member.name: _call(member.node, "/v1/value")["value"] for member in cluster.up()}
+    evidence.final_releases = values_of(release_keys(), documents[cluster.members[0].name])
+    for watcher in watchers:
+        documents[watcher.program.name] = watcher.document
+    tried = [release.key for release in evidence.releases]
+    released = {key: value for key, value in evidence.final_releases.items() if key in tried}
+    expected = with_keys(initial_document(), evidence.final_keys | released)
+    evidence.damaged = [name for name, document in documents.items() if document != expected]
 
 
 def _call(node, path, method="GET", body=None):

@@ -20,6 +20,22 @@ class FaultKind(Enum):
     PARTITION = "partitions"
 
 
+class ReleaseKind(Enum):
+    ROLLOUT = "rollout"
+    RAMP = "ramp"
+
+
+@dataclass(frozen=True, slots=True)
+class Release:
+    """One command and its exit status. A bad release's check always fails. `canary` is a rollout's first node."""
+
+    kind: ReleaseKind
+    key: str
+    is_bad: bool
+    canary: str | None
+    status: int
+
+
 @dataclass(frozen=True, slots=True)
 class Write:
     """One request to set one key. `run` counts the starts of `node`."""
@@ -63,12 +79,17 @@ class Read:
 
 @dataclass(slots=True)
 class Program:
-    """A watch, and the nodes that it may connect to. A program that is not remote runs on its only node's host."""
+    """A watch, and the nodes that it may connect to. A program that is not remote runs on its only node's host.
+
+    Attributes:
+        highest: for the key of each release, the highest value that the program has ever read.
+    """
 
     name: str
     nodes: frozenset[str]
     is_remote: bool = False
     reads: list[Read] = field(default_factory=list)
+    highest: dict[str, int] = field(default_factory=dict)
     final: dict = field(default_factory=dict)
 
 
@@ -97,6 +118,8 @@ class Evidence:
         conflicts: the key and the overwritten value of each conflict that a node reported.
         possible_losses: when each tag in `possibly_lost` was first seen.
         final: the keys of each node, after the last fault.
+        final_releases: the key of each release, at the first node.
+        damaged: the nodes and programs whose whole document in the end is not what those keys predict.
         final_count: `programs` of `/v1/fleet` in the end.
         final_alarms: the problems for which `onevalue status --check` would fail in the end.
         failures: nodes that crashed, hung or logged an internal error, and errors of the drill's own threads.
@@ -106,12 +129,15 @@ class Evidence:
     initial: dict = field(default_factory=dict)
     writes: list[Write] = field(default_factory=list)
     repairs: list[Write] = field(default_factory=list)
+    releases: list[Release] = field(default_factory=list)
     faults: list[Fault] = field(default_factory=list)
     programs: list[Program] = field(default_factory=list)
     receipts: list[Receipt] = field(default_factory=list)
     conflicts: set[tuple] = field(default_factory=set)
     possible_losses: dict[str, float] = field(default_factory=dict)
     final: dict[str, dict] = field(default_factory=dict)
+    final_releases: dict[str, int] = field(default_factory=dict)
+    damaged: list[str] = field(default_factory=list)
     final_count: dict | None = None
     final_alarms: list[str] = field(default_factory=list)
     failures: list[str] = field(default_factory=list)

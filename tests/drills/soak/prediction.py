@@ -6,7 +6,7 @@ from random import Random
 
 from onevalue.simulation.cluster import Cluster, Settings, known_to_all
 from onevalue.simulation.network import LATENCIES, Link
-from tests.drills.soak.document import TEAMS, initial_keys, is_switch, nested
+from tests.drills.soak.document import TEAMS, initial_document, initial_keys, is_switch, with_keys
 from tests.drills.soak.teams import WRITES_PER_S
 
 DURATION_MAX_S = 60.0
@@ -21,13 +21,13 @@ class Prediction:
     bytes_per_node_s: float
 
 
-def predict(node_count, timing, duration_s, seed):
-    settings = Settings(swim=timing.swim_settings(), with_journal=False)
+def predict(node_count, duration_s, seed):
+    settings = Settings(with_journal=False)
     cluster = Cluster(seed, node_count, Link(LATENCIES["lan"]), settings)
     clock = cluster.clock
     rng = Random(seed)
-    keys = initial_keys()
-    key = next(key for key in keys if not is_switch(key) and key.startswith(TEAMS[0]))
+    document = initial_document()
+    key = next(key for key in initial_keys() if not is_switch(key) and key.startswith(TEAMS[0]))
     field = key.partition(".")[2]
     written_s = {}
     arrived_s = {}
@@ -42,7 +42,9 @@ def predict(node_count, timing, duration_s, seed):
     for host in cluster.hosts:
         cluster.start(host, known=known)
     clock.run_until(1.0)
-    cluster.nodes[0].parts.writer.write(nested(keys))
+    writer = cluster.nodes[0].parts.writer
+    writer.capacity.older_members = tuple  # simulated nodes advertise no release
+    writer.write(document)
     clock.run_until(WARM_UP_S)
     for node in cluster.nodes:
         node.parts.store.observe(partial(note_arrival, node))
@@ -51,7 +53,7 @@ def predict(node_count, timing, duration_s, seed):
     write_count = round(min(duration_s, DURATION_MAX_S) * WRITES_PER_S)
     for number in range(1, write_count + 1):
         written_s[number] = clock.now
-        rng.choice(cluster.nodes).parts.writer.write(nested({**keys, key: number}))
+        rng.choice(cluster.nodes).parts.writer.write(with_keys(document, {key: number}))
         clock.run_until(clock.now + 1 / WRITES_PER_S)
     spread_s = [at_s - written_s[number] for (_, number), at_s in arrived_s.items() if number in written_s]
     return Prediction(spread_s, (bytes_sent() - before) / (clock.now - WARM_UP_S) / node_count)

@@ -8,7 +8,7 @@ import time
 
 import onevalue
 from tests.drills.http_client import HTTP_PORT
-from tests.drills.soak.document import flattened
+from tests.drills.soak.document import release_keys, values_of
 from tests.drills.soak.evidence import Program, Read
 from tests.drills.waiting import until
 
@@ -24,6 +24,7 @@ class Watcher:
 
     def __init__(self, program, host, addresses, initial):
         self.program = program
+        self._initial = initial
         self._keys = initial
         with host.namespace.inside():
             nodes = onevalue.Nodes([f"{address}:{HTTP_PORT}" for address in addresses])
@@ -31,19 +32,27 @@ class Watcher:
             until(self.keys, CONNECT_TIME_MAX_S, f"{program.name} has the document")
             self._watch.observe(self._record)
 
+    @property
+    def document(self):
+        """What the program reads at this moment. Its observer may be behind."""
+        return self._watch.value
+
     def keys(self):
-        """Return what the program reads at this moment. Its observer may be behind."""
-        return flattened(self._watch.value)
+        return values_of(self._initial, self.document)
 
     def stop(self):
         self._watch.stop()
 
     def _record(self, reading):
         now_s = time.monotonic()
-        keys = flattened(reading.value)
+        keys = values_of(self._initial, reading.value)
         for key in {key for key, _ in keys.items() ^ self._keys.items()}:
             self.program.reads.append(Read(key, keys.get(key), now_s))
         self._keys = keys
+        highest = self.program.highest
+        for key, value in values_of(release_keys(), reading.value).items():
+            if value > highest.get(key, 0):
+                highest[key] = value
 
 
 def start_watchers(members, remote_host, initial, rng, cleanup):

@@ -8,7 +8,7 @@ from statistics import median
 from onevalue.store.crdt.causal import WRITERS_MAX
 from tests.drills.soak.checker import Fate, fates
 from tests.drills.soak.document import is_switch
-from tests.drills.soak.evidence import FaultKind, Outcome
+from tests.drills.soak.evidence import FaultKind, Outcome, ReleaseKind
 
 CALM_MARGIN_S = 3.0  # a write is calm if no fault is this close to it
 
@@ -65,12 +65,22 @@ def _workload(evidence, measured):
         *((kind.value, faults[kind]) for kind in FaultKind),
         *((f"writes: {outcome.value}", outcomes[outcome]) for outcome in Outcome),
         *((f"acknowledged writes in the end: {fate.value}", acknowledged[fate]) for fate in Fate),
+        *_releases(evidence),
         ("conflicts seen", len(evidence.conflicts)),
         ("possible losses seen", len(evidence.possible_losses)),
         ("changes that programs read", sum(len(program.reads) for program in evidence.programs)),
         ("receipts", len(evidence.receipts)),
         ("receipts that confirmed all connected programs", confirming),
     ]
+
+
+def _releases(evidence):
+    for kind in ReleaseKind:
+        releases = [release for release in evidence.releases if release.kind is kind]
+        good = [release.status for release in releases if not release.is_bad]
+        yield f"good {kind.value}s: finished", good.count(0)
+        yield f"good {kind.value}s: refused or rolled back", len(good) - good.count(0)
+        yield f"{kind.value}s with a failing check", len(releases) - len(good)
 
 
 def _spread_and_traffic(evidence, measured, predicted):

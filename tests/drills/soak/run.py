@@ -12,12 +12,13 @@ from threading import Event, Thread
 from onevalue.store.crdt.causal import WRITERS_MAX
 from tests.drills.soak import programs
 from tests.drills.soak.cluster import Cluster
-from tests.drills.soak.document import TEAMS, initial_keys, nested
+from tests.drills.soak.document import TEAMS, initial_document, initial_keys
 from tests.drills.soak.ending import record_ending
 from tests.drills.soak.faults import CALM_UNTIL, ROUND_MAX_S, Faults
+from tests.drills.soak.releases import Releases
 from tests.drills.soak.report import Measurements
 from tests.drills.soak.router import Router
-from tests.drills.soak.teams import Team
+from tests.drills.soak.teams import RESPONSE_TIME_MAX_S, Team
 from tests.drills.waiting import DrillError, until
 
 PROGRESS_INTERVAL_S = 60.0
@@ -28,16 +29,17 @@ EXTRA_ROUNDS_MAX = 5  # for a run of full duration that has too few writers, bec
 NODES_PER_QUIET_S = 10  # a cluster of 100 gets 10 s to finish the gossip about its start
 
 
-def soak(evidence, timing, duration_s, seed, directory, say):
+def soak(evidence, duration_s, seed, directory, say):
     """Fill in the evidence, and return the measurements. No node, thread or namespace outlives the call."""
     with ExitStack() as cleanup:
-        return _Run(evidence, timing, seed, directory, say, cleanup).run(duration_s)
+        return _Run(evidence, seed, directory, say, cleanup).run(duration_s)
 
 
 class _Run:
-    def __init__(self, evidence, timing, seed, directory, say, cleanup):
+    def __init__(self, evidence, seed, directory, say, cleanup):
         self._evidence = evidence
         self._seed = seed
+        self._directory = directory
         self._say = say
         self._cleanup = cleanup
         self._threads = []
@@ -47,7 +49,7 @@ class _Run:
         self._router = Router(cleanup)
         self._hosts = [self._router.add_host() for _ in range(evidence.node_count)]
         self._remote_host = self._router.add_host()
-        self._cluster = Cluster(self._hosts, timing, directory, evidence.failures)
+        self._cluster = Cluster(self._hosts, directory, evidence.failures)
         cleanup.callback(self._join_threads)
         cleanup.callback(self._cluster.close)
 
@@ -66,6 +68,7 @@ class _Run:
         self._spawn(self._report_progress)
         for name in TEAMS:
             self._spawn(Team(name, cluster, watchers, evidence, self._rng(name)).run, self._stopping)
+        self._spawn(Releases(cluster, evidence, self._rng("releases"), self._directory).run, self._stopping)
         self._run_rounds(duration_s)
         self._stopping.set()
         self._join_threads()
@@ -83,7 +86,8 @@ class _Run:
         first = self._cluster.members[0]
         self._cluster.start(first, [])
         self._evidence.initial = initial_keys()
-        response = first.node.request("/v1/value", "PATCH", json.dumps(nested(self._evidence.initial)).encode())
+        body = json.dumps(initial_document(), separators=(",", ":")).encode()
+        response = first.node.request("/v1/value", "PUT", body, RESPONSE_TIME_MAX_S)
         if response.status != 200:
             raise DrillError(f"{first.name} rejected the document: {response.text}")
         self._cluster.start_others()

@@ -11,7 +11,7 @@ from tests.drills.soak.document import TEAMS, is_switch, nested
 from tests.drills.soak.evidence import Outcome, Receipt, Write
 
 WRITE_INTERVAL_S = 9.0
-"""For each team. A write costs every node about 10 ms of CPU, and 100 nodes must fit on two cores."""
+"""For each team. A write costs every node and program some CPU time, and they all share two cores."""
 
 WRITES_PER_S = len(TEAMS) / WRITE_INTERVAL_S
 SWITCH_SHARE = 0.3

@@ -1,0 +1,68 @@
+"""One more team runs `onevalue rollout` and ramps, one after the other. Every other one has a check that fails."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.drills.http_client import HTTP_PORT
+from tests.drills.soak.document import FIRST_STEP, RELEASED, flag_of, ramp_keys, rollout_keys
+from tests.drills.soak.evidence import Release, ReleaseKind
+from tests.drills.waiting import DrillError
+
+ONEVALUE = str(Path(sys.executable).with_name("onevalue"))
+PAUSE_S = 8.0
+EVERY = "2s"
+COMMAND_TIME_MAX_S = 300.0  # a partition pauses a release, and so does a series of restarts
+
+
+class Releases:
+    """The commands use the node that is never restarted, so each of them must learn how it has ended."""
+
+    def __init__(self, cluster, evidence, rng, directory):
+        self._cluster = cluster
+        self._evidence = evidence
+        self._rng = rng
+        self._directory = directory
+
+    def run(self, stopping):
+        for kind, key, is_bad in _schedule():
+            self._release(kind, key, is_bad)
+            if stopping.wait(PAUSE_S):
+                return
+
+    def _release(self, kind, key, is_bad):
+        if kind is ReleaseKind.ROLLOUT:
+            canary = self._rng.choice(self._cluster.up()).name
+            arguments = ["rollout", f".{key}={RELEASED}", "--stages", f"{canary},50%,100%"]
+        else:
+            canary = None
+            arguments = ["flag", f".{flag_of(key)}", f"{FIRST_STEP}%,50%,{RELEASED}%"]
+        check = "false" if is_bad else "true"
+        status = self._run_command([*arguments, "--every", EVERY, "--check", check])
+        self._evidence.releases.append(Release(kind, key, is_bad, canary, status))
+
+    def _run_command(self, arguments):
+        node = self._cluster.members[0].node
+        environ = {"PATH": "/usr/bin:/bin", "HOME": str(self._directory), "ONEVALUE_URL": f"{node.host}:{HTTP_PORT}"}
+        with (self._directory / "releases.log").open("a", encoding="utf-8") as log, node.place():
+            print("$ onevalue", *arguments, file=log, flush=True)
+            try:
+                done = subprocess.run(
+                    [ONEVALUE, *arguments],
+                    stdin=subprocess.DEVNULL,
+                    stdout=log,
+                    stderr=log,
+                    env=environ,
+                    timeout=COMMAND_TIME_MAX_S,
+                    check=False,
+                )
+            except subprocess.TimeoutExpired:
+                raise DrillError(f"onevalue {' '.join(arguments)} ran for over {COMMAND_TIME_MAX_S:g} s") from None
+        return done.returncode
+
+
+def _schedule():
+    for number, (rollout_key, ramp_key) in enumerate(zip(rollout_keys(), ramp_keys(), strict=True)):
+        is_bad = number % 2 == 1
+        yield ReleaseKind.ROLLOUT, rollout_key, is_bad
+        yield ReleaseKind.RAMP, ramp_key, is_bad
