@@ -206,7 +206,7 @@ def turn_off_checkout(camera: Camera, shoot: Callable[[int], None]) -> None:
     camera.browser.script("document.querySelector('#change-for').value = '3600'")
     shoot(HOLD_MS)
     camera.browser.script(click("#change-go"))
-    wait_until(camera.shows("Saved on 3 of 3 hosts"), "all hosts have the change")
+    wait_until(camera.shows("Saved on 3 of 3 nodes"), "all hosts have the change")
     time.sleep(SETTLE_S)
     shoot(2 * HOLD_MS)
 
@@ -216,7 +216,7 @@ def suspect(cluster: Cluster, camera: Camera) -> None:
     cluster.start(1, 2, 3)
     cluster.open_shop()
     camera.browser.open(cluster.url(1))
-    wait_until(camera.shows("3 of 3 hosts in sync."), "all is well")
+    wait_until(camera.shows("3 of 3 nodes in sync."), "all is well")
     cluster.nodes[3].send_signal(signal.SIGSTOP)
     wait_until(camera.shows("may be down"), "web-3 is suspected")
     camera.shoot_current("suspect")
@@ -224,14 +224,14 @@ def suspect(cluster: Cluster, camera: Camera) -> None:
     time.sleep(12)
     camera.shoot("down", cluster.url(1), "web-3 has been down")
     cluster.nodes[3].send_signal(signal.SIGCONT)
-    wait_until(camera.shows("3 of 3 hosts in sync."), "web-3 is back")
+    wait_until(camera.shows("3 of 3 nodes in sync."), "web-3 is back")
     cluster.kill(1)
     cluster.start(1)
-    camera.shoot("restarted", cluster.url(1), "This host restarted")
+    camera.shoot("restarted", cluster.url(1), "This node restarted")
     cluster.kill(2, 3)
-    camera.shoot("isolated", cluster.url(1), "No other member is reachable")
+    camera.shoot("isolated", cluster.url(1), "No other node is reachable")
     camera.browser.open(cluster.url(1))
-    wait_until(camera.shows("No other member"), "the page is there")
+    wait_until(camera.shows("No other node"), "the page is there")
     cluster.kill(1)
     wait_until(camera.shows("Disconnected"), "the page is disconnected")
     time.sleep(SETTLE_S)
@@ -242,7 +242,7 @@ def learning(cluster: Cluster, camera: Camera) -> None:
     """The node waits to fetch the value from its peers."""
     cluster.options = ("--join-timeout", "600", *cluster.options)
     cluster.start(1, ready=False)
-    camera.shoot("learning", cluster.url(1), "is fetching the value")
+    camera.shoot("learning", cluster.url(1), "is fetching the document")
 
 
 def single(cluster: Cluster, camera: Camera) -> None:
@@ -312,7 +312,7 @@ def fourteen(cluster: Cluster, camera: Camera) -> None:
     cluster.start(*range(1, 15))
     cluster.write(SHOP, "tom", "open the shop again")
     cluster.kill(5, 11)
-    camera.shoot("fourteen", cluster.url(1), "2 hosts are down")
+    camera.shoot("fourteen", cluster.url(1), "2 nodes are down")
 
 
 def crowd(cluster: Cluster, camera: Camera) -> None:
@@ -386,7 +386,7 @@ def film(cluster: Cluster, camera: Camera) -> None:
     camera.browser.open(f"{cluster.url(1)}?q=shop")  # so that the checkout is on the first screen
     size = {"width": FILM_SIZE[0], "height": FILM_SIZE[1], "deviceScaleFactor": 1, "mobile": False}
     driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", size)
-    wait_until(camera.shows("3 of 3 hosts in sync."), "the page knows three hosts")
+    wait_until(camera.shows("3 of 3 nodes in sync."), "the page knows three hosts")
     time.sleep(3)
     frames = Film(camera.browser)
     frames.shoot(HOLD_MS)

@@ -70,7 +70,7 @@ def others_in(reading: Reading) -> dict[Path, str]:
     """Return who changed each key of a history entry, for the keys that the entry's own author did not change."""
     found = {}
     for change in reading.document.get("changes") or ():
-        origin = printable(str(change.get("origin") or "an unknown host"))
+        origin = printable(str(change.get("origin") or "an unknown node"))
         author = printable(str(change.get("author") or "someone"))
         found[path_of(change["path"])] = f"by {author}" + ("" if author.endswith(f"@{origin}") else f" on {origin}")
     return found

@@ -20,13 +20,13 @@ from onevalue.store.schema_files import SCHEMA_SIZE_MAX
 def add_check_options(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s FILE [options]"
     parser.description = """\
-Check that a node would accept the value in a file, for example in CI. No node is contacted.
+Check that a node would accept the document in a file, for example in CI. No node is contacted.
 
   onevalue check value.json                         well-formed, and within the size limit
   onevalue check value.json --schema schema.json    also valid against a schema, as in `onevalue run --schema`
   jq .flags all.json | onevalue check -             from standard input"""
     parser.add_argument("file", metavar="FILE", help="a JSON, YAML or TOML file; - reads JSON from standard input")
-    parser.add_argument("--schema", metavar="FILE", help="a JSON Schema that the value must match")
+    parser.add_argument("--schema", metavar="FILE", help="a JSON Schema that the document must match")
     Warnings.add_option(parser)
 
 

@@ -31,12 +31,12 @@ KEY_INPUT_SIZE_MAX = 16384
 
 def add_members_options(parser: argparse.ArgumentParser) -> None:
     parser.description = """\
-List the members of the cluster, including those that have failed or left, with the round-trip time to each.
+List the nodes of the cluster, including those that have failed or left, with the round-trip time to each.
 Then report any problems.
 
   onevalue members
   onevalue members --rtt-from n2     round-trip times from n2 instead of this node"""
-    parser.add_argument("--rtt-from", metavar="NAME", help="show round-trip times from this member")
+    parser.add_argument("--rtt-from", metavar="NAME", help="show round-trip times from this node")
     add_node_options(parser)
 
 
@@ -192,18 +192,18 @@ def _payload(text: str) -> dict[str, str]:
 def add_force_leave_options(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s NAME [options]"
     parser.description = """\
-Mark a failed member as having left, when it is not coming back.
+Mark a failed node as having left, when it is not coming back.
 
   onevalue force-leave n3
-  onevalue force-leave n3 --prune    also remove it from the member list"""
-    parser.add_argument("name", metavar="NAME", help="name of the member")
-    parser.add_argument("--prune", action="store_true", help="also remove it from the member list")
+  onevalue force-leave n3 --prune    also remove it from `onevalue members`"""
+    parser.add_argument("name", metavar="NAME", help="name of the node")
+    parser.add_argument("--prune", action="store_true", help="also remove it from `onevalue members`")
     add_node_options(parser)
 
 
 def force_leave(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     body = {"name": options.name, "prune": options.prune or None}
-    document = document_of(nodes_of(options, writes=True).post("/v1/force-leave", body, "the member was removed"))
+    document = document_of(nodes_of(options, writes=True).post("/v1/force-leave", body, "the node was removed"))
     done = f"{cell(document.get('name'))} {'is forgotten' if options.prune else 'counts as left'}\n"
     out.write(json_for(document, out) if options.json else done)
     return Exit.DONE

@@ -18,8 +18,8 @@ from onevalue.document.paths import path_text
 def add_dismiss_options(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s [PATH | --program NAME] [options]"
     parser.description = """\
-Accept the current value of keys where a concurrent write has overwritten a change. All hosts stop reporting these
-conflicts. The value does not change, and the history records who dismissed them.
+Accept the current value of keys where a concurrent write has overwritten a change. All nodes stop reporting these
+conflicts. The document does not change, and the history records who dismissed them.
 
   onevalue dismiss .shop.checkout    the conflicts of this key, and of keys below it
   onevalue dismiss                   all conflicts, and warnings about unlisted ones
@@ -73,7 +73,7 @@ def _dismiss_program(options: argparse.Namespace, route: str, out: TextIO) -> in
     if silent := document.get("unconfirmed"):
         raise CommandError(
             f"no response from {cell(', '.join(silent))}, where an alarm may remain."
-            " Try again. Members need release 0.6 for this"
+            " Try again. Nodes need release 0.6 for this"
         )
     if document.get("refused"):
         raise CommandError(f"other programs named {name} are outside this token's scope, so their alarms remain")

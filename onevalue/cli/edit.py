@@ -43,9 +43,9 @@ SCHEMA_VIOLATION = 422  # HTTP status for a value that the node's schema rejects
 def add_edit_options(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s [PATH] [options]"
     parser.description = """\
-Open the value in your editor, show a diff, and write it after you confirm.
+Open the document in your editor, show a diff, and write it after you confirm.
 
-  onevalue edit                      the whole value
+  onevalue edit                      the whole document
   onevalue edit .shop -m "INC-412"   one key; -m records a reason in `onevalue history`
   EDITOR=nano onevalue edit          choose the editor (default: $VISUAL, $EDITOR, or vi)
 
@@ -54,7 +54,7 @@ block until you close the file; `code`, `subl`, `gedit` and others get the right
     add_path(parser, "the key to edit, such as .shop")
     add_message_option(parser)
     parser.add_argument(
-        "--force", action="store_true", help="write even if the value violates the schema or breaks a flag"
+        "--force", action="store_true", help="write even if the document violates the schema or breaks a flag"
     )
     add_node_options(parser)
 
@@ -93,7 +93,7 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
                     err.write(f"Nothing was written: {error}\n")
                 else:
                     return Exit.DONE
-        err.write("The value is unchanged. Nothing was written.\n")
+        err.write("The document is unchanged. Nothing was written.\n")
     return Exit.DONE
 
 
@@ -145,7 +145,7 @@ def _open_editor(file: FilePath) -> None:
 
 def _merged(base: Value, ours: Value, newer: Reading, err: TextIO) -> Value:
     """Merge in and report the changes that others made during the edit. The user's edit wins any conflict."""
-    err.write(f"The value changed while you were editing. The last write is by {credit(newer.state)}\n")
+    err.write(f"The document changed while you were editing. The last write is by {credit(newer.state)}\n")
     err.writelines(f"    {line}\n" for line in change_lines(differences(base, newer.value)))
     theirs = newer.value
     while True:

@@ -17,14 +17,14 @@ from onevalue.store.state import GENERATION_MAX
 def add_get_options(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s [PATH] [options]"
     parser.description = """\
-Print the value, or one key.
+Print the document, or one key.
 
   onevalue get                       as JSON: 43, or "v1.2" with its quotes
   onevalue get .shop.checkout        one key; quote names that contain a dot: '.shop."a.b"'
   onevalue get '.hosts[0]'           one element of a list
   onevalue get --raw                 a string without quotes: v1.2
   onevalue get --json                with generation, tag, author and time
-  onevalue get --max-stale 10        from a node that was in contact with a peer in the last 10 s
+  onevalue get --max-stale 10        from a node that was in contact with another in the last 10 s
   onevalue get --consistent          the latest committed value of a strict cluster"""
     add_path(parser, "the key to print, such as .shop")
     parser.add_argument("--raw", action="store_true", help="print a string without quotes")
@@ -35,11 +35,14 @@ Print the value, or one key.
         "--max-stale",
         type=within(seconds, 0, STALE_MAX_S),
         metavar="S",
-        help="read only from a node that was in contact with another member in the last S seconds",
+        help="read only from a node that was in contact with another node in the last S seconds",
     )
     generation = within(int, 0, GENERATION_MAX)
     parser.add_argument(
-        "--min-generation", type=generation, metavar="N", help="fail if the value has a generation below N; see --wait"
+        "--min-generation",
+        type=generation,
+        metavar="N",
+        help="fail if the generation is below N; see --wait",
     )
     parser.add_argument(
         "--wait",
@@ -56,7 +59,7 @@ def get(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     found = nodes.place.read(reading(response))
     if found.generation == 0 and found.document.get("last_contact_s", 0) is None:
         err.write(
-            "onevalue: this is only the value of --initial: the node has seen no write and has not reached a peer\n"
+            "onevalue: this is only the value of --initial: the node has seen no write and has reached no other node\n"
         )
     selected = key_in(found.value, options.path)
     if options.json:

@@ -45,7 +45,7 @@ List the writes in the node's history, newest first: who wrote, when and why, an
   onevalue history                   the last hundred
   onevalue history .shop.checkout    only those that changed this key: who turned it off, and why?
   onevalue undo TAG                  revert one of them
-  onevalue set --from-history TAG    restore the whole value of one of them, reverting all later changes of every key"""
+  onevalue set --from-history TAG    restore the whole document as it was then, reverting all later changes"""
     add_path(parser, "list only writes that changed this key")
     parser.add_argument("--limit", type=within(int, 1, LIMIT_MAX), metavar="N", help="list at most N writes")
     add_node_options(parser)

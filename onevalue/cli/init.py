@@ -22,7 +22,7 @@ TOKEN_SIZE = 32
 SERVICE_DIRECTORY = Path("/etc")  # where deploy/onevalue.service looks for both files
 
 TOKENS = """\
-# This token allows writing the value, sending events and removing members. A name after it, as in "write TOKEN ann",
+# This token allows writing any key, sending events and removing nodes. A name after it, as in "write TOKEN ann",
 # is recorded as the author of each write.
 write {write}
 # Anonymous reads are allowed. To require a token for reading, {read}
@@ -34,10 +34,10 @@ _HOST_NAME = re.compile(r"[\w-]+(\.[\w-]+)*", re.ASCII)
 
 def add_init_options(parser: argparse.ArgumentParser) -> None:
     parser.description = """\
-Secure a cluster: create a key file, which hosts need in order to join, and a token file, which clients need in \
+Secure a cluster: create a key file, which nodes need in order to join, and a token file, which clients need in \
 order to write. Run this on one host, and follow the printed steps. Existing files are never changed.
 
-  onevalue init --digests --join 10.0.0.1,10.0.0.2,10.0.0.3     for a cluster: list all its hosts
+  onevalue init --digests --join 10.0.0.1,10.0.0.2,10.0.0.3     for a cluster: list all its nodes
   onevalue init                                                 for a single node
 
 For nodes behind one address, as in docs/production.md, add --proxy."""
@@ -47,7 +47,7 @@ For nodes behind one address, as in docs/production.md, add --proxy."""
         help="put only the token's digest into the token file, and the token into a file that nodes do not need",
     )
     parser.add_argument(
-        "--join", action="append", default=[], metavar="HOST[,HOST...]", help="the hosts, as for `onevalue run --join`"
+        "--join", action="append", default=[], metavar="HOST[,HOST...]", help="the nodes, as for `onevalue run --join`"
     )
     parser.add_argument(
         "--cluster-name",

@@ -30,18 +30,18 @@ from onevalue.common.option_text import unabbreviated
 RUN = "run"  # The subcommand that starts a node. It shares the options of `twistd onevalue`, so Twisted parses them.
 
 SUBCOMMANDS: dict[str, tuple[str, str, str]] = {
-    "get": ("onevalue.cli.get", "GET", "print the value, or one key"),
-    "set": ("onevalue.cli.set", "SET", "write the value, or some keys"),
+    "get": ("onevalue.cli.get", "GET", "print the document, or one key"),
+    "set": ("onevalue.cli.set", "SET", "write the document, or some keys"),
     "flag": ("onevalue.features.flags.command", "FLAG", "list, evaluate or change feature flags"),
-    "edit": ("onevalue.cli.edit", "EDIT", "change the value in your editor"),
+    "edit": ("onevalue.cli.edit", "EDIT", "change the document in your editor"),
     "undo": ("onevalue.cli.undo", "UNDO", "revert a write"),
-    "status": ("onevalue.cli.status", "STATUS", "show the cluster's health, and which hosts are in sync"),
+    "status": ("onevalue.cli.status", "STATUS", "show the cluster's health, and which nodes are in sync"),
     "history": ("onevalue.cli.history", "HISTORY", "show who changed what, when and why"),
-    "audit": ("onevalue.features.audit.command", "AUDIT", "list the changes of each key on all hosts"),
-    "rollout": ("onevalue.features.rollouts.command", "ROLLOUT", "roll out a change to some hosts first"),
+    "audit": ("onevalue.features.audit.command", "AUDIT", "list the changes of each key on all nodes"),
+    "rollout": ("onevalue.features.rollouts.command", "ROLLOUT", "roll out a change to some nodes first"),
     "diff": ("onevalue.features.apply.diff", "DIFF", "compare the cluster with a file or another cluster"),
     "apply": ("onevalue.features.apply.command", "APPLY", "write a file's changes, and keep changes made by hand"),
-    "check": ("onevalue.cli.check", "CHECK", "validate the value in a file"),
+    "check": ("onevalue.cli.check", "CHECK", "validate the document in a file"),
     "dismiss": ("onevalue.cli.dismiss", "DISMISS", "clear a conflict, or an alarm about a program"),
     "watch": ("onevalue.cli.watch", "WATCH", "print each change, or run a program for each"),
     "once": ("onevalue.cli.once", "ONCE", "run a command on exactly one host"),
@@ -49,10 +49,10 @@ SUBCOMMANDS: dict[str, tuple[str, str, str]] = {
     "init": ("onevalue.cli.init", "INIT", "secure a cluster with a key and tokens"),
     "token": ("onevalue.features.tokens.command", "TOKEN", "create, list or revoke tokens for people and teams"),
     "keys": ("onevalue.cli.cluster", "KEYS", "list or change the encryption keys"),
-    "backup": ("onevalue.features.backup.command", "BACKUP", "save the value, tokens and audit trail in a file"),
+    "backup": ("onevalue.features.backup.command", "BACKUP", "save the document, tokens and audit trail in a file"),
     "restore": ("onevalue.features.backup.command", "RESTORE", "fill a cluster from such a file"),
-    "members": ("onevalue.cli.cluster", "MEMBERS", "list the hosts of the cluster"),
-    "force-leave": ("onevalue.cli.cluster", "FORCE_LEAVE", "remove a failed member permanently"),
+    "members": ("onevalue.cli.cluster", "MEMBERS", "list the nodes of the cluster"),
+    "force-leave": ("onevalue.cli.cluster", "FORCE_LEAVE", "remove a failed node permanently"),
     "version": ("onevalue.cli.version", "VERSION", "print the installed version"),
     "completion": ("onevalue.cli.completion", "COMPLETION", "print a shell completion script"),
     "query": ("onevalue.cli.cluster", "QUERY", "send a query to all members"),
@@ -101,17 +101,17 @@ UNIX_MODULES = ("fcntl", "resource")
 """Standard modules that Windows lacks. Subcommands that import node code need them."""
 
 HELP = """\
-OneValue: one JSON value, the same on every host.
+OneValue: one JSON document, the same on every node.
 
   onevalue run                       start a node; then open http://127.0.0.1:8080/
   onevalue set .shop.checkout=true   write a key
-  onevalue get .shop.checkout        read it, on any host of the cluster
+  onevalue get .shop.checkout        read it, on any node of the cluster
 
 To form a cluster, run the same command on every host:
 
   onevalue run --join 10.0.0.1,10.0.0.2,10.0.0.3
 
-Anyone who can reach these hosts can then write. Use `onevalue init` to restrict access.
+Anyone who can reach these nodes can then write. Use `onevalue init` to restrict access.
 {verbs}
 See `onevalue COMMAND --help` for details.
 
@@ -121,13 +121,13 @@ EXITS = """\
 exit status:
   0  success
   1  error: no node responded, the request was rejected, or the output could not be written;
-     with status --check also: this host has a problem
+     with status --check also: this node has a problem
   2  usage error; nothing was written
   3  the condition (--if-match) failed, or a concurrent write won; with apply: a conflict
-  4  written, but too few members acknowledged it in time (--ack)
+  4  written, but too few nodes acknowledged it in time (--ack)
   5  outcome unknown: the connection broke after the request was sent;
      with --ack and --if-match also: written, but replication is unconfirmed
-  6  only other hosts have problems, or a conflict is unresolved (status --check)
+  6  only other nodes have problems, or a conflict is unresolved (status --check)
   7  there are differences (diff)
 """
 

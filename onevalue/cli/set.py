@@ -48,8 +48,8 @@ from onevalue.document.values import Value, is_same
 def add_set_options(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s VALUE | .PATH=VALUE... [options]"
     parser.description = """\
-Write some keys, or the whole value, and print the new state's tag once the node has stored it on disk. On a
-terminal, show what changed and how many hosts are in sync.
+Write some keys, or the whole document, and print the new state's tag once the node has stored it on disk. On a
+terminal, show what changed and how many nodes are in sync.
 
   onevalue set .percent=25 .a=true   change only these keys; each value is JSON
   onevalue set .a=false -m INC-412   -m records a reason in `onevalue history`
@@ -57,17 +57,17 @@ terminal, show what changed and how many hosts are in sync.
   onevalue set '.hosts[0]=web1'      change one element of a list
   onevalue set .percent=null         remove this key
   onevalue set .debug=true --for 1h  for an hour, then it reverts; repeat to extend, or without --for to keep it
-  onevalue set .a=true --ack all     wait until all alive members have stored it on disk
+  onevalue set .a=true --ack all     wait until all alive nodes have stored it on disk
   onevalue set .n=2 --if-match TAG   only if nobody has written since you read TAG
   onevalue set .limits=@limits.json --warnings-as-errors      in a script: write nothing if there is a warning
 
-Without a path, `set` replaces the whole value, and so removes every key that the new value lacks:
+Without a path, `set` replaces the whole document, and so removes every key that the new one lacks:
 
   onevalue set '{"color": "blue"}'   any JSON: an object, a list, a number, true, false or null
   onevalue set --string v1.2         a string; the same as '"v1.2"'
   onevalue set @value.json           the contents of a file; - reads standard input
 
-`onevalue edit` opens the value in your editor, and `onevalue undo` reverts a write."""
+`onevalue edit` opens the document in your editor, and `onevalue undo` reverts a write."""
     parser.add_argument(
         "value",
         nargs="*",
@@ -79,7 +79,7 @@ Without a path, `set` replaces the whole value, and so removes every key that th
     what.add_argument("--string", metavar="TEXT", help="write this string")
     what.add_argument("--stdin", action="store_true", help="read JSON from standard input, as - does")
     what.add_argument(
-        "--from-history", type=tag_or_generation, metavar="TAG", help="restore the value of an earlier state"
+        "--from-history", type=tag_or_generation, metavar="TAG", help="restore the document of an earlier state"
     )
     what.add_argument("--from-conflict", metavar="ID", help="restore a lost change; `onevalue status` shows the ID")
     add_write_options(parser)
@@ -95,7 +95,7 @@ def add_write_options(parser: argparse.ArgumentParser) -> None:
         "--ack",
         type=acks,
         metavar="N|majority|all",
-        help="wait until this many members, including the contacted node, have stored the value on disk."
+        help="wait until this many nodes, including the contacted node, have stored the write on disk."
         " majority needs nodes that run with --cluster-size",
     )
     parser.add_argument(
@@ -113,7 +113,7 @@ def add_write_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--force",
         action="store_true",
-        help="write even if the node's schema or a flag check rejects the value or, with set --from-history, even if"
+        help="write even if the node's schema or a flag check rejects the document or, with set --from-history, even if"
         " someone else writes concurrently",
     )
 
@@ -268,7 +268,7 @@ def _reject_assignment(text: str) -> None:
     path, rest = take_path(text)
     if text.startswith(".") and path and rest.startswith("="):
         argument = shlex.quote(printable(f"{path_text(path)}={json_text(rest[1:])}"))
-        raise UsageError(f"--string replaces the whole value. To set one key, omit it and pass {argument}")
+        raise UsageError(f"--string replaces the whole document. To set one key, omit it and pass {argument}")
 
 
 SET = Subcommand(add_set_options, set_)

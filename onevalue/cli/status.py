@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from shutil import get_terminal_size
 from typing import TextIO
 
-from onevalue.cli.fleet import NAMED_MAX, SETTLE_TIME_S, FleetReport, fleet_of
+from onevalue.cli.fleet import NAMED_MAX, PIPED_NOUN, SETTLE_TIME_S, FleetReport, fleet_of
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.subcommand import CELL_SHOWN_MAX, Exit, Subcommand, cell, json_text, pairs, utc
 from onevalue.cli.terminal import Style, ago, span, styled, time_left, write_json
@@ -35,17 +35,19 @@ NEXT_LINE = "\n" + " " * LABEL_WIDTH  # continues the text of a label
 
 NOT_EXPOSED = "no port is open to other hosts without a key or token"
 
+JOURNAL_LABELS = {"behind": "commit_pending"}  # a healthy node also waits a while before it saves addresses and clocks
+
 
 def add_status_options(parser: argparse.ArgumentParser) -> None:
     parser.description = """\
-Show the cluster's health, the value and its author, which hosts are in sync, and what is exposed.
+Show the cluster's health, the document and its author, which nodes are in sync, and what is exposed.
 
   onevalue status                    a summary; in a pipe, the details follow
   onevalue status --all              the summary, the programs, and every detail of this node
   onevalue status --check            one line for cron or monitoring
 
-With --check, the exit status is 0 if healthy, 1 if this host has a problem or its node does not respond, and 6 if
-only other hosts have problems, or a conflict is unresolved (see `onevalue dismiss --help`)."""
+With --check, the exit status is 0 if healthy, 1 if this node has a problem or does not respond, and 6 if
+only other nodes have problems, or a conflict is unresolved (see `onevalue dismiss --help`)."""
     parser.add_argument(
         "--all", action="store_true", help="show every detail: applications, programs, disk, traffic, gossip, ..."
     )
@@ -66,11 +68,12 @@ def status(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
         out.write(_details({**document, **_program_details(fleet)}))
     elif options.check:
         out.write(f"{_health(fleet, out)}\n")
+    elif out.isatty():
+        _write_summary(_terminal_summary(document, fleet, out), out)
     else:
-        lines = _summary(document, fleet, out)
+        lines = _piped_summary(document, fleet, out)
         _write_summary(lines, out)
-        if not out.isatty():
-            out.write(_details({name: fact for name, fact in document.items() if name not in lines}))
+        out.write(_details({name: fact for name, fact in document.items() if name not in lines}))
     return fleet.exit if options.check else Exit.DONE
 
 
@@ -81,7 +84,7 @@ def _write_summary(lines: Mapping[str, str], out: TextIO) -> None:
 def _write_all(document: Document, fleet: FleetReport, out: TextIO) -> None:
     """Write the summary, the programs and then the node's internals, for a terminal."""
     width = get_terminal_size().columns
-    _write_summary(_summary(document, fleet, out), out)
+    _write_summary(_terminal_summary(document, fleet, out), out)
     for heading, rows in (
         ("Programs that lack the value", fleet.lacking_programs),
         ("Applications", fleet.applications),
@@ -90,6 +93,8 @@ def _write_all(document: Document, fleet: FleetReport, out: TextIO) -> None:
             out.write(f"\n{heading}:\n")
             out.writelines(f"    {row}\n" for row in rows)
     internals = {name: fact for name, fact in document.items() if name != "health"}
+    if isinstance(journal := internals.get("journal"), dict):
+        internals["journal"] = {JOURNAL_LABELS.get(name, name): fact for name, fact in journal.items()}
     out.write(f"\nDetails of {cell(document.get('name'))}:\n")
     out.write(_details(internals, width))
 
@@ -113,47 +118,70 @@ def _program_details(fleet: FleetReport) -> dict[str, object]:
     return rows
 
 
-def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, str]:
-    """Return the summary's lines by label: six fixed lines, plus any remedies, rollouts, overrides and conflicts."""
+def _terminal_summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, str]:
+    """Return the summary's lines by label, for a person."""
+    state = _state_of(document)
+    overrides, ramps = _overrides_and_ramps(document)
+    exposure = [cell(sentence) for sentence in document.get("exposure") or []]
+
+    lines = {"health": _health(fleet, out, NEXT_LINE)}
+    lines |= _labelled("fix", _remedies(fleet))
+    lines["value"] = _value(state, get_terminal_size().columns - LABEL_WIDTH)
+    if "value" not in state:
+        lines["value"] += ", too long to show here. To read it: onevalue get"
+    lines["changed"] = _changed(document.get("changed") or state)
+    lines |= _rollout(document, fleet, "node")
+    lines |= ramps
+    lines |= _labelled("override", _folded(overrides, time.time()))
+    lines |= _conflicts_and_stale_switches(document)
+    lines["nodes"] = _hosts(document, fleet)
+    if fleet.programs:
+        lines["programs"] = fleet.programs
+    lines["node"] = _this_node(document)
+    lines |= _labelled("security", exposure or [NOT_EXPOSED])
+    if fleet.cluster:
+        lines["cluster"] = fleet.cluster
+    return lines
+
+
+def _piped_summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, str]:
+    """Return the summary's lines by label, for a script. The labels and their order are promised."""
+    state = _state_of(document)
+    overrides, ramps = _overrides_and_ramps(document)
+
+    lines = {"health": _health(fleet, out)}
+    if remedies := _remedies(fleet):
+        lines["mend"] = "; ".join(remedies)
+    lines["value"] = _value(state)
+    lines["changed"] = _changed(document.get("changed") or state)
+    lines |= _rollout(document, fleet, PIPED_NOUN)
+    lines |= _labelled("for now", override_lines(overrides, time.time()))
+    lines |= _conflicts_and_stale_switches(document)
+    lines["hosts"] = _hosts(document, fleet)
+    lines["node"] = _this_node(document)
+    lines["open"] = _exposure(document.get("exposure") or [])
+    if fleet.cluster:
+        lines["cluster"] = fleet.cluster
+    if fleet.program_count:
+        lines["programs"] = fleet.program_count
+    return lines | ramps
+
+
+def _state_of(document: Document) -> Document:
     state = document.get("state")
     if not isinstance(state, dict):
         raise RemoteProtocolError("invalid response: the state is missing")
-    me = f"{cell(document.get('name'))}, version {cell(document.get('version'))}"
-    remedies = _remedies(fleet)
-    overrides, ramps = _overrides_and_ramps(document)
-    is_terminal = out.isatty()  # in a pipe, the labels and the positions of lines are those that scripts know
-    value_length_max = get_terminal_size().columns - LABEL_WIDTH if is_terminal else CELL_SHOWN_MAX
-    separator = NEXT_LINE if is_terminal else "; "
+    return state
 
-    lines = {"health": _health(fleet, out, separator)}
-    if remedies:
-        lines["fix" if is_terminal else "mend"] = separator.join(remedies)
-    lines["value"] = _value(state, value_length_max)
-    if is_terminal and "value" not in state:
-        lines["value"] += ", too long to show here. To read it: onevalue get"
-    lines["changed"] = _changed(document.get("changed") or state)
-    lines |= _rollout(document, fleet)
-    if is_terminal:
-        lines |= ramps
-        lines |= _labelled("override", _folded(overrides, time.time()))
-    else:
-        lines |= _labelled("for now", override_lines(overrides, time.time()))
-    lines |= _labelled("lost", conflict_lines(document.get("lost") or [], time.time()))
-    lines |= _stale_switches(document.get("left_off") or [], time.time())
-    lines["hosts"] = _hosts(document, fleet)
-    if fleet.programs and is_terminal:
-        lines["programs"] = fleet.programs
-    lines["node"] = f"{me}, up for {span(document.get('uptime_s'))}"
-    exposure = document.get("exposure") or []
-    if is_terminal:
-        lines |= _labelled("security", [cell(sentence) for sentence in exposure] or [NOT_EXPOSED])
-    else:
-        lines["open"] = _exposure(exposure)
-    if fleet.cluster:
-        lines["cluster"] = fleet.cluster
-    if fleet.program_count and not is_terminal:
-        lines["programs"] = fleet.program_count
-    return lines | ramps
+
+def _this_node(document: Document) -> str:
+    uptime = span(document.get("uptime_s"))
+    return f"{cell(document.get('name'))}, version {cell(document.get('version'))}, up for {uptime}"
+
+
+def _conflicts_and_stale_switches(document: Document) -> dict[str, str]:
+    conflicts = conflict_lines(document.get("lost") or [], time.time())
+    return _labelled("lost", conflicts) | _stale_switches(document.get("left_off") or [], time.time())
 
 
 def _overrides_and_ramps(document: Document) -> tuple[list[Document], dict[str, str]]:
@@ -221,7 +249,7 @@ def _changed(state: Document) -> str:
     return f"{utc(when)} ({ago(time.time() - when)}) by {by}{where}{why}"
 
 
-def _rollout(document: Document, fleet: FleetReport) -> dict[str, str]:
+def _rollout(document: Document, fleet: FleetReport, noun: str) -> dict[str, str]:
     on = (document.get("rollout") or {}).get("on")
     if on is None:
         return {}
@@ -229,7 +257,7 @@ def _rollout(document: Document, fleet: FleetReport) -> dict[str, str]:
     since = _changed(document["rollout"].get("started") or {**document["state"], "message": None})
     command = "To roll it back: onevalue rollout --back"
     replicas = and_replicas(document["rollout"].get("replicas", 0))
-    return {"rollout": f"on {len(on)} of {fleet.expected} hosts{replicas} since {since}. {command}"}
+    return {"rollout": f"on {len(on)} of {fleet.expected} {noun}s{replicas} since {since}. {command}"}
 
 
 def conflict_lines(conflicts: Sequence[Document], now: float) -> list[str]:

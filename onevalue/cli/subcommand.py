@@ -228,7 +228,7 @@ def add_path(parser: ArgumentParser, what: str) -> None:
 
 def key_path(text: str) -> Path:
     if not text:
-        raise ArgumentTypeError("the path is empty. Is a variable unset? The whole value is a single dot")
+        raise ArgumentTypeError("the path is empty. Is a variable unset? The whole document is a single dot")
     text = text if text.startswith(".") else f".{text}"
     try:
         return path_of(text)

@@ -57,7 +57,7 @@ NEIGHBOURS_KEPT = 4  # one more than the lines of context in a diff, so that dis
 def add_undo_options(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s [TAG | .PATH] [options]"
     parser.description = """\
-Revert the last write that changed the value, or the write TAG. Shows a diff and asks for confirmation.
+Revert the last write that changed the document, or the write TAG. Shows a diff and asks for confirmation.
 
   onevalue undo                      revert the last change, whoever made it
   onevalue undo 12                   revert write 12 (see `onevalue history`)
@@ -131,7 +131,7 @@ def _print_changes(write: Write, current: Reading, proposal: Document, err: Text
         err.write(diff(*_near_changes(current.value, write.makes), err))
         warn_of_rollout(write, current, err)
     elif current.state.stage is not None and "timers" not in proposal:
-        err.write("This rolls back the whole rollout. On its hosts:\n" + diff(current.state.newest, write.makes, err))
+        err.write("This rolls back the whole rollout. On its nodes:\n" + diff(current.state.newest, write.makes, err))
         print_effects(current.state.newest, write.makes, err)
     if "timers" in proposal:
         err.writelines(f"Then: {line}\n" for line in timer_lines(proposal["timers"]))

@@ -13,7 +13,7 @@ def add_version_options(parser: argparse.ArgumentParser) -> None:
 Print the installed version of OneValue. A running node may still use an older one.
 
   onevalue version
-  onevalue members                   which host runs which version"""
+  onevalue members                   which node runs which version"""
     parser.add_argument("--json", action="store_true", help="print JSON")
 
 

@@ -55,23 +55,23 @@ REPORT_PAUSE_S = 1.0
 def add_watch_options(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s [options] [--exec PROGRAM [ARGUMENT...]]"
     parser.description = f"""\
-Print the value now, and a line for each change, until you stop the command with Ctrl-C or SIGTERM.
+Print the document now, and a line for each change, until you stop the command with Ctrl-C or SIGTERM.
 
   onevalue watch                         who wrote, when and why, and what has changed
-  onevalue watch | cat                   in a pipe: generation, time, host and value
+  onevalue watch | cat                   in a pipe: generation, time, node and document
   onevalue watch --json                  each state in full, as JSON
   onevalue watch --exec ./apply.sh -v    run ./apply.sh -v now, and after each change
   onevalue watch --own-writes cursor --exec ./post.sh
-                                         on all hosts: run ./post.sh once per write, fleet-wide
+                                         on all nodes: run ./post.sh once per write, fleet-wide
 
-The program gets the value as JSON on standard input, and in ONEVALUE_VALUE if it is at most
+The program gets the document as JSON on standard input, and in ONEVALUE_VALUE if it is at most
 {ENVIRONMENT_VALUE_MAX // 1024} KiB. ONEVALUE_AUTHOR and ONEVALUE_MESSAGE say who wrote it and why. ONEVALUE_GENERATION,
 ONEVALUE_TAG, ONEVALUE_ORIGIN and ONEVALUE_TIME describe the state. Runs never overlap, and each gets the latest
-value. A write that leaves the value unchanged starts no run, unless the last run failed or you pass --all-writes.
+document. A write that leaves it unchanged starts no run, unless the last run failed or you pass --all-writes.
 Each outcome is reported to the node. If the program fails on a rollout's new value, the rollout is rolled back.
 
 With --own-writes, the program runs for each write that this node accepted, in order, and not on the other
-hosts. It also gets the changed keys: as text in ONEVALUE_CHANGES, and as JSON on standard input.
+nodes. It also gets the changed keys: as text in ONEVALUE_CHANGES, and as JSON on standard input.
 
 If the node stops, the command fails over to the next node, or retries. No key goes back to an older value,
 but a rebuilt cluster is followed from its first write."""
@@ -84,7 +84,7 @@ but a rebuilt cluster is followed from its first write."""
         "program. For shell syntax, use --exec sh -c '...'",
     )
     parser.add_argument(
-        "--all-writes", action="store_true", help="with --exec: also run for writes that leave the value unchanged"
+        "--all-writes", action="store_true", help="with --exec: also run for writes that leave the document unchanged"
     )
     parser.add_argument(
         "--own-writes",

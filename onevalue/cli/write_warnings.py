@@ -53,7 +53,7 @@ def warn_of_removals(old: Value, new: Value, err: TextIO, dropped_min: int = DRO
     keys = [path for path, leaf in leaves(old) if path and leaf != {}]
     dropped = sum(find(new, path) is ABSENT for path in keys)
     if isinstance(old, dict) and is_json_patch(new):
-        err.write("onevalue: a JSON Patch is not applied: this write replaces the whole value with the list\n")
+        err.write("onevalue: a JSON Patch is not applied: this write replaces the whole document with the list\n")
     elif dropped >= dropped_min and 2 * dropped > len(keys):
         err.write(f"onevalue: this write removes {dropped} of {len(keys)} keys\n")
     else:

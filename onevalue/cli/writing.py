@@ -156,7 +156,7 @@ def warn_of_rollout(write: Write, before: Reading, err: TextIO) -> bool:
     if stage.id:  # the last write may be an unrelated one
         why = f", started by {stage.start.author}" if stage.start.author else ""
     err.write(f"A rollout is in progress on {stage.extent}{printable(why)}\n")
-    err.write("This write ends it: all hosts return to the old value, plus your change.\n")
+    err.write("This write ends it: all nodes return to the old value, plus your change.\n")
     return True
 
 
@@ -236,7 +236,7 @@ def _warn_not_replicated(fleet: FleetReport, err: TextIO) -> None:
     if fleet.is_lower_bound:
         err.write("onevalue: written, but replication is unconfirmed because other writes followed. Use --ack\n")
     else:
-        err.write("onevalue: written, but no other host is reachable; it will spread when one reconnects\n")
+        err.write("onevalue: written, but no other node is reachable; it will spread when one reconnects\n")
 
 
 def send_confirmed(
@@ -311,8 +311,8 @@ def _problems_suffix(nodes: Nodes) -> str:
 
 
 def _summary(written: Reading, before: Reading | None, fleet: FleetReport | None) -> str:
-    """Summarize a write: `25, on 3 of 3 hosts (was 50)`. For an object, the changed keys follow."""
-    where = f", on {fleet.count}" if fleet is not None and fleet.count else ""
+    """Summarize a write: `25, on 3 of 3 nodes (was 50)`. For an object, the changed keys follow."""
+    where = f", on {fleet.count()}" if fleet is not None and fleet.count() else ""
     where += f" in cluster {fleet.cluster}" if fleet is not None and fleet.cluster else ""
     if before is None or before.generation + 1 != written.generation:  # another write came in between
         what = "written" if isinstance(written.value, dict) else brief(written.value)

@@ -14,4 +14,4 @@ def is_json_patch(value: Value) -> bool:
 def json_patch_warnings(value: Value) -> list[str]:
     if not is_json_patch(value):
         return []
-    return [f"this list has replaced the whole value; `onevalue undo` reverts that. {NO_JSON_PATCH}"]
+    return [f"this list has replaced the whole document; `onevalue undo` reverts that. {NO_JSON_PATCH}"]

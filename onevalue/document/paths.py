@@ -111,7 +111,7 @@ def value_at_path(value: Value, path: Path) -> Value:
     found: Value = find(value, path)
     if found is ABSENT:
         end = next(end for end in range(1, len(path) + 1) if find(value, path[:end]) is ABSENT)
-        raise PathError(f"the value has no {path_text(path[:end])}")
+        raise PathError(f"the document has no {path_text(path[:end])}")
     return found
 
 

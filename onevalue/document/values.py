@@ -176,17 +176,25 @@ def refuse_far_too_large(text: bytes, size_max: int) -> None:
     with suppress(UnicodeDecodeError):  # which `parse_json` reports
         text = utf8_of(text)
     if len(text.translate(None, _WHITESPACE)) - 5 * text.count(b"\\u") > 2 * size_max:
-        raise TooLargeError(f"the value exceeds the limit of {size_max} bytes of canonical JSON")
+        raise TooLargeError(f"the document exceeds the limit of {size_max} bytes of canonical JSON")
     require_few_items(text, size_max)
 
 
 def require_few_items(text: bytes, size_max: int) -> None:
     """Raise TooLargeError if JSON has more than ITEMS_MAX items for each VALUE_SIZE_DEFAULT bytes of `size_max`."""
-    count_max = ITEMS_MAX * ceil(size_max / VALUE_SIZE_DEFAULT)
-    if len(text) <= 2 * count_max or len(text.translate(None, _NO_ITEM_STARTS)) <= count_max:
-        return
-    if (count := count_items(text)) > count_max:
-        raise TooLargeError(f"the value has {count} keys and list elements, over the limit of {count_max}")
+    count_max = items_max(size_max)
+    if may_have_more_items(text, count_max) and (count := count_items(text)) > count_max:
+        raise TooLargeError(f"the document has {count} keys and list elements, over the limit of {count_max}")
+
+
+def items_max(size_max: int) -> int:
+    """Return the limit of keys and list elements that goes with a size limit."""
+    return ITEMS_MAX * ceil(size_max / VALUE_SIZE_DEFAULT)
+
+
+def may_have_more_items(text: bytes, count: int) -> bool:
+    """Return whether JSON can have more than `count` items. Much faster than `count_items`."""
+    return len(text) > 2 * count and len(text.translate(None, _NO_ITEM_STARTS)) > count
 
 
 def count_items(text: bytes) -> int:
@@ -203,7 +211,7 @@ def require_size(value: Value, size_max: int) -> None:
 def require_length(text: bytes, size_max: int) -> None:
     """Raise TooLargeError if a value that is already serialized as canonical JSON exceeds the size limit."""
     if len(text) > size_max:
-        raise TooLargeError(f"the value is {len(text)} bytes of canonical JSON, over the limit of {size_max} bytes")
+        raise TooLargeError(f"the document is {len(text)} bytes of canonical JSON, over the limit of {size_max} bytes")
 
 
 def bare_text(value: Value) -> bytes:

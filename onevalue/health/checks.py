@@ -87,15 +87,15 @@ def _local_problems(here: LocalHealth, *, mismatches: bool) -> Iterator[Problem]
     `mismatches` means that other hosts have another key, which explains any isolation.
     """
     if here.learning:
-        yield Problem("this host rejects writes: it is fetching the value from the other hosts", here=True, waits=True)
+        yield Problem("this node rejects writes: it is fetching the document from the others", here=True, waits=True)
         return
     if here.isolated is not None:
-        remedy = "" if mismatches else "check the network and the other hosts"
+        remedy = "" if mismatches else "check the network and the other nodes"
         yield Problem(_clause(here.isolated), remedy, here=True)
     if here.not_ready is not None:
-        yield Problem(f"this host rejects writes: {_clause(here.not_ready)}", here=True)
+        yield Problem(f"this node rejects writes: {_clause(here.not_ready)}", here=True)
     if here.missed is not None:
-        yield Problem(here.missed, "open that TCP port between the hosts", here=True)
+        yield Problem(here.missed, "open that TCP port between the nodes", here=True)
     if here.unreached is not None:
         yield Problem(here.unreached, "give each node an --advertise address that all the others can reach", here=True)
     if here.disk is not None:
@@ -108,14 +108,14 @@ def _host_problems(name: str, hosts: Hosts) -> Iterator[Problem]:
         who = f"{len(addresses)} machines are named {shared}: {', '.join(addresses[:NAMED_MAX])}"
         yield Problem(who, "give each its own --name and --data-dir", here=shared == name)
     disks = [_disk_problem(host, why) for host, why in hosts.stuck.items()]
-    yield from _summarized(disks, "the disks of {} hosts are not writable", "free disk space on them")
+    yield from _summarized(disks, "the disks of {} nodes are not writable", "free disk space on them")
     failing = [_failure_problem(host, why, here=host == name) for host, why in hosts.failing.items()]
     yield from _summarized(
-        failing, "programs on {} hosts failed to apply the value", "revert the change: onevalue undo"
+        failing, "programs on {} nodes failed to apply the document", "revert the change: onevalue undo"
     )
     yield from _summarized(
         [Problem(text, f"for details, run on {host}: onevalue status") for host, text in hosts.warnings.items()],
-        "{} hosts have other problems",
+        "{} nodes have other problems",
         "to list them: onevalue members",
     )
 
@@ -124,7 +124,7 @@ def _staleness(here: LocalHealth, hosts: Hosts) -> Iterator[Problem]:
     """Yield a problem if other hosts have a newer value, unless the cause is already reported."""
     if hosts.ahead and here.missed is None and not here.learning:
         yield Problem(
-            _are_ahead(hosts.ahead), "if this persists, check TCP connectivity between the hosts", here=True, waits=True
+            _are_ahead(hosts.ahead), "if this persists, check TCP connectivity between the nodes", here=True, waits=True
         )
 
 
@@ -136,14 +136,14 @@ def _missing(hosts: Hosts, *, asked: bool) -> Iterator[Problem]:
             for host in _latest_first(hosts.down)
             if host not in hosts.absent  # that entry is more specific
         ]
-        yield from _summarized(down, "{} hosts are down", "to list them: onevalue members")
+        yield from _summarized(down, "{} nodes are down", "to list them: onevalue members")
         absent = [_absent_problem(host, why, hosts.left.get(host)) for host, why in hosts.absent.items()]
         remedy = "check whether they are running and reachable, or remove them from --join"
         fixes = [_fix_mismatch(why) for why in hosts.absent.values() if why not in _ABSENT]
-        yield from _summarized(absent, "{} hosts that --join names are missing", fixes[0] if fixes else remedy)
+        yield from _summarized(absent, "{} nodes that --join names are missing", fixes[0] if fixes else remedy)
     if hosts.never_seen:
         who = f"{_counted(hosts.never_seen)} {_has(hosts.never_seen)} not joined yet"
-        remedy = "check whether all hosts are running and reachable, or correct --cluster-size"
+        remedy = "check whether all nodes are running and reachable, or correct --cluster-size"
         yield Problem(who, remedy, waits=True)
     silent = _silent(hosts) if asked else []
     for names, one, many in (
@@ -151,7 +151,7 @@ def _missing(hosts: Hosts, *, asked: bool) -> Iterator[Problem]:
         (hosts.behind, "has an older value", "have an older value"),
         (silent, "has not reported its state", "have not reported their state"),
     ):
-        yield from _summarized([Problem(f"{host} {one}", waits=True) for host in sorted(names)], f"{{}} hosts {many}")
+        yield from _summarized([Problem(f"{host} {one}", waits=True) for host in sorted(names)], f"{{}} nodes {many}")
 
 
 def _summarized(problems: Sequence[Problem], many: str, remedy: str = "") -> Iterator[Problem]:
@@ -171,7 +171,7 @@ def _disk_problem(host: str, why: str, *, here: bool = False) -> Problem:
 
 
 def _failure_problem(host: str, why: str, *, here: bool) -> Problem:
-    text = f"a program on {host} failed to apply the value"
+    text = f"a program on {host} failed to apply the document"
     if why:
         text += f": {_clause(why)}"
     return Problem(text, "check its log on that host, or revert the change: onevalue undo", here=here)
@@ -184,12 +184,12 @@ def _check(host: str) -> str:
 
 def _fix_mismatch(why: str) -> str:
     if why.startswith(OTHER_CLUSTER):
-        return "correct --join or --cluster-name on the host that is in the wrong cluster"
+        return "correct --join or --cluster-name on the node that is in the wrong cluster"
     if why == OTHER_LABEL:
-        return "give all hosts the same --label, and restart those that had another"
+        return "give all nodes the same --label, and restart those that had another"
     # After a key rotation, keyring.json takes precedence over --key-file.
     return (
-        "on each host with the wrong key, put the cluster's current key in --key-file,"
+        "on each node with the wrong key, put the cluster's current key in --key-file,"
         " delete keyring.json from the data directory if it exists, and restart"
     )
 
@@ -217,16 +217,16 @@ def _absent_problem(host: str, why: str, for_s: float | None) -> Problem:
 def _headline(here: LocalHealth, hosts: Hosts, faults: Sequence[Problem], mismatches: Sequence[str]) -> tuple[str, str]:
     """Return the headline of the health report, and the sentences that follow it."""
     if here.learning:
-        wait = "Until one responds, it rejects writes, and its value may be stale."
-        return "This host is fetching the value from the other hosts.", wait
+        wait = "Until one responds, it rejects writes, and its document may be stale."
+        return "This node is fetching the document from the other nodes.", wait
     if here.isolated is not None:
-        write = "Writes are rejected" if here.voters else "Writes stay on this host"
+        write = "Writes are rejected" if here.voters else "Writes stay on this node"
         return here.isolated, " ".join(
-            [*mismatches[:NAMED_MAX], f"The value may be stale. {write} until it reconnects."]
+            [*mismatches[:NAMED_MAX], f"The document may be stale. {write} until it reconnects."]
         )
     started = []
     if here.up_s is not None:
-        started.append(f"This host restarted {coarse_duration(here.up_s) or 'a few seconds'} ago.")
+        started.append(f"This node restarted {coarse_duration(here.up_s) or 'a few seconds'} ago.")
     away = [name for name in here.voters if name in hosts.down]
     first = [_sentence(problem.text, [here.name, *hosts.warnings]) for problem in faults]
     if away and 2 * len(away) >= len(here.voters):
@@ -240,10 +240,10 @@ def _in_sync(hosts: Hosts) -> str:
     count = hosts.count
     if hosts.in_stage:  # "in sync" would suggest that all hosts read the same value
         if have < count:
-            return f"{have} of {count} hosts {_has(have)} received the rollout."
+            return f"{have} of {count} nodes {_has(have)} received the rollout."
         return f"A rollout is in progress on {hosts.in_stage} of {_counted(count)}."
     if hosts.unasked:
-        return f"{have} of {hosts.asked} sampled hosts in sync ({count} in total)."
+        return f"{have} of {hosts.asked} sampled nodes in sync ({count} in total)."
     return "Single node." if have == count == 1 else f"{have} of {_counted(count)} in sync."
 
 
@@ -278,7 +278,7 @@ def _down(down: Mapping[str, float | None]) -> str:
         span = coarse_duration(down[name])
         named.append(f"{name} for {span}" if span else name)
     more = [f"{len(last) - NAMED_MAX} more"] if len(last) > NAMED_MAX else []
-    return f"{len(last)} hosts are down: {_listed([*named, *more])}. They will catch up when they return."
+    return f"{len(last)} nodes are down: {_listed([*named, *more])}. They will catch up when they return."
 
 
 # Formatting -----------------------------------------------------------------------------------------------------------
@@ -299,7 +299,7 @@ def _silent(hosts: Hosts) -> list[str]:
 
 
 def _are_ahead(names: Sequence[str]) -> str:
-    return f"{_named(names)} {_has(len(names))} a newer value than this host"
+    return f"{_named(names)} {_has(len(names))} a newer value than this node"
 
 
 def _is_down(name: str, for_s: float | None) -> str:
@@ -347,7 +347,7 @@ def _listed(items: Sequence[str]) -> str:
 
 
 def _counted(count: int) -> str:
-    return "1 host" if count == 1 else f"{count} hosts"
+    return "1 node" if count == 1 else f"{count} nodes"
 
 
 def _is(count: int) -> str:

@@ -11,7 +11,14 @@ from onevalue.document.diffs import differences
 from onevalue.document.encoding import document_text
 from onevalue.document.paths import Path, path_text
 from onevalue.document.sharing import Incremental
-from onevalue.document.values import SMALL_SIZE_MAX, VALUE_SIZE_DEFAULT, Value
+from onevalue.document.values import (
+    SMALL_SIZE_MAX,
+    VALUE_SIZE_DEFAULT,
+    Value,
+    count_items,
+    items_max,
+    may_have_more_items,
+)
 from onevalue.health.conflicts import PATH_SHOWN_MAX
 from onevalue.store.capacity import Capacity
 from onevalue.store.crdt.registers import is_broken_flag, value_at
@@ -43,9 +50,21 @@ def size_problems(state: State, capacity: Capacity) -> Iterator[Problem]:
         remedy = f"remove keys, or raise --value-size-max, up to {VALUE_SIZE_DEFAULT}"
     if size_max > SMALL_SIZE_MAX and capacity.why_small(state):
         size_max = SMALL_SIZE_MAX
-        remedy = "remove keys" if state.is_strict else "remove keys, or upgrade all members to 0.6 for more room"
+        remedy = "remove keys" if state.is_strict else "remove keys, or upgrade all nodes to 0.6 for more room"
     if len(text) >= FULL_SHARE * size_max:
-        yield Problem(f"the value takes {len(text) * 100 // size_max}% of its limit of {size_max} bytes", remedy)
+        yield Problem(f"the document takes {len(text) * 100 // size_max}% of its limit of {size_max} bytes", remedy)
+
+
+@lru_cache(maxsize=1)
+def key_count_problems(state: State, size_max: int) -> list[Problem]:
+    """Return a problem if the document is close to its limit of keys and list elements."""
+    text = state.without_stage.text
+    count_max = items_max(size_max)
+    allowed = int(FULL_SHARE * count_max)
+    if not may_have_more_items(text, allowed) or (count := count_items(text)) <= allowed:
+        return []
+    problem = f"the document has {count * 100 // count_max}% of its limit of {count_max} keys and list elements"
+    return [Problem(problem, "remove keys that no program reads")]
 
 
 def flag_problems(state: State) -> Iterator[Problem]:
@@ -59,7 +78,7 @@ def flag_problems(state: State) -> Iterator[Problem]:
 def release_problems(members: Sequence[Member], state: State) -> Iterator[Problem]:
     """Yield the problems with the releases of the other running members."""
     if state.is_large and (names := [member.name for member in members if may_reject_large_states(member)]):
-        text = f"a release before 0.6 runs on {_listed(names)}, which misses changes when the value exceeds 128 KiB"
+        text = f"a release before 0.6 runs on {_listed(names)}, which misses changes when the document exceeds 128 KiB"
         yield Problem(text, "upgrade or stop the node there")
     if names := [member.name for member in members if is_too_old(member.tags)]:
         oldest = release_text(OLDEST_SUPPORTED_RELEASE)

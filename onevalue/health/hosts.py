@@ -10,7 +10,7 @@ MISSED_MAX_S = 24 * 3600.0
 """A member that has been down this long is no longer expected, since the host was probably decommissioned."""
 
 CONDITIONS = {
-    "absent": "--join names it, but it is not a member",
+    "absent": "--join names it, but it has not joined",
     "down": "it has stopped responding",
     "suspect": "it missed a probe, and may be down",
     "behind": "it has an older value",

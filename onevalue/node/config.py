@@ -91,8 +91,7 @@ class NodeConfig:
 
     # The cluster
     join: tuple[str, ...] = option_list(
-        "--join HOST[:PORT]: the members to join; comma-separated or repeated. Names are resolved again"
-        " for each attempt",
+        "--join HOST[:PORT]: the nodes to join; comma-separated or repeated. Names are resolved again for each attempt",
         join_address,
         TARGETS_MAX,
         also="CLUSTER_ADDR",
@@ -103,7 +102,7 @@ class NodeConfig:
         node_name,
         "",
         words=f"the host name, with `-PORT` if the port is not {GOSSIP_PORT_DEFAULT}",
-        verbatim="To change it, keep the current directory with --data-dir, and remove the old name from the members:"
+        verbatim="To change it, keep the current directory with --data-dir, and remove the old name from the cluster:"
         " see `onevalue force-leave`",
     )
     advertise: Address = option(
@@ -129,14 +128,14 @@ class NodeConfig:
         beside_agent=False,
     )
     cluster_name: str = option(
-        "--cluster-name NAME: the cluster's name, such as `production`. Nodes reject peers with a different name",
+        "--cluster-name NAME: the cluster's name, such as `production`. Nodes with different names reject each other",
         node_name,
         "",
         words="none",
     )
     cluster_size: int | None = option(
         "--cluster-size N: the number of nodes in the cluster. `ack=majority` waits for more than half of them, and the"
-        " live page uses it as the expected host count",
+        " live page uses it as the expected node count",
         Within(int, 1, CLUSTER_SIZE_MAX),
         None,
     )
@@ -169,14 +168,14 @@ class NodeConfig:
         feature="tasks",
     )
     tags: tuple[tuple[str, str], ...] = option_list(
-        "--tag KEY=VALUE: a tag that all members see; may be repeated",
+        "--tag KEY=VALUE: a tag that all nodes see; may be repeated",
         member_tag,
         META_SIZE_MAX,
         beside_agent=False,
-        verbatim="To change it, restart each host with the new tag, and update programs and rollouts that use it",
+        verbatim="To change it, restart each node with the new tag, and update programs and rollouts that use it",
     )
     join_timeout_s: float = option(
-        "--join-timeout S: seconds after which a node accepts writes even if no member has responded",
+        "--join-timeout S: seconds after which a node accepts writes even if no other has responded",
         Within(float, 0.01, 3600, SECONDS),
         _REPLICATION.join_timeout_s,
     )
@@ -198,7 +197,7 @@ class NodeConfig:
         words="none: anyone can read and write",
     )
     authorities: Sequence[Certificate] | None = option(
-        "--ca-file FILE: the CA that signs the members' certificates, in PEM. No other CA is then trusted",
+        "--ca-file FILE: the CA that signs the nodes' certificates, in PEM. No other CA is then trusted",
         lambda text: read_authorities(Path(text)),
         None,
         words="the system's CAs",
@@ -210,7 +209,7 @@ class NodeConfig:
         HOST_NAMES_MAX,
     )
     cors_origins: tuple[str, ...] = option_list(
-        "--cors-origin ORIGIN: a website whose pages may read the value, such as `https://shop.example`; may be"
+        "--cors-origin ORIGIN: a website whose pages may read the document, such as `https://shop.example`; may be"
         " repeated",
         web_origin,
         HOST_NAMES_MAX,
@@ -237,13 +236,13 @@ class NodeConfig:
         only_with="--flagd",
     )
     flagd_anonymous: bool = option(
-        "--flagd-anonymous: let `--flagd` clients read the whole value without a token, since most cannot send one",
+        "--flagd-anonymous: let `--flagd` clients read the whole document without a token, since most cannot send one",
         yes_or_no,
         False,
         only_with="--flagd",
     )
     redis: Address | None = option(
-        "--redis [HOST:]PORT: serve the value over the Redis protocol ([redis.md](redis.md)), on loopback"
+        "--redis [HOST:]PORT: serve the document over the Redis protocol ([redis.md](redis.md)), on loopback"
         " unless HOST is given. AUTH accepts the tokens in `--token-file`",
         partial(_local_address, REDIS_PORT_DEFAULT),
         None,
@@ -252,7 +251,7 @@ class NodeConfig:
 
     # The value
     initial: Value = option(
-        "--initial VALUE: the value before the first write, as JSON. Use the same on all nodes."
+        "--initial VALUE: the document before the first write, as JSON. Use the same on all nodes."
         " If it is neither an object nor the default, writing a key fails",
         initial_value,
         initial_value(INITIAL_DEFAULT),
@@ -271,13 +270,13 @@ class NodeConfig:
         words="none: clients may write any value",
     )
     value_file: Path | None = option(
-        "--value-file FILE: a file that always holds the value ([value-file.md](value-file.md))",
+        "--value-file FILE: a file that always holds the document ([value-file.md](value-file.md))",
         check_path,
         None,
         feature="files",
     )
     value_dir: Path | None = option(
-        "--value-dir DIR: a directory with a file for each top-level key of the value, laid out like a mounted"
+        "--value-dir DIR: a directory with a file for each top-level key of the document, laid out like a mounted"
         " ConfigMap ([value-file.md](value-file.md#configmap-style-directory))",
         check_directory,
         None,
@@ -349,12 +348,12 @@ class NodeConfig:
         2.0,
     )
     members_to_notify: int = option(
-        "--members-to-notify N: the number of members contacted in each anti-entropy round",
+        "--members-to-notify N: the number of nodes contacted in each anti-entropy round",
         Within(int, 0, 64),
         _REPLICATION.members_to_notify,
     )
     debug_interval_s: float = option(
-        "--debug-interval S: seconds between log lines with the members and the state; 0 turns them off",
+        "--debug-interval S: seconds between log lines with the nodes and the state; 0 turns them off",
         Within(float, 0, 86400, SECONDS),
         0.0,
         words="5 with `twistd onevalue`, otherwise 0",

@@ -49,7 +49,7 @@ class Options(usage.Options):
 
     synopsis = "[options]"
     longdesc = (
-        "Every node holds the same value; read and write it over HTTP on any of them. Each option can also be given "
+        "Every node holds the same document; read and write it over HTTP on any of them. Each option can also be given "
         "in the environment as ONEVALUE_ and its name in upper case, e.g. ONEVALUE_DATA_DIR."
     )
     help_command = "twistd onevalue --help"

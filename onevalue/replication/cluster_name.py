@@ -158,7 +158,7 @@ class ClusterName:
         listed = escape_controls(", ".join(names[:NAMED_MAX]))
         if len(names) > NAMED_MAX:
             listed += ", ..."
-        return [f"cluster names are not enforced, as the members have several ({listed}): give all one --cluster-name"]
+        return [f"cluster names are not enforced, as the nodes have several ({listed}): give all one --cluster-name"]
 
     def _matches(self, sender: str, token: str, own: str) -> bool:
         if not own or not token:
@@ -179,7 +179,7 @@ class ClusterName:
         why = f"{OTHER_CLUSTER}, {escape_controls(_short(_name_in(token)))}" if token else OTHER_CLUSTER
         cluster = escape_controls(_name_in(self.token))
         text = f"{self._node} of cluster {cluster} refused {escape_controls(who)}, which {why}"
-        problem = Problem(text, "correct --join or --cluster-name on the host that is in the wrong cluster", here=True)
+        problem = Problem(text, "correct --join or --cluster-name on the node that is in the wrong cluster", here=True)
         if self._refused.pop(name, None) is None:
             self.on_refused(problem)
         self._refused[name] = problem, self._now

@@ -39,8 +39,8 @@ class UnrelatedHistories:
             peer = escape_controls(state.origin) or "the other node"
             self._merged = {**ours.versions, **theirs.versions}
             self._problem = Problem(
-                f"unrelated histories: {self._host} merged its value {current.tag} with {state.tag} of {peer}",
-                "check the value, and write to accept it. To roll back, stop the hosts of the wrong cluster, and run"
+                f"unrelated histories: {self._host} merged its document {current.tag} with {state.tag} of {peer}",
+                "check the document, and write to accept it. To roll back, stop the nodes of the wrong cluster, and run"
                 f" `onevalue set --from-history TAG` with {current.tag} on {self._host}, or with {state.tag} on {peer}",
                 here=True,
             )

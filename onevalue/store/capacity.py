@@ -47,7 +47,7 @@ class Capacity:
             return ""
         listed = escape_controls(first_few(names, MEMBERS_SHOWN_MAX))
         return (
-            f"these members are not known to run release 0.6, and would miss all later changes: {listed}. Upgrade or"
+            f"these nodes are not known to run release 0.6, and would miss all later changes: {listed}. Upgrade or"
             " start them, or remove them with `onevalue force-leave --prune NAME`"
         )
 
@@ -79,7 +79,7 @@ class Capacity:
 
 
 def _too_large(why: str) -> TooLargeError:
-    return TooLargeError(f"with its rollout and overrides, the value would need over {SMALL_SIZE_MAX} bytes, but {why}")
+    return TooLargeError(f"with its rollout and overrides, the document would exceed {SMALL_SIZE_MAX} bytes, but {why}")
 
 
 def _outgrows_small_limit(base: State, state: State, *, force: bool) -> bool:
@@ -95,7 +95,7 @@ def require_room_to_turn_off(base: State, state: State) -> None:
     if _grows_excess(base, state, VALUE_SIZE_MAX, force=False):
         excess = _excess_when_off(state, VALUE_SIZE_MAX)
         raise TooLargeError(
-            f"with every flag turned off, the value and its overrides would exceed their limits by {excess} bytes"
+            f"with every flag turned off, the document and its overrides would exceed their limits by {excess} bytes"
         )
 
 

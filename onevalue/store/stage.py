@@ -211,7 +211,7 @@ def staged(value: Value, stage: Stage, size_max: int = WHOLE_SIZE_MAX, earlier_n
         TooLargeError: both values together are too large.
     """
     if not isinstance(value, dict):
-        raise UnfitRolloutError("only an object can be rolled out in stages, and the value is not an object")
+        raise UnfitRolloutError("only an object can be rolled out in stages, and the document is not an object")
     # Within one generation, the state without `$rollout` must sort higher, so that a stage never overwrites a rollback.
     # That holds if no other key begins with `$rollout`.
     if reserved := [name for name in (*value, *stage.next) if name.startswith(ROLLOUT)]:

@@ -159,7 +159,7 @@ class Undo:
             return found
         found = await self._search.by_tag(tag, history[0])
         if found is None or found.tag != tag:
-            why = f"the history of this node has no state {tag}, and no other member supplied it"
+            why = f"the history of this node has no state {tag}, and no other node supplied it"
             raise UnknownStateError(f"{why}; ask the node that wrote it")
         if not has_arrived(found, history[0]):
             why = f"{tag} has not reached this node yet; try again, or run undo on {found.origin}"
@@ -214,7 +214,7 @@ class Undo:
             target = _with_shared_objects(old.permanent, new.permanent, now.permanent)
             layers = undone(old, new, now, merged(new.permanent, now.permanent, target), self._remaining_s)
         except MergeConflictError as error:
-            what = "the value" if not error.path else path_text(error.path)
+            what = "the document" if not error.path else path_text(error.path)
             why = f"{what} was changed again after {write.tag}"
             raise CannotUndoError(why, history, untouched, undoes=write, before=before) from None
         if layers.overrides == now.overrides and is_same(layers.permanent, now.permanent):
@@ -285,7 +285,7 @@ class Undo:
             if not _is_no_change(before, write, current):
                 return write, before
             write = before
-        raise CannotUndoError("cannot determine which write last changed the value", history)
+        raise CannotUndoError("cannot determine which write last changed the document", history)
 
     async def _before(self, write: State, history: Sequence[State]) -> State:
         if write.count == 0:

@@ -114,7 +114,7 @@ class Access:
         if not tokens.permits(right, need):
             raise self._forbidden(request, "this token is read-only; use a write token")
         if level is Level.ADMIN and self.authorizer_of(request) is not None:
-            detail = "this token may only read and write the value; use a write token from the token file"
+            detail = "this token may only read and write the document; use a write token from the token file"
             raise self._forbidden(request, detail)
 
     def _unauthorized(self, need: Right, *, sent_one: bool) -> ProblemError:
@@ -187,7 +187,7 @@ def http_exposure(http: HttpAddress, tokens: Tokens | None, *, nodes_sign: bool)
         nodes_sign: the cluster has a key, so requests to /notify are signed.
     """
     if tokens is None:
-        warning = f"HTTP on {http} is open: anyone who reaches it can read and write the value"
+        warning = f"HTTP on {http} is open: anyone who reaches it can read and write the document"
         return [f"{warning}. Create tokens with `onevalue init`"] if http.open_to_others else []
     warnings = [*tokens.warnings]
     if not nodes_sign:  # on loopback too: there, tokens protect against other users of this host

@@ -124,7 +124,7 @@ class Watchers:
         """Stream the current state, unless Last-Event-ID shows that the client has it, and then each change."""
         newest = self._local if is_true(request.args, "local") else self._whole
         if newest is self._local and self._is_outdated():
-            return _refused(request, ProblemError(503, "this node does not have its cluster's value yet; retry"), 1)
+            return _refused(request, ProblemError(503, "this node does not have its cluster's document yet; retry"), 1)
         if self._catch_up is not None and self._lacks_held(request):
             return maybeDeferred(self._catch_up).addCallback(lambda _: self._begin_watch(request, newest))
         return self._begin_watch(request, newest)

@@ -120,7 +120,7 @@ class SentAway:
 
     def run(self, world):
         log = world.members[self.member].host.log(self.member)
-        refused = set(re.findall(r"refused the flagd client at ([\d.]+).*cannot reach most members", log))
+        refused = set(re.findall(r"refused the flagd client at ([\d.]+).*cannot reach most ", log))
         expected = {world.pod(name).address for name in self.pods if name in world.program_names}
         if refused != expected:
             world.problems[COUNT].append(f"{self.member} refused {sorted(refused)} instead of {sorted(expected)}")

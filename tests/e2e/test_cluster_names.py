@@ -112,7 +112,7 @@ async def test_a_cluster_with_several_names_survives_its_upgrade(sandbox: Sandbo
     await replicate(4)
     nodes.append(await sandbox.node("us2", join=hosts, options=("--cluster-name", "us", *FAST)).start())
     await replicate(5)
-    await reports(sandbox, nodes[0], "cluster names are not enforced, as the members have several (eu, us)")
+    await reports(sandbox, nodes[0], "cluster names are not enforced, as the nodes have several (eu, us)")
     assert "belongs to another cluster" not in (await run(nodes[0], sandbox, "status"))[1]
 
 

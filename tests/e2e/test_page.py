@@ -51,12 +51,12 @@ async def test_the_page_shows_the_value_and_the_hosts(sandbox: Sandbox, browser:
     await nodes[1].call("PUT", "/v1/value?author=ann&message=INC-7", json=value)
     await browser.wait_for_text("value", '"big": 1152921504606846976')
     await browser.wait_for_text("by", "by ann: “INC-7”")
-    await browser.wait_for_text("headline", "3 of 3 hosts in sync.")
+    await browser.wait_for_text("headline", "3 of 3 nodes in sync.")
     await browser.wait_for_text("history", "ann · INC-7 · replicated in ")
     assert browser.driver.title == "shop"
     await nodes[2].kill()
     await hosts_are(browser, {"n3": "down since ", "n1": "in sync", "n2": "in sync"})
-    await browser.wait_for_text("headline", "2 of 3 hosts in sync.")
+    await browser.wait_for_text("headline", "2 of 3 nodes in sync.")
     await browser.wait_for_text("more", "n3 ")
     await nodes[1].kill()
     await browser.wait_for_text("headline", "this node is partitioned, or all the others are down", 20)
@@ -77,7 +77,7 @@ async def test_a_failed_host_can_be_removed(sandbox: Sandbox, browser: Browser) 
     await hosts_are(browser, {"n3": "down", "n1": "in sync", "n2": "in sync"})
     await nodes[0].stop()
     await nodes[0].start()
-    await browser.wait_for_text("headline", "2 of 3 hosts in sync.", 20)
+    await browser.wait_for_text("headline", "2 of 3 nodes in sync.", 20)
     forget = "document.querySelector('#hosts button').click()"
     browser.script(forget)
     browser.press(Keys.ESCAPE)
@@ -87,7 +87,7 @@ async def test_a_failed_host_can_be_removed(sandbox: Sandbox, browser: Browser) 
     browser.tab_to("forgetting-go")
     browser.press(Keys.ENTER)
     await hosts_are(browser, {"n1": "in sync", "n2": "in sync"})
-    await browser.wait_for_text("headline", "2 of 2 hosts in sync.")
+    await browser.wait_for_text("headline", "2 of 2 nodes in sync.")
     await nodes[0].stop()
     await nodes[0].start()
     await browser.wait_for_text(
@@ -293,9 +293,9 @@ async def test_a_joining_node_does_not_claim_to_be_in_sync(sandbox: Sandbox, bro
     unreachable = sandbox.node("n2")
     node = await sandbox.node("n1", options=["--join", unreachable.host, "--join-timeout", "600"]).start(ready=False)
     browser.open(node.url)
-    await browser.wait_for_text("headline", "This host is fetching the value")
+    await browser.wait_for_text("headline", "This node is fetching the document")
     await unreachable.start(ready=False)
-    await browser.wait_for_text("headline", "2 of 2 hosts in sync.", 30)
+    await browser.wait_for_text("headline", "2 of 2 nodes in sync.", 30)
     assert browser.console_errors() == []
 
 
@@ -315,7 +315,7 @@ async def test_hidden_tabs_release_their_connections(sandbox: Sandbox, browser: 
         await browser.wait_for_text("connection", "live")
         await node.set(7)
         await browser.wait_for_text("announcer", "now 7")  # it would come after the news of a loss
-        assert browser.script("return announcements") == ["connecting", "live", "The value is now 7, written at n1."]
+        assert browser.script("return announcements") == ["connecting", "live", "The document is now 7, written at n1."]
     finally:
         browser.close_tabs()
 

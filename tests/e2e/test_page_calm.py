@@ -21,7 +21,7 @@ VISIBLE_CONTROLS = """
 async def test_details_appear_on_request_and_hosts_when_one_fails(sandbox, browser):
     (node, other), page = await shop(sandbox, 2), Switchboard(browser)
     browser.open(node.url, calm=True)
-    await page.shows("#headline", "2 of 2 hosts", within_s=20)
+    await page.shows("#headline", "2 of 2 nodes", within_s=20)
     await page.shows(switch(".shop.checkout"))
     await page.lacks("#hosts-card")
     assert browser.script(VISIBLE_CONTROLS) == ["Flags", "History", "search", "add-flag", "tools-toggle"]
@@ -89,12 +89,12 @@ async def test_a_ramp_is_shown_until_someone_sets_the_percentage(sandbox, browse
 async def test_a_frozen_node_is_reported_before_the_page_reconnects(sandbox, browser):
     (node, other), page = await shop(sandbox, 2), Switchboard(browser)
     browser.open(node.url, calm=True)
-    await page.shows("#headline", "2 of 2 hosts", within_s=20)
+    await page.shows("#headline", "2 of 2 nodes", within_s=20)
     await page.shows(switch(".shop.checkout"))
     node.process.signal("STOP")
     try:
         await page.click(switch(".shop.checkout"))
-        await page.shows("#change-silence", f"{node.name} is not responding. Use another host: {other.name}", 10)
+        await page.shows("#change-silence", f"{node.name} is not responding. Use another node: {other.name}", 10)
     finally:
         node.process.signal("CONT")
     await page.lacks("#change-silence")

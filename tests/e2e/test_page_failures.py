@@ -152,7 +152,7 @@ async def test_a_failed_fetch_of_a_large_value_is_retried(sandbox: Sandbox, brow
     await browser.wait_for_text("value", "42")
     browser.script(VALUE_FAILS)
     await node.call("PUT", "/v1/value", json=LARGE)
-    await browser.wait_for_text("value", "Cannot load the value: the node is not responding. Retrying.")
+    await browser.wait_for_text("value", "Cannot load the document: the node is not responding. Retrying.")
     browser.script("fetch = node")
     await browser.wait_for_text("value", "k000")
     assert browser.console_errors() == []

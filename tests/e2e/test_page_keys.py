@@ -45,9 +45,9 @@ async def test_a_switch_counts_the_hosts_and_can_be_undone(sandbox: Sandbox, bro
     await page.click(switch(".shop.checkout"))
     page.fill("#change-reason", "INC-412")
     page.fill("#change-author", "ann")
-    assert page.get("#announcer", "textContent") in {"", "3 of 3 hosts in sync."}
+    assert page.get("#announcer", "textContent") in {"", "3 of 3 nodes in sync."}
     await page.confirm("shop.checkout: true → false")
-    await page.shows(row(".shop.checkout", ".receipt"), "Saved on 3 of 3 hosts")
+    await page.shows(row(".shop.checkout", ".receipt"), "Saved on 3 of 3 nodes")
     assert (await value_of(nodes[2]))["shop"] == {**SHOP["shop"], "checkout": False}
     assert page.get(switch(".shop.checkout"), "ariaChecked") == "false"
     assert re.fullmatch(f"ann · {RECENTLY} · INC-412", page.get(row(".shop.checkout", ".last"), "textContent"))
@@ -59,9 +59,9 @@ async def test_a_switch_counts_the_hosts_and_can_be_undone(sandbox: Sandbox, bro
     assert await value_of(nodes[0]) == SHOP
     await page.click(switch(".pay.refunds"))
     await page.confirm()
-    await page.shows(row(".pay.refunds", ".receipt"), "Saved on 2 of 3 hosts")
+    await page.shows(row(".pay.refunds", ".receipt"), "Saved on 2 of 3 nodes")
     await page.shows("#hosts", "down since", 20)
-    await page.shows(row(".pay.refunds", ".receipt"), "Saved on 2 of 3 hosts")
+    await page.shows(row(".pay.refunds", ".receipt"), "Saved on 2 of 3 nodes")
     assert browser.console_errors() == []
 
 
@@ -100,9 +100,7 @@ async def test_the_programs_of_a_failed_member_are_listed(sandbox, browser):
         browser.open(nodes[0].url)
         await page.click(switch(".shop.checkout"))
         await page.confirm()
-        await page.shows(
-            "#programs-lacking", f"<b>api</b> on {nodes[2].name} (member {nodes[2].name}) has not been", 30
-        )
+        await page.shows("#programs-lacking", f"<b>api</b> on {nodes[2].name} (node {nodes[2].name}) has not been", 30)
         await page.shows("#programs", "0 of 1 have the value")
         await page.shows("#applications", "<b>api</b> (all keys): 1 replica, 0 of 1 programs have the value")
         assert browser.console_errors() == []

@@ -30,7 +30,7 @@ async def stage(node: Node, *hosts: str) -> None:
 async def test_a_rollout_is_shown_and_rolled_back(sandbox: Sandbox, browser: Browser) -> None:
     node = await begin(sandbox, "n1")
     browser.open(node.url + JSON_VIEW)
-    await browser.wait_for_text("rollout-where", "n1 has the new value, 1 of 1 host.")
+    await browser.wait_for_text("rollout-where", "n1 has the new value, 1 of 1 node.")
     await browser.wait_for_text("history", "rollout: on 1 host")
     await hosts_are(browser, {"n1": "new value"})
     assert browser.text("rollout-changes") == 'release: "v1.2" → "v1.3"'
@@ -110,7 +110,7 @@ async def test_a_host_where_a_program_failed_is_marked_with_the_reason(sandbox: 
     browser.open(nodes[0].url)
     await hosts_are(browser, {"n1": "in sync", "n2": "program failed"})
     await browser.wait_for_text("hosts", "no database")
-    await browser.wait_for_text("headline", "A program on n2 failed to apply the value: no database.")
+    await browser.wait_for_text("headline", "A program on n2 failed to apply the document: no database.")
     assert violations(browser) == []
     assert browser.console_errors() == []
 

@@ -16,7 +16,7 @@ APPLY = 'read -r value; echo "$(date +%s.%N) $0 $value" >> applied; case $value 
 """The program of a host. It does not work with the release "bad"."""
 
 BACK_TIME_MAX_S = 1.0
-"""Seconds from the first failure until the old value is back on all hosts."""
+"""Seconds from the first failure until the old value is back on all nodes."""
 
 
 class Fleet:
@@ -91,7 +91,7 @@ async def test_a_release_that_fails_everywhere_reaches_two_of_twelve_hosts(sandb
             await found.reads("v1", *(node for node in found.nodes if node.process and node.process.running))
             if not killed:
                 assert await command.ended() == 1
-                assert "Rolled back on all hosts: n1: sh failed with status 1" in command.errors
+                assert "Rolled back on all nodes: n1: sh failed with status 1" in command.errors
 
 
 @ensure_deferred
@@ -123,12 +123,12 @@ async def test_a_release_that_works_reaches_all_hosts_in_stages(sandbox: Sandbox
         arguments = ("rollout", '.release="v2"', "--stages", "n1,n2,100%", "--every", "0.5s")
         command = found.begin(n2, *arguments, "--check", 'sh -c "! test \\"$ONEVALUE_HOSTS\\" = \'n1 n2\'"')
         assert await command.ended(40) == 1
-        assert "2 of 3 hosts read the new value: n1 n2\nRolling back\n" in command.errors
-        assert "Rolled back on all hosts: sh failed" in command.errors
+        assert "2 of 3 nodes read the new value: n1 n2\nRolling back\n" in command.errors
+        assert "Rolled back on all nodes: sh failed" in command.errors
         await found.reads("v1")
         command = found.begin(n3, *arguments)
         assert await command.ended(40) == 0
-        assert command.errors.endswith("All hosts have the new value\n")
+        assert command.errors.endswith("All nodes have the new value\n")
         await found.reads("v2")
         assert "$rollout" not in (await n1.value())["value"]
 
@@ -203,7 +203,7 @@ async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten
     for host in hosts[:2]:
         await network.drop(host, hosts[2])
     await succeeds(n3, "set", ".checkout=false")
-    await eventually(partial(_has_printed, rollout, "Paused until these hosts"), 30, "it waits")
+    await eventually(partial(_has_printed, rollout, "Paused until these nodes"), 30, "it waits")
     assert await read('{"checkout":true,"release":"v2"}', n1)
     for host in hosts[:2]:
         await network.heal(host, hosts[2])

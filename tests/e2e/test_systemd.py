@@ -123,7 +123,7 @@ async def test_a_node_is_not_ready_during_its_initial_sync(sandbox: Sandbox) -> 
     node.spawn()
     await systemd.until("READY=1")
     before = systemd.notifications[: systemd.notifications.index("READY=1")]
-    learning = "STATUS=not ready: this node is still learning the cluster's value"
+    learning = "STATUS=not ready: this node is still learning the cluster's document"
     assert [each for each in before if each.startswith(learning)]
     assert await node.is_ready()
 

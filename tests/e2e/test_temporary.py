@@ -86,7 +86,7 @@ async def remaining_s(node: Node, skew_s: float = 0.0) -> dict[str, float]:
 @pytest.mark.skipif(clock_skip_reason() is not None, reason=str(clock_skip_reason()))
 @ensure_deferred
 async def test_a_host_whose_clock_is_two_hours_ahead(sandbox: Sandbox) -> None:
-    """It expires nothing early, adopts the remaining time when it joins, and is named on the other hosts."""
+    """It expires nothing early, adopts the remaining time when it joins, and is named on the other nodes."""
     one, two = await sandbox.cluster(2)
     await one.call("PUT", "/v1/value", json={"checkout": True, "debug": False})
     await one.call("PATCH", "/v1/value?for=3600", json={"checkout": False})
@@ -101,7 +101,7 @@ async def test_a_host_whose_clock_is_two_hours_ahead(sandbox: Sandbox) -> None:
 
     async def is_named() -> bool:
         problems = (await one.call("GET", "/v1/fleet")).json()["health"]["troubles"]
-        return [each["text"] for each in problems] == ["the clock of fast is 2 h ahead of the other hosts"]
+        return [each["text"] for each in problems] == ["the clock of fast is 2 h ahead of the other nodes"]
 
     await eventually(is_named, 60.0, "n1 names the host with the wrong clock")
 

@@ -56,7 +56,7 @@ async def test_a_token_works_on_all_hosts_until_it_is_revoked(sandbox, options):
 
     await eventually(is_stored, 10, "n3 has the revocation")
     await n2.sees({"n1": "alive", "n3": "alive"})
-    assert "All hosts have every revocation" in (await run(n2, sandbox, "token", "revoke", "support", *admin))[2]
+    assert "All nodes have every revocation" in (await run(n2, sandbox, "token", "revoke", "support", *admin))[2]
     rows = (await printed(n2, sandbox, "audit", "--tokens", *admin)).splitlines()[1:]
     assert [row.split()[4:7] for row in rows] == [["revoked", "root", "n2"], ["created", "root", "n1"]]
     for node in (n1, n2):

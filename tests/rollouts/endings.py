@@ -27,7 +27,8 @@ class Promoted:
         _await_command(command)
         assert command.process.returncode == 0, f"a good value ended with status {command.process.returncode}"
         has_all_hosts = len(world.running_members()) == len(world.members)
-        confirmation = "All hosts have the new value" if has_all_hosts else "Promoted on"
+        nodes = "hosts" if world.scenario.is_command_old else "nodes"
+        confirmation = f"All {nodes} have the new value" if has_all_hosts else "Promoted on"
         assert confirmation in command.output, "the command did not confirm the promotion"
         if self.first_stage is not None:
             midway = command.stages[0] + world.scenario.every_s / 2

@@ -18,7 +18,7 @@ from tests.rollouts.layouts import POD_ADDRESSES, PROXY_CONFIGURATIONS, Layout, 
 OPERATOR = "10.0.0.10"
 ADMIN_TOKEN = "the-token-of-the-rollout-suite"
 DOCUMENT = {"shop": {"parser": False, "checkout": True}, "ads": {"slot": True}}
-STAGE_LINE = re.compile(r"\d+ of \d+ hosts read the new value")
+STAGE_LINE = re.compile(r"\d+ of \d+ (nodes|hosts) read the new value")  # the command of release 0.5 says hosts
 
 
 class Member(conformance.Member):

@@ -91,12 +91,12 @@ class ExampleTests(SynchronousTestCase):
                     silent += [(page, command) for command in whole_writes(commands)]
         assert silent == []
 
-    def test_help_says_whole_value_in_or_just_before_such_an_example(self):
+    def test_help_says_whole_document_in_or_just_before_such_an_example(self):
         silent = []
         for description in descriptions():
             paragraphs = description.split("\n\n")
             for before, examples in zip(["", *paragraphs], paragraphs, strict=False):
-                if "replaces the whole value" not in before and examples.startswith(" "):
-                    commands = [line for line in examples.splitlines() if "whole value" not in line]
+                if "replaces the whole document" not in before and examples.startswith(" "):
+                    commands = [line for line in examples.splitlines() if "whole document" not in line]
                     silent += whole_writes("\n".join(line.strip().partition("   ")[0] for line in commands))
         assert silent == []

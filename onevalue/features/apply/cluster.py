@@ -95,7 +95,7 @@ def require_contact(nodes: Nodes, *, queries: bool = False) -> int:
             if 2 * len(reached) > expected:
                 break
     if expected > 1 and 2 * len(reached) <= expected:
-        raise _out_of_contact(f"{expected - len(reached)} of {expected} hosts are down or unreachable")
+        raise _out_of_contact(f"{expected - len(reached)} of {expected} nodes are down or unreachable")
     return expected
 
 

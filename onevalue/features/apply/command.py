@@ -10,7 +10,7 @@ from typing import Any, TextIO
 from onevalue.cli.conflicts import check_overwritten
 from onevalue.cli.flag_effects import print_effects, warn_about_references
 from onevalue.cli.flag_warnings import warn_about_flags, warn_about_plan
-from onevalue.cli.fleet import NAMED_MAX, OTHER_HOSTS, QUICK_SETTLE_TIME_S, SETTLE_TIME_S, fleet_of
+from onevalue.cli.fleet import NAMED_MAX, OTHER_HOSTS, PIPED_NOUN, QUICK_SETTLE_TIME_S, SETTLE_TIME_S, fleet_of
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.prompts import ask
 from onevalue.cli.shell_syntax import split_command
@@ -74,12 +74,12 @@ conflict."""
     parser.add_argument("--prune", action="store_true", help="remove the keys that were removed from the file")
     parser.add_argument("--dry-run", action="store_true", help="print and validate the plan, and write nothing")
     parser.add_argument(
-        "--force", action="store_true", help="write even if the value violates the schema or breaks a flag"
+        "--force", action="store_true", help="write even if the document violates the schema or breaks a flag"
     )
     Warnings.add_option(parser)
     add_yes_option(parser, "warn about that, a change of type or a likely slip in a flag")
     add_message_option(parser)
-    add_stage_options(parser.add_argument_group("options for a rollout"), "all hosts at once")
+    add_stage_options(parser.add_argument_group("options for a rollout"), "all nodes at once")
     add_node_options(parser)
 
 
@@ -337,9 +337,9 @@ def _deliver(write: Write, nodes: Nodes, host_count: int) -> tuple[Reading, str]
         written = replace(written, document={**written.document, "acks": error.document.get("acks")})
     with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
         fleet = fleet_of(nodes, QUICK_SETTLE_TIME_S if wants_acks else SETTLE_TIME_S).counting(written)
-        if fleet.count:
+        if count := fleet.count(PIPED_NOUN):
             is_short = fleet.have != (fleet.expected if wants_acks else fleet.asked)
-            return written, f", on {fleet.count}" + (f". {OTHER_HOSTS}" if is_short else "")
+            return written, f", on {count}" + (f". {OTHER_HOSTS}" if is_short else "")
     return written, ""
 
 

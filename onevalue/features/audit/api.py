@@ -33,7 +33,7 @@ _PARAMETERS = {
     "until": (_TIME, "only entries before this Unix time"),
     "limit": (number(1, LIMIT_MAX, default=LIMIT_DEFAULT), "maximum number of entries"),
     "cursor": ({**TEXT, "pattern": f"^({CURSOR.pattern})?$"}, "`next` of the previous response"),
-    "after": ({**TEXT, "pattern": f"^({ID.pattern})?$"}, "an entry's id: list its host's later entries, oldest first"),
+    "after": ({**TEXT, "pattern": f"^({ID.pattern})?$"}, "an entry's id: list its node's later entries, oldest first"),
 }
 
 
@@ -43,11 +43,11 @@ def routes(handlers: AuditRoutes, http: HttpParts) -> list[Route]:
             "entries": listed(ref("AuditEntry")),
             "next": {"type": ["string", "null"], "description": "the `cursor` of the next page, if any"},
             "gaps": listed(ref("AuditGap")),
-            "newest": listed(TEXT, description="the id of each host's last entry, whatever the filters"),
-            "logs": {**OBJECT, "description": "an id of each host's log. If it changes, read that host from the start"},
+            "newest": listed(TEXT, description="the id of each node's last entry, whatever the filters"),
+            "logs": {**OBJECT, "description": "an id of each node's log. If it changes, read that node from the start"},
         }
     )
-    summary = "List the changes of each key on all hosts, newest first"
+    summary = "List the changes of each key on all nodes, newest first"
     filters = [
         {"name": name, "in": "query", "required": False, "description": text, "schema": schema}
         for name, (schema, text) in _PARAMETERS.items()
@@ -101,7 +101,7 @@ def _entry() -> Part:
             **sides,
             "ttl": SECONDS,
             "rollout": {**TEXT, "description": "the rollout's id"},
-            "hosts": listed(TEXT, description="the first hosts of the stage"),
+            "hosts": listed(TEXT, description="the first nodes of the stage"),
             "hosts_count": COUNT,
         },
     )

@@ -58,7 +58,7 @@ _NOTES: Mapping[str, str] = {
 def add_audit_options(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s [PATH] [options]"
     parser.description = """\
-List the changes made on all hosts, one line per key, newest first. Hosts and periods that could not be covered are \
+List the changes made on all nodes, one line per key, newest first. Nodes and periods that could not be covered are \
 reported on standard error. With --json, print one JSON object per line.
 
   onevalue audit .payments --since 7d --author ann
@@ -75,7 +75,7 @@ reported on standard error. With --json, print one JSON object per line.
         "--cursor-file",
         type=path_in,
         metavar="FILE",
-        help="list only changes after those recorded in FILE, host by host and oldest first; then update FILE",
+        help="list only changes after those recorded in FILE, node by node and oldest first; then update FILE",
     )
     parser.add_argument("--backup", type=path_in, metavar="FILE", help="read this file of `onevalue backup` instead")
     add_node_options(parser)
@@ -175,7 +175,7 @@ def _hint(path: Path, nodes: Nodes) -> str:
         value = nodes.whole().value
         similar = similar_path(value, path) if find(value, path) is ABSENT else None
         if similar:
-            return printable(f". The value has no {path_text(path)}; a similar key is {path_text(similar)}")
+            return printable(f". The document has no {path_text(path)}; a similar key is {path_text(similar)}")
     return ""
 
 

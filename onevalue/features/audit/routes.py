@@ -66,7 +66,7 @@ def _query_of(args: Parameters) -> Query:
         query = query._replace(before=(float(found[1]), found[3], int(found[2])))
     if after:
         if (found := ID.fullmatch(after)) is None:
-            raise ProblemError(400, "after must be the id of an entry, or 0@HOST for all entries of a host")
+            raise ProblemError(400, "after must be the id of an entry, or 0@HOST for all entries of a node")
         position = int(found[1]) if query.before is None else query.before[2]
         query = query._replace(before=None, after=(found[2], position))
     return query

@@ -31,7 +31,7 @@ STANDARD_OUTPUT = "-"
 
 def add_backup_options(parser: argparse.ArgumentParser) -> None:
     parser.description = """\
-Save the value, its overrides, the scoped tokens and the audit trail in one private file. For administrators.
+Save the document, its overrides, the scoped tokens and the audit trail in one private file. For administrators.
 
   onevalue backup prod.backup     then see `onevalue restore` and `onevalue audit --backup`
   onevalue backup - | gzip        write it to standard output"""
@@ -89,7 +89,7 @@ def _save(path: Path, export: Document, records: Iterator[Document], nodes: Node
 
 def add_restore_options(parser: argparse.ArgumentParser) -> None:
     parser.description = """\
-Restore the value, overrides and scoped tokens from a backup. Show the plan, and ask on a terminal.
+Restore the document, overrides and scoped tokens from a backup. Show the plan, and ask on a terminal.
 
   onevalue restore prod.backup    keep the changes made after the backup, unless you add --overwrite"""
     parser.add_argument("file", type=path_in, metavar="FILE", help="the backup")

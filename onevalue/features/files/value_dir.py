@@ -101,7 +101,7 @@ def files_of(state: State) -> Mapping[str, bytes]:
         return _recent_files(state.value).contents
     if state.generation == 0:  # never written: give programs an empty directory to watch
         return {}
-    raise UnfitStateError("the value is not an object, so it has no keys")
+    raise UnfitStateError("the document is not an object, so it has no keys")
 
 
 def replace_files(directory: Path, files: Mapping[str, bytes]) -> None:

@@ -146,7 +146,9 @@ def _write(before: Reading, path: Path, patch: Value, *, is_new: bool = False) -
     if before.state.is_placeholder:
         return Write(patch_at(path, patch), patch_at(path, patch), if_match=before.tag)
     if not isinstance(before.value, dict):
-        raise CommandError(f"the value is {type_name(before.value)}, not an object. To replace it: onevalue set '{{}}'")
+        raise CommandError(
+            f"the document is {type_name(before.value)}, not an object. To replace it: onevalue set '{{}}'"
+        )
     if sets_list_element({path: patch}, before.value):
         raise CommandError(f"{key_name(path)} is inside a list. `onevalue edit` changes it")
     sent = patch_of({path: patch}, before.value) if is_new else patch_at(path, patch)

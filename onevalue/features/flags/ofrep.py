@@ -88,7 +88,7 @@ class Ofrep:
             export = self._current()
             if not export.is_public(key):
                 self._health.requested(key)
-                raise FlagNotFoundError(f"the value has no flag {key!r}")
+                raise FlagNotFoundError(f"the document has no flag {key!r}")
             [(status, text)] = _responses([self._prepared(key, export)], request.content.read())
         except OpenFeatureError as error:
             status, text = error_response(error, key)
@@ -156,7 +156,7 @@ class Ofrep:
         state = self._context.store.here
         # An unwritten value has no flags. The web provider gives up after an error, and would miss the first ones.
         if not isinstance(state.value, dict) and state.generation > 0:
-            raise ParseError("the value is not a JSON object, so it has no flags")
+            raise ParseError("the document is not a JSON object, so it has no flags")
         if (export := self._health.export) is not self._export:
             self._forget_changed(export)
         flags = export.document.get("flags", {})

@@ -54,7 +54,7 @@ READ_TIME_MAX_S: Final = 30.0
 _NOTHING: Final = memoryview(b"")
 _PATHS: Final = {f"/flagd.sync.v1.FlagSyncService/{method}".encode(): method for method in (*METHODS, "GetMetadata")}
 _RESPONSE_HEADERS: Final = ((":status", "200"), ("content-type", "application/grpc"))
-_IN_MINORITY: Final = "this node cannot reach most members, so another may have newer flags"
+_IN_MINORITY: Final = "this node cannot reach most of the others, so one of them may have newer flags"
 _TOKEN_REQUIRED: Final = "a valid read token is required. For providers that cannot send one, use --flagd-anonymous"  # noqa: S105  # a message
 
 

@@ -117,9 +117,10 @@ class SyncService(ClientsService):
         if not address.open_to_others:
             return []
         if self.may_read(()):
-            return [f"{where} is open: anyone who can reach it can read the value"]
-        is_encrypted = address.scheme == "https"
-        return [] if is_encrypted else [f"{where} is not encrypted: an eavesdropper can read the tokens and the value"]
+            return [f"{where} is open: anyone who can reach it can read the document"]
+        if address.scheme == "https":
+            return []
+        return [f"{where} is not encrypted: an eavesdropper can read the tokens and the document"]
 
     def acceptableProtocols(self) -> list[bytes]:
         """Offer HTTP/2 by ALPN, which gRPC clients require."""

@@ -45,7 +45,7 @@ def routes(context: Context, http: HttpParts) -> list[Route]:
             Level.READ,
             LiveFeed(context, http.watchers, http.stale_switches).live,
             "watchNode",
-            "Watch the value, the hosts and their history, as the page at / does",
+            "Watch the document, the nodes and their history, as the page at / does",
             response(
                 "events: `event` is a kind, `data` its newest object, which replaces the one before",
                 {
@@ -102,7 +102,7 @@ def routes(context: Context, http: HttpParts) -> list[Route]:
 def _events() -> Part:
     """Return the schemas of the events of `/v1/live`, each named after its event: `LiveHosts` for `hosts`."""
     difference = record(
-        {"path": {**TEXT, "description": "such as .flags.checkout; a dot alone is the whole value"}},
+        {"path": {**TEXT, "description": "such as .flags.checkout; a dot alone is the whole document"}},
         {"old": TEXT, "new": TEXT, "note": TEXT, "by": {**TEXT, "description": "the author, if not that of the state"}},
         description="a changed key, with an excerpt of its JSON before and after",
     )
@@ -111,7 +111,7 @@ def _events() -> Part:
         "differences_count": {**COUNT, "description": "all of them"},
     }
     rollout = record(
-        {"on": listed(NAME, description="hosts that have the new value"), **changes},
+        {"on": listed(NAME, description="nodes that have the new value"), **changes},
         {
             "text": {**TEXT, "description": "the new value as JSON, unless it is large"},
             "id": {**TEXT, "description": "missing if any write ends the rollout"},
@@ -124,7 +124,7 @@ def _events() -> Part:
     state: Part = {
         **shown(),
         **changes,
-        "spread_s": {**SECONDS_OR_NULL, "description": "replication time from the first host to the last, if measured"},
+        "spread_s": {**SECONDS_OR_NULL, "description": "replication time from the first node to the last, if measured"},
     }
     event = record({"time": SECONDS, **dict.fromkeys(("kind", "text"), TEXT), "times": number(1)})
     return {
@@ -151,7 +151,7 @@ def _events() -> Part:
             },
             {
                 **credit(),
-                "text": {**TEXT, "description": "the value without `$rollout` as JSON, unless it is large"},
+                "text": {**TEXT, "description": "the document without `$rollout` as JSON, unless it is large"},
                 "rollout": rollout,
             },
         ),

@@ -121,7 +121,7 @@ class KeyRoutes:
         path = _path_in(body)
         is_first_flag = action == "create" and state.is_placeholder
         if not (isinstance(state.value, dict) or is_first_flag):
-            raise ProblemError(409, "the value is not an object, so it has no keys")
+            raise ProblemError(409, "the document is not an object, so it has no keys")
         if action == "evaluate":
             return respond_json(request, evaluation(state.value, path, body.optional("user", (str,), ""), text))
         try:

@@ -104,7 +104,7 @@ def _statuses(nodes: Nodes, err: TextIO) -> dict[str, HostStatus]:
     members = tags_of_healthy_fleet(nodes, "A ramp needs most of them")
     statuses = query_before_rollout(nodes, members)
     if silent := sorted(members.keys() - statuses.keys()):
-        say(err, f"These hosts did not respond, so the ramp does not wait for them: {' '.join(silent)}")
+        say(err, f"These nodes did not respond, so the ramp does not wait for them: {' '.join(silent)}")
     return statuses
 
 

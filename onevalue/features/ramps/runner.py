@@ -80,7 +80,7 @@ class RunningRamp(Runner):
     def _report_spread(self, what: str, why: str = "") -> None:
         count = shortfall(self.nodes)
         self.writes.refresh()  # a concurrent write may have won meanwhile
-        self._print(f"{what} on {count}{why}. {OTHER_HOSTS}" if count else f"{what} on all hosts{why}")
+        self._print(f"{what} on {count}{why}. {OTHER_HOSTS}" if count else f"{what} on all nodes{why}")
 
     def _check_variables(self) -> dict[str, str]:
         return {**super()._check_variables(), "ONEVALUE_FLAG": self._name, "ONEVALUE_PERCENT": f"{self._percent:g}"}

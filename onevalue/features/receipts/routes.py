@@ -44,9 +44,9 @@ class HeartbeatRoutes:
         else:
             result = await self._forwarder.forward(member, heartbeat._replace(address=heartbeat.address or self._name))
         if heartbeat.tag and result is None:
-            raise ProblemError(409, "no reachable member has a stream with that id; retry, or reconnect")
+            raise ProblemError(409, "no reachable node has a stream with that id; retry, or reconnect")
         if result is None and not self._forwarder.is_member(member):
-            raise ProblemError(409, "the member that this id names has left or failed; report to another")
+            raise ProblemError(409, "the node that this id names has left or failed; report to another")
         return respond_json(request, {"pause_s": result} if heartbeat.tag else {})
 
     async def receive_batch(self, body: bytes) -> bytes:

@@ -33,7 +33,7 @@ def routes(handlers: RolloutRoutes, http: HttpParts) -> list[Route]:
             Level.SCOPED_WRITE,
             handlers.begin_stage,
             "beginStage",
-            "Start a rollout stage: the hosts in `on` read `next`, and all others read the old value",
+            "Start a rollout stage: the nodes in `on` read `next`, and all others read the old value",
             written,
             (409, 412, 422, 503, 504),
             parameters=(*write_parameters, "force"),
@@ -45,7 +45,7 @@ def routes(handlers: RolloutRoutes, http: HttpParts) -> list[Route]:
             handlers.dry_run_stage,
             "dryRunStage",
             "Validate a PUT of /v1/rollout, and write nothing",
-            response("the value that the stage's hosts would read", ref("DryRun")),
+            response("the value that the stage's nodes would read", ref("DryRun")),
             (409, 412, 422),
             parameters=("If-Match", "If-None-Match", "force", *CREDIT),
             body="Stage",
@@ -55,7 +55,7 @@ def routes(handlers: RolloutRoutes, http: HttpParts) -> list[Route]:
             Level.SCOPED_WRITE,
             handlers.add_hosts,
             "addRolloutHosts",
-            "Start the next stage of a rollout by adding hosts to it",
+            "Start the next stage of a rollout by adding nodes to it",
             written,
             (404, 409, 412, 503, 504),
             parameters=write_parameters,
@@ -66,7 +66,7 @@ def routes(handlers: RolloutRoutes, http: HttpParts) -> list[Route]:
             Level.SCOPED_WRITE,
             handlers.promote,
             "promoteRollout",
-            "Finish a rollout: its new value becomes the value of all hosts",
+            "Finish a rollout: its new value becomes the value of all nodes",
             written,
             (404, 409, 412, 503, 504),
             parameters=write_parameters,
@@ -77,7 +77,7 @@ def routes(handlers: RolloutRoutes, http: HttpParts) -> list[Route]:
             Level.SCOPED_WRITE,
             handlers.query_hosts,
             "queryRolloutHosts",
-            "Query each member for its state and its programs' reports, as the query `onevalue` does",
+            "Query each node for its state and its programs' reports, as the query `onevalue` does",
             response("the replies", record({"answers": replies}, {"programs": replies})),
             (503,),
             body="RolloutQuery",
@@ -98,7 +98,7 @@ def routes(handlers: RolloutRoutes, http: HttpParts) -> list[Route]:
             Level.SCOPED_WRITE,
             handlers.roll_back,
             "takeRolloutBack",
-            "Roll back a rollout: all hosts read the old value again",
+            "Roll back a rollout: all nodes read the old value again",
             written,
             (404, 409, 412, 503, 504),
             parameters=(*write_parameters, "id"),
@@ -108,7 +108,7 @@ def routes(handlers: RolloutRoutes, http: HttpParts) -> list[Route]:
             Level.READ,
             handlers.applied,
             "reportApplied",
-            "Report whether a program on this host works with the value. If a rollout's new value fails, this"
+            "Report whether a program on this node works with the value. If a rollout's new value fails, this"
             " node rolls it back",
             response("the report as stored", ref("Report")),
             body="Report",
@@ -118,7 +118,7 @@ def routes(handlers: RolloutRoutes, http: HttpParts) -> list[Route]:
 
 def description() -> Description:
     rollout_id = {"type": "string", "pattern": ID, "description": "identifies the rollout; use a new one for each"}
-    hosts = listed(NAME, minItems=1, description="host names")
+    hosts = listed(NAME, minItems=1, description="node names")
     canaries = listed(TEXT, description="the replicas that `onevalue rollout` has chosen; needs `id`")
     started = record({"time": {"type": "number"}, "generation": GENERATION, "origin": TEXT, "author": TEXT})
     return Description(
@@ -140,7 +140,7 @@ def description() -> Description:
                     "every_s": {**SECONDS, "description": "also count the programs that have run the value this long"},
                     "within_s": {**SECONDS, "description": "only ask for the revisions of recently changed streams"},
                     "since": mapped(
-                        GENERATION, maxProperties=FETCHED_MEMBERS_MAX, description="only fetch these members' streams"
+                        GENERATION, maxProperties=FETCHED_MEMBERS_MAX, description="only fetch these nodes' streams"
                     ),
                 },
             ),
@@ -156,7 +156,7 @@ def description() -> Description:
             "rollout": record(
                 {"on": listed(NAME)},
                 {"id": rollout_id, "started": started, "replicas": {"type": "integer", "minimum": 1}},
-                description="the rollout in progress, and the hosts that have its new value",
+                description="the rollout in progress, and the nodes that have its new value",
             ),
         },
     )

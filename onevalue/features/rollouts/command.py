@@ -8,7 +8,7 @@ from typing import TextIO
 from onevalue.cli.assignments import assignments_in, new_values, patch_of
 from onevalue.cli.flag_effects import review_effects
 from onevalue.cli.flag_warnings import missed_flags, warn_about_flags
-from onevalue.cli.fleet import OTHER_HOSTS, shortfall
+from onevalue.cli.fleet import OTHER_HOSTS, PIPED_NOUN, shortfall
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.shell_syntax import split_command
 from onevalue.cli.sources import STANDARD_INPUT
@@ -44,20 +44,20 @@ Give a new value to a few replicas of each application first. If they stay alive
   onevalue rollout .release=v1.3 --stages canary=yes,10%,100% --every 2m --check ./healthy.sh
   onevalue rollout --back            roll back an abandoned rollout
 
-A percentage selects that share of each application's replicas, and of the hosts. `canary=yes` selects the hosts whose
+A percentage selects that share of each application's replicas, and of the nodes. `canary=yes` selects the nodes whose
 nodes run with `--tag canary=yes`, with their programs. The command judges the programs that use a OneValue client or a
 flagd provider, and those run by `onevalue watch --exec` report their results. --check is your own health check, for
 errors without a crash. It gets the stage in ONEVALUE_HOSTS and ONEVALUE_CANARIES, and must exit with status 0.
 
-The change is rolled back if programs crash or freeze, if a host fails or does not report in time, or if you press
-Ctrl-C. Writes to other keys reach all hosts at once and leave the rollout running. A write to one of its own keys ends
+The change is rolled back if programs crash or freeze, if a node fails or does not report in time, or if you press
+Ctrl-C. Writes to other keys reach all nodes at once and leave the rollout running. A write to one of its own keys ends
 it."""
     parser.add_argument(
         "value", nargs="*", default=(), metavar="VALUE", help="an object as JSON, @FILE or -; or keys as .PATH=VALUE"
     )
     add_stage_options(parser, STAGES_DEFAULT)
     parser.add_argument(
-        "--force", action="store_true", help="start even if the value violates the schema or breaks a flag"
+        "--force", action="store_true", help="start even if the document violates the schema or breaks a flag"
     )
     parser.add_argument("--back", action="store_true", help="roll back the current rollout, and exit")
     add_yes_option(parser)
@@ -72,7 +72,7 @@ def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     assignments = assignments_in(options.value)
     nodes = nodes_of(options, writes=True)
     if options.back:
-        count = shortfall(nodes, roll_back(nodes, options.message))
+        count = shortfall(nodes, roll_back(nodes, options.message), PIPED_NOUN)
         out.write(f"Rolled back on {count}. {OTHER_HOSTS}\n" if count else "All hosts have the old value again\n")
         return Exit.DONE
     before = nodes.whole()
@@ -147,7 +147,7 @@ def _suitable(new: Value, old: Value) -> dict[str, Value]:
     if not isinstance(new, dict) or not isinstance(old, dict):
         raise UsageError("only an object can be rolled out in stages. Write the value with `onevalue set`")
     if is_same(new, old):
-        raise CommandError("the value would not change")
+        raise CommandError("the document would not change")
     return new
 
 

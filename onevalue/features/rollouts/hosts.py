@@ -37,7 +37,7 @@ def members_of(nodes: Nodes) -> list[Document]:
     try:
         return [member for member in found or () if member["name"] and member["status"] and member["tags"] is not None]
     except (KeyError, TypeError):
-        raise RemoteProtocolError("invalid response: expected a list of members") from None
+        raise RemoteProtocolError("invalid response: expected a list of nodes") from None
 
 
 def query_hosts(nodes: Nodes) -> dict[str, HostStatus]:

@@ -230,7 +230,7 @@ class MemberOversight:
 
     def start(self) -> None:
         if any(evidence.hosts for evidence in query_evidence(self._nodes, Question("", 0)).values()):
-            self._say(f"Stages select whole hosts, and each node judges only its own programs: {self._why}")
+            self._say(f"Stages select whole nodes, and each judges only its own programs: {self._why}")
             time.sleep(BASELINE_S)
 
     def begin(self, stage: Selection, message: str) -> None:

@@ -56,7 +56,7 @@ def add_stage_options(parser: "argparse._ActionsContainer", stages_default: str)
         "--stages",
         action="append",
         metavar="STAGE,...",
-        help="KEY=VALUE for hosts with this tag, 10%% for a tenth of the hosts and replicas, or host names;"
+        help="KEY=VALUE for nodes with this tag, 10%% for a tenth of the nodes and replicas, or node names;"
         f" repeatable (default: {stages_default.replace('%', '%%')})",
     )
     add_check_options(parser, "stage")
@@ -81,7 +81,7 @@ def _warn_of_unmatched(stages: Sequence[str], hosts: Mapping[str, Mapping[str, s
     known = {*hosts, *(f"{key}={tag}" for tags in hosts.values() for key, tag in tags.items())}
     for stage in unmatched_stages(stages, hosts):
         hint = "".join(f". Did you mean {close!r}?" for close in get_close_matches(stage, known, n=1))
-        err.write(f"onevalue: warning: stage {stage!r} matches no available host and will be skipped{hint}\n")
+        err.write(f"onevalue: warning: stage {stage!r} matches no available node and will be skipped{hint}\n")
 
 
 def _require_healthy_fleet(nodes: Nodes, present: Sequence[Document], risk: str) -> None:
@@ -90,8 +90,8 @@ def _require_healthy_fleet(nodes: Nodes, present: Sequence[Document], risk: str)
     expected = fleet_of(nodes, QUICK_SETTLE_TIME_S).expected
     if present and 2 * len(up) <= expected:
         raise CommandError(
-            f"{expected - len(up)} of {expected} hosts are down or unreachable. {risk}."
-            " Retry when they are back; `onevalue status` says how to remove a host permanently"
+            f"{expected - len(up)} of {expected} nodes are down or unreachable. {risk}."
+            " Retry when they are back; `onevalue status` says how to remove a node permanently"
         )
     for member in up:
         if is_too_old(member["tags"]):
@@ -134,7 +134,7 @@ def prepare(
     voters = _voters(nodes)  # they get the change last
     hosts = {name: members.get(name, {}) for name in responses if name not in voters}
     if silent := sorted(members.keys() - responses.keys()):
-        err.write(f"These hosts did not respond, so they get the value last: {' '.join(silent)}\n")
+        err.write(f"These nodes did not respond, so they get the value last: {' '.join(silent)}\n")
 
     wanted = [stage.strip() for stage in ",".join(options.stages or [STAGES_DEFAULT]).split(",")]
     select = partial(stages_of, [*wanted, "100%"], hosts, canonical(new))  # always end with a stage for all hosts

@@ -55,14 +55,14 @@ class RolloutRoutes:
         body = Body(request, ("on", "next", "id", "old", "canaries"))
         context = self._context
         if not body.strings("on") or not body.has("next"):
-            raise ProblemError(400, "a stage needs host names in `on`, and the new value (an object) in `next`")
+            raise ProblemError(400, "a stage needs node names in `on`, and the new value (an object) in `next`")
         rollout_id = _valid_id(body.text("id")) if body.has("id") or body.has("old") else ""
         old: Value = body.optional("old", (dict,), None)
         start = Stamp(self._wall_clock(), 0, context.store.writer)
         stage = Stage(self._hosts(body), body.optional("next", (dict,), {}), rollout_id, start, _canaries_in(body))
         context.writer.drafts.of(dict(stage.next))  # reject an oversized value first
         if not self._can_read(stage.on):
-            raise ProblemError(409, "none of these hosts would read the new value: no node runs on them")
+            raise ProblemError(409, "nothing would read the new value: none of these names is a OneValue node")
         return partial(begin_stage, writer, stage, old=old)
 
     async def add_hosts(self, request: IRequest) -> bytes:
@@ -71,7 +71,7 @@ class RolloutRoutes:
         rollout_id = _valid_id(body.text("id"))
         hosts = self._hosts(body)
         if not (hosts and all(hosts)):
-            raise ProblemError(400, "on must list the names of the hosts to add")
+            raise ProblemError(400, "on must list the names of the nodes to add")
         write = partial(add_hosts, self._context.writer, rollout_id, hosts, canaries=_canaries_in(body))
         return await self._respond(request, write)
 
@@ -196,7 +196,7 @@ def _revisions_in(body: Body) -> dict[str, int]:
     revisions: dict[str, float] = body.optional("since", (dict,), {})
     are_whole = all(type(since) in {int, float} and since == abs(int(since)) for since in revisions.values())
     if len(revisions) > FETCHED_MEMBERS_MAX or not are_whole:
-        raise ProblemError(400, f"since must map the names of at most {FETCHED_MEMBERS_MAX} members to revisions")
+        raise ProblemError(400, f"since must map the names of at most {FETCHED_MEMBERS_MAX} nodes to revisions")
     return {name: int(since) for name, since in revisions.items()}
 
 

@@ -68,7 +68,7 @@ def stages_of(
             named |= _matching(text, hosts)
             on |= named
         if not on:
-            raise EmptyStageError(f"no available host matches {text}")
+            raise EmptyStageError(f"no available node matches {text}")
         stage = Selection(tuple(sorted(on)), share, named)
         if stages and not stage.adds_to(stages[-1], sizes):
             stages.pop()
@@ -91,7 +91,7 @@ def check_stages(wanted: Sequence[str], hosts: Mapping[str, Mapping[str, str]]) 
     for text in filter(None, wanted):
         percent = _PERCENT.fullmatch(text)
         if not percent and re.fullmatch(r"[0-9.]+|[^=]*%.*", text) and not _matching(text, hosts):
-            raise EmptyStageError(f"{text} is neither a host nor a whole percentage from 1% to 100%")
+            raise EmptyStageError(f"{text} is neither a node nor a whole percentage from 1% to 100%")
         share = int(percent[1]) if percent else 99  # a tag or a name may follow any percentage but 100%
         if share < reached:
             raise EmptyStageError(f"{text} comes after {reached}%. Stages are cumulative, so list the smallest first")

@@ -20,7 +20,7 @@ def routes(handlers: TokenRoutes, http: HttpParts) -> list[Route]:
         "created": COUNT,
         "created_by": TEXT,
     }
-    unreached: Part = {"unreached": listed(TEXT, description="the hosts that have not stored the change yet")}
+    unreached: Part = {"unreached": listed(TEXT, description="the nodes that have not stored the change yet")}
     return [
         Route(
             f"POST {PATH}",
@@ -57,7 +57,7 @@ def routes(handlers: TokenRoutes, http: HttpParts) -> list[Route]:
             Level.ADMIN,
             handlers.revoke_token,
             "revokeToken",
-            "Revoke a token on all hosts; only for administrators",
+            "Revoke a token on all nodes; only for administrators",
             response("the token is revoked", record({"name": _NAME, **unreached})),
             (404, 409, 503),
             parameters=CREDIT,

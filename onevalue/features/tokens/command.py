@@ -40,7 +40,7 @@ _TOKEN = re.compile(f"{PREFIX}[0-9a-f]{{{2 * SECRET_SIZE}}}")
 def add_token_options(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s {create NAME,list,revoke NAME} [options]"
     parser.description = """\
-Manage tokens that may change only some keys. They work on every host, and their names are the authors of their writes.
+Manage tokens that may change only some keys. They work on every node, and their names are the authors of their writes.
 This command needs a write token from the token file, and a cluster with a key (see `onevalue init`).
 
   onevalue token create support --write .shop.banner --expires 90d    prints the token, once
@@ -51,13 +51,13 @@ This command needs a write token from the token file, and a cluster with a key (
   onevalue token revoke - < leaked.token                              by the token itself
   onevalue audit --tokens                                             who created and revoked tokens
 
-`revoke` exits with 4 if some hosts could not be reached. They learn of it when they reach a peer. Repeat the
-command to check: it then exits with 1, as the token is gone, and says whether all hosts have the revocation."""
+`revoke` exits with 4 if some nodes could not be reached. They learn of it when they reconnect. Repeat the
+command to check: it then exits with 1, as the token is gone, and says whether all nodes have the revocation."""
     parser.add_argument("action", choices=("create", "list", "revoke"), help="what to do")
     parser.add_argument("name", nargs="?", metavar="NAME", help="the person, team or program that uses the token")
     scopes = {
-        "--write": "allow changes of this key or subtree; . is the whole value",
-        "--rollout": "allow changes of this key or subtree only in stages: at most a quarter of the hosts first, and"
+        "--write": "allow changes of this key or subtree; . is the whole document",
+        "--rollout": "allow changes of this key or subtree only in stages: at most a quarter of the nodes first, and"
         " at least a minute for each stage",
     }
     for option, what in scopes.items():
@@ -107,7 +107,7 @@ def _create(nodes: Nodes, options: argparse.Namespace, out: TextIO, err: TextIO)
         err.write(f"onevalue: the token expires at {utc(document['expires'])}\n")
     for path in (*write, *rollout):
         if find(value, path) is ABSENT:
-            err.write(f"onevalue: created, but the value has no {cell(path_text(path))} yet\n")
+            err.write(f"onevalue: created, but the document has no {cell(path_text(path))} yet\n")
     if document["unreached"]:
         err.write(f"onevalue: created, but it does not work yet on {cell(document['unreached'])}\n")
     return Exit.DONE
@@ -123,8 +123,8 @@ def _revoke(nodes: Nodes, options: argparse.Namespace, out: TextIO, err: TextIO)
         out.write(f"{cell(document['name'])} is revoked on all hosts\n")
     if unreached:
         err.write(
-            f"onevalue: revoked, except on {cell(unreached)}. The token may work there until the host reaches a"
-            " peer. Repeat this command to check whether all hosts have the revocation\n"
+            f"onevalue: revoked, except on {cell(unreached)}. The token may work there until the node"
+            " reconnects. Repeat this command to check whether all nodes have the revocation\n"
         )
     return Exit.UNCONFIRMED if unreached else Exit.DONE
 

@@ -50,7 +50,7 @@ class TokenHealth:
         usual = max(counts, key=lambda digest: (counts[digest], digest), default=NO_FILE)
         if odd := [name for name, digest in files.items() if digest not in {usual, NO_FILE}]:
             example = min(name for name, digest in files.items() if digest == usual)
-            remedy = "give all hosts the same token file, and reload them"
+            remedy = "give all nodes the same token file, and reload them"
             yield Problem(f"the token file on {listed_hosts(odd)} differs from that on {example}", remedy)
 
 

@@ -106,14 +106,14 @@ class TokenRoutes:
         registry = self._registry
         tokens = self._context.access.tokens
         if self._is_administrator(name) or (tokens and digest in map(bytes.hex, tokens.rights)):
-            return "nothing was revoked: this token is in the token file. Remove it there on every host, and reload"
+            return "nothing was revoked: this token is in the token file. Remove it there on every node, and reload"
         unconfirmed = self._with_missing_hosts(await self._sync.out_of_sync(self._peers()))
         hosts = listed_hosts(unconfirmed) if registry.is_enabled else ""
         was_named = any(action.subject == subject_of(name) and action.new is None for _, action in registry.history)
         if was_named or registry.ledger.entries.get(digest) == REVOKED:
             if hosts:
                 return f"the token is revoked already, but may still work on {hosts}; repeat this to check again"
-            return "the token is revoked already. All hosts have every revocation"
+            return "the token is revoked already. All nodes have every revocation"
         similar = get_close_matches(name, {grant.name for grant in registry.grants.values()}, 1)
         advice = f"Did you mean {similar[0]}?" if similar else "See `onevalue token list`."
         if hosts:
@@ -187,7 +187,7 @@ def _check_scopes(scopes: Sequence[Path], value: Value) -> None:
             raise ProblemError(409, f"{path_text(key[:-1])} is a list, which is one key. Give the token the whole list")
         if _PATTERN.search(key[-1]) and find(value, key) is ABSENT:
             advice = "A scope is one key, and includes all keys below it. For several keys, give several scopes"
-            raise ProblemError(409, f"the value has no key {path_text(key)!r}. {advice}")
+            raise ProblemError(409, f"the document has no key {path_text(key)!r}. {advice}")
 
 
 def _paths(body: Body, field: str) -> tuple[Path, ...]:

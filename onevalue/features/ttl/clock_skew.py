@@ -48,6 +48,6 @@ class ClockSkew:
             minutes = round(abs(skews[median]) / 60)
             amount = f"{minutes} min" if minutes < 60 else f"{round(minutes / 60, 1):g} h"
             direction = "ahead of" if skews[median] > 0 else "behind"
-            reference = f"that of {median}" if len(others) == 1 else "the other hosts"
+            reference = f"that of {median}" if len(others) == 1 else "the other nodes"
             remedy = "synchronize the clocks (NTP): they decide which of two concurrent writes wins"
             yield Problem(f"the clock of {self._name} is {amount} {direction} {reference}", remedy, here=True)

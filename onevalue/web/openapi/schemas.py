@@ -170,7 +170,7 @@ def _value(value_size_max: int) -> Part:
         "HeldState": both(ref("NodeState"), {"last_contact_s": ref("LastContact")}),
         "LastContact": {
             **SECONDS_OR_NULL,
-            "description": "seconds since the last contact with another member; null if there was none",
+            "description": "seconds since the last contact with another node; null if there was none",
         },
         "Acks": record({"needed": number(1), "held": COUNT}, description="acknowledgements required, and received"),
         "WrittenState": both(
@@ -413,7 +413,7 @@ def shown() -> Part:
 def hosts() -> Part:
     member: Part = {
         **dict.fromkeys(("name", "address"), TEXT),
-        "http": {"type": ["string", "null"], "description": "URL of its page; null if the member announces none"},
+        "http": {"type": ["string", "null"], "description": "URL of its page; null if the node announces none"},
         "tags": mapped(TEXT),
         "condition": {
             **words(CONDITIONS),
@@ -445,12 +445,12 @@ def hosts() -> Part:
         "health": HEALTH,
         "not_ready": {"type": ["string", "null"], "description": "why this node refuses writes"},
         "exposure": listed(TEXT, description="warnings about unprotected interfaces"),
-        "expected": {**COUNT, "description": "the expected number of hosts"},
-        "asked": {**COUNT, "description": "hosts that are up; in a fleet of more than 100 only some of them"},
+        "expected": {**COUNT, "description": "the expected number of nodes"},
+        "asked": {**COUNT, "description": "nodes that are up; in a fleet of more than 100 only some of them"},
         "have": {**COUNT, "description": "those of them that are in sync with this node, or ahead of it"},
         "programs": _program_count(),
-        "count": {**COUNT, "description": "the number of members; the list may be shorter"},
-        "members": listed(record(member, few), description="unhealthy members first, then this node"),
+        "count": {**COUNT, "description": "the number of nodes; the list may be shorter"},
+        "members": listed(record(member, few), description="unhealthy nodes first, then this node"),
     }
 
 

@@ -43,7 +43,7 @@ class ClusterRoutes:
         members = membership.members()
         origin = text(request.args, "rtt_from") or membership.local_name
         if all(member.name != origin for member in members):
-            raise ProblemError(404, f"rtt_from: no member is named {origin!r}")
+            raise ProblemError(404, f"rtt_from: no node is named {origin!r}")
 
         def with_round_trip(member: Member) -> dict[str, object]:
             return {**_member(member), "rtt_s": membership.rtt_s(origin, member.name)}
@@ -105,7 +105,7 @@ class ClusterRoutes:
         membership = self._membership
         found = {member.name: member for member in [*membership.lost(), *membership.members()]}.get(name)
         if found is None:
-            raise ProblemError(404, f"no member is named {name!r}")
+            raise ProblemError(404, f"no node is named {name!r}")
         if found.status is Status.ALIVE and name != membership.local_name:
             raise ProblemError(
                 409, f"{name} is alive, and would rejoin at once: stop it first, or wait until it is marked as failed"

@@ -44,7 +44,7 @@ async def _send(context: Context, dismissal: Dismissal, expected: int) -> dict[s
     try:
         result = await context.membership.query(query)
     except LocalProtocolError as error:
-        raise ProblemError(503, f"cannot send the dismissal to the members: {error}") from None
+        raise ProblemError(503, f"cannot send the dismissal to the nodes: {error}") from None
     outcomes = {}
     for member, payload in result.answers:
         if (outcome := decode_cleared(payload)) is not None:

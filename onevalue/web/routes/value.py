@@ -112,9 +112,9 @@ class ValueRoutes:
         contact_s = self._context.membership.last_contact_s()
         if (contact_s is not None and contact_s <= stale_max_s) or self._is_alone():
             return
-        contact = "has had no contact with another member yet"
+        contact = "has had no contact with another node yet"
         if contact_s is not None:
-            contact = f"last had contact with another member {contact_s:.3f} s ago"
+            contact = f"last had contact with another node {contact_s:.3f} s ago"
         raise ProblemError(503, f"this node {contact}; try another node", extras={"last_contact_s": contact_s})
 
     def _is_alone(self) -> bool:

@@ -143,7 +143,7 @@ class NotifierTests(SynchronousTestCase):
         self.learn()
         self.make()
         [line] = self.systemd.received()
-        assert line.startswith("STATUS=not ready: this node is still learning the cluster's value; holds 42")
+        assert line.startswith("STATUS=not ready: this node is still learning the cluster's document; holds 42")
         self.clock.advance(1.0)
         assert self.systemd.received() == []
         self.node.replicator.addresses_tried(1.0, no_peers=True)
@@ -186,7 +186,7 @@ class NotifierTests(SynchronousTestCase):
         self.membership.reported_problem = None
         self.clock.advance(STATUS_INTERVAL_S)
         [line] = self.systemd.received()
-        assert "; No other member is reachable: this node is partitioned, or all the others are down; the disk" in line
+        assert "; No other node is reachable: this node is partitioned, or all the others are down; the disk" in line
 
     def test_the_watchdog_is_pinged_at_half_its_timeout(self) -> None:
         self.learn()

@@ -101,4 +101,4 @@ class KeyTests(CommandTestCase):
         self.node = WebNode(state=State(Generation(4), value))
         for typed, meant in PARTS.items():
             assert self.run_("get", typed)[2].endswith(f". A similar key is {meant}\n"), typed
-        assert self.run_("get", ".flags")[2] == "onevalue: the value has no .flags\n"
+        assert self.run_("get", ".flags")[2] == "onevalue: the document has no .flags\n"

@@ -59,7 +59,7 @@ class ClusterTests(CommandTestCase):
             n1b={"trouble": "it is full"}, n2={"applied": report.to_json()}, n3={"tag": State(Generation(3), 1).tag}
         )
         disk = "the disk of n1b is not writable: it is full"
-        program = "a program on n2 failed to apply the value: no database"
+        program = "a program on n2 failed to apply the document: no database"
         assert self.run_("members")[1].splitlines()[5:] == [disk, program]
         assert self.at_terminal("members")[1].splitlines()[5:] == [disk, program, "n3 has an older value"]
         assert {request.method for _, request, _ in self.asked} == {"GET"}
@@ -78,7 +78,7 @@ class ClusterTests(CommandTestCase):
     def test_an_unknown_outcome_is_status_5(self) -> None:
         for path, arguments, what in [
             ("event", ["event", "deploy"], "unknown whether the event was sent"),
-            ("force-leave", ["force-leave", "n3"], "unknown whether the member was removed"),
+            ("force-leave", ["force-leave", "n3"], "unknown whether the node was removed"),
         ]:
             self.asked.clear()
             self.script = {f"POST /v1/{path}": [Lost("reset")]}

@@ -100,4 +100,4 @@ class DismissTests(CommandTestCase):
             json_response(200, {"expected": 3, "asked": 1, "have": 1, "health": {"troubles": []}})
         ]
         status, _, err = self.run_("dismiss")
-        assert (status, "on 1 of 3 hosts" in err) == (0, True)
+        assert (status, "on 1 of 3 nodes" in err) == (0, True)

@@ -40,7 +40,7 @@ class GetTests(KeysTestCase):
         assert (printed["value"], printed["tag"]) == (10, self.node.store.current.tag)
 
     def test_a_missing_key_is_an_error(self) -> None:
-        assert self.run_("get", ".flags.pay.x") == (1, "", "onevalue: the value has no .flags.pay\n")
+        assert self.run_("get", ".flags.pay.x") == (1, "", "onevalue: the document has no .flags.pay\n")
         self.asked.clear()
         check_wording(self.usage("get", "flags pay"))
 
@@ -106,12 +106,12 @@ class SummaryTests(KeysTestCase):
         self.add_responding_members(n2={}, n3={"tag": State(Generation(4), 50).tag})
         members = [make_member("n4", http="http:8080", status=Status.FAILED), make_member("serf")]
         self.node.membership.set_members(*self.node.membership.members(), *members)
-        shown = "25, on 2 of 4 hosts (was 50)\nn4 is down\nn3 has an older value\n"
+        shown = "25, on 2 of 4 nodes (was 50)\nn4 is down\nn3 has an older value\n"
         assert self.at_terminal("set", "25") == (0, shown, "")
 
     def test_a_write_that_reaches_no_peer_warns(self) -> None:
         self.node = WebNode(state=State(Generation(4), 50))
-        warning = "onevalue: written, but no other host is reachable; it will spread when one reconnects\n"
+        warning = "onevalue: written, but no other node is reachable; it will spread when one reconnects\n"
         self.node.membership.set_members(make_member("n1", http="1"), make_member("n2", http="1", status=Status.FAILED))
         for silence_s, asked, err in ((0.5, 2, ""), (60.0, 3, warning), (None, 3, warning)):
             self.node.membership.contact_s = silence_s
@@ -124,7 +124,7 @@ class SummaryTests(KeysTestCase):
     def test_a_large_fleet_counts_the_queried_hosts(self) -> None:
         fleet = {"expected": 900, "asked": 31, "have": 30, "health": {"troubles": []}}
         self.script = {"GET /v1/fleet": [json_response(200, fleet)]}
-        assert "25, on 30 of the 31 hosts queried (was " in self.at_terminal("set", "25")[1]
+        assert "25, on 30 of the 31 nodes queried (was " in self.at_terminal("set", "25")[1]
 
     def test_a_terminal_names_a_new_flag_instead_of_truncating_its_json(self) -> None:
         self.run_("set", '{"percent": 1}')
@@ -140,7 +140,7 @@ class SummaryTests(KeysTestCase):
         fleet = {"cluster": "prod\x1b", "expected": 3, "asked": 3, "have": 3, "health": {"troubles": []}}
         self.script = {"GET /v1/fleet": [json_response(200, fleet)] * 2}
         assert self.run_("set", ".percent=5")[1:] == (f"{self.node.store.current.tag}\n", "")
-        assert "25, on 3 of 3 hosts in cluster prod\\u001b (was " in self.at_terminal("set", "25")[1]
+        assert "25, on 3 of 3 nodes in cluster prod\\u001b (was " in self.at_terminal("set", "25")[1]
 
     def test_after_a_later_write_the_count_of_programs_is_a_lower_bound(self) -> None:
         programs = {"connected": 7, "have": 2, "text": "2 of 7 have the value"}

@@ -42,6 +42,12 @@ class ProgramTests(CommandTestCase):
         assert out.index("not healthy") < out.index("(member n1): is frozen") < out.index("api (selects shop)")
         assert out.index("api (selects shop)") < out.index("uptime_s")
 
+    def test_a_terminal_labels_the_nodes_and_a_pending_commit_plainly(self):
+        out = self.at_terminal("status", "--all")[1]
+        assert "\nnodes " in out
+        assert "commit_pending" in out
+        assert "commit_pending" not in self.run_("status", "--all")[1]
+
     def test_a_terminal_says_that_no_program_is_connected_and_a_pipe_keeps_the_numbers(self):
         self.programs.disconnect("key", Ending.CLOSED)
         assert "none is connected; 1 recently disconnected\n" in self.at_terminal("status")[1]

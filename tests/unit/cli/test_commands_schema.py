@@ -48,7 +48,7 @@ class CheckTests(SchemaTestCase):
             ('{"percent": 250}', REFUSAL),
             (
                 '"' + "x" * VALUE_SIZE_DEFAULT + '"',
-                "the value is 1048578 bytes of canonical JSON, over the limit of 1048576 bytes\n",
+                "the document is 1048578 bytes of canonical JSON, over the limit of 1048576 bytes\n",
             ),
         ]:
             result = self.run_("check", self.file("value.json", text), "--schema", self.schema)

@@ -152,7 +152,7 @@ class StatusTests(CommandTestCase):
         report = Report(self.node.store.here.value_tag, ok=False, reason="no\x1bdatabase")
         self.add_responding_members(n2={"trouble": "it is full"}, n3={"applied": report.to_json()})
         disk = "the disk of n2 is not writable: it is full"
-        program = "a program on n3 failed to apply the value: no\\u001bdatabase"
+        program = "a program on n3 failed to apply the document: no\\u001bdatabase"
         assert self.shown()["health"] == f"not healthy: {disk}; {program}"
         assert {request.method for _, request, _ in self.asked} == {"GET"}
 

@@ -213,7 +213,7 @@ class EditTests(PromptTestCase):
         self.environ["VISUAL"] = "sed -i s/^10$/20/"
         assert self.edit("d", "y\n", ".percent")[0] == 0
         assert self.value == {"on": False, "percent": 20}
-        assert self.edit("d", "", ".nothing") == (1, "", "onevalue: the value has no .nothing\n")
+        assert self.edit("d", "", ".nothing") == (1, "", "onevalue: the document has no .nothing\n")
 
     def test_a_gui_editor_gets_its_wait_flag(self) -> None:
         """Otherwise the editor returns immediately, and the edit is lost."""

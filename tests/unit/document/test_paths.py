@@ -64,7 +64,7 @@ class PathTests(SynchronousTestCase):
         }.items():
             with pytest.raises(PathError) as caught:
                 value_at_path(FLAGS, path)
-            assert str(caught.value) == f"the value has no {missing}"
+            assert str(caught.value) == f"the document has no {missing}"
 
 
 class PatchTests(SynchronousTestCase):

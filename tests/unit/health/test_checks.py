@@ -50,20 +50,20 @@ class HeadlineTests(SynchronousTestCase):
     def test_the_latest_failures_are_named(self) -> None:
         self.check(Hosts(have=1, down={"n2": None, "n3": 300.0}), "bad", "1 of 3", "n3", "5 min", "n2")
         down = {f"n{number}": number * 60.0 for number in range(2, 8)}
-        self.check(Hosts(have=1, down=down), "bad", "1 of 7", "6 hosts", "n2", "n3", "n4", "3 more")
+        self.check(Hosts(have=1, down=down), "bad", "1 of 7", "6 nodes", "n2", "n3", "n4", "3 more")
 
     def test_hosts_that_are_behind_are_named(self) -> None:
         self.check(Hosts(have=2, behind=["n2"]), "wait", "2 of 3", "n2")
         self.check(Hosts(have=2, silent=["n2"]), "wait", "2 of 3", "n2")
         many = Hosts(have=1, behind=["n3", "n2"], silent=["n4", "n5", "n6", "n7"])
-        self.check(many, "wait", "1 of 7", "n2 and n3", "4 hosts")
+        self.check(many, "wait", "1 of 7", "n2 and n3", "4 nodes")
 
     def test_a_host_that_may_be_down_is_named_once(self) -> None:
         assert self.check(Hosts(have=3, suspect=["n3"]), "wait", "3 of 3").more.count("n3") == 1
         assert self.check(Hosts(have=2, silent=["n3"], suspect=["n3"]), "wait", "2 of 3").more.count("n3") == 1
 
     def test_cluster_size_overrides_the_count(self) -> None:
-        self.check(Hosts(have=2, cluster_size=3), "wait", "2 of 3", "1 host")
+        self.check(Hosts(have=2, cluster_size=3), "wait", "2 of 3", "1 node")
         self.check(Hosts(have=2, down={"n3": 300.0}, cluster_size=3), "bad", "2 of 3", "n3")
         self.check(Hosts(have=3, down={"n3": 300.0}, cluster_size=3), "good", "3 of 3", "n3")
         self.check(Hosts(have=4, cluster_size=3), "good", "4 of 4")
@@ -78,7 +78,7 @@ class HeadlineTests(SynchronousTestCase):
         self.check(Hosts(have=3, failing={"n3": ""}), "bad", "n3", "3 of 3")
         both = Hosts(have=3, failing={"n3": "no database", "n2": ""}, down={"n4": None})
         self.check(both, "bad", "n3", "no database", "n2", "3 of 4", "n4")
-        self.check(Hosts(have=9, stuck=dict.fromkeys("abcd", "full")), "bad", "4 hosts", "9 of 9")
+        self.check(Hosts(have=9, stuck=dict.fromkeys("abcd", "full")), "bad", "4 nodes", "9 of 9")
         self.check(Hosts(have=3, warnings={"n3": "the file of n3 is old"}), "bad", "The file of n3 is old", "3 of 3")
 
     def test_join_hosts_count_and_are_named(self) -> None:

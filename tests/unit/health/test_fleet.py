@@ -32,7 +32,7 @@ class InSyncTests(FleetTestCase):
         health = evaluate(LocalHealth(), self.fleet.hosts())
         assert health.text.startswith("2 of 3")
         check_wording(health.more)
-        assert [(each.text, each.here) for each in health.problems] == [("n3 has a newer value than this host", True)]
+        assert [(each.text, each.here) for each in health.problems] == [("n3 has a newer value than this node", True)]
         self.store.merge(later, Source.EVENT)
         assert (self.condition("n3"), self.fleet.hosts().ahead) == ("has it", [])
 
@@ -41,7 +41,7 @@ class InSyncTests(FleetTestCase):
         for name in ("n2", "n3"):
             self.receive(name, State(Generation(1), 9, "n3"))
         [problem] = evaluate(LocalHealth(), self.fleet.hosts()).problems
-        assert problem.text == "n2 and n3 have a newer value than this host"
+        assert problem.text == "n2 and n3 have a newer value than this node"
 
     def test_a_host_may_be_ahead_while_its_writes_keep_coming(self):
         self.receive("n2", self.write(origin="n3"))

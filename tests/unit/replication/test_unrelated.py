@@ -31,7 +31,7 @@ class UnrelatedTests(SynchronousTestCase):
     def test_reported_until_the_next_write(self) -> None:
         ours, theirs = written(INITIAL, "a", {"x": 1}), written(INITIAL, "b", {"y": 1})
         [problem] = self.merge(ours, theirs)
-        assert problem.text == f"unrelated histories: a merged its value {ours.tag} with {theirs.tag} of b"
+        assert problem.text == f"unrelated histories: a merged its document {ours.tag} with {theirs.tag} of b"
         assert self.merge(ours, theirs, written(self.merged, "c", {"x": 2})) == []
         assert self.warnings == [problem]
 

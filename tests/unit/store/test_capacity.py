@@ -5,7 +5,7 @@ import json
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.values import ITEMS_MAX, SMALL_SIZE_MAX, VALUE_SIZE_DEFAULT, canonical
-from onevalue.health.document import release_problems, size_problems
+from onevalue.health.document import key_count_problems, release_problems, size_problems
 from onevalue.replication.delta_bases import KnownBases, basis_fields, basis_from_json
 from onevalue.store.crdt.merging import merge
 from onevalue.store.store import Source
@@ -139,6 +139,14 @@ class LimitTests(SynchronousTestCase):
         assert response.status == 413
         assert b"100001 keys and list elements" in response.body
         assert node.change({"on": False}).status == 200
+
+    def test_the_alarm_starts_above_90_percent_of_the_keys_and_elements(self):
+        node = Node()
+        assert node.change({"list": [10] * (ITEMS_MAX * 9 // 10 - 2)}).status == 200
+        assert not key_count_problems(node.state, VALUE_SIZE_DEFAULT)
+        assert node.change({"more": 1}).status == 200
+        [problem] = key_count_problems(node.state, VALUE_SIZE_DEFAULT)
+        assert f"90% of its limit of {ITEMS_MAX} keys" in problem.text
 
     def test_a_strict_cluster_keeps_the_old_limit_and_says_so(self):
         node = Node()

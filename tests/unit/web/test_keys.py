@@ -116,7 +116,7 @@ class PointerTests(KeysTestCase):
 
     def test_a_missing_key_is_named(self) -> None:
         response = self.node.get("/v1/value.json?pointer=/flags/new/deep")
-        assert (response.status, response.json["detail"]) == (404, "the value has no .flags.new")
+        assert (response.status, response.json["detail"]) == (404, "the document has no .flags.new")
         for pointer in ("flags", "/a~2", "/a&pointer=/b"):
             assert self.node.get(f"/v1/value.json?pointer={pointer}").status == 400
 

@@ -184,7 +184,7 @@ function describe(entries, story, namesKey = false) {
 }
 
 function detailOf({ event, hosts_count: hosts }) {
-  return [EVENTS[event] ?? event, hosts && `on ${counted(hosts, "host")}`].filter(Boolean).join(" ");
+  return [EVENTS[event] ?? event, hosts && `on ${counted(hosts, "node")}`].filter(Boolean).join(" ");
 }
 
 /** A large write is logged as one long entry, which would bury the other rows. */
@@ -192,7 +192,7 @@ function foldedLine(entry, namesKey) {
   const { key, old_text: old = "", new_text: next = "" } = entry;
   const line = entryLine(entry, namesKey);
   if (old.length + next.length <= UNFOLDED_LENGTH_MAX) return line;
-  const what = key === "." ? "the whole value" : key.slice(1);
+  const what = key === "." ? "the whole document" : key.slice(1);
   return element("details", {}, element("summary", { text: `A large change of ${what}` }), line);
 }
 

@@ -15,7 +15,7 @@ import { clock, sentence } from "./words.js";
 const CONFIRM_DELAY_MS = 350; // so that a double tap on a switch cannot confirm it
 const TYPING_PAUSE_MS = 250;
 const RETRY_MS = 1000;
-const RETRY_HINT = " Retrying. The page of any other host can make the same change.";
+const RETRY_HINT = " Retrying. The page of any other node can make the same change.";
 
 /** The heading and the button for each kind of change. A request may have its own `heading`. */
 const WORDS = {

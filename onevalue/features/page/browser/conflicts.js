@@ -7,7 +7,7 @@ import { whyLocked } from "./session.js";
 import { AUTHOR, forDevice } from "./storage.js";
 import { ago, brief, clock, sentence } from "./words.js";
 
-const authorOf = ({ author, origin }) => author || `a client of ${origin || "an unknown host"}`;
+const authorOf = ({ author, origin }) => author || `a client of ${origin || "an unknown node"}`;
 
 export class ConflictsView {
   /** `restore(conflict, who)` is called when the user wants to restore a change. */
@@ -24,7 +24,7 @@ export class ConflictsView {
 
   confirmDismissal(conflict) {
     this.dismissing = conflict;
-    setText("dismissing-heading", `Dismiss the conflict of ${conflict.path.slice(1) || "the value"}?`);
+    setText("dismissing-heading", `Dismiss the conflict of ${conflict.path.slice(1) || "the document"}?`);
     byId("dismissing").showModal();
   }
 

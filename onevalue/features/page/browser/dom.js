@@ -27,7 +27,7 @@ export function button(text, press, attributes = {}) {
 
 /** A link to a key's own view. The whole value, and a subject such as a token, have none. */
 export function keyLink(path) {
-  if (path === "." || !path.startsWith(".")) return element("b", { text: path === "." ? "The value" : path });
+  if (path === "." || !path.startsWith(".")) return element("b", { text: path === "." ? "The document" : path });
   return element("a", { class: "path", href: linkTo({ key: path }), text: path.slice(1) });
 }
 

@@ -6,7 +6,7 @@ import { Proposal } from "./proposal.js";
 import { duration } from "./words.js";
 
 export class Edit extends Proposal {
-  heading = "Change the value";
+  heading = "Change the document";
   label = "Save";
   isEditable = true;
   text = byId("writing-text");

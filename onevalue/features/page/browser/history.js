@@ -33,7 +33,7 @@ export class HistoryView {
       refresh(byId("history"), items);
       if (rows.length === 0) byId("history").append(element("li", { class: "muted", text: "No changes yet." }));
       byId("events").replaceChildren(...events.map((event) => eventRow(event, now)));
-      setText("events-host", page.hosts?.name ?? "this host");
+      setText("events-host", page.hosts?.name ?? "this node");
       if (page.state?.has_keys) this.loadStories(rows);
     }
     lockUndoButtons(byId("history").children, page);
@@ -129,7 +129,7 @@ export function changes(change, story = untold(change.differences), lineOf = cha
 
 /** Author, reason and replication time. */
 function about({ author, message, origin, spread_s: spread }) {
-  const who = element("b", { text: author ?? `at ${origin || "an unknown host"}` });
+  const who = element("b", { text: author ?? `at ${origin || "an unknown node"}` });
   const soon = typeof spread === "number" && `replicated in ${duration(spread)}`;
   const reason = message?.replace(/^rollout taken back: /, "");
   const line = element("p", { class: "muted small" }, who, reason ? ` · ${reason}` : "");

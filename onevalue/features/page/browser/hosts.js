@@ -86,7 +86,7 @@ export class HostsView {
     const name = element(href ? "a" : "b", { href, text: host.name });
     const tags = Object.entries(host.tags).map(([key, text]) => `${key}=${text}`);
     const version = host.version ? [`runs ${host.version}`] : []; // only where it differs from that of this node
-    const about = [host.address, ...tags, ...version, ...(here ? ["this\u00a0host"] : [])].join(" · ");
+    const about = [host.address, ...tags, ...version, ...(here ? ["this\u00a0node"] : [])].join(" · ");
     const cell = element("div", {}, name, element("span", { class: "muted small", text: ` ${about}` }));
     const { access, writable } = this.page;
     const isAdministrator = access.write && access.scope === undefined;
@@ -108,7 +108,7 @@ export class HostsView {
     if (!alone) return;
     const { address } = members[0];
     const local = address.startsWith("127.") || address.startsWith("[::1]") || address === "::1";
-    const start = "Other hosts cannot reach this one yet. Restart it with its address:";
+    const start = "Other hosts cannot reach this node yet. Restart it with its address:";
     setText("next-host-how", local ? start : "On the next host:");
     setText("next-host-command", local ? "onevalue run --advertise ADDRESS" : `onevalue run --join ${address}`);
   }
@@ -127,7 +127,7 @@ export class HostsView {
       await fetchBody("v1/force-leave", { method: "POST", headers: { "Content-Type": "application/json" }, body });
       if (name === this.name) this.forgetting.close();
     } catch (error) {
-      if (name === this.name) setText("forgetting-problem", `The host was not removed: ${error.message}.`);
+      if (name === this.name) setText("forgetting-problem", `The node was not removed: ${error.message}.`);
     }
   }
 }

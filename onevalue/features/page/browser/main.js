@@ -153,7 +153,7 @@ function frame() {
   setText("cluster", hosts.cluster);
   byId("cluster").style.setProperty("--hue", hueOf(hosts.cluster));
   document.body.style.setProperty("--band", hosts.cluster ? `hsl(${hueOf(hosts.cluster)} 65% 42%)` : "transparent");
-  setText("count", counted(hosts.expected, "host"));
+  setText("count", counted(hosts.expected, "node"));
   setText("seen", `seen from ${hosts.name}`);
   setText("version", `OneValue ${hosts.version}`);
   setText("exposure", hosts.exposure.map((warning) => `${warning[0].toUpperCase()}${warning.slice(1)}.`).join(" "));
@@ -174,7 +174,7 @@ function showSilence(isSilent) {
     const link = element("a", { href: `${host.http}/${location.search}`, text: host.name });
     return element("span", {}, " ", link);
   });
-  const text = `${name} is not responding.${links.length > 0 ? " Use another host:" : ""}`;
+  const text = `${name} is not responding.${links.length > 0 ? " Use another node:" : ""}`;
   refresh(byId("change-silence"), [element("span", { text }), ...links]);
 }
 
@@ -267,7 +267,7 @@ function announce() {
 
 function announcementOf({ history, state }) {
   const { author, origin, text = "" } = state;
-  const who = author ? `by ${author}` : `at ${origin || "an unknown host"}`;
+  const who = author ? `by ${author}` : `at ${origin || "an unknown node"}`;
   const { tag, differences: [first] = [], differences_count: count } = history?.states[0] ?? {};
   if (state.has_keys && tag === state.tag && first !== undefined) {
     const what = count > 1 ? `${count} keys changed` : `${first.path.slice(1)} is now ${first.new ?? "removed"}`;
@@ -276,7 +276,7 @@ function announcementOf({ history, state }) {
   }
   if (state.has_keys) return "";
   const value = text === "" || text.length > 120 ? "too long to read out" : text;
-  return `The value is now ${value}, written ${who}.`;
+  return `The document is now ${value}, written ${who}.`;
 }
 
 views.push({ render: announce });

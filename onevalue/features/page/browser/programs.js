@@ -12,8 +12,7 @@ export function totalsOf(programs) {
 export function renderPrograms(programs, members) {
   const isShown = Boolean(programs?.text);
   const isPending = isShown && awaitsReceipts(programs, members);
-  const summary = isPending ? `${programs.connected} connected, checking receipts…` : programs?.text;
-  setText("programs", isShown ? `Programs: ${summary}` : "");
+  setText("programs", isShown ? summaryOf(programs, isPending) : "");
   byId("programs").classList.toggle("fault", isShown && hasLateProgram(programs));
 
   const applications = isShown ? applicationItems(programs, isPending) : [];
@@ -23,6 +22,17 @@ export function renderPrograms(programs, members) {
   const lacking = isShown && !isPending ? programs.lacking : [];
   refresh(byId("programs-lacking"), lacking.map(itemFor));
   byId("programs-lacking").hidden = lacking.length === 0;
+}
+
+function summaryOf(programs, isPending) {
+  if (isPending) return `Programs: ${programs.connected} connected, checking receipts…`;
+  const { text, disconnected, incomplete } = programs;
+  const isEmpty = totalsOf(programs).total === 0;
+  const clauses = [isEmpty ? "No programs are connected" : `Programs: ${text}`];
+  if (isEmpty && disconnected > 0) clauses.push(`${disconnected} recently disconnected`);
+  if (isEmpty && incomplete.length > 0) clauses.push(`some may be uncounted, because ${incomplete.join(" and ")}`);
+  if (incomplete.length > 0) clauses.push("it is unknown whether uncounted programs have the latest change");
+  return clauses.join("; ");
 }
 
 const hasLateProgram = ({ overdue, missing, missing_have: missingHave }) => overdue > 0 || missing > missingHave;
@@ -50,5 +60,5 @@ function applicationItems(programs, isPending) {
 function itemFor({ name, address, host = address, pid, member, why }) {
   if (name === "") return element("li", { text: `programs of ${member}: ${why}` });
   const process = pid ? ` (pid ${pid})` : "";
-  return element("li", {}, element("strong", { text: name }), ` on ${host} (member ${member}) ${why}${process}`);
+  return element("li", {}, element("strong", { text: name }), ` on ${host} (node ${member}) ${why}${process}`);
 }

@@ -99,7 +99,7 @@ export class Proposal {
       return;
     }
     if (old.unread) setText("writing-problem", "");
-    this.announce(`The value was changed by ${writerOf(state)} in the meantime.`, old);
+    this.announce(`The document was changed by ${writerOf(state)} in the meantime.`, old);
   }
 
   announce(notice) {

@@ -203,7 +203,7 @@ export class Row {
     this.written = receipt;
     const [mark, words, undo] = this.receipt.children;
     const { have, expected, isSample, programs } = receipt;
-    const hosts = counted(expected, isSample ? "sampled host" : "host");
+    const hosts = counted(expected, isSample ? "sampled node" : "node");
     const spread = expected === 1 ? "Saved" : `Saved on ${have} of ${hosts}`;
     const { total = 0, have: confirmed = 0, isIncomplete = false } = programs ?? {};
     let noun = isIncomplete ? "known program" : "program";

@@ -107,7 +107,7 @@ export function endedBy(temporary, before, after) {
 
 /** Describe an entry of `timers` in the preview of a write. */
 export function timerChange({ path, change, for_s: forS }) {
-  const key = path.slice(1) || "the value";
+  const key = path.slice(1) || "the document";
   if (forS !== undefined) return `The override of ${key} will expire in ${duration(forS)}.`;
   return `The override of ${key} will ${change === "ended" ? "end" : "become permanent"}.`;
 }

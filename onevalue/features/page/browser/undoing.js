@@ -25,7 +25,7 @@ function changedBelow(names, before = NO_OBJECT, after = NO_OBJECT) {
 const fieldsOf = (tree) => new Map(tree.members.map((field) => [field.name, field]));
 
 function listed(keys) {
-  const paths = [...new Set(keys.map((names) => names.map(quoted).join(".") || "the whole value"))];
+  const paths = [...new Set(keys.map((names) => names.map(quoted).join(".") || "the whole document"))];
   const named = paths.slice(0, KEYS_NAMED_MAX);
   if (paths.length > named.length) named.push(`${paths.length - named.length} more`);
   return new Intl.ListFormat("en-GB").format(named);

@@ -42,7 +42,7 @@ export class ValueView {
       const response = await fetchBody("v1/value").catch((error) => error);
       if (state.tag !== this.tag) return;
       if (response instanceof Error) {
-        showMessage(`Cannot load the value: ${response.message}. Retrying.`);
+        showMessage(`Cannot load the document: ${response.message}. Retrying.`);
         this.retryAt = performance.now() + RETRY_MS;
         return;
       }
@@ -94,7 +94,7 @@ const showMessage = (text) => byId("value").replaceChildren(element("p", { class
 export function showAttribution(id, what, { author, message, origin, time }, now) {
   const when = time > 0 ? ` ${ago(Math.max(0, now - time))}` : "";
   const words = `${what}${when} ${author ? "by" : "at"} `;
-  const who = author || origin || "an unknown host";
+  const who = author || origin || "an unknown node";
   const why = message ? escaped(`: “${message}”`) : "";
   const place = byId(id);
   if (place.textContent !== words + who + why) place.replaceChildren(words, element("b", { text: who }), why);

@@ -63,12 +63,12 @@ export function clock(unixSeconds, nowSeconds) {
 
 const NAMED_MAX = 3; // hosts; more are only counted
 
-/** Which hosts have the new value: web-1 and web-9 have the new value, 2 of 12 hosts. */
+/** Which hosts have the new value: web-1 and web-9 have the new value, 2 of 12 nodes. */
 export function describeHosts(names, count) {
   const have = `${names.length === 1 ? "has" : "have"} the new value`;
-  if (names.length > NAMED_MAX) return `${names.length} of ${counted(count, "host")} ${have}.`;
+  if (names.length > NAMED_MAX) return `${names.length} of ${counted(count, "node")} ${have}.`;
   const who = new Intl.ListFormat("en-GB").format([...names].sort());
-  return `${who} ${have}, ${names.length} of ${counted(count, "host")}.`;
+  return `${who} ${have}, ${names.length} of ${counted(count, "node")}.`;
 }
 
 /** The same for a rollout's stage, which may also name replicas. */

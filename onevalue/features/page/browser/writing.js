@@ -12,7 +12,7 @@ import { AUTHOR, forDevice } from "./storage.js";
 import { foldDiff } from "./undoing.js";
 
 const CONFIRM_DELAY_MS = 800; // so that a double click cannot skip the review
-const ENDS = "A rollout is in progress. This write ends it, and applies to all hosts.";
+const ENDS = "A rollout is in progress. This write ends it, and applies to all nodes.";
 const MAY_END = "A rollout is in progress. This write ends it only if it changes one of the rollout's keys.";
 const LOST = "The page is disconnected. Wait for it to reconnect.";
 
@@ -171,9 +171,9 @@ export class Writing {
   refused(error) {
     const { status } = error;
     if (!(error instanceof Refusal)) {
-      setText("writing-problem", `The outcome is unknown: ${error.message}. Check the value before you retry.`);
+      setText("writing-problem", `The outcome is unknown: ${error.message}. Check the document before you retry.`);
     } else if (status === 412) {
-      setText("writing-problem", "Not saved: the value changed in the meantime."); // the stream delivers that change
+      setText("writing-problem", "Not saved: the document changed in the meantime."); // the stream delivers that change
     } else {
       const problem = status === 504 ? error.message : `Not saved: ${error.response?.reason ?? error.message}`;
       setText("writing-problem", `${problem}.`);

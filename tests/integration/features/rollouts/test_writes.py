@@ -28,7 +28,7 @@ OLD: dict[str, Value] = {"release": "v1"}
 NEW: dict[str, Value] = {"release": "v2"}
 OTHER_URL = "http://127.0.0.1:8081"
 STAGE, PROMOTE, WAIT = "PUT /v1/rollout", "POST /v1/rollout/promote", "GET /v1/value?wait="
-BACK = "Rolling back\nRolled back on all hosts: stopped manually\n"
+BACK = "Rolling back\nRolled back on all nodes: stopped manually\n"
 
 
 class WritesTests(CommandTestCase):
@@ -149,7 +149,7 @@ class WritesTests(CommandTestCase):
 
         self.before(WAIT, fail)
         status, err = self.roll_out()
-        assert (status, err.endswith("back on all hosts: n1 does not work with the new value\n")) == (1, True), err
+        assert (status, err.endswith("back on all nodes: n1 does not work with the new value\n")) == (1, True), err
 
     def test_lost_responses_change_nothing(self) -> None:
         self.disturb = {STAGE: self.lose_response, PROMOTE: self.lose_response}
@@ -189,7 +189,7 @@ class WritesTests(CommandTestCase):
         self.held = 1000
         with patch.object(writes, "OUTCOME_TIME_MAX_S", 0.0):
             status, err = self.roll_out()
-        assert (status, "Some hosts may still have the new value" in err) == (1, True)
+        assert (status, "Some nodes may still have the new value" in err) == (1, True)
 
     def test_a_node_that_has_newer_writes_but_not_yet_the_stage_does_not_end_the_rollout(self) -> None:
         first, second = self.node, WebNode(state=self.node.store.current)
@@ -263,7 +263,7 @@ class WritesTests(CommandTestCase):
     def test_a_superseded_write_is_not_reported_as_success(self) -> None:
         self.disturb[PROMOTE] = self.overtake
         status, err = self.roll_out()
-        assert (status, "All hosts" in err) == (3, False)
+        assert (status, "All nodes" in err) == (3, False)
         assert "has ended the rollout: ann@n2" in err
 
     def begin_epoch(self) -> None:
@@ -281,7 +281,7 @@ class WritesTests(CommandTestCase):
 
             self.refuse = begin_once
             status, err = self.roll_out()
-            assert (status, err.endswith("All hosts have the new value\n")) == (0, True), (when, err)
+            assert (status, err.endswith("All nodes have the new value\n")) == (0, True), (when, err)
             assert (self.node.store.current.value, self.node.store.current.epoch) == (NEW, 2)
 
     def test_ctrl_c_after_a_new_epoch_rolls_back(self) -> None:
@@ -302,9 +302,9 @@ class WritesTests(CommandTestCase):
         self.fleet_has(2)
         self.start_elsewhere()
         assert self.run_("rollout", "--back")[1].startswith("Rolled back on 2 of 3 hosts.")
-        for check, outcome in (("false", "Rolled back on 2 of 3 hosts: false"), ("true", "Promoted on 2 of 3 hosts.")):
+        for check, outcome in (("false", "Rolled back on 2 of 3 nodes: false"), ("true", "Promoted on 2 of 3 nodes.")):
             err = self.run_("rollout", '.release="v2"', "--every", "0.01s", "--check", check)[2]
-            assert (outcome in err, "all hosts" in err.lower()) == (True, False), err
+            assert (outcome in err, "all nodes" in err.lower()) == (True, False), err
 
     def test_a_rollback_is_not_claimed_for_all_hosts_without_a_health_report(self) -> None:
         self.start_elsewhere()

@@ -366,10 +366,10 @@ class HostCountTests(ApplyTestCase):
 
     def test_set_counts_acknowledgements_and_otherwise_gives_a_lower_bound(self):
         _, out, err = self.at_terminal("set", ".limits.rps=25")
-        assert ("on at least 1 of 3 hosts" in out, "--ack" in err, "reachable" in err) == (True, True, False)
+        assert ("on at least 1 of 3 nodes" in out, "--ack" in err, "reachable" in err) == (True, True, False)
         self.script["PATCH /v1/value"] = [json_response(200, self.written | {"acks": {"needed": 3, "held": 3}})]
         _, out, err = self.at_terminal("set", ".limits.rps=25", "--ack", "all")
-        assert ("on 3 of 3 hosts" in out, err) == (True, "")
+        assert ("on 3 of 3 nodes" in out, err) == (True, "")
 
 
 class DiffTests(ApplyTestCase):

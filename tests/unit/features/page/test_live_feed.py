@@ -106,7 +106,7 @@ class StreamTests(LiveTestCase):
         found = dict(self.take_events(wire))
         assert conditions(found["hosts"]) == ["down", "has it"]
         assert found["history"]["events"][0]["text"] == "member failed: n2"
-        assert "No other member is reachable" in found["hosts"]["headline"]["text"]
+        assert "No other node is reachable" in found["hosts"]["headline"]["text"]
 
     def test_a_host_that_is_down_still_counts(self) -> None:
         """Count a host that only the journal remembers. Do not count a Serf agent, which never has the value."""
@@ -125,7 +125,7 @@ class StreamTests(LiveTestCase):
             self.settle()
             [payload] = self.of_kind_after_head(wire, "hosts")
             assert payload["expected"] == hosts
-            assert "2 hosts are down: n3 for 5 min and n4." in payload["headline"]["more"]
+            assert "2 nodes are down: n3 for 5 min and n4." in payload["headline"]["more"]
             assert [each["name"] for each in payload["members"]] == ["agent", "n3", "n4", "n1", "n2"]
             since = node.context.wall_clock() - 300.0
             assert [each["since"] for each in payload["members"]] == [None, round(since), None, None, None]
@@ -157,7 +157,7 @@ class StreamTests(LiveTestCase):
 
     def test_a_restart_is_reported_if_there_was_a_value_before(self) -> None:
         started = State(Generation(3), 7, "n1", WALL_TIME_S - 3600)
-        for state, more in ((started, "This host restarted 10 s ago."), (None, "")):
+        for state, more in ((started, "This node restarted 10 s ago."), (None, "")):
             node = WebNode(clock=TurnClock(), state=state)
             self.clock, node.replicator.holds = node.clock, lambda _: True
             node.membership.set_members(make_member("n1", http="http:8080"))

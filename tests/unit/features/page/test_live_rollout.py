@@ -70,7 +70,7 @@ class FailedRunTests(LiveTestCase):
         self.settle(ASK_PAUSE_S)
         hosts = self.of_kind(wire, "hosts")[-1]
         assert [member.get("failed") for member in hosts["members"]] == ["no database", None, None]
-        assert hosts["headline"]["text"] == "A program on n2 failed to apply the value: no database."
+        assert hosts["headline"]["text"] == "A program on n2 failed to apply the document: no database."
         self.respond(state, n2=old, n3=good)
         self.settle(3 * REFRESH_INTERVAL_S)
         assert all("failed" not in member for member in self.of_kind(wire, "hosts")[-1]["members"])

@@ -70,7 +70,7 @@ class StepTests(RampTestCase):
         assert status == Exit.DONE
         assert seen == {1}
         assert self.checked[-1][0] - self.checked[0][0] > 60
-        assert "Paused until these hosts respond or leave" in err
+        assert "Paused until these nodes respond or leave" in err
 
     @takes_long
     def test_after_the_command_has_died_the_flag_falls_back_to_the_last_good_step(self):

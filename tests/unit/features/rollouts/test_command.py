@@ -228,8 +228,8 @@ class RolloutTests(CommandTestCase):
             self.members_respond(*[{"n1": '{"tag": "5-0", "applied": null}'}] * 3)
             return self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[2]
 
-        assert "1 of 2 hosts are down" in begins(2, "alive", "failed", "left")
-        assert "2 of 4 hosts are down" in begins(4, "alive", "alive")
+        assert "1 of 2 nodes are down" in begins(2, "alive", "failed", "left")
+        assert "2 of 4 nodes are down" in begins(4, "alive", "alive")
         assert "--check" in begins(3, "alive", "alive", "failed", "left")
         assert self.node.store.current.value == OLD
 

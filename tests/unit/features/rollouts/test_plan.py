@@ -64,7 +64,7 @@ class StagesTests(SynchronousTestCase):
 
     def test_the_first_stage_must_have_a_host(self) -> None:
         for text in ("nobody", "canary=no", "0%", "101%"):
-            with pytest.raises(EmptyStageError, match="no available host matches"):
+            with pytest.raises(EmptyStageError, match="no available node matches"):
                 hosts_of([text, "100%"], HOSTS, b"{}")
 
 

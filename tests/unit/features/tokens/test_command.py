@@ -116,7 +116,7 @@ class CommandTests(TokenTestCase):
         assert "may still work on n2" in self.run_("token", "revoke", "ann")[2]
         n2.registry.merge(self.node.registry.ledger.entries)
         status, _, err = self.run_("token", "revoke", "ann")
-        assert (status, "All hosts have every revocation" in err) == (1, True)
+        assert (status, "All nodes have every revocation" in err) == (1, True)
 
     def test_the_audit_trail_lists_token_changes_on_their_own(self):
         assert "no PATH" in self.usage("audit", ".shop", "--tokens")
@@ -150,7 +150,7 @@ class CommandTests(TokenTestCase):
         token = self.create("support")
         for name in ("suport", "ovt_" + "0" * 48, "root"):
             status, _, err = self.run_("token", "revoke", name)
-            assert (status, "nothing was revoked" in err, "All hosts" in err) == (1, True, False)
+            assert (status, "nothing was revoked" in err, "All nodes" in err) == (1, True, False)
             check_wording(err)
         assert "token file" in self.run_("token", "revoke", "-", stdin=ADMIN.encode())[2]
         assert self.reads(token)

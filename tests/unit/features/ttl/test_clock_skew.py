@@ -21,12 +21,12 @@ class ClockSkewTests(SynchronousTestCase):
         """One peer with a wrong clock is not this host's problem, even if it is the first to call."""
         assert self.problems(b=2800.0) == []
         assert self.problems(c=10_000.0 - SKEW_MAX_S) == []
-        assert self.problems(c=2800.0) == ["the clock of a is 2 h ahead of the other hosts"]
+        assert self.problems(c=2800.0) == ["the clock of a is 2 h ahead of the other nodes"]
 
     def test_a_jump_shows_without_new_readings(self):
         assert self.problems(b=10_000.0, c=10_000.0) == []
         self.wall -= 600
-        assert self.problems() == ["the clock of a is 10 min behind the other hosts"]
+        assert self.problems() == ["the clock of a is 10 min behind the other nodes"]
         self.wall += 600
         assert self.problems() == []
 
