@@ -121,9 +121,9 @@ async function words() {
     "how long ago");
   same([counted(1, "byte"), counted(2, "byte"), size(2048)], ["1 byte", "2 bytes", "2.0 KiB"], "counts");
   same(describeStage({ on: ["b"], replicas: 2 }, 3),
-    "b has the new value, 1 of 3 hosts. The stage also names 2 replicas.");
+    "b has the new value, 1 of 3 nodes. The stage also names 2 replicas.");
   same([["b"], ["b", "a"], ["a", "b", "c", "d"]].map((names) => describeHosts(names, 12)),
-    ["b has the new value, 1 of 12 hosts.", "a and b have the new value, 2 of 12 hosts.", "4 of 12 hosts have the new value."],
+    ["b has the new value, 1 of 12 nodes.", "a and b have the new value, 2 of 12 nodes.", "4 of 12 nodes have the new value."],
     "who has the new value");
   same(/^\d\d:\d\d$/.test(clock(1e9, 1e9)), true, "the time of today");
   same(clock(1e9, 2e9).length > 9, true, "the time of another day");
