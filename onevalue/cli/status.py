@@ -121,11 +121,11 @@ def _program_details(fleet: FleetReport) -> dict[str, object]:
 def _terminal_summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, str]:
     """Return the summary's lines by label, for a person."""
     state = _state_of(document)
-    overrides, ramps = _overrides_and_ramps(document)
+    overrides, ramps = _overrides_and_ramps(document, fleet)
     exposure = [cell(sentence) for sentence in document.get("exposure") or []]
 
     lines = {"health": _health(fleet, out, NEXT_LINE)}
-    lines |= _labelled("fix", _remedies(fleet))
+    lines |= _labelled("fix", _all_remedies(fleet))
     lines["value"] = _value(state, get_terminal_size().columns - LABEL_WIDTH)
     if "value" not in state:
         lines["value"] += ", too long to show here. To read it: onevalue get"
@@ -147,7 +147,7 @@ def _terminal_summary(document: Document, fleet: FleetReport, out: TextIO) -> di
 def _piped_summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, str]:
     """Return the summary's lines by label, for a script. The labels and their order are promised."""
     state = _state_of(document)
-    overrides, ramps = _overrides_and_ramps(document)
+    overrides, ramps = _overrides_and_ramps(document, fleet)
 
     lines = {"health": _health(fleet, out)}
     if remedies := _remedies(fleet):
@@ -184,25 +184,36 @@ def _conflicts_and_stale_switches(document: Document) -> dict[str, str]:
     return _labelled("lost", conflicts) | _stale_switches(document.get("left_off") or [], time.time())
 
 
-def _overrides_and_ramps(document: Document) -> tuple[list[Document], dict[str, str]]:
+def _overrides_and_ramps(document: Document, fleet: FleetReport) -> tuple[list[Document], dict[str, str]]:
     """Return the overrides that people have set, and the lines for those of ramps."""
     overrides = []
     ramp_lines = []
     for override in document.get("temporary") or []:
         if "ramp_percent" in override:
-            ramp_lines.append(_ramp_line(override, time.time()))
+            ramp_lines.append(_ramp_line(override, fleet, time.time()))
         else:
             overrides.append(override)
     return overrides, _labelled("ramp", ramp_lines)
 
 
-def _ramp_line(step: Document, now: float) -> str:
+def _ramp_line(step: Document, fleet: FleetReport, now: float) -> str:
     flag = cell(path_text(tuple(step["names"][:-2])))
     fallback = cell(step.get("back", 0)).removesuffix("%")
     return (
-        f"{flag} is on trial at {cell(step['ramp_percent'])}%, by {_who(step)}."
+        f"{flag} is on trial at {cell(step['ramp_percent'])}%, by {_who(step)}.{_ramp_pause(fleet)}"
         f" If the command has died, it falls back to {fallback}% in {time_left(max(0.0, step['until'] - now))}"
     )
+
+
+def _ramp_pause(fleet: FleetReport) -> str:
+    """Return a sentence about the nodes that a ramp may wait for. Only the ramp's command knows whether it does."""
+    members = fleet.document.get("members", ())
+    down = [cell(member.get("name")) for member in members if member.get("condition") == "down"]
+    if not down:
+        return ""
+    if len(down) == 1:
+        return f" It may be waiting for {down[0]}, which is down."
+    return f" It may be waiting for the {len(down)} nodes that are down."
 
 
 def _folded(overrides: Sequence[Document], now: float) -> list[str]:
@@ -220,6 +231,13 @@ def _remedies(fleet: FleetReport) -> list[str]:
     # Prefer this host's remedies: if it is partitioned, for example, its view of the others is unreliable.
     first = [problem for problem in fleet.problems if problem.here and problem.remedy] or fleet.problems
     return list(dict.fromkeys(problem.remedy for problem in first if problem.remedy))
+
+
+def _all_remedies(fleet: FleetReport) -> list[str]:
+    """Return the remedy of each problem. A node that may be partitioned does not advise removing the others."""
+    if fleet.is_alone:
+        return _remedies(fleet)
+    return list(dict.fromkeys(problem.remedy for problem in fleet.problems if problem.remedy))
 
 
 def _health(fleet: FleetReport, out: TextIO, separator: str = "; ") -> str:

@@ -205,6 +205,8 @@ class Updater:
         if follower.is_ignoring and self.copy.is_cached:
             self._continue_offline(str(event.trouble))
             return
+        if self._is_offline:
+            _LOG.warning("reconnected to %s", event.url)  # at the level of the outage's message
         self._is_offline = False
         # Log first: the value may crash the program as soon as it can be read.
         self._note_dropped(follower.dropped)

@@ -210,6 +210,8 @@ class TwistedWatch(FlagReader):
         readings = follower.receive(data, self._received_at)
         self.trouble = follower.trouble and f"{url}: {follower.trouble}"
         if follower.has_state and self.trouble is None:
+            if self._has_warned:
+                self._log.info("reconnected to {url}", url=url)
             self._failed_urls.clear()
             self._has_warned = False
         elif self.trouble is not None and data == HEARTBEAT:  # a node that merely lagged has caught up by now

@@ -44,6 +44,7 @@ async def test_a_rollout_is_shown_and_rolled_back(sandbox: Sandbox, browser: Bro
     assert browser.text("writing-heading") == "Roll back the rollout?"
     await write(browser)
     await browser.wait_for_text("history", "rollout: rolled back")
+    assert "Undo" not in browser.text("history").partition("rollout: on ")[0]
     assert (await node.value())["value"] == OLD
     assert not browser.shown("rollout")
     assert browser.console_errors() == []

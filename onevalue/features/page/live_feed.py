@@ -197,11 +197,17 @@ class LiveFeed:
             await deferLater(self._context.clock, PAUSE_S, lambda: None)
 
     async def _compose_hosts(self) -> Mapping[str, object]:
-        polled = self._polled.report(self._context.now)
-        if polled is None:
-            return await self._count_hosts()
-        self._touched[self._hosts] = None  # count again when the writes pause
-        return polled
+        """Count the nodes and programs. While they receive the newest of many writes, repeat the last full count."""
+        now = self._context.now
+        polled = self._polled.report(now)
+        if polled is not None and not self._is_conclusive():
+            self._touched[self._hosts] = None  # count again when the writes pause
+            return polled
+        should_keep = self._polled.is_busy(now) and self._have_all_reported()
+        report = await self._count_hosts()
+        if should_keep:
+            self._polled.keep(report, now)
+        return report
 
     async def _event_of(self, topic: LiveTopic) -> bytes:
         return named_event(topic.name, json.dumps(await self._compose[topic](), allow_nan=False).encode())
@@ -281,13 +287,17 @@ class LiveFeed:
         if may_be_outdated or not self._context.program_count.total().is_settled:
             self._touch(self._hosts)
             await self._context.poller.settle(RESPONSE_TIME_MAX_S, programs=True)
-        if self._polled.is_busy(self._context.now) and self._is_conclusive():
-            self._polled.keep(await self._count_hosts(), self._context.now)
+        if self._polled.is_busy(self._context.now):
+            await self._compose_hosts()  # keep the count now, before the next write outdates the responses
 
     def _is_conclusive(self) -> bool:
         """Return whether no host and no program may still be about to report the current state."""
+        return self._have_all_reported() and self._context.program_count.total().is_settled
+
+    def _have_all_reported(self) -> bool:
+        """Return whether every node that is up is known to have the current state."""
         hosts = self._context.fleet.hosts()
-        return not hosts.behind and not hosts.silent and self._context.program_count.total().is_settled
+        return not (hosts.behind or hosts.silent or hosts.ahead)
 
     def _poll_ended(self, _: object) -> None:
         self._polling = None

@@ -8,8 +8,12 @@ from collections.abc import Mapping
 from math import inf
 
 from onevalue.features.page.poll_schedule import ASK_PAUSE_S
+from onevalue.health.poller import RESPONSE_TIME_MAX_S
 
 REPORT_AGE_MAX_S = 2.5 * ASK_PAUSE_S  # bridges one poll that a write has spoiled
+
+WRITE_PAUSE_MAX_S = ASK_PAUSE_S + RESPONSE_TIME_MAX_S
+"""After this long without a write, a poll of the newest state has ended, so a fresh count is fair."""
 
 
 class PolledHosts:
@@ -24,11 +28,12 @@ class PolledHosts:
         self._changed_s = now
 
     def is_busy(self, now: float) -> bool:
-        """Return whether the last two writes are both more recent than the pause between polls."""
-        return now - self._changed_before_s < ASK_PAUSE_S
+        """Return whether the last two writes followed each other closely, and the next may do so too."""
+        pauses_s = (self._changed_s - self._changed_before_s, now - self._changed_s)
+        return all(pause_s < WRITE_PAUSE_MAX_S for pause_s in pauses_s)
 
     def keep(self, report: Mapping[str, object], now: float) -> None:
-        """Keep the `hosts` event of a poll that found no host or program on its way to the current state."""
+        """Keep the `hosts` event of a count that found no node on its way to the current state."""
         self._report = report
         self._reported_s = now
 

@@ -99,6 +99,16 @@ class FallbackLogTests(BlockingClientTestCase):
         [warning] = self.take_log()
         assert f"continuing with the default: {frozen.url}: " in warning
 
+    def test_the_end_of_an_outage_is_logged_once(self):
+        member = self.member(raw_response(503, {}), stream_of(1, "first"))
+        watched = self.watch(member.url, default="default")
+        wait_until(lambda: watched.value == "first")
+        member.send(event(2, "second"), index=1)
+        wait_until(lambda: watched.value == "second")
+        outage, recovery = self.take_log()
+        assert "continuing with the default" in outage
+        assert recovery == f"reconnected to {member.url}"
+
     def test_a_refused_token_is_logged_once_with_each_url(self):
         refusing = self.member(raw_response(401, {"detail": "unknown token"}))
         watched = self.watch(refusing.url, NOBODY, default={})

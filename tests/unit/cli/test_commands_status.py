@@ -268,6 +268,26 @@ class StatusTests(CommandTestCase):
             "         start n3 again",
         ]
 
+    def test_a_local_problem_hides_no_remedy_on_a_terminal(self) -> None:
+        lines = self.terminal_lines(problems=[HERE_IS_FULL, N2_IS_DOWN])
+        assert lines[2:4] == ["fix      make room", "         start n2 again"]
+
+    def test_a_node_that_may_be_partitioned_shows_only_its_own_remedies(self) -> None:
+        fleet = FLEET | {"have": 1, "health": {"level": "bad", "troubles": [HERE_IS_FULL, N2_IS_DOWN]}}
+        self.script = {"GET /v1/fleet": [json_response(200, fleet)]}
+        out = self.at_terminal("status")[1]
+        assert "make room" in out
+        assert "start n2 again" not in out
+
+    def test_a_ramp_may_be_waiting_for_a_node_that_is_down(self) -> None:
+        step = {"names": ["nav", "enabled_for", "percent"], "ramp_percent": 50, "until": time.time() + 60}
+        for condition, is_shown in (("down", True), ("has it", False)):
+            self.script = {
+                "GET /v1/status": [json_response(200, STATUS | {"temporary": [step]})],
+                "GET /v1/fleet": [json_response(200, FLEET | {"members": [{"name": "n3", "condition": condition}]})],
+            }
+            assert ("It may be waiting for n3, which is down." in self.at_terminal("status")[1]) is is_shown
+
     def test_a_terminal_says_how_to_read_a_large_value(self) -> None:
         assert self.terminal_lines(state={"value_size": 70000})[1].endswith("onevalue get")
 

@@ -6,6 +6,7 @@ import { whyNoUndo, whyUnavailable } from "./session.js";
 import { clock, duration } from "./words.js";
 
 const ROWS_MAX = 5;
+const ROLLED_BACK = "taken back"; // the name of this rollout step in the API
 
 const pathsOfButton = new WeakMap(); // the paths that each Undo button would revert
 
@@ -53,9 +54,10 @@ export class HistoryView {
   row(state, now) {
     const change = { tag: state.tag, time: state.time, paths: state.differences.map(({ path }) => path) };
     const describe = () => [...changes(state, this.stories.get(state.tag), listedLine), about(state)];
-    const undo = undoButton(change, now, () => this.undo(change, describe()));
     const what = element("div", {}, ...describe());
-    return element("li", { "data-tag": state.tag }, time(state.time, now), what, undo);
+    const row = element("li", { "data-tag": state.tag }, time(state.time, now), what);
+    if (state.rollout !== ROLLED_BACK) row.append(undoButton(change, now, () => this.undo(change, describe())));
+    return row;
   }
 }
 
@@ -121,7 +123,7 @@ export function changes(change, story = untold(change.differences), lineOf = cha
   const lines = [...story.lines.map((line) => storyLine(line)), ...others.map((other) => lineOf(other))];
   const more = count - differences.length;
   if (more > 0) lines.push(element("p", { class: "muted small", text: `and ${more} more` }));
-  const step = rollout === "taken back" ? "rolled back" : rollout; // programs may depend on the node's words
+  const step = rollout === ROLLED_BACK ? "rolled back" : rollout; // programs may depend on the node's words
   if (step !== undefined) lines.unshift(element("p", { text: `rollout: ${step}` }));
   else if (count === 0) lines.push(element("p", { class: "muted", text: "same value" }));
   return lines;

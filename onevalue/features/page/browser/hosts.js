@@ -40,7 +40,9 @@ export class HostsView {
 
   render(page) {
     this.page = page;
-    if (page.hosts === null || page.hosts === this.rendered) return;
+    if (page.hosts === null) return;
+    setText("hosts-lag", page.hosts.generation < page.state?.generation ? "before the latest write" : "");
+    if (page.hosts === this.rendered) return;
     this.rendered = page.hosts;
     const { members, name, count, programs } = this.rendered;
     renderPrograms(programs, members);

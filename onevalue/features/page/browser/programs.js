@@ -3,6 +3,8 @@
 import { byId, element, refresh, setText } from "./dom.js";
 import { counted } from "./words.js";
 
+const NOT_CONFIRMED = "is connected, but has not confirmed the value"; // the name of this condition in the API
+
 /** The programs in the count and those of them that have the value, including the ones that are missing. */
 export function totalsOf(programs) {
   const { connected = 0, have = 0, missing = 0, missing_have: missingHave = 0 } = programs ?? {};
@@ -19,13 +21,14 @@ export function renderPrograms(programs, members) {
   refresh(byId("applications"), applications);
   byId("applications").hidden = applications.length === 0;
 
-  const lacking = isShown && !isPending ? programs.lacking : [];
+  let lacking = isShown ? programs.lacking : [];
+  if (isPending) lacking = hasLateProgram(programs) ? lacking.filter(hasKnownFault) : [];
   refresh(byId("programs-lacking"), lacking.map(itemFor));
   byId("programs-lacking").hidden = lacking.length === 0;
 }
 
 function summaryOf(programs, isPending) {
-  if (isPending) return `Programs: ${programs.connected} connected, checking receipts…`;
+  if (isPending) return pendingSummaryOf(programs);
   const { text, disconnected, incomplete } = programs;
   const isEmpty = totalsOf(programs).total === 0;
   const clauses = [isEmpty ? "No programs are connected" : `Programs: ${text}`];
@@ -35,12 +38,22 @@ function summaryOf(programs, isPending) {
   return clauses.join("; ");
 }
 
+function pendingSummaryOf({ connected, overdue, missing }) {
+  const clauses = [`${connected} connected`];
+  if (overdue > 0) clauses.push(`${overdue} behind`);
+  if (missing > 0) clauses.push(`${missing} missing`);
+  return `Programs: ${clauses.join(", ")}, checking receipts…`;
+}
+
+/** Whether a row names a program that lacks the value for another reason than that the write is on its way. */
+const hasKnownFault = ({ name, why }) => name !== "" && why !== NOT_CONFIRMED;
+
 const hasLateProgram = ({ overdue, missing, missing_have: missingHave }) => overdue > 0 || missing > missingHave;
 
 /** The node counts no receipts from a host that it has not polled since the last write. That is no fault. */
 function awaitsReceipts(programs, members) {
   const areHostsInSync = members.every(({ condition }) => condition !== "behind");
-  return programs.have < programs.connected && !hasLateProgram(programs) && areHostsInSync;
+  return programs.have + programs.overdue < programs.connected && areHostsInSync;
 }
 
 function applicationItems(programs, isPending) {

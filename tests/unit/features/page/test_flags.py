@@ -118,6 +118,12 @@ class FlagTests(SynchronousTestCase):
             "pro": {"plan": {"pro": True, "team": True}},
         }
 
+    def test_nobody_has_turned_off_a_flag_that_was_created_off(self):
+        node = PageNode({"f": NAV | {"enabled": False}})
+        assert "off_by" not in node.rows()[".f"]
+        node.change("label", ".f", '{"description": "Menu"}', author="ann")
+        assert "off_by" not in node.rows()[".f"]
+
     def test_an_edit_does_not_hide_why_a_flag_is_off(self):
         for flag in (NAV, ON_OFF, RULES, True):
             for is_read_between in (True, False):

@@ -1,6 +1,7 @@
 """GET /v1/live: the events that a page gets, how often, and that nothing is done while no page is open."""
 
 import json
+from importlib.resources import files
 from typing import Any
 
 import jsonschema_rs
@@ -15,6 +16,7 @@ from onevalue.features.page.live_feed import BEAT_INTERVAL_S, PAUSE_S, PREAMBLE,
 from onevalue.features.page.poll_schedule import ASK_PAUSE_S, ASK_SOON_S
 from onevalue.features.page.polled_hosts import REPORT_AGE_MAX_S
 from onevalue.features.page.topics import VALUE_SENT_SIZE_MAX
+from onevalue.health.applications import NOT_CONFIRMED
 from onevalue.programs.reports import Report
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
@@ -379,6 +381,35 @@ class InSyncTests(LiveTestCase):
         found = self.of_kind(wire, "hosts")
         assert {hosts["have"] for hosts in found} == {3}
         assert found[-1]["generation"] > found[0]["generation"]
+
+    def write_slowly(self, count):
+        """Write every 1.8 s, so that most writes come between two polls."""
+        for _ in range(count):
+            self.keep_writing(0.2)
+            for _ in range(8):
+                self.settle(0.2)
+
+    def test_nodes_that_keep_up_with_a_slow_writer_stay_in_sync(self) -> None:
+        wire = self.open_page()
+        self.write_slowly(3)
+        wire.take_bytes()
+        self.write_slowly(5)
+        assert {hosts["have"] for hosts in self.of_kind(wire, "hosts")} == {3}
+
+    def test_nodes_stay_in_sync_while_a_program_freezes(self) -> None:
+        wire = self.busy_page()
+        programs = self.node.context.programs
+        programs.connect("stream", "api", "10.0.0.9")
+        programs.confirm("stream", programs.version)
+        self.write_slowly(6)
+        found = self.of_kind(wire, "hosts")
+        assert {hosts["have"] for hosts in found} == {3}
+        assert found[-1]["programs"]["overdue"] == 1
+        assert found[-1]["programs"]["have"] == 0
+
+    def test_the_page_knows_the_reason_of_a_pending_receipt(self) -> None:
+        script = files("onevalue.features.page") / "browser" / "programs.js"
+        assert f'NOT_CONFIRMED = "{NOT_CONFIRMED}"' in script.read_text(encoding="utf-8")
 
     def test_a_poll_that_a_write_has_outdated_is_repeated_at_once(self) -> None:
         self.busy_page()
