@@ -204,9 +204,10 @@ class LiveFeed:
             self._touched[self._hosts] = None  # count again when the writes pause
             return polled
         should_keep = self._polled.is_busy(now) and self._have_all_reported()
+        members = self._context.fleet.members()
         report = await self._count_hosts()
         if should_keep:
-            self._polled.keep(report, now)
+            self._polled.keep(report, members, now)
         return report
 
     async def _event_of(self, topic: LiveTopic) -> bytes:
@@ -238,8 +239,8 @@ class LiveFeed:
         self._touch(self._state, self._hosts, self._history)
 
     def _members_changed(self) -> None:
-        self._polled.forget()
         if self._pages:
+            self._polled.forget_unless(self._context.fleet.members())
             self._arm()
             self._touch(self._hosts)
 

@@ -4,9 +4,10 @@ A poll proves something only about the state that was current then. If writes ar
 fresh count would nearly always find hosts that have not reported, and programs that have not confirmed.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from math import inf
 
+from onevalue.common.members import Member
 from onevalue.features.page.poll_schedule import ASK_PAUSE_S
 from onevalue.health.poller import RESPONSE_TIME_MAX_S
 
@@ -19,6 +20,7 @@ WRITE_PAUSE_MAX_S = ASK_PAUSE_S + RESPONSE_TIME_MAX_S
 class PolledHosts:
     def __init__(self) -> None:
         self._report: Mapping[str, object] | None = None
+        self._members: Sequence[Member] = ()
         self._reported_s = -inf
         self._changed_s = -inf
         self._changed_before_s = -inf
@@ -32,13 +34,19 @@ class PolledHosts:
         pauses_s = (self._changed_s - self._changed_before_s, now - self._changed_s)
         return all(pause_s < WRITE_PAUSE_MAX_S for pause_s in pauses_s)
 
-    def keep(self, report: Mapping[str, object], now: float) -> None:
+    def keep(self, report: Mapping[str, object], members: Sequence[Member], now: float) -> None:
         """Keep the `hosts` event of a count that found no node on its way to the current state."""
         self._report = report
+        self._members = members
         self._reported_s = now
 
     def forget(self) -> None:
         self._report = None
+
+    def forget_unless(self, members: Sequence[Member]) -> None:
+        """Forget a report about other members. Their observers are also called after each attempt to dial one."""
+        if members != self._members:
+            self.forget()
 
     def report(self, now: float) -> Mapping[str, object] | None:
         """Return the event to send instead of a fresh count, if there is one."""

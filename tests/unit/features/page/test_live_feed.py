@@ -407,6 +407,13 @@ class InSyncTests(LiveTestCase):
         assert found[-1]["programs"]["overdue"] == 1
         assert found[-1]["programs"]["have"] == 0
 
+    def test_a_notification_without_a_change_of_members_keeps_the_count(self) -> None:
+        wire = self.busy_page()
+        self.change("next", "n1")
+        self.node.membership.set_members(*self.node.membership.members())
+        self.settle(PAUSE_S)
+        assert {hosts["have"] for hosts in self.of_kind(wire, "hosts")} <= {3}
+
     def test_the_page_knows_the_reason_of_a_pending_receipt(self) -> None:
         script = files("onevalue.features.page") / "browser" / "programs.js"
         assert f'NOT_CONFIRMED = "{NOT_CONFIRMED}"' in script.read_text(encoding="utf-8")
