@@ -29,8 +29,10 @@ drills: $(VENV)/installed ## failure drills (docs/drills.md); ARGS="kill stop" o
 soak: $(VENV)/installed ## a large cluster under writes and faults (docs/drills.md); ARGS="--nodes 100 --minutes 30"; needs root
 	$(BIN)/python -m tests.drills.soak $(ARGS)
 
-test: $(VENV)/installed-test ## unit, integration and smoke tests, in two to three minutes; ARGS=--cov adds coverage
-	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow and not extended" $(ARGS)
+# CI passes --cov, and so also runs the property tests and other costly unit tests.
+test: QUICK = $(if $(findstring --cov,$(ARGS)),, and not hypothesis and not thorough)
+test: $(VENV)/installed-test ## the quick unit, integration and smoke tests; ARGS=--cov adds the costly ones, and coverage
+	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow and not extended$(QUICK)" $(ARGS)
 
 # These tests mostly wait, so they get more workers. Tests that need a missing program, such as a browser, are skipped.
 test-all: WORKERS = 6

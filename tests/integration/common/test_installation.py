@@ -7,12 +7,14 @@ import sys
 import tempfile
 from pathlib import Path
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 ROOT = Path(__file__).parents[3]
 REMEDY = "-m pip uninstall onevalue onevalue-client\n"
 
 
+@pytest.mark.thorough
 class MixtureTests(SynchronousTestCase):
     def setUp(self):
         directory = tempfile.TemporaryDirectory()

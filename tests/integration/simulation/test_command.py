@@ -46,6 +46,7 @@ def figures(*arguments: str) -> dict[str, object]:
     return found
 
 
+@pytest.mark.thorough
 class JsonTests(SynchronousTestCase):
     def test_it_measures_a_write_and_a_crash(self) -> None:
         found = figures("--nodes", "8", "--duration", "40")
@@ -81,6 +82,7 @@ class JsonTests(SynchronousTestCase):
             assert replicator["last"] is not None
 
 
+@pytest.mark.thorough
 class TerminalTests(SynchronousTestCase):
     def test_the_table_has_the_same_figures(self) -> None:
         status, out, _ = run("--nodes", "8", "--duration", "40")
@@ -165,6 +167,7 @@ class DocumentTests(SynchronousTestCase):
         assert 0 < found["key_s"] <= 1.5 * found["tiny_s"]
 
 
+@pytest.mark.thorough
 class PlanTests(SynchronousTestCase):
     def test_quantiles(self) -> None:
         times = [0.3, 0.1, 0.2, 0.4]

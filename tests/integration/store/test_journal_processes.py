@@ -116,6 +116,7 @@ def main() -> None:
     reactor.run()
 
 
+@pytest.mark.thorough
 class ProcessTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))

@@ -5,6 +5,7 @@ import random
 from enum import Enum
 from unittest import mock
 
+import pytest
 from openfeature.contrib.tools.flagd.core.targeting import targeting
 from openfeature.evaluation_context import EvaluationContext
 from twisted.trial.unittest import SynchronousTestCase
@@ -42,6 +43,7 @@ def in_python_types(rng, value):
     return Enum("Choice", {"ONE": value}).ONE if rng.random() < 0.05 else value
 
 
+@pytest.mark.thorough
 class AgreementTests(SynchronousTestCase):
     def test_the_client_ofrep_and_the_exported_rules_give_the_documented_result(self):
         results = []

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from onevalue.common.errors import NotReadyError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
@@ -16,6 +18,7 @@ from tests.support.strict_cluster import StrictCluster
 ELSEWHERE = DirectoryIdentity("elsewhere").text
 
 
+@pytest.mark.thorough
 class CopiedVoteTests(StrictCluster):
     """Staging has the same voter names as production, and more writes."""
 

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
+import pytest
 from twisted.internet.defer import CancelledError, Deferred
 
 from onevalue.document.values import Value
@@ -46,6 +47,7 @@ class ContentionTests(StrictCluster):
             self.successResultOf(switch)
 
 
+@pytest.mark.thorough
 class StrictWriteTests(StrictCluster):
     def change(self, name: str, condition: Condition | None = None) -> Deferred[State]:
         node = self.cluster.hosts[3].node

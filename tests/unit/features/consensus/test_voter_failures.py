@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+import pytest
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -21,6 +22,7 @@ from onevalue.store.store import Source
 from tests.support.strict_cluster import VOTERS, StrictCluster
 
 
+@pytest.mark.thorough
 class UnavailableVoterTests(StrictCluster):
     """The first voter is faulty, although gossip lists it as alive."""
 

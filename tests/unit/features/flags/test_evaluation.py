@@ -7,6 +7,7 @@ import time
 from copy import deepcopy
 from typing import Any
 
+import pytest
 from openfeature.contrib.tools.flagd.core import FlagdCore
 from openfeature.contrib.tools.flagd.core.targeting.targeting import OPERATORS as OPERATORS_OF_LIBRARY
 from openfeature.evaluation_context import EvaluationContext
@@ -138,6 +139,7 @@ class WarningTests(SynchronousTestCase):
         assert 100 < silent < 1400
 
 
+@pytest.mark.thorough
 class TimeTests(SynchronousTestCase):
     def test_only_rules_are_interrupted(self) -> None:
         """Other code may run meanwhile, such as a finalizer, which would swallow the error."""

@@ -3,6 +3,7 @@
 from random import Random
 from urllib.parse import urlencode
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.page import row_log
@@ -46,6 +47,7 @@ def many_flags():
     return {"ads": {f"f{number}": flag for number in range(BATCH_LENGTH_MAX)}, "shop": {"nav": flag, "pay": flag}}
 
 
+@pytest.mark.thorough
 class RowLogTests(SynchronousTestCase):
     def test_random_writes_and_expiries(self):
         self.patch(row_log, "BATCH_LENGTH_MAX", 3)

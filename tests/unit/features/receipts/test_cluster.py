@@ -34,6 +34,7 @@ class ClusterTestCase(SynchronousTestCase):
             self.cluster.network.cuts |= {(alone, host.address): None, (host.address, alone): None}
 
 
+@pytest.mark.thorough
 class FailureTests(ClusterTestCase):
     def setUp(self):
         super().setUp()

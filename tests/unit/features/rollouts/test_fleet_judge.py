@@ -1,5 +1,6 @@
 """The command chooses and judges replicas by the streams of all members."""
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.rollouts.news import NewsQuery
@@ -101,6 +102,7 @@ class CanaryTests(FleetTestCase):
         check_wording(stage_text(1, self.roll_out(ignored=["backup"]).judge.verdicts))
 
 
+@pytest.mark.thorough
 class VerdictTests(FleetTestCase):
     def canary_of(self, count, **settings):
         self.programs = self.replicas(count)

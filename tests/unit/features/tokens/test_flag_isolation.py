@@ -90,6 +90,7 @@ class CostTests(SynchronousTestCase):
         assert FixedFlags(node.store.current.value).enabled("ads", default=True) is False
 
 
+@pytest.mark.thorough
 class RoomTests(SynchronousTestCase):
     def test_a_write_cannot_push_out_the_flags_of_another_team(self):
         team = segment_users(200, 10_000)

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from types import SimpleNamespace
 
+import pytest
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -137,6 +138,7 @@ class ScopeTestCase(SynchronousTestCase):
             assert self.status("admin", request) == 200, (request, self.detail)
 
 
+@pytest.mark.thorough
 class TableTests(ScopeTestCase):
     def check_table(self, rows):
         refused = {"expired": 401, "revoked": 401, "nobody": 401}
