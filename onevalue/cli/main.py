@@ -1,6 +1,7 @@
 """Entry point of the `onevalue` command: dispatch to a subcommand, and turn errors into messages and exit statuses."""
 
 import argparse
+import errno
 import io
 import os
 import re
@@ -271,7 +272,7 @@ def _hint_for(error: ClientError, options: argparse.Namespace) -> str:
     if isinstance(error, UnreachableError) and not any(
         isinstance(failure, int) for failure in error.failures
     ):  # no response
-        from onevalue.client.failover import TIMED_OUT  # noqa: PLC0415  # `help` does not need the client
+        from onevalue.client.failover import CLOSED, TIMED_OUT  # noqa: PLC0415  # `help` does not need the client
 
         named = options.url or [os.environ.get("ONEVALUE_URL", "")]
         if not any(named):
@@ -280,6 +281,8 @@ def _hint_for(error: ClientError, options: argparse.Namespace) -> str:
             return ". http:// without a port means port 80, but nodes listen on 8080: omit the http://"
         if any(url.startswith("https:") for url in named) and TIMED_OUT in error.failures:
             return ". If the node has no certificate, use http://"
+        if CLOSED in error.failures or os.strerror(errno.ECONNRESET) in error.failures:
+            return ". The node may have just stopped. Try again, or specify another node with --url"
     return ""
 
 

@@ -21,7 +21,7 @@ from typing import Any, cast
 from urllib.parse import urlsplit
 
 from onevalue.client.event_stream import SILENCE_MAX_S
-from onevalue.client.failover import TIMED_OUT, Lost, NotSent, Outcome, Request
+from onevalue.client.failover import CLOSED, TIMED_OUT, Lost, NotSent, Outcome, Request
 from onevalue.client.responses import RESPONSE_SIZE_MAX, Response
 from onevalue.common.text_files import certificates_in
 
@@ -233,7 +233,7 @@ def reason_of(error: Exception) -> str:
         case IncompleteRead():
             return TRUNCATED
         case RemoteDisconnected():
-            return "the connection was closed without a response"
+            return CLOSED
         case BadStatusLine():
             return "the response is not HTTP; another program may be using this port"
         case ssl.SSLCertVerificationError():
