@@ -114,7 +114,7 @@ class Access:
         if not tokens.permits(right, need):
             raise self._forbidden(request, "this token is read-only; use a write token")
         if level is Level.ADMIN and self.authorizer_of(request) is not None:
-            detail = "this token may only read and write the document; use a write token from the token file"
+            detail = "this needs the administrator's token (a write token from the token file), not a scoped token"
             raise self._forbidden(request, detail)
 
     def _unauthorized(self, need: Right, *, sent_one: bool) -> ProblemError:

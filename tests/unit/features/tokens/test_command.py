@@ -185,6 +185,11 @@ class CommandTests(TokenTestCase):
     def test_an_administrators_name_is_refused(self):
         assert [self.run_("token", "create", name)[0] for name in ("root", "Root", "root@ci", "roots")] == [1, 1, 1, 0]
 
+    def test_a_scoped_token_is_referred_to_the_administrators(self):
+        response = self.node.call(self.create("ads", "--write", ".ads"), "POST /v1/tokens", {"name": "more"})
+        assert response.status == 403
+        assert "needs the administrator's token" in response.json["detail"]
+
     def test_refusals_are_logged_with_the_name_of_the_token(self):
         writer, reader = self.create("ads", "--write", ".ads"), self.create("board")
         with capturedLogs() as events:
