@@ -27,7 +27,7 @@ from onevalue.cli.terminal import json_for
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading
 from onevalue.common.escaping import ellipsized
-from onevalue.document.paths import Path, path_text
+from onevalue.document.paths import ABSENT, Path, find, path_text
 from onevalue.document.values import Value
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.transition import Transition
@@ -62,7 +62,7 @@ def history(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     elif out.isatty():
         out.writelines(entry(reading, changes_by(change, others_in(reading))) for reading, change in listed)
     else:
-        out.write(_table(listed))
+        out.write(_table(listed, options.path))
     if pages.is_truncated:
         err.write(f"onevalue: {_TRUNCATED}\n")
     return Exit.DONE
@@ -89,10 +89,21 @@ def _noting_other_writes(
 
 def undo_command(path: Path) -> str:
     """Return the command that reverts the last change of a key."""
+    return f"onevalue undo {_key_argument(path)}"
+
+
+def history_command(path: Path) -> str:
+    """Return the command that lists the writes of a key, or all writes."""
+    if not path:
+        return "onevalue history"
+    return f"onevalue history {_key_argument(path)}"
+
+
+def _key_argument(path: Path) -> str:
     text = path_text(path)
     if not text.isprintable():  # escapes work only in quoted names
         text = "".join(f".{json_text(name)}" for name in path)
-    return f"onevalue undo {shlex.quote(text)}"
+    return shlex.quote(text)
 
 
 def _write_document(readings: Iterator[Reading], pages: History, out: TextIO) -> None:
@@ -103,9 +114,9 @@ def _write_document(readings: Iterator[Reading], pages: History, out: TextIO) ->
     out.write(json_for(json.loads(text), out) if out.isatty() else f"{text}\n")
 
 
-def last_change(nodes: Nodes, path: Path) -> Reading:
+def last_change(nodes: Nodes, path: Path) -> tuple[Reading, Transition]:
     """Return the last write that changed a key. Raise CommandError if the node's history has none."""
-    return next(_changes_of(path, History(nodes)))[0]
+    return next(_changes_of(path, History(nodes)))
 
 
 def _changes_of(path: Path, pages: History) -> Iterator[tuple[Reading, Transition]]:
@@ -125,14 +136,14 @@ def _changes_of(path: Path, pages: History) -> Iterator[tuple[Reading, Transitio
         raise CommandError(f"no write in the node's history changed {name}{older}")
 
 
-def _table(listed: Iterable[tuple[Reading, Transition]]) -> str:
+def _table(listed: Iterable[tuple[Reading, Transition]], path: Path) -> str:
     rows = [
         (
             reading.tag,
             utc(reading.state.time),
             cell(reading.state.origin),
             cell(reading.document.get("source")),
-            _beginning(reading.state.whole),
+            _value_cell(reading, path),
             cell(reading.state.author or None),
             cell(reading.state.message or None),
             ", ".join(changes_by(change, others_in(reading))),
@@ -140,6 +151,15 @@ def _table(listed: Iterable[tuple[Reading, Transition]]) -> str:
         for reading, change in listed
     ]
     return table(("TAG", "WRITTEN", "BY", "CAME BY", "VALUE", "AUTHOR", "MESSAGE", "CHANGED"), rows)
+
+
+def _value_cell(reading: Reading, path: Path) -> str:
+    if not path:
+        return _beginning(reading.state.whole)
+    value = find(reading.state.value, path)
+    if value is ABSENT:
+        return cell(None)
+    return _beginning(value)
 
 
 def _beginning(value: Value) -> str:

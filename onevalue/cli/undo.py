@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 
 from onevalue.cli.changes import brief, credit, diff
 from onevalue.cli.flag_effects import print_effects, review_effects
-from onevalue.cli.history import find_in_history, last_change, undo_command
+from onevalue.cli.history import find_in_history, history_command, last_change, undo_command
 from onevalue.cli.history_pages import entries_in
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.prompts import confirm
@@ -49,6 +49,8 @@ from onevalue.document.paths import (
 )
 from onevalue.document.values import Value, is_same
 from onevalue.store.crdt.rebasing import overlaps
+from onevalue.store.crdt.registers import is_within
+from onevalue.store.transition import Transition
 
 UNDO_OF = "undo of "  # prefix of an undo's message, here and on the live page
 NEIGHBOURS_KEPT = 4  # one more than the lines of context in a diff, so that distant changes stay apart
@@ -91,12 +93,14 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         wanted = None
     elif wanted is not None and wanted.isdigit():
         wanted = find_in_history(nodes, wanted).tag
-    change = last_change(nodes, path) if path else None
-    if change is None:
-        proposal = _proposal(nodes, wanted)
-    else:
-        proposal = _key_proposal(nodes, change, path)
+    change = None
+    if path:
+        change, transition = last_change(nodes, path)
+        with _explaining_creation(transition, path):
+            proposal = _key_proposal(nodes, change, path)
         wanted = reading_of(proposal.get("undoes")).tag
+    else:
+        proposal = _proposal(nodes, wanted)
     current = reading_of(proposal.get("current"))
     undone = reading_of(proposal.get("undoes"))
     # The newest change in a merged state has no tag: the state's tag means everything that the other side brought.
@@ -176,6 +180,36 @@ def _suggesting_next_step(command: str, path: Path) -> Iterator[None]:
         raise RefusedError(why, error.status, error.document) from None
 
 
+@contextmanager
+def _explaining_creation(change: Transition, path: Path) -> Iterator[None]:
+    """Give the reason if a key cannot be undone because its only change is its creation.
+
+    The first `apply` creates all keys at once. The node refuses to revert it as soon as any other key has changed.
+    """
+    try:
+        yield
+    except RefusedError as error:
+        if error.status != 409 or not _is_creation(change, path):
+            raise
+        name = printable(path_text(path))
+        why = (
+            f"nothing was written: {name} has no earlier value. It has been the same since {change.new.tag} created it"
+        )
+        if path_text(path).isprintable():
+            why += f"\nTo remove it:\n  {command_for({path: ''})}"
+        raise RefusedError(why, error.status, error.document) from None
+
+
+def _is_creation(change: Transition, path: Path) -> bool:
+    """Return whether a single write has created this key, which is not inside a list."""
+    new = change.new
+    if any(isinstance(find(new.value, path[:end]), list) for end in range(len(path))):
+        return False
+    if change.old is None:
+        return new.count <= 1
+    return new.count - change.old.count == 1 and find(change.old.value, path) is ABSENT
+
+
 def _rebased(
     propose: Callable[[], Document], confirmed: Document, write: Write, *_: object
 ) -> tuple[Write, Reading] | None:
@@ -215,7 +249,7 @@ def _proposal(nodes: Nodes, wanted: str | None, path: Path = ()) -> Document:
     try:
         document = document_of(nodes.read(f"/v1/undo?{urlencode(query)}".removesuffix("?")))
     except RefusedError as error:
-        why = printable(str(error)) + _alternatives(error.document)
+        why = printable(str(error)) + _alternatives(error.document, path)
         raise RefusedError(why, error.status, error.document) from None
     if "value" not in document:
         raise RemoteProtocolError("invalid response: the value to write is missing")
@@ -279,13 +313,19 @@ def _partial_reverts(untouched: dict[Path, Value]) -> list[str]:
     return commands
 
 
-def _alternatives(problem: Document) -> str:
-    """Suggest alternatives to a failed undo: revert only the keys still unchanged, or restore an older value."""
+def _alternatives(problem: Document, path: Path) -> str:
+    """Suggest alternatives to a failed undo: revert only the keys still unchanged, or restore an older value.
+
+    If the user has named a key, no suggestion changes anything outside it.
+    """
     rest = ""
-    if commands := _partial_reverts(_untouched(problem)):
+    untouched = {key: old for key, old in _untouched(problem).items() if is_within(key, [path])}
+    if commands := _partial_reverts(untouched):
         rest = "\n  ".join(["\nTo revert only the keys that have not changed since:", *commands])
     if not problem.get("candidates"):
         return rest
+    if path:
+        return f"{rest}\nTo see its earlier values:\n  {history_command(path)}"
     lines = []
     for candidate in entries_in(problem, "candidates"):
         # Not a comment after the command: interactive zsh has no comments, and would run a message's backticks.

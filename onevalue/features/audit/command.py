@@ -12,6 +12,7 @@ from typing import TextIO
 from urllib.parse import urlencode
 
 from onevalue.cli.backup_file import read_backup, reporting_malformed
+from onevalue.cli.history import history_command
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.subcommand import (
     CommandError,
@@ -39,6 +40,9 @@ from onevalue.features.audit.records import LIMIT_MAX, POSITIONS_PER_S, TIME_MAX
 
 VALUE_SHOWN_MAX = 40  # Maximum length of a value in the table, in characters. `--json` prints all that was logged.
 HOSTS_SHOWN_MAX = 3  # Hosts that are named for a rollout stage, or for one kind of gap. The rest are counted.
+
+OUT_OF_REACH = ("down", "unreachable", "left", "gone")
+"""The reasons of gaps in which a node's whole log is unavailable. Other nodes' histories list its recent writes."""
 
 _NOTES: Mapping[str, str] = {
     Event.UNCHANGED: "unchanged",
@@ -105,7 +109,15 @@ def audit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if not count and not options.json:
         err.write(f"onevalue: no matching changes{hint}\n")
     err.writelines(f"onevalue: {printable(line)}\n" for line in _gap_lines(gaps))
+    if _may_be_in_history(gaps, options):
+        err.write(f"onevalue: this node's history also has other nodes' writes: {history_command(options.path)}\n")
     return Exit.DONE
+
+
+def _may_be_in_history(gaps: Iterable[Document], options: argparse.Namespace) -> bool:
+    if options.json or options.tokens or options.backup is not None or options.cursor_file is not None:
+        return False
+    return any(gap["reason"] in OUT_OF_REACH for gap in gaps)
 
 
 def _from_nodes(options: argparse.Namespace, out: TextIO) -> tuple[int, Iterable[Document], str]:

@@ -5,6 +5,7 @@ import shlex
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from onevalue.client.failover import CLOSED, Lost
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -115,6 +116,34 @@ class UndoTests(PromptTestCase):
         line = next(line for line in err.splitlines() if f"--from-history {tag}" in line)
         assert self.run_(*shlex.split(line)[1:])[0] == 0
         assert self.value == {"on": False, "percent": 10}
+
+    def test_a_key_from_the_first_write_has_no_earlier_value(self) -> None:
+        status, _, err = self.run_("undo", ".percent", "--yes")
+        assert status == 1
+        assert ".percent has no earlier value" in err
+        assert "--from-history" not in err
+        assert self.run_(*shlex.split(err.splitlines()[-1])[1:])[0] == 0
+        assert self.value == {"on": False}
+
+    def test_a_key_that_was_created_with_its_group_has_no_earlier_value(self) -> None:
+        self.write('.shop={"banner": "hi", "nav": {"a": 1}}')
+        self.write(".shop.nav.a=2")
+        assert ".shop.banner has no earlier value" in self.run_("undo", ".shop.banner", "--yes")[2]
+
+    def test_a_failed_undo_of_a_key_suggests_no_change_of_other_keys(self) -> None:
+        self.miss_a_write()
+        err = self.run_("undo", ".percent", "--yes")[2]
+        assert err.splitlines()[-1] == "  onevalue history .percent"
+        assert "--from-history" not in err
+
+    def test_the_history_of_a_key_shows_its_value(self) -> None:
+        self.write(".on=null")
+        head, *rows = self.run_("history", ".on")[1].splitlines()
+        assert [row[head.index("VALUE") :].split()[0] for row in rows] == ["-", "false", "true"]
+
+    def test_a_closed_connection_is_worth_another_try(self) -> None:
+        self.patch(self, "exchange", lambda *_: Lost(CLOSED))
+        assert "Try again" in self.run_("undo", "--url", "proxy")[2]
 
     def test_a_partly_overwritten_write_first_suggests_reverting_the_rest(self) -> None:
         tag = self.write(".on=true", ".percent=50")

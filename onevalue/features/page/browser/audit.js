@@ -29,6 +29,15 @@ const EVENTS = {
 const TOLD_EVENTS = ["override", "extend", "permanent"]; // a story about a flag includes these
 const UNDOABLE_EVENTS = ["set", "override", "extend", "permanent", "promote"];
 const FIELDS = { "audit-key": "key", "audit-author": "author", "audit-days": "days" };
+const OUT_OF_REACH = ["down", "unreachable", "left", "gone"]; // as in audit/command.py
+
+/** Names the command that lists the recent writes of a node whose log is unavailable. */
+function historyHint(gaps) {
+  if (!gaps.some(({ reason }) => OUT_OF_REACH.includes(reason))) return "";
+  let key = route.key;
+  if (/[^\w.-]/.test(key)) key = `'${key.replaceAll("'", "'\\''")}'`;
+  return ` This node's history also has other nodes' writes: onevalue history ${key}`.trimEnd();
+}
 
 export class AuditView {
   /** `undo` and `redraw` are as for `HistoryView`. */
@@ -107,7 +116,7 @@ export class AuditView {
     const texts = found.gaps.slice(0, GAPS_SHOWN_MAX).map(({ text }) => text);
     const gaps = texts.join("; ") + more;
     const none = byId("audit-entries").children.length === 0 ? "No changes." : "";
-    setText("audit-note", gaps === "" ? none : `Changes may be missing: ${gaps}.`);
+    setText("audit-note", gaps === "" ? none : `Changes may be missing: ${gaps}.${historyHint(found.gaps)}`);
     this.redraw();
   }
 

@@ -73,6 +73,11 @@ class AuditCommandTests(CommandTestCase):
         status, out, err = self.run_("audit", "--json")
         assert (status, len(out.splitlines()), err.count("\n"), "n2 is down" in err) == (0, 3, 1, True)
 
+    def test_the_history_is_suggested_while_a_node_is_down(self) -> None:
+        self.node.membership.set_members(make_member("n2", status=Status.FAILED, http="http:8080"))
+        assert self.run_("audit", ".n")[2].endswith(": onevalue history .n\n")
+        assert self.run_("audit")[2].endswith(": onevalue history\n")
+
     def test_many_gaps_of_one_kind_share_a_line(self) -> None:
         gone = (make_member(f"h{number}", status=Status.LEFT, http="http:8080") for number in range(540))
         self.node.membership.set_members(make_member("n2", status=Status.FAILED, http="http:8080"), *gone)
