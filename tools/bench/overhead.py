@@ -23,10 +23,10 @@ from tools.bench.tables import table
 PREVIOUS_RELEASE = "ba329d04"
 ROOT = Path(__file__).parents[2]
 STREAMS = 10_000
-HEADER = ("10,000 streams on 1 of 3 members", "This release", "The previous release", "Ratio")
+HEADER = ("10,000 streams on 1 of 3 nodes", "This release", "The previous release", "Ratio")
 
 IDLE_SHARE_MAX = 0.05
-"""A member that uses less of a core than this has finished sending a write."""
+"""A node that uses less of a core than this has finished sending a write."""
 
 SHARING_TIME_S = 2.0  # members share and save the receipts within a second
 
@@ -51,7 +51,7 @@ def extract(commit: str, directory: Path) -> Path:
 
 @contextmanager
 def _serving(directory: Path, code: Path) -> Iterator[list[Server]]:
-    """Run three members, of which the first serves all streams."""
+    """Run three nodes, of which the first serves all streams."""
     with cluster(3, directory, flagd_port=FLAGD_PORT, code=code) as nodes:
         nodes[0].request("PUT", "/v1/value?ack=all", SMALL)
         is_connected = multiprocessing.Event()
@@ -95,7 +95,7 @@ def _wait_until_idle(nodes: Sequence[Server]) -> None:
         time.sleep(1)
         if _cpu_s(nodes) - before_s < IDLE_SHARE_MAX * len(nodes):
             return
-    raise TimeoutError(f"the members were still busy {TIMEOUT_S:.0f} s after a write")
+    raise TimeoutError(f"the nodes were still busy {TIMEOUT_S:.0f} s after a write")
 
 
 def _wait_for_count(node: Server) -> None:

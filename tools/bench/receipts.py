@@ -23,21 +23,21 @@ HEADER = (
     *("Memory per stream, KiB", "CPU per write, ms", "Idle CPU per 1,000 streams, %", "Idle traffic, KB/s"),
 )
 LAYOUTS = (
-    ("3,000 on 3 members", (1000, 1000, 1000)),
+    ("3,000 on 3 nodes", (1000, 1000, 1000)),
     ("10,000 on a single node", (10_000,)),
-    ("10,000 on 1 of 3 members", (10_000, 0, 0)),
+    ("10,000 on 1 of 3 nodes", (10_000, 0, 0)),
 )
 
 
 def receipts(directory: Path, *, quick: bool) -> str:
-    """Receipts of 3,000 sync streams on three members, and of 10,000 on one."""
+    """Receipts of 3,000 sync streams on three nodes, and of 10,000 on one."""
     writes = 2 if quick else 14
     idle_s = 3 if quick else KEEPALIVE_IDLE_S
     return table(HEADER, [(name, *_row(directory, streams, writes, idle_s)) for name, streams in LAYOUTS])
 
 
 def _row(directory: Path, streams: Sequence[int], writes: int, idle_s: float) -> Sequence[float]:
-    """Measure a cluster whose members have these numbers of streams."""
+    """Measure a cluster whose nodes have these numbers of streams."""
     count = sum(streams)
     with cluster(len(streams), directory, flagd_port=FLAGD_PORT) as nodes, ExitStack() as stack:
         nodes[0].request("PUT", "/v1/value?ack=all", SMALL)
