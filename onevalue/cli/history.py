@@ -27,7 +27,7 @@ from onevalue.cli.terminal import json_for
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading
 from onevalue.common.escaping import ellipsized
-from onevalue.document.paths import ABSENT, Path, find, path_text
+from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.transition import Transition
@@ -62,7 +62,7 @@ def history(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     elif out.isatty():
         out.writelines(entry(reading, changes_by(change, others_in(reading))) for reading, change in listed)
     else:
-        out.write(_table(listed, options.path))
+        out.write(_table(listed))
     if pages.is_truncated:
         err.write(f"onevalue: {_TRUNCATED}\n")
     return Exit.DONE
@@ -136,14 +136,14 @@ def _changes_of(path: Path, pages: History) -> Iterator[tuple[Reading, Transitio
         raise CommandError(f"no write in the node's history changed {name}{older}")
 
 
-def _table(listed: Iterable[tuple[Reading, Transition]], path: Path) -> str:
+def _table(listed: Iterable[tuple[Reading, Transition]]) -> str:
     rows = [
         (
             reading.tag,
             utc(reading.state.time),
             cell(reading.state.origin),
             cell(reading.document.get("source")),
-            _value_cell(reading, path),
+            _beginning(reading.state.whole),
             cell(reading.state.author or None),
             cell(reading.state.message or None),
             ", ".join(changes_by(change, others_in(reading))),
@@ -151,15 +151,6 @@ def _table(listed: Iterable[tuple[Reading, Transition]], path: Path) -> str:
         for reading, change in listed
     ]
     return table(("TAG", "WRITTEN", "BY", "CAME BY", "VALUE", "AUTHOR", "MESSAGE", "CHANGED"), rows)
-
-
-def _value_cell(reading: Reading, path: Path) -> str:
-    if not path:
-        return _beginning(reading.state.whole)
-    value = find(reading.state.value, path)
-    if value is ABSENT:
-        return cell(None)
-    return _beginning(value)
 
 
 def _beginning(value: Value) -> str:

@@ -136,11 +136,6 @@ class UndoTests(PromptTestCase):
         assert err.splitlines()[-1] == "  onevalue history .percent"
         assert "--from-history" not in err
 
-    def test_the_history_of_a_key_shows_its_value(self) -> None:
-        self.write(".on=null")
-        head, *rows = self.run_("history", ".on")[1].splitlines()
-        assert [row[head.index("VALUE") :].split()[0] for row in rows] == ["-", "false", "true"]
-
     def test_a_closed_connection_is_worth_another_try(self) -> None:
         self.patch(self, "exchange", lambda *_: Lost(CLOSED))
         assert "Try again" in self.run_("undo", "--url", "proxy")[2]
