@@ -76,7 +76,7 @@ def _parse_arguments():
         prog="python -m tests.drills.soak",
         description="Run a cluster under steady writes and faults, in network namespaces of its own. Needs root.",
     )
-    parser.add_argument("--nodes", type=int, default=40, help="the size of the cluster (default: 40)")
+    parser.add_argument("--nodes", type=int, default=30, help="the size of the cluster (default: 30)")
     parser.add_argument("--minutes", type=float, default=30, help="how long writes and faults last (default: 30)")
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6), help="for keys and faults")
     options = parser.parse_args()

@@ -17,6 +17,7 @@ NODES_PER_REMOTE_PROGRAM = 10
 REMOTE_PROGRAMS_MIN = 2
 URLS_PER_REMOTE_PROGRAM = 3
 CONNECT_TIME_MAX_S = 60.0
+LOCAL_APPLICATION = "web"  # the programs on the nodes' hosts are its replicas
 
 
 class Watcher:
@@ -28,7 +29,7 @@ class Watcher:
         self._keys = initial
         with host.namespace.inside():
             nodes = onevalue.Nodes([f"{address}:{HTTP_PORT}" for address in addresses])
-            self._watch = nodes.watch(default={}, name=program.name)
+            self._watch = nodes.watch(default={}, name=program.name if program.is_remote else LOCAL_APPLICATION)
             until(self.keys, CONNECT_TIME_MAX_S, f"{program.name} has the document")
             self._watch.observe(self._record)
 
