@@ -1,5 +1,6 @@
 """The node processes of the drill, each on its own host."""
 
+import os
 import re
 import shutil
 import signal
@@ -18,6 +19,7 @@ JOIN_COUNT = 3
 STARTING_MAX = 3  # a start takes a second of CPU, and more at once would starve the running nodes
 READY_TIME_MAX_S = 120.0
 READY_POLL_S = 0.25
+NICENESS = 5  # all programs share the drill's one process, which needs more CPU time than any node
 OPTIONS = (
     *("--initial", "{}"),
     *("--debug-interval", "0"),
@@ -80,6 +82,7 @@ class Cluster:
             if self._closed.is_set():
                 return
             member.node.start()
+            os.setpriority(os.PRIO_PROCESS, member.node.process.pid, NICENESS)
         deadline_s = time.monotonic() + READY_TIME_MAX_S
         while not self._closed.wait(READY_POLL_S):
             if member.node.is_ready():
