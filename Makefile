@@ -26,7 +26,7 @@ demo: $(VENV)/installed ## start three nodes with example settings on 127.0.0.1:
 drills: $(VENV)/installed ## failure drills (docs/drills.md); ARGS="kill stop" or ARGS=all, without ARGS a list
 	$(BIN)/python -m tests.drills $(ARGS)
 
-soak: $(VENV)/installed ## a large cluster under writes and faults (docs/drills.md); ARGS="--nodes 100 --minutes 30"; needs root
+soak: $(VENV)/installed ## a large cluster under writes and faults (docs/drills.md); ARGS="--nodes 30 --minutes 30"; needs root
 	$(BIN)/python -m tests.drills.soak $(ARGS)
 
 # CI passes --cov, and so also runs the property tests and other costly unit tests.
