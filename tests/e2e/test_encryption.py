@@ -212,10 +212,17 @@ async def test_a_mixed_cluster_moves_from_plain_to_encrypted(sandbox: Sandbox) -
             await node.start()
             await all_see(nodes, {each.name: "alive" for each in nodes})
 
+    def failures() -> list[str]:
+        return [line for node in nodes for line in node.output.splitlines() if "member failed" in line]
+
     await restart([*keys, "--verify-incoming", "no", "--verify-outgoing", "no"])
     await all_see(all_members, {each.name: "alive" for each in all_members})
+    assert failures() == []
     await at_once(*(agent.run("leave") for agent in agents))
     await all_see(nodes, {agent.name: "left" for agent in agents})
+    # An agent gossips its intent to leave to random members, so its "dead" message can reach a node first.
+    failures_on_leaving = failures()
+    assert [line for line in failures_on_leaving if "member failed: a" not in line] == []
     await restart([*keys, "--verify-incoming", "no"])
     for agent in agents:
         agent.options = [KEEP_NO_KEYRING, f"-encrypt={key}"]
@@ -224,7 +231,7 @@ async def test_a_mixed_cluster_moves_from_plain_to_encrypted(sandbox: Sandbox) -
     await all_see(all_members, {each.name: "alive" for each in all_members})
     await restart(keys)
     await all_see(all_members, {each.name: "alive" for each in all_members})
-    assert not any("member failed" in node.output for node in nodes)
+    assert failures() == failures_on_leaving
 
 
 @ensure_deferred
