@@ -236,9 +236,13 @@ class ProgramCount:
             if response.status.tag != self._store.current.tag:
                 tallies[name] = replace(tallies[name], have=0, missing_have=0)
         for name, copy in self._copies.by_member.items():
-            is_more_recent = name not in responses or responses[name].at < copy.seen_s
-            if is_more_recent and len(copy.open) > tallies.get(name, Tally()).connected:
+            if len(copy.open) <= tallies.get(name, Tally()).connected:
+                continue
+            if name not in responses or responses[name].at < copy.seen_s:
                 tallies[name] = Tally(connected=len(copy.open), have=len(copy.open) - len(self._behind_in(copy)))
+            elif _lacks_a_loss(copy, responses[name].status.table):
+                # The response has dropped a program that the copy does not list as missing yet.
+                tallies[name] = replace(tallies[name], connected=len(copy.open))
         return tallies
 
     def _behind_in(self, copy: Copy) -> list[Stream]:
@@ -399,6 +403,10 @@ class ProgramCount:
         if not problems and (witness := self._witness(len(self._shared_missing()))):
             problems = reported_problems(witness.name, witness.losses)
         return [*problems, *problems_of(only_here, now, here=True)]
+
+
+def _lacks_a_loss(copy: Copy, table: SharedTable | None) -> bool:
+    return table is not None and copy.run == table.run and copy.revision < table.loss_revision
 
 
 def _clause(names: set[str], one: str, many: str) -> list[str]:

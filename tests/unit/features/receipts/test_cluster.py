@@ -157,6 +157,12 @@ class FailureTests(ClusterTestCase):
         self.cluster.exit(self.lost, Ending.SILENT)
         assert self.cluster.status(1)["incomplete"] == ["n00000 has not reported its programs"]
 
+    def test_a_program_whose_loss_has_not_been_shared_yet_stays_in_the_total(self):
+        self.cluster.hosts[0].node.service.getServiceNamed("sharing of streams")._call.cancel()
+        self.cluster.exit(self.lost, Ending.SILENT)
+        self.cluster.write(1, "off")
+        assert self.text().startswith("1 of 2 have the value")
+
     def test_the_programs_of_a_partitioned_member_count_again_when_it_returns(self):
         self.partition(0)
         self.cluster.run_for(20)
