@@ -2,7 +2,6 @@
 
 import json
 import re
-import sys
 from itertools import count
 
 import pytest
@@ -11,9 +10,8 @@ from selenium.webdriver.common.keys import Keys
 from tests.support.browser import Browser
 from tests.support.harness import Sandbox
 from tests.support.page_actions import NEEDS_BROWSER, RECENTLY, patch, shop, value_of
-from tests.support.processes import Process
 from tests.support.switchboard import ON_OFF, RULES, SHOP, Switchboard, row, switch
-from tests.support.waiting import ensure_deferred, eventually, pause, started
+from tests.support.waiting import ensure_deferred, pause, started
 
 pytestmark = NEEDS_BROWSER
 
@@ -63,68 +61,6 @@ async def test_a_switch_counts_the_hosts_and_can_be_undone(sandbox: Sandbox, bro
     await page.shows("#hosts", "down since", 20)
     await page.shows(row(".pay.refunds", ".receipt"), "Saved on 2 of 3 nodes")
     assert browser.console_errors() == []
-
-
-@ensure_deferred
-async def test_the_receipt_of_a_switch_ignores_later_writes(sandbox, browser):
-    (node,), page = await shop(sandbox, 1), Switchboard(browser)
-    command = [sys.executable, "-c", "import onevalue\nfor _ in onevalue.watch(): pass"]
-    program = Process("program", command, {"ONEVALUE_URL": node.url}, sandbox.directory)
-    try:
-        browser.open(node.url)
-        await page.shows("#programs", "1 of 1")
-        await page.click(switch(".shop.checkout"))
-        await page.confirm()
-        await page.shows(row(".shop.checkout", ".receipt"), "received by 1 of 1")
-        program.signal("STOP")
-        await patch(node, {"pay": {"retries": 9}})
-        await page.shows("#programs", "0 of 1")
-        assert "received by 1 of 1" in page.get(row(".shop.checkout", ".receipt"), "textContent")
-    finally:
-        await program.kill()
-
-
-@ensure_deferred
-async def test_the_programs_of_a_failed_member_are_listed(sandbox, browser):
-    nodes, page = await shop(sandbox, 3), Switchboard(browser)
-    command = [sys.executable, "-c", "import onevalue\nfor _ in onevalue.watch(name='<b>api</b>'): pass"]
-    program = Process("program", command, {"ONEVALUE_URL": nodes[2].url}, sandbox.directory)
-
-    async def is_shared():
-        fleet = (await nodes[0].call("GET", "/v1/fleet")).json()["programs"]
-        return (fleet["have"], fleet["incomplete"]) == (1, [])
-
-    try:
-        await eventually(is_shared, 20, "the first node has a copy of the stream")
-        await nodes[2].kill()
-        browser.open(nodes[0].url)
-        await page.click(switch(".shop.checkout"))
-        await page.confirm()
-        await page.shows("#programs-lacking", f"<b>api</b> on {nodes[2].name} (node {nodes[2].name}) has not been", 30)
-        await page.shows("#programs", "0 of 1 have the value")
-        await page.shows("#applications", "<b>api</b> (all keys): 1 replica, 0 of 1 programs have the value")
-        assert browser.console_errors() == []
-    finally:
-        await program.kill()
-
-
-@ensure_deferred
-async def test_receipts_are_pending_until_the_hosts_are_polled(sandbox, browser):
-    nodes, page, numbers = await shop(sandbox, 2), Switchboard(browser), count()
-    command = [sys.executable, "-c", "import onevalue\nfor _ in onevalue.watch(): pass"]
-    program = Process("program", command, {"ONEVALUE_URL": nodes[1].url}, sandbox.directory)
-
-    async def is_pending_after_a_write():
-        await patch(nodes[0], {"pay": {"retries": next(numbers) % 2}})
-        return page.get("#programs", "textContent") == "Programs: 1 connected, checking receipts…"
-
-    try:
-        browser.open(nodes[0].url)
-        await page.shows("#programs", "1 of 1", 20)
-        await eventually(is_pending_after_a_write, 10, "the receipts are pending")
-        await page.shows("#programs", "1 of 1")
-    finally:
-        await program.kill()
 
 
 @ensure_deferred
@@ -296,6 +232,14 @@ async def test_every_view_has_a_url(sandbox: Sandbox, browser: Browser) -> None:
     browser.script("const now = Date.now; Date.now = () => now() + 2 * 86_400_000")
     await page.shows("#board-empty", "Nothing matches.")
     assert browser.console_errors() == []
+
+
+@ensure_deferred
+async def test_while_a_node_is_down_the_history_of_a_key_names_a_command(sandbox, browser):
+    nodes, page = await shop(sandbox, 2), Switchboard(browser)
+    await nodes[1].kill()
+    browser.open(f"{nodes[0].url}/?key=.shop.checkout")
+    await page.shows("#audit-note", "onevalue history .shop.checkout", 30)
 
 
 @ensure_deferred

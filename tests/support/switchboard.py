@@ -39,6 +39,12 @@ SCHEMA = {
         },
     }
 }
+RECORD_TEXTS = """
+    const place = document.querySelector(arguments[0]);
+    place.texts = [];
+    const changes = { childList: true, characterData: true, subtree: true };
+    new MutationObserver(() => place.texts.push(place.textContent)).observe(place, changes);
+"""
 
 
 def row(path: str, inner: str = "") -> str:
@@ -77,6 +83,13 @@ class Switchboard:
             return True
 
         await eventually(check, within_s, f"{selector} shows {text!r}", poll_max_s=0.2)
+
+    def record(self, selector: str) -> None:
+        """Keep each later text of an element. Polling would miss one that is shown only briefly."""
+        self.browser.script(RECORD_TEXTS, selector)
+
+    def recorded(self, selector: str) -> list[str]:
+        return self.get(selector, "texts")
 
     async def lacks(self, selector: str) -> None:
         await self.until("!document.querySelector(arguments[0])?.checkVisibility()", selector)
