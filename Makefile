@@ -111,7 +111,7 @@ lock: $(VENV)/installed-release ## update the versions and hashes that the Debia
 release: $(VENV)/installed-release ## build the files of a release in build/release; needs Debian 12
 	$(BIN)/python tools/build_release.py
 
-release-check: $(VENV)/installed-release ## the gate before a release: all that CI omits; needs root, and about 45 minutes
+release-check: $(VENV)/installed-release ## the gate before a release: all that CI omits; needs root, and about an hour
 	$(BIN)/python tools/build_release.py --twice
 	CI=true $(MAKE) package packages conformance rollouts test-extended
 
