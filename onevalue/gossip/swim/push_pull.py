@@ -6,7 +6,7 @@ it amounts to. Thousands of entries take long, so they are merged in slices (`Wo
 """
 
 import math
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Collection, Generator, Iterator, Sequence
 from itertools import chain
 from typing import Final
 
@@ -50,7 +50,7 @@ def interval_s(base_s: float, nodes: int) -> float:
     return base_s * (math.ceil(math.log2(nodes) - math.log2(_SCALE_FROM_NODES)) + 1)
 
 
-def version_fault(remote: Sequence[NodeState], local: Sequence[MemberRecord]) -> Generator[float, float, str | None]:
+def version_fault(remote: Collection[NodeState], local: Sequence[MemberRecord]) -> Generator[float, float, str | None]:
     """Return why the two sides' protocol versions are incompatible, or None. Yield the cost of the work done.
 
     All alive members together determine the supported ranges of protocol versions and delegate versions. Every member,
@@ -88,6 +88,25 @@ def as_message(entry: NodeState, local_name: str) -> Alive | Suspect | Dead:
 
 def as_entry(record: MemberRecord) -> NodeState:
     return NodeState(record.name, record.addr, record.port, record.meta, record.incarnation, record.status, record.vsn)
+
+
+class _Entries(Collection[NodeState]):
+    """The entries of this node's push/pull, built one at a time while it is encoded.
+
+    Thousands of entries at once would start a full garbage collection, which stalls the reactor even from a thread.
+    """
+
+    def __init__(self, records: Sequence[MemberRecord]) -> None:
+        self._records = records
+
+    def __len__(self) -> int:
+        return len(self._records)
+
+    def __iter__(self) -> Iterator[NodeState]:
+        return map(as_entry, self._records)
+
+    def __contains__(self, entry: object) -> bool:
+        return any(entry == own for own in self)
 
 
 class PushPulls:
@@ -165,7 +184,7 @@ class PushPulls:
         """Return a function that builds this node's push/pull. Records are immutable, so it can run in a thread."""
         records = self._states.table.records()
         user_state = self._delegate.user_state()
-        return lambda: PushPull(join, tuple(map(as_entry, records)), user_state)
+        return lambda: PushPull(join, _Entries(records), user_state)
 
     def _correct(self, address: Address, outcome: StreamOutcome, now: float) -> None:
         """Send this node's new address to the responding member, if that member still has an old one."""

@@ -1,6 +1,7 @@
 """Refuse members based on their tags, as memberlist's AliveDelegate and MergeDelegate do."""
 
-from collections.abc import Sequence
+from collections.abc import Collection
+from itertools import islice
 from typing import Final
 
 from onevalue.common.members import Candidate, MemberFilter
@@ -33,11 +34,11 @@ class Screening:
             return False
         return self.filter.refuse_member(_candidate(update.node, update.addr, update.meta)) is not None
 
-    def refusal(self, entries: Sequence[NodeState]) -> str | None:
+    def refusal(self, entries: Collection[NodeState]) -> str | None:
         """Return why a whole push/pull must be ignored; None if it may be merged."""
         if self.filter is None:
             return None
-        sample = entries[:: 1 + len(entries) // SAMPLED_MAX]
+        sample = islice(entries, 0, None, 1 + len(entries) // SAMPLED_MAX)
         live = (entry for entry in sample if entry.status in {NodeStatus.ALIVE, NodeStatus.SUSPECT})
         return self.filter.refuse_members([_candidate(e.name, e.addr, e.meta) for e in live if is_addr(e.addr)])
 

@@ -4,6 +4,7 @@ Node names are strings, with surrogate escapes for invalid UTF-8. Addresses are 
 which they arrived, because nodes compare them byte by byte.
 """
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, Any
@@ -176,7 +177,7 @@ class PushPull:
     """A full state exchange: all members that the sender knows, including itself, and Serf's state."""
 
     join: bool
-    nodes: tuple[NodeState, ...]
+    nodes: Collection[NodeState]
     user_state: UserState = b""
 
 

@@ -1,5 +1,6 @@
 """Push/pulls: version check, merge, and the ends of requests (gossip-wire.md 3.2 and 4.8)."""
 
+import gc
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -186,6 +187,14 @@ class BurstTests(SynchronousTestCase):
         bench.wait(RESPONSE_AGE_MAX_S)
         third = _push_pull(self.push_pull_from(bench, [_entry("d")]))
         assert {"b", "c"} <= {node.name for node in third.nodes}
+
+    def test_a_response_does_not_hold_all_its_entries_at_once(self):
+        bench = Bench(settings=SLOW)
+        self.push_pull_from(bench, _list("m", MANY_NODES).nodes)
+        bench.wait(RESPONSE_AGE_MAX_S)
+        message = self.push_pull_from(bench, []).make()
+        assert len(message.nodes) == MANY_NODES + 1
+        assert not any(isinstance(held, NodeState) for held in gc.get_referents(message.nodes))
 
     def test_a_short_response_is_never_cached(self) -> None:
         bench = Bench(settings=SLOW)
