@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from onevalue.document.paths import value_at_path
+from tests.data.folders.make import abridged
 from tests.support.command_process import printed
 from tests.support.harness import Sandbox
 from tests.support.releases import PREVIOUS, code_of
@@ -23,10 +24,10 @@ async def test_a_data_directory_of_an_earlier_version_opens_intact(sandbox: Sand
     directory = shutil.copytree(DIRECTORIES / name, sandbox.directory / "n1")
     (directory / "keyring.json").chmod(0o600)  # git does not keep that others may not read it
     node = await sandbox.node("n1", options=recorded["options"]).start(ready=False)
-    assert recorded["value"].items() <= (await node.value()).items()
+    assert recorded["value"].items() <= abridged(await node.value()).items()
     history = (await node.call("GET", "/v1/history")).json()["history"]
     assert len(history) == len(recorded["history"])
-    assert all(then.items() <= now.items() for then, now in zip(recorded["history"], history, strict=True))
+    assert all(then.items() <= abridged(now).items() for then, now in zip(recorded["history"], history, strict=True))
     keys = (await node.call("GET", "/v1/keys")).json()
     assert (sorted(keys["keys"]), sorted(keys["primary_keys"])) == (recorded["keys"], recorded["primary_keys"])
     status = (await node.call("GET", "/v1/status")).json()

@@ -5,11 +5,13 @@
 Two nodes of that version share a cluster. The first takes writes, learns one, gets a second key, and is killed, so that
 a part of its journal is still in the log of SQLite. Its directory is saved as NAME, and its status as NAME.json.
 Each further OPTION is one of the nodes, such as --voters=n1,n2,n3.
+If NAME ends in `-large`, the document exceeds 64 KiB, so the journal stores patches.
 
 If the release supports TTLs, the last write leaves one pending. The nodes' clocks are 50 years ahead (libfaketime),
 which keeps its deadline in the future.
 """
 
+import hashlib
 import json
 import os
 import shutil
@@ -22,6 +24,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from tests.drills.scenes.clock import faked_clock
+from tests.support.company import described_flags
 
 HERE = Path(__file__).parent
 HOSTS = {"n1": "127.0.21.1", "n2": "127.0.21.2", "n3": "127.0.21.3"}
@@ -29,6 +32,15 @@ KEYS = ("b25lIGtleSBmb3IgYWxsIG5vZGVzIG9mIGEgdGVzdCE=", "YW5vdGhlciBrZXkgZm9yIHR
 START_TIME_MAX_S = 30.0
 NESTED = {"checkout": True, "log": {"level": {"app": "info", "db": "info"}}, "pay": {"limits": {"eu": 100, "us": 200}}}
 OVERRIDE = {"checkout": False, "log": {"level": {"app": "debug"}}}
+RECORDED_SIZE_MAX = 1024
+
+
+def abridged(state):
+    """Replace a large value with its hash, so that NAME.json stays readable."""
+    text = json.dumps(state["value"], sort_keys=True).encode()
+    if len(text) <= RECORDED_SIZE_MAX:
+        return state
+    return {**state, "value": f"sha256:{hashlib.sha256(text).hexdigest()}"}
 
 
 def ask(name: str, path: str, method: str = "GET", body: Any = None) -> Any:
@@ -75,6 +87,10 @@ def main(commit: str, name: str, *options: str) -> None:
             ask("n2", "/v1/value?ack=all", "PUT", {"release": "v1.3", "percent": 12.5})
             if not options and "temporary" in ask("n1", "/v1/status"):
                 ask("n2", "/v1/value?ack=all", "PUT", NESTED)
+                if name.endswith("-large"):
+                    ask("n1", "/v1/value?ack=all", "PATCH", described_flags(500))
+                    ask("n2", "/v1/value?ack=all", "PATCH", {"shop": {"feature_0": {"enabled": False}}})
+                    ask("n1", "/v1/value?ack=all", "PATCH", {"shop": {"feature_20": None}})
                 ask("n1", "/v1/value?ack=all&author=ann&for=2592000", "PATCH", OVERRIDE)
             ask("n1", "/v1/keys/install", "POST", {"key": KEYS[1]})
             ask("n1", "/v1/keys/use", "POST", {"key": KEYS[1]})
@@ -83,8 +99,8 @@ def main(commit: str, name: str, *options: str) -> None:
             del value["last_contact_s"]
             said = {
                 "options": options,
-                "value": value,
-                "history": ask("n1", "/v1/history")["history"],
+                "value": abridged(value),
+                "history": [abridged(entry) for entry in ask("n1", "/v1/history")["history"]],
                 "peers": [
                     f"{each['name']}/{each['address']}:{each['port']}" for each in members if each["name"] != "n1"
                 ],

@@ -1,6 +1,7 @@
 """`watch(cache_dir=...)`: a process that starts without a node reads the last state."""
 
 import os
+import shutil
 import stat
 import tempfile
 import time
@@ -16,6 +17,8 @@ from tests.support.blocking_client import FROZEN, PATIENCE_S, BlockingClientTest
 from tests.support.command_process import NOBODY
 from tests.support.scripted_node import STREAM_HEAD, event, scripted_node, state_json
 from tests.support.skips import skip_if_missing
+
+FIXTURES = Path(__file__).parents[2] / "data" / "caches"
 
 
 def held(generation, value, time_s=1.0):
@@ -54,6 +57,18 @@ class CacheTests(BlockingClientTestCase):
     def test_a_new_process_reads_the_file_during_an_outage(self):
         self.file().save(held(4, {"checkout": False}))
         assert not self.watch(NOBODY).enabled("checkout", default=True)
+
+    def test_the_file_of_each_release_opens(self):
+        """A real watch of that release saved it, while `.shop.checkout` had an override. Never regenerate them."""
+        fixtures = [*FIXTURES.glob("*/watch-*.json")]
+        assert fixtures
+        self.directory.mkdir()
+        for fixture in fixtures:
+            shutil.copyfile(fixture, self.directory / fixture.name).chmod(0o600)
+            saved = self.file("http://127.0.21.1:8080").load().held
+            assert saved.reading.value == {"shop": {"checkout": False, "banner": "Grüße"}}
+            assert saved.cursor
+            assert saved.cluster_name == "prod"
 
     def test_the_cursor_is_presented_only_while_the_file_is_current(self):
         file = self.file()
