@@ -9,11 +9,11 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.python.failure import Failure
 
+from onevalue.cli.rollouts.hosts import QUERY_TIME_S
 from onevalue.common.errors import ConflictError, OneValueError, WriteRefusedError
 from onevalue.common.members import EVENT_NAME, QueryRequest, Status
 from onevalue.common.scheduler import cancel
 from onevalue.document.values import Value, canonical, tag_of
-from onevalue.features.rollouts.hosts import QUERY_TIME_S
 from onevalue.features.rollouts.plan import (
     QUERY_PAUSE_S,
     ROLLBACK_PREFIX,
@@ -102,7 +102,7 @@ class Program:
 
 
 class Operator:
-    """An operator running `onevalue rollout` on one host. Mirrors `features/rollouts/command.py` in virtual time.
+    """An operator running `onevalue rollout` on one host. Mirrors `cli/rollouts/command.py` in virtual time.
 
     Args:
         node: the local node. If it crashes, so does the command.

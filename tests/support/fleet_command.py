@@ -5,9 +5,9 @@ from dataclasses import dataclass
 
 from twisted.internet.defer import Deferred
 
+from onevalue.cli.rollouts.fleet_judge import FleetJudge
 from onevalue.common.members import QueryRequest
 from onevalue.features.rollouts.fetching import PATH
-from onevalue.features.rollouts.fleet_judge import FleetJudge
 from onevalue.features.rollouts.news import QUERY_NAME, NewsQuery, decode_news, encode_news_query, query_during_stage
 from onevalue.features.rollouts.plan import QUERY_TIME_S
 from onevalue.features.rollouts.selections import Selection

@@ -5,9 +5,9 @@ import subprocess
 import time
 from types import SimpleNamespace
 
+from onevalue.cli.rollouts import checks
 from onevalue.client.failover import Lost, NotSent
 from onevalue.client.responses import Response
-from onevalue.features.rollouts import checks
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT
 from onevalue.store.journal.storage import MemoryStorage
 from onevalue.web.service import make_site

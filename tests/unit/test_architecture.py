@@ -12,22 +12,20 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 import onevalue
-from onevalue.cli.main import SUBCOMMANDS
 from onevalue.node.config import OPTIONS
 from onevalue.node.feature import EVERY_NODE
 from tests.support.syntax_trees import parse, walk
 
 ROOT = Path(onevalue.__file__).parent
 
-OF_COMMANDS = {module.split(".")[2] for module, _, _ in SUBCOMMANDS.values() if module.startswith("onevalue.features.")}
-FEATURES = sorted({*EVERY_NODE, *OF_COMMANDS, *(option.feature for option in OPTIONS.values())} - {""})
+FEATURES = sorted({*EVERY_NODE, *(option.feature for option in OPTIONS.values())} - {""})
 
 LAYERS = (
     ("run", "__main__"),
     ("daemon", "simulation"),
-    ("tap",),
+    ("tap", "cli"),
     ("features",),
-    ("node", "cli"),
+    ("node",),
     ("web", "client"),
     ("health",),
     ("replication", "programs"),
@@ -68,12 +66,14 @@ PURE = (
     "common.stream_ids",
     "features.receipts.heartbeats",
     *(f"features.{name}" for name in ("ttl.schedule", "ttl.clock_skew", "tasks.register", "rollouts.plan")),
-    *(f"features.rollouts.{name}" for name in ("older_release", "node_judge", "fleet_judge", "news")),
+    *(f"features.rollouts.{name}" for name in ("older_release", "node_judge", "news")),
     *(f"features.rollouts.{name}" for name in ("selections", "wording")),
-    *(f"features.ramps.{name}" for name in ("plan", "position")),
+    "features.ramps.position",
+    "cli.ramps.plan",
+    "cli.rollouts.fleet_judge",
     "features.consensus.lineage",
-    "features.apply.audiences",
-    "features.apply.plan",
+    "cli.apply.audiences",
+    "cli.apply.plan",
     "features.backup.plan",
     *(
         f"features.flags.{name}"
@@ -148,27 +148,26 @@ def when_imported(node: ast.AST) -> Iterator[ast.AST]:
 
 class ImportTests(SynchronousTestCase):
     def test_every_package_has_a_layer(self) -> None:
-        """And every directory in `features/` is loaded by an option, by a subcommand, or by every node."""
+        """And every directory in `features/` is loaded by an option, or by every node."""
         packages = {name.partition(".")[0] for name in modules()} - {"", *REEXPORTS}
         assert sorted(packages) == sorted(package for row in LAYERS for package in row)
         assert sorted({feature_of(name) for name in modules()} - {""}) == FEATURES
 
-    def test_nothing_imports_a_feature(self) -> None:
-        """Not even another feature, except that tasks are decided by consensus, and `apply` can start a rollout.
+    def test_only_its_command_imports_a_feature(self) -> None:
+        """Not even another feature, except that tasks are decided by consensus, and a ramp has a rollout's steps.
 
         The page evaluates flagd's rules with OFREP's code, so that the two cannot disagree.
         """
         found = {
-            (feature_of(name) or name, feature_of(each))
+            (feature_of(name) or ".".join(name.split(".")[:2]), feature_of(each))
             for name, tree in modules().items()
             for each in own(imports(tree))
             if feature_of(each) not in {"", feature_of(name)}
         }
         assert found == {
             ("tasks", "consensus"),
-            ("apply", "rollouts"),
-            ("ramps", "rollouts"),
-            ("flags", "ramps"),
+            *((f"cli.{name}", name) for name in ("audit", "flags", "ramps", "rollouts", "tokens")),
+            ("cli.ramps", "rollouts"),
             ("page", "flags"),
         }
 
@@ -215,20 +214,7 @@ class ImportTests(SynchronousTestCase):
                 assert [each for each in others if each not in {*sys.stdlib_module_names, "onevalue"}] == [], name
 
 
-COMMANDS = (
-    "__main__",
-    "client",
-    "cli",
-    "features.apply",
-    *(f"features.audit.{name}" for name in ("command", "cursor_file", "records")),
-    "features.tokens.command",
-    *(f"features.flags.{name}" for name in ("command", "command_change", "command_list")),
-    *(
-        f"features.rollouts.{name}"
-        for name in ("command", "hosts", "runner", "writes", "preparation", "oversight", "checks", "options")
-    ),
-    *(f"features.ramps.{name}" for name in ("command", "options", "runner", "writes")),
-)
+COMMANDS = ("__main__", "client", "cli", "features.audit.records")
 """What runs without a node."""
 
 WITH_TWISTED = ("client.api", "client.tls", "client.watched_value", "client.dialling")

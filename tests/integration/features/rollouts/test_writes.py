@@ -9,12 +9,12 @@ from urllib.parse import parse_qs
 
 from twisted.internet.defer import Deferred
 
+from onevalue.cli.rollouts import writes
 from onevalue.client.failover import Lost, NotSent, Outcome, Request
 from onevalue.client.responses import Response
 from onevalue.common.members import KEYS_TAG
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
-from onevalue.features.rollouts import writes
 from onevalue.features.rollouts.stages import end_rollout
 from onevalue.health.node_status import encode_host_status
 from onevalue.programs.reports import Report

@@ -9,11 +9,11 @@ from hashlib import sha256
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from onevalue.cli.backup import command
 from onevalue.client.event_stream import StateFollower
 from onevalue.common.members import Status
 from onevalue.common.types import Generation
 from onevalue.document.values import ITEMS_MAX
-from onevalue.features.backup import command
 from onevalue.store.crdt.causal import CausalContext
 from onevalue.store.crdt.stamp_table import StampTable
 from onevalue.store.crdt.stamps import Stamp

@@ -1,0 +1,1 @@
+"""`onevalue diff` and `onevalue apply`: keep settings in a file."""

@@ -1,0 +1,167 @@
+"""Read what a plan needs from a cluster: its value, the held keys, who last set each, and the schema's verdict."""
+
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from onevalue.cli.apply.plan import Step
+from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, fleet_of
+from onevalue.cli.history_pages import History
+from onevalue.cli.rollouts.hosts import QUERIES_MAX, members_of, query_hosts
+from onevalue.cli.subcommand import CommandError, printable
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Reading, document_of, reading
+from onevalue.common.errors import ClientError, RemoteProtocolError
+from onevalue.document.paths import ABSENT, Path, path_of, path_text, take_path
+from onevalue.document.values import Value, canonical
+from onevalue.store.crdt.rebasing import overlaps, owned_registers
+from onevalue.store.crdt.registers import json_at, value_at
+
+PREVIEWS_MAX = 100  # The most top-level keys to preview. For each, the node validates the whole document.
+STALE_MAX_S = 10
+"""A node that has had no contact with a peer for this long, or cannot fetch a newer state, is out of contact."""
+
+
+class SetBy(NamedTuple):
+    """The write that last changed a key."""
+
+    author: str
+    time: float
+    message: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Live:
+    """A cluster's state.
+
+    Attributes:
+        overrides: the deadline of each key that has a TTL, in seconds since 1970.
+    """
+
+    reading: Reading
+    overrides: Mapping[Path, float]
+    rolling_out: Collection[Path]
+    has_schema: bool = False
+
+    @property
+    def is_blank(self) -> bool:
+        """Whether the cluster still has a placeholder such as 42, which nobody has written."""
+        return self.reading.state.count == 0 and not isinstance(self.reading.value, dict)
+
+    def value_for(self, file: Value) -> Value:
+        """Return the value to compare with a file. A blank cluster has no keys."""
+        return {} if self.is_blank and isinstance(file, dict) else self.reading.value
+
+
+def read_live(nodes: Nodes, earlier: Live | None = None) -> Live:
+    """Read the state. If the overrides belong to a later state, a write that is conditional on this one fails.
+
+    The reading of `earlier` is kept if it is still current, so that its flags need not be exported again.
+    """
+    state = nodes.whole()
+    if earlier is not None and earlier.reading.tag == state.tag:
+        state = earlier.reading
+    status = document_of(nodes.read("/v1/status"))
+    overrides = status.get("temporary") or ()
+    stage = state.state.stage
+    return Live(
+        state,
+        {tuple(override["names"]): override["until"] for override in overrides},
+        () if stage is None else owned_registers(stage, state.value),
+        has_schema=status.get("schema") is not None,
+    )
+
+
+def require_contact(nodes: Nodes, *, queries: bool = False) -> int:
+    """Raise CommandError unless the node is in contact with most hosts. Otherwise it may lack a recent change.
+
+    With `queries`, which needs a write token, the hosts must respond now. Gossip takes seconds to notice a partition.
+    Return the expected number of hosts.
+    """
+    try:
+        reading(nodes.read(f"/v1/value?max_stale={STALE_MAX_S}"))  # fails over to a node that is in contact
+    except ClientError as error:
+        nodes.whole()  # if this fails too, contact is not the problem
+        raise _out_of_contact(str(error)) from None
+    expected = fleet_of(nodes, QUICK_SETTLE_TIME_S).expected
+    members = members_of(nodes)
+    up = {member["name"] for member in members if "http" in member["tags"] and member["status"] in {"alive", "leaving"}}
+    reached = up
+    if queries and expected > 1:
+        reached = set()
+        for _ in range(QUERIES_MAX):
+            reached |= query_hosts(nodes).keys()
+            if 2 * len(reached) > expected:
+                break
+    if expected > 1 and 2 * len(reached) <= expected:
+        raise _out_of_contact(f"{expected - len(reached)} of {expected} nodes are down or unreachable")
+    return expected
+
+
+def _out_of_contact(why: str) -> CommandError:
+    return CommandError(
+        f"the node is out of contact with its cluster, so it may lack a change such as a kill switch: {why}.\n"
+        "Use another node (--url), or see `onevalue status`"
+    )
+
+
+def untouched(nodes: Nodes, live: Live, paths: Collection[Path]) -> tuple[list[Path], bool]:
+    """Return those keys that no state in the node's history changes, and whether that history has every write."""
+    current = live.reading.state
+    counts = {current.count}
+    found = {path: json_at(current.value, path) for path in paths}
+    with suppress(ClientError, RemoteProtocolError):
+        for entry in History(nodes).entries():
+            counts.add(entry.state.count)
+            found = {path: text for path, text in found.items() if json_at(entry.value, path) == text}
+            if not found:
+                break
+    if 0 not in counts:  # or else the first write set every key
+        found = {path: text for path, text in found.items() if json_at({}, path) == text}
+    return list(found), len(counts - {0}) == max(counts)
+
+
+def last_writes(nodes: Nodes, paths: Collection[Path]) -> dict[Path, SetBy]:
+    """Return who last changed each of these keys, as far as the node's history says."""
+    found: dict[Path, SetBy] = {}
+    merged: dict[Path, tuple[str, int]] = {}  # the origin and generation of each write that arrived in a later state
+    messages: dict[tuple[str, int], str] = {}
+    if not paths:
+        return found
+    with suppress(ClientError, RemoteProtocolError):  # the plan is valid without authors
+        for entry, transition in History(nodes).transitions():
+            state = entry.state
+            messages[state.origin, state.generation] = state.message
+            for path in paths:
+                if path in found or not state.count or not transition.changes_key(path):
+                    continue
+                found[path] = SetBy(state.author or state.origin, state.time, state.message)
+                for other in entry.document.get("changes") or ():  # a merge, or a write that this node missed
+                    if overlaps([path_of(other["path"])], [path]):
+                        found[path] = SetBy(other["author"] or other["origin"], other["time"], "")
+                        merged[path] = other["origin"], other.get("generation", state.generation)
+            has_all_messages = all(generation > state.generation for _, generation in merged.values())
+            if len(found) == len(paths) and has_all_messages:
+                break
+    for path, write in merged.items():
+        found[path] = SetBy(found[path].author, found[path].time, messages.get(write, ""))
+    return found
+
+
+def schema_refusal(nodes: Nodes, steps: Sequence[Step], new: Value) -> str | None:
+    """Return why the schema rejects `new`, the result of the steps, or None if the node finds no reason.
+
+    This is for nodes older than 0.4.0, which have no dry runs. The page's preview route validates the document with one
+    key replaced, so each top-level key is previewed separately.
+    """
+    keys = sorted({step.path[:1] for step in steps if step.writes})
+    for key in keys[:PREVIEWS_MAX]:
+        item = value_at(new, key)
+        change = {"action": "remove"} if item is ABSENT else {"action": "set", "text": canonical(item).decode()}
+        with suppress(ClientError, RemoteProtocolError):  # the preview cannot add a null
+            refusal = document_of(nodes.ask("/v1/page/preview", {"path": path_text(key), **change})).get("refusal")
+            # The rest of the plan may correct a violation in another key.
+            if refusal and (len(keys) == 1 or take_path(str(refusal))[0][:1] == key):
+                return printable(str(refusal))
+    return None

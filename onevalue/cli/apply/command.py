@@ -1,0 +1,385 @@
+"""The `apply` subcommand: write what has changed in a file, and keep what people have changed in the cluster."""
+
+import argparse
+import sys
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Any, TextIO
+
+from onevalue.cli.apply.advice import conflict_advice, overwriting
+from onevalue.cli.apply.arguments import FILE_HELP, add_at_option, read_file, require_subtree
+from onevalue.cli.apply.cluster import Live, last_writes, read_live, require_contact, schema_refusal, untouched
+from onevalue.cli.apply.plan import Action, Policy, Step, merge_patch_of, plan, result_of
+from onevalue.cli.apply.report import Report
+from onevalue.cli.apply.stale_base import Mark, stale_keys
+from onevalue.cli.conflicts import check_overwritten
+from onevalue.cli.flag_effects import print_effects, warn_about_references
+from onevalue.cli.flag_warnings import warn_about_flags, warn_about_plan
+from onevalue.cli.fleet import NAMED_MAX, OTHER_HOSTS, PIPED_NOUN, QUICK_SETTLE_TIME_S, SETTLE_TIME_S, fleet_of
+from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.prompts import ask
+from onevalue.cli.rollouts.preparation import add_stage_options, prepare, require_no_rollout
+from onevalue.cli.rollouts.runner import BACK
+from onevalue.cli.shell_syntax import split_command
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, key_path, printable
+from onevalue.cli.terminal import write_json
+from onevalue.cli.value_arguments import key_name
+from onevalue.cli.write_warnings import DROPPED_MIN, Warnings, add_yes_option, warn_of_removals, warn_of_types
+from onevalue.cli.writing import ATTEMPTS_MAX, Write, add_message_option
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Reading, reading_of
+from onevalue.common.errors import (
+    ClientError,
+    ConditionFailedError,
+    OutcomeOpenError,
+    RefusedError,
+    RemoteProtocolError,
+    UnconfirmedError,
+)
+from onevalue.document.paths import ABSENT, Path, patched, path_text
+from onevalue.document.sharing import shared
+from onevalue.document.values import Value, is_same
+from onevalue.store.crdt.rebasing import overlaps
+from onevalue.store.crdt.registers import is_within, value_at
+
+ACK_WAIT_S = 2.0  # How long to wait for acknowledgements. An undetected dead host makes the wait this long.
+
+
+def add_apply_options(parser: argparse.ArgumentParser) -> None:
+    parser.usage = "%(prog)s FILE [--base FILE] [options]"
+    parser.description = """\
+Write the keys that differ between the last applied file (--base) and FILE, in one write. Keys that were changed by
+hand, such as a kill switch, are kept. If the file changes such a key too, nothing is written, and the exit status is 3.
+
+  onevalue apply prod.yaml --base applied.yaml -m "PR 412"
+  onevalue apply prod.yaml --base applied.yaml --dry-run              only print the plan
+  onevalue apply prod.yaml --base applied.yaml --overwrite .checkout  the file wins for this key
+  onevalue apply prod.yaml --base applied.yaml --stages 10%,100% --check ./healthy.sh
+
+  + added    ~ changed    - removed    = kept although the file differs    ! conflict
+
+Without --base, a terminal shows the plan and asks. Elsewhere, new keys are added and every other difference is a
+conflict."""
+    parser.add_argument("file", metavar="FILE", help=FILE_HELP)
+    parser.add_argument("--base", metavar="FILE", help="the file as it was at the last successful apply")
+    add_at_option(parser)
+    parser.add_argument(
+        "--overwrite",
+        action="append",
+        type=key_path,
+        metavar="PATH",
+        help="write the file's value of this key or subtree even if it was changed by hand; repeatable",
+    )
+    parser.add_argument("--prune", action="store_true", help="remove the keys that were removed from the file")
+    parser.add_argument("--dry-run", action="store_true", help="print and validate the plan, and write nothing")
+    parser.add_argument(
+        "--force", action="store_true", help="write even if the document violates the schema or breaks a flag"
+    )
+    Warnings.add_option(parser)
+    add_yes_option(parser, "warn about that, a change of type or a likely slip in a flag")
+    add_message_option(parser)
+    add_stage_options(parser.add_argument_group("options for a rollout"), "all nodes at once")
+    add_node_options(parser)
+
+
+def apply(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    if (options.check or options.every or options.check_every or options.ignore) and not options.stages:
+        raise UsageError("--every, --check, --check-every and --ignore require --stages")
+    warnings = Warnings(err)
+    options.check = [split_command("--check", command, warnings) for command in options.check or ()]
+    nodes = nodes_of(options, writes=not options.dry_run)
+    base = ABSENT if options.base is None else read_file(options.base, (), None, None)
+    file = read_file(options.file, options.at, warnings, lambda: _types(nodes.whole().value, base))
+    host_count = require_contact(nodes, queries=not options.dry_run)
+    command = _Apply(nodes, host_count, file, base, options, out, err, warnings)
+    if mark := Mark.of(base, file, options.at):
+        options.message = mark.added_to(options.message, is_staged=bool(options.stages))
+        command = command.with_stale_keys(mark)
+    return command.run()
+
+
+def _types(live: Value, base: Any) -> Value:
+    """Return the document whose types the file's keys should have: the cluster's, and the base's for missing keys."""
+    return patched(base, live) if isinstance(live, dict) or base is ABSENT else base
+
+
+@dataclass(frozen=True)
+class _Apply:
+    nodes: Nodes
+    host_count: int
+    file: Value
+    base: Any
+    options: argparse.Namespace
+    out: TextIO
+    err: TextIO
+    warnings: Warnings
+    stale: Collection[Path] = ()
+
+    @property
+    def _is_interactive(self) -> bool:
+        return sys.stdin.isatty() and self.out.isatty() and not self.options.json and self.options.file != "-"
+
+    @property
+    def _asks(self) -> bool:
+        """Whether the user confirms the plan, which then overwrites every difference."""
+        return self.base is ABSENT and self._is_interactive
+
+    def with_stale_keys(self, mark: Mark) -> "_Apply":
+        live = read_live(self.nodes)
+        # Unchanged keys then have the cluster's order of fields, which makes every later comparison faster.
+        file = shared(self.file, live.reading.value)
+        base = shared(self.base, file)
+        steps = plan(live.value_for(file), file, base, self._policy(live))
+        stale = stale_keys(self.nodes, live, steps, mark, self.options.at, self.err)
+        return replace(self, file=file, base=base, stale=stale)
+
+    def run(self) -> int:
+        report = self._show(*self._plan())
+        for _ in range(ATTEMPTS_MAX):
+            if conflicts := [step for step in report.steps if step.action is Action.CONFLICT]:
+                policy = self._policy(report.live)
+                advice = conflict_advice(conflicts, report.live, policy, has_base=self.base is not ABSENT)
+                return self._finish(report, Exit.CONDITION, f"nothing was written: {advice}")
+            asks = (self._review(report) and self._is_interactive) or self._asks
+            if not any(step.writes for step in report.steps):
+                return self._stop_at_warnings(report) or self._finish(report, Exit.DONE, "Nothing to write")
+            if asks and not self.options.dry_run and ask(f"Write {_count(report.steps)}? [y/N]", self.err) != "y":
+                raise CommandError("nothing was written")
+            if (status := self._write_while_valid(report)) is not None:
+                return status
+            self.err.write("onevalue: someone has changed keys of this plan. The new plan is:\n")
+            report = self._show(*self._plan())
+        raise _contended()
+
+    def _policy(self, live: Live) -> Policy:
+        options = self.options
+        return Policy(
+            at=options.at,
+            prune=options.prune,
+            overwrite=[()] if self._asks or live.is_blank else options.overwrite or (),
+            held=[*live.overrides, *live.rolling_out],
+            stale=self.stale,
+        )
+
+    def _plan(self, earlier: Live | None = None) -> tuple[list[Step], Live]:
+        live = read_live(self.nodes, earlier)
+        value = live.value_for(self.file)
+        require_subtree(self.options.at, value, self.file)
+        policy = self._policy(live)
+        steps = plan(value, self.file, self.base, policy)
+        if never_applied := self._never_applied(steps, live, policy):
+            steps = plan(value, self.file, self.base, replace(policy, overwrite=[*policy.overwrite, *never_applied]))
+        return steps, live
+
+    def _never_applied(self, steps: Sequence[Step], live: Live, policy: Policy) -> list[Path]:
+        """Return the keys that differ from the base although nobody has changed them here, as in a rebuilt cluster.
+
+        Raises:
+            CommandError: most keys of the base are missing, and the history is too incomplete to say why.
+        """
+        skipped = [step.path for step in steps if _differs_from_base(step) and not overlaps(policy.held, [step.path])]
+        if not skipped:
+            return []
+        paths, is_certain = untouched(self.nodes, live, skipped)
+        if is_certain:
+            return paths
+        missing = [path for path in paths if value_at(live.reading.value, path) is ABSENT]
+        if missing and 2 * len(missing) >= len(plan({}, self.base, ABSENT, Policy(at=policy.at))):
+            raise CommandError(
+                f"nothing was written: it seems that this cluster never had the base. It lacks {len(missing)} of its"
+                f" keys, such as {key_name(missing[0])}. To add them, apply the file once without --base"
+            )
+        return []
+
+    def _review(self, report: Report) -> bool:
+        """Warn about what a plan skips, and about its likely mistakes. Return whether it removes most keys."""
+        at = self.options.at
+        steps = report.steps
+        warnings = self.warnings
+        for path in self.options.overwrite or ():
+            if not any(is_within(step.path, [path]) for step in steps):
+                warnings.write(f"onevalue: --overwrite {printable(path_text(path))} matches no key of the plan\n")
+        if kept := [step for step in steps if not step.writes and self._is_dropped(step)]:
+            warnings.write(
+                "onevalue: without --prune, keys that the file has dropped stay in the cluster. To remove them, even"
+                f" after the base has moved, add --prune {overwriting(kept)}\n"
+            )
+        old = report.live.value_for(self.file)
+        new = result_of(old, steps)
+        print_effects(old, new, self.err)
+        warn_about_references(old, new, self.nodes, warnings, yes=self.options.yes)
+        if self.options.yes:
+            return False
+        warn_of_types(old, new, "planned", warnings, notes=self.err)
+        dropped_min = DROPPED_MIN if value_at(self.file, at) else 1
+        return warn_of_removals(value_at(old, at), value_at(new, at), warnings, dropped_min)
+
+    def _is_dropped(self, step: Step) -> bool:
+        """Return whether the file lacks a key that an earlier version of it had."""
+        if step.file is not ABSENT or step.live is ABSENT:
+            return False
+        return step.base is not ABSENT or overlaps(self.stale, [step.path])
+
+    def _show(self, steps: Sequence[Step], live: Live) -> Report:
+        """Print a plan, with the last writer of each key that was changed by hand."""
+        by_hand = [step.path for step in steps if not (step.writes and is_same(step.base, step.live))]
+        report = Report(steps, live, last_writes(self.nodes, by_hand))
+        if not self.options.json:
+            report.print(self.out)
+            self.out.flush()
+        return report
+
+    def _validate(self, report: Report, write: Write) -> int | None:
+        """Validate a write if an option asks for that. Return the exit status, or None if the write may proceed."""
+        if not (self.options.dry_run or self.options.warnings_as_errors):
+            return None
+        response = refusal = None
+        try:
+            response = write.dry_run(self.nodes)
+        except RefusedError as error:
+            refusal = str(error)
+        if response is None and refusal is None and self.options.dry_run:
+            self.err.write("onevalue: the node is older than 0.4.0, so it could not check the whole plan\n")
+            if report.live.has_schema and not write.force:
+                refusal = schema_refusal(self.nodes, report.steps, write.makes)
+        if refusal:
+            return self._finish(report, Exit.ERROR, f"the node would refuse this plan: {refusal}")
+        old = report.live.value_for(self.file)
+        warn_about_plan(
+            old, write.makes, response, self.warnings, yes=self.options.yes, is_dry_run=self.options.dry_run
+        )
+        status = self._stop_at_warnings(report)
+        if status is not None or not self.options.dry_run:
+            return status
+        return self._finish(report, Exit.DONE, f"Would write {_count(report.steps)}")
+
+    def _stop_at_warnings(self, report: Report) -> int | None:
+        if self.options.warnings_as_errors and self.warnings.getvalue():
+            return self._finish(report, Exit.ERROR, f"nothing was written: {Warnings.FAILURE}")
+        return None
+
+    def _write_while_valid(self, report: Report) -> int | None:
+        """Write a plan, again and again if others write other keys. Return None if their writes change the plan."""
+        for _ in range(ATTEMPTS_MAX):
+            steps, live = self._plan(report.live)  # as late as possible, since any write in between fails the condition
+            if _effect(steps, live) != _effect(report.steps, report.live):
+                return None
+            with suppress(ConditionFailedError):
+                return self._roll_out(report, live) if self.options.stages else self._write(report, live)
+        raise _contended()
+
+    def _write(self, report: Report, live: Live) -> int:
+        before = live.reading
+        options = self.options
+        if before.state.stage is not None and not before.state.stage.id:
+            raise CommandError(f"a rollout is in progress, and any write would end it. Wait for it, or run: {BACK}")
+        new = result_of(live.value_for(self.file), report.steps)
+        # Only a PATCH also writes the keys whose values stay the same. It also spares the node a large document.
+        needs_patch = _held(report.steps, live) or before.state.is_large
+        patch = merge_patch_of(before.value, report.steps) if needs_patch else None
+        if patch is None:
+            _require_visible(report.steps, "together with a null")
+            write = Write(new, new, "PUT", before.tag, message=options.message, force=options.force)
+        else:
+            write = Write(patch, new, "PATCH", before.tag, message=options.message, force=options.force)
+        if (status := self._validate(report, write)) is not None:
+            return status
+        written, where = _deliver(write, self.nodes, self.host_count)
+        if notice := check_overwritten(written, before, self.nodes):
+            self.err.write(f"onevalue: {notice}\n")
+        warn_about_flags(shared(written.value, new), "written", self.err, written.document, before.value)
+        return self._finish(report, Exit.DONE, f"Wrote {_count(report.steps)}{where}", written)
+
+    def _roll_out(self, report: Report, live: Live) -> int:
+        before = live.reading.without_rollout()  # an older node may have left remnants of one
+        require_no_rollout(live.reading.state)
+        new = result_of(before.value, report.steps)
+        if not isinstance(new, dict) or not isinstance(before.value, dict):
+            raise CommandError("only an object can be rolled out in stages. Apply the file without --stages")
+        _require_visible(report.steps, "in a rollout")
+        try:
+            running = prepare(self.nodes, before, new, self.options, self.err, self.warnings)
+        except RefusedError as error:
+            if not self.options.dry_run or error.status not in {401, 403}:
+                raise
+            return self._write(report, live)  # a reader may not query the hosts, but may validate the value
+        if (status := self._validate(report, running.first_write)) is not None:
+            return status
+        warn_about_flags(new, "rolling out", self.err, before=before.value)
+        status = running.run()
+        summary = f"Wrote {_count(report.steps)}" if running.promoted else ""
+        return self._finish(report, status, summary, running.promoted)
+
+    def _finish(self, report: Report, status: int, summary: str, written: Reading | None = None) -> int:
+        if self.options.json:
+            write_json({**report.to_json(), "written": written and written.tag}, self.out)
+        elif status == Exit.DONE:
+            self.out.write(f"{summary}\n")
+        if status != Exit.DONE and summary:
+            self.err.write(f"onevalue: {summary}\n")
+        return status
+
+
+def _deliver(write: Write, nodes: Nodes, host_count: int) -> tuple[Reading, str]:
+    """Send a write. Return the new state, and a suffix such as ", on 3 of 3 hosts" if the count is known.
+
+    The health report counts only hosts whose state equals the node's, which is rare while others write.
+    Acknowledgements also count the hosts whose later state contains the write. Missing ones are not an error.
+    """
+    wants_acks = 1 < host_count <= NAMED_MAX  # each costs the node a request, so a large fleet is only sampled
+    try:
+        written = (replace(write, ack="all", ack_s=ACK_WAIT_S) if wants_acks else write).send(nodes)
+    except (UnconfirmedError, OutcomeOpenError) as error:
+        if "written" not in error.document:
+            raise
+        written = reading_of(error.document["written"])
+        written = replace(written, document={**written.document, "acks": error.document.get("acks")})
+    with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
+        fleet = fleet_of(nodes, QUICK_SETTLE_TIME_S if wants_acks else SETTLE_TIME_S).counting(written)
+        if count := fleet.count(PIPED_NOUN):
+            is_short = fleet.have != (fleet.expected if wants_acks else fleet.asked)
+            return written, f", on {count}" + (f". {OTHER_HOSTS}" if is_short else "")
+    return written, ""
+
+
+def _differs_from_base(step: Step) -> bool:
+    """Return whether a key that the file and the base both have is skipped, with another value in the cluster."""
+    if step.writes or step.file is ABSENT or step.base is ABSENT:
+        return False
+    return not is_same(step.live, step.base)
+
+
+def _effect(steps: Sequence[Step], live: Live) -> object:
+    """Return what the user has accepted with a plan: the writes, and the overrides and rollouts that they end."""
+    acting = [step for step in steps if step.action is not Action.KEEP]
+    return [(step.action, step.path, repr(step.live)) for step in acting], _held(steps, live)
+
+
+def _held(steps: Sequence[Step], live: Live) -> list[Path]:
+    """Return the keys whose override or rollout the steps end."""
+    written = [step.path for step in steps if step.writes]
+    return sorted(path for path in (*live.overrides, *live.rolling_out) if overlaps([path], written))
+
+
+def _require_visible(steps: Sequence[Step], how: str) -> None:
+    """Raise CommandError for a step that only makes an override permanent. Only a merge patch can do that."""
+    for step in steps:
+        if step.writes and is_same(step.live, step.file):
+            name = printable(path_text(step.path))
+            raise CommandError(
+                f"the override of {name} cannot be made permanent {how}. Nothing was written. Set the key without"
+                " --for, then apply again"
+            )
+
+
+def _contended() -> ConditionFailedError:
+    return ConditionFailedError("nothing was written, because other writes kept intervening. Try again", 412, {})
+
+
+def _count(steps: Sequence[Step]) -> str:
+    count = sum(step.writes for step in steps)
+    return "1 key" if count == 1 else f"{count} keys"
+
+
+APPLY = Subcommand(add_apply_options, apply)

@@ -1,0 +1,81 @@
+"""The `diff` subcommand: compare the cluster with a file or with another cluster."""
+
+import argparse
+from typing import TextIO
+
+from onevalue.cli.apply.arguments import FILE_HELP, add_at_option, read_file, require_subtree
+from onevalue.cli.apply.cluster import last_writes, read_live, require_contact
+from onevalue.cli.apply.plan import Policy, plan
+from onevalue.cli.apply.report import Report
+from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, path_in, printable
+from onevalue.cli.terminal import write_json
+from onevalue.client.nodes import Nodes
+from onevalue.document.paths import ABSENT, path_text
+from onevalue.store.crdt.registers import value_at
+
+
+def add_diff_options(parser: argparse.ArgumentParser) -> None:
+    parser.usage = "%(prog)s FILE | --against HOST [options]"
+    parser.description = f"""\
+Show how a file or another cluster differs from this cluster. Exit with 0 if they are equal, and with
+{Exit.DIFFERENT} if they differ.
+
+  onevalue diff prod.yaml              a file against the cluster
+  onevalue diff prod.yaml --at .shop   only one team's keys
+  onevalue diff --against staging-1    this cluster against another
+
+  + .path  NEW                         only the file or the other cluster has this key
+  - .path  OLD                         only this cluster has it
+  ~ .path  OLD -> NEW                  both have it, with different values
+
+To see what `onevalue apply` would write, use `onevalue apply --dry-run`."""
+    parser.add_argument("file", nargs="?", metavar="FILE", help=FILE_HELP)
+    parser.add_argument("--against", metavar="HOST[,HOST...]", help="nodes of the other cluster, as for --url")
+    parser.add_argument(
+        "--against-token-file",
+        type=path_in,
+        metavar="FILE",
+        help="file containing your token for the other cluster (default: the same token as for this one)",
+    )
+    add_at_option(parser)
+    add_node_options(parser)
+
+
+def diff(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    """Print the differences, and return whether there are any as the exit status."""
+    if (options.file is None) == (options.against is None):
+        raise UsageError("pass either a file or --against HOST")
+    nodes = nodes_of(options)
+    if options.file is not None:
+        other = read_file(options.file, options.at, err, lambda: nodes.whole().value)
+    else:
+        connection = {"url": [options.against], "token_file": options.against_token_file or options.token_file}
+        others = nodes_of(argparse.Namespace(**vars(options) | connection))
+        _warn_if_out_of_contact(others, f"{printable(options.against)}: ", err)
+        there = read_live(others)
+        other = {} if there.is_blank else there.reading.value
+    _warn_if_out_of_contact(nodes, "", err)
+    live = read_live(nodes)
+    value = live.value_for(other)
+    require_subtree(options.at, value, other)
+    if value_at(value, options.at) is value_at(other, options.at) is ABSENT:
+        raise CommandError(f"neither cluster has the key {printable(path_text(options.at))}")
+    # As if the other side had made every change. During a rollout, some hosts differ even if the values are equal.
+    steps = plan(value, other, value, Policy(at=options.at, prune=True, overwrite=[()], held=live.rolling_out))
+    report = Report(steps, live, last_writes(nodes, [step.path for step in steps]))
+    if options.json:
+        write_json(report.to_json(), out)
+    else:
+        report.print(out)
+    return Exit.DIFFERENT if steps else Exit.DONE
+
+
+def _warn_if_out_of_contact(nodes: Nodes, prefix: str, err: TextIO) -> None:
+    try:
+        require_contact(nodes)
+    except CommandError as error:
+        err.write(f"onevalue: warning: {prefix}{error}\n")
+
+
+DIFF = Subcommand(add_diff_options, diff)

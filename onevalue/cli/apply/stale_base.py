@@ -1,0 +1,151 @@
+"""Find the keys for which the base is stale, because an earlier `apply` has written them from the same base.
+
+That happens if a job is cancelled after its write, and before it records the new base. To recognize such writes, each
+one's message ends with digests of its base and its file: `PR 412 (apply 5d41402a..7d793037)`. The author cannot
+identify a pipeline, since runners change and teams may share a token.
+"""
+
+import re
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from hashlib import sha256
+from typing import Any, TextIO
+from urllib.parse import urlencode
+
+from onevalue.cli.apply.cluster import Live, last_writes
+from onevalue.cli.apply.plan import Step
+from onevalue.cli.subcommand import printable
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, document_of
+from onevalue.document.paths import ABSENT, Path, path_of, path_text
+from onevalue.document.values import Value, canonical
+from onevalue.flags.audiences.spellings import names_of
+from onevalue.store.crdt.registers import json_at, value_at
+from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
+
+ENTRIES_MAX = 1000  # The most audit entries to read in one query.
+LOOKUPS_MAX = 50  # The most keys to query one by one. Each query reaches all hosts.
+LOOKUP_TIME_MAX_S = 10
+
+_STAGE_PREFIX_SIZE = 33  # a rollout begins the message with "rollout: 2 of 30 hosts: "
+_MARK = re.compile(r"\(apply (?P<base>[0-9a-f]{8})\.\.(?P<file>[0-9a-f]{8})\)$")
+_LASTING_EVENTS = ("set", "promote", "permanent")
+
+
+@dataclass(frozen=True, slots=True)
+class Mark:
+    """The digests of the base and the file of one `apply`."""
+
+    base: str
+    file: str
+
+    @classmethod
+    def of(cls, base: Any, file: Value, at: Path) -> "Mark | None":
+        """Return None if the base identifies no pipeline. Any team may start from an empty one."""
+        if base is ABSENT or not (base or at):
+            return None
+        return cls(_digest(base, at), _digest(file, at))
+
+    def added_to(self, message: str | None, *, is_staged: bool) -> str:
+        suffix = f" (apply {self.base}..{self.file})"
+        room_size = MESSAGE_SIZE_MAX - len(suffix)
+        if is_staged:
+            room_size -= _STAGE_PREFIX_SIZE
+        return (shortened(message or "", room_size) + suffix).lstrip()
+
+    def left_base(self, message: str) -> bool:
+        """Return whether a write applied another file from this base."""
+        found = _MARK.search(message)
+        return found is not None and found["base"] == self.base != found["file"]
+
+    def reached_base(self, message: str) -> bool:
+        """Return whether a write applied the file that is this base."""
+        found = _MARK.search(message)
+        return found is not None and found["file"] == self.base
+
+
+def _digest(document: Value, at: Path) -> str:
+    return sha256(canonical([*at]) + (json_at(document, at) or b"")).hexdigest()[:8]
+
+
+def stale_keys(nodes: Nodes, live: Live, steps: Sequence[Step], mark: Mark, at: Path, err: TextIO) -> set[Path]:
+    """Return the keys that were written or staged from this base, since the base itself was last applied."""
+    trail = _Trail(nodes, mark)
+    if steps and not trail.read(at):  # other writes fill the page
+        trail.look_up(sorted(steps, key=_priority))
+    stage = live.reading.state.stage
+    stale: set[Path] = set()
+    for entry in trail.since_base():
+        if entry["event"] in _LASTING_EVENTS:
+            stale.update(_written_keys(entry, live.reading.value))
+        elif stage is not None and entry.get("rollout") == stage.id:
+            stale.update(live.rolling_out)
+    if trail.gap:  # the host that logged the write may be down, but this node has received it
+        skipped = [step for step in steps if not step.writes]
+        writes = last_writes(nodes, [step.path for step in skipped])
+        stale.update(path for path, write in writes.items() if mark.left_base(write.message))
+        if any(step.file is not ABSENT and step.path not in writes for step in skipped):
+            err.write(f"onevalue: note: a key marked = may be from a cancelled apply: {printable(trail.gap)}\n")
+    return stale
+
+
+def _priority(step: Step) -> tuple[bool, bool, int]:
+    """Sort the file's skipped keys first, and other teams' top-level keys last."""
+    is_foreign = step.file is ABSENT and step.base is ABSENT
+    return is_foreign, step.writes, -len(step.path)
+
+
+def _written_keys(entry: Document, live: Value) -> Iterator[Path]:
+    path = path_of(entry["key"])
+    if not path and isinstance(live, dict):  # a summary of a huge write, which would include all teams' keys
+        return
+    if isinstance(entry.get("new"), list) and isinstance(value_at(live, path), dict):  # the page has converted it
+        old = names_of(path[-1], entry.get("old")).listed
+        new = names_of(path[-1], entry["new"]).listed
+        yield from ((*path, name) for name in old ^ new)
+    else:
+        yield path
+
+
+class _Trail:
+    """Collects the audit entries of the writes from one base.
+
+    Attributes:
+        gap: why some may be missing, or "".
+    """
+
+    def __init__(self, nodes: Nodes, mark: Mark) -> None:
+        self.gap = ""
+        self._nodes = nodes
+        self._mark = mark
+        self._entries: list[Document] = []
+        self._base_time = 0.0  # when the base was last applied, if known
+
+    def since_base(self) -> list[Document]:
+        return [entry for entry in self._entries if entry["time"] >= self._base_time]
+
+    def read(self, path: Path) -> bool:
+        """Read the newest entries of a subtree. Return False if older ones may matter."""
+        response = self._nodes.read(f"/v1/audit?{urlencode({'path': path_text(path), 'limit': ENTRIES_MAX})}")
+        if response.status == 404:
+            self.gap = "the node's release has no audit trail"
+            return True
+        page = document_of(response)
+        if page["gaps"]:
+            self.gap = page["gaps"][0]["text"]
+        for entry in page["entries"]:
+            if entry["event"] in _LASTING_EVENTS and self._mark.reached_base(entry["message"]):
+                self._base_time = max(self._base_time, entry["time"])
+                return True
+            if self._mark.left_base(entry["message"]):
+                self._entries.append(entry)
+        return page["next"] is None
+
+    def look_up(self, steps: Sequence[Step]) -> None:
+        deadline = time.monotonic() + LOOKUP_TIME_MAX_S
+        for count, step in enumerate(steps):
+            if count == LOOKUPS_MAX or time.monotonic() > deadline:
+                self.gap = f"only {count} of {len(steps)} keys were looked up in the audit trail"
+                return
+            self.read(step.path)

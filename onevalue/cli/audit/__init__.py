@@ -1,0 +1,1 @@
+"""`onevalue audit`: list the changes of each key."""

@@ -1,0 +1,286 @@
+"""The `audit` subcommand: who changed which key, on any host."""
+
+import argparse
+import json
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
+from itertools import islice
+from tempfile import TemporaryFile
+from typing import TextIO
+from urllib.parse import urlencode
+
+from onevalue.cli.audit.cursor_file import CursorFile, split_id
+from onevalue.cli.backup_file import read_backup, reporting_malformed
+from onevalue.cli.history import history_command
+from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.subcommand import (
+    CommandError,
+    Exit,
+    Subcommand,
+    UsageError,
+    add_path,
+    age,
+    json_text,
+    path_in,
+    printable,
+    table,
+    utc,
+    within,
+)
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, document_of
+from onevalue.common.errors import ClientError, RemoteProtocolError
+from onevalue.common.escaping import ellipsized
+from onevalue.common.option_text import SECONDS
+from onevalue.document.diffs import first_difference
+from onevalue.document.paths import ABSENT, Path, find, path_text, similar_path
+from onevalue.features.audit.records import LIMIT_MAX, POSITIONS_PER_S, TIME_MAX_S, Event, Query
+
+VALUE_SHOWN_MAX = 40  # Maximum length of a value in the table, in characters. `--json` prints all that was logged.
+HOSTS_SHOWN_MAX = 3  # Hosts that are named for a rollout stage, or for one kind of gap. The rest are counted.
+
+OUT_OF_REACH = ("down", "unreachable", "left", "gone")
+"""The reasons of gaps in which a node's whole log is unavailable. Other nodes' histories list its recent writes."""
+
+_NOTES: Mapping[str, str] = {
+    Event.UNCHANGED: "unchanged",
+    Event.OVERRIDE: "override",
+    Event.EXTEND: "override renewed",
+    Event.PERMANENT: "made permanent",
+    Event.EXPIRE: "expiry",
+    Event.STAGE: "rollout: pending on {hosts}",
+    Event.PROMOTE: "rollout: promoted",
+    Event.ROLLBACK: "rollout: rolled back on {hosts}",
+    Event.DISMISS: "conflicts dismissed",
+    Event.UNKNOWN: "previous value unknown",
+    Event.LOST: "gap",
+}
+
+
+def add_audit_options(parser: argparse.ArgumentParser) -> None:
+    parser.usage = "%(prog)s [PATH] [options]"
+    parser.description = """\
+List the changes made on all nodes, one line per key, newest first. Nodes and periods that could not be covered are \
+reported on standard error. With --json, print one JSON object per line.
+
+  onevalue audit .payments --since 7d --author ann
+  onevalue audit --since 2026-03-03 --until 2026-03-04   one day, in UTC
+  onevalue audit --tokens                                who created and revoked tokens
+  onevalue audit --json --cursor-file audit.cursor       only what is new since the last run"""
+    add_path(parser, "list only this key and the keys below it")
+    parser.add_argument("--since", type=moment, metavar="TIME", help="an age such as 7d, or an ISO 8601 date or time")
+    parser.add_argument("--until", type=moment, metavar="TIME", help="list only changes before this time")
+    parser.add_argument("--author", metavar="NAME", help="list only changes by NAME, or by NAME@ any host")
+    parser.add_argument("--tokens", action="store_true", help="list only token changes (for administrators)")
+    parser.add_argument("--limit", type=within(int, 1, 10**9), metavar="N", help="list at most N changes")
+    parser.add_argument(
+        "--cursor-file",
+        type=path_in,
+        metavar="FILE",
+        help="list only changes after those recorded in FILE, node by node and oldest first; then update FILE",
+    )
+    parser.add_argument("--backup", type=path_in, metavar="FILE", help="read this file of `onevalue backup` instead")
+    add_node_options(parser)
+
+
+def moment(text: str) -> float:
+    """Parse an age or an ISO 8601 time, which is in UTC unless it has an offset. Return seconds since 1970."""
+    with suppress(ValueError, OverflowError):
+        parsed = datetime.fromisoformat(text)
+        return min(max(0.0, parsed.replace(tzinfo=parsed.tzinfo or UTC).timestamp()), TIME_MAX_S)
+    if not text.replace(".", "").isdigit():  # a bare number could be an age, a year or a Unix time
+        with suppress(argparse.ArgumentTypeError):
+            return max(0.0, time.time() - age(text))
+    forms = "an age such as 30m or 7d, a date such as 2026-03-03, or a time such as 2026-03-03T14:00+01:00"
+    raise argparse.ArgumentTypeError(f"invalid time {text!r}: expected {forms}")
+
+
+def audit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    if options.since is not None and options.since == options.until and options.since % SECONDS["d"] == 0:
+        options.until += SECONDS["d"]  # the same date twice means that whole day
+    if options.since is not None and options.until is not None and options.since >= options.until:
+        raise UsageError("--since must be earlier than --until")
+    if options.tokens and options.path:
+        raise UsageError("--tokens takes no PATH")
+    read = _from_nodes if options.backup is None else _from_backup
+    count, gaps, hint = read(options, out)
+    if not count and not options.json:
+        err.write(f"onevalue: no matching changes{hint}\n")
+    err.writelines(f"onevalue: {printable(line)}\n" for line in _gap_lines(gaps))
+    if _may_be_in_history(gaps, options):
+        err.write(f"onevalue: this node's history also has other nodes' writes: {history_command(options.path)}\n")
+    return Exit.DONE
+
+
+def _may_be_in_history(gaps: Iterable[Document], options: argparse.Namespace) -> bool:
+    if options.json or options.tokens or options.backup is not None or options.cursor_file is not None:
+        return False
+    return any(gap["reason"] in OUT_OF_REACH for gap in gaps)
+
+
+def _from_nodes(options: argparse.Namespace, out: TextIO) -> tuple[int, Iterable[Document], str]:
+    """Print the entries. Return their number, the gaps, and a hint if there are no entries."""
+    filters = {
+        "path": path_text(options.path),
+        "since": options.since,
+        "until": options.until,
+        "author": options.author,
+        "event": Event.ACTION if options.tokens else None,
+    }
+    nodes = nodes_of(options)
+    reader = _Reader(nodes, filters, min(options.limit or LIMIT_MAX, LIMIT_MAX))
+    if options.cursor_file is None:
+        count = _print(islice(reader.entries(), options.limit), out, as_json=options.json)
+    else:
+        with CursorFile(options.cursor_file) as cursor:
+            # Fetch everything first, so that a failed request leaves nothing printed and unrecorded.
+            entries = [*islice(reader.entries_after(cursor), options.limit)]
+            count = _print(entries, out, as_json=options.json)
+            cursor.advance((entry["id"] for entry in entries), out)
+    hint = "" if count or options.json else _hint(options.path, nodes)
+    return count, reader.gaps.values(), hint
+
+
+def _from_backup(options: argparse.Namespace, out: TextIO) -> tuple[int, Iterable[Document], str]:
+    if options.cursor_file is not None:
+        raise UsageError("--cursor-file needs a node, so it cannot be combined with --backup")
+    since = options.since or 0.0
+    until = TIME_MAX_S if options.until is None else options.until
+    query = Query(options.path, options.author or "", since, until, event=Event.ACTION if options.tokens else "")
+    with TemporaryFile() as lines:  # print nothing before the whole file is verified
+        gaps = read_backup(options.backup, lines.write)[1]
+        lines.seek(0)
+        entries = (record for record in map(json.loads, lines) if "event" in record and query.selects(record))
+        with reporting_malformed(options.backup):
+            gaps = [gap for gap in gaps if (gap["until"] or TIME_MAX_S) >= since]
+            list(_gap_lines(gaps))  # they are printed later, where a malformed one would not be reported
+            count = _print(islice(entries, options.limit), out, as_json=options.json)
+    return count, gaps, ""
+
+
+def _gap_lines(gaps: Iterable[Document]) -> Iterator[str]:
+    by_reason: dict[str, list[Document]] = {}
+    for gap in gaps:
+        by_reason.setdefault(gap["reason"], []).append(gap)
+    for alike in by_reason.values():
+        if len(alike) > HOSTS_SHOWN_MAX:
+            latest = max(alike, key=lambda gap: gap.get("until") or TIME_MAX_S)
+            yield f"{_gap_line(latest)}. The same holds for {len(alike) - 1} other hosts"
+        else:
+            yield from map(_gap_line, alike)
+
+
+def _gap_line(gap: Document) -> str:
+    period = f"writes until {utc(gap['until'])}" if gap.get("until") else "writes"
+    return f"{period} may be missing: {gap['text']}"
+
+
+def _hint(path: Path, nodes: Nodes) -> str:
+    """Return a suggestion for a path that has no entries, or ""."""
+    if path in {("token",), ("tokens",)}:
+        return ". To list who created and revoked tokens: onevalue audit --tokens"
+    if not path:
+        return ""
+    with suppress(ClientError, RemoteProtocolError):  # the audit itself succeeded
+        value = nodes.whole().value
+        similar = similar_path(value, path) if find(value, path) is ABSENT else None
+        if similar:
+            return printable(f". The document has no {path_text(path)}; a similar key is {path_text(similar)}")
+    return ""
+
+
+class _Reader:
+    """Reads the pages of `GET /v1/audit`, and collects their gaps."""
+
+    def __init__(self, nodes: Nodes, filters: Mapping[str, object], limit: int) -> None:
+        self.gaps: dict[tuple[str, str], Document] = {}
+        self._nodes = nodes
+        self._filters = {name: value for name, value in filters.items() if value is not None}
+        self._limit = limit
+
+    def entries(self, **parameters: str) -> Iterator[Document]:
+        cursor = ""
+        while cursor is not None:
+            page = self._page(limit=self._limit, cursor=cursor, **parameters)
+            yield from page["entries"]
+            cursor = page["next"]
+
+    def entries_after(self, cursor: CursorFile) -> Iterator[Document]:
+        """Yield each host's entries after the cursor's position, oldest first."""
+        page = self._page(limit=1)
+        newest = dict(map(split_id, page["newest"]))
+        positions = cursor.positions
+        # For a host that did not respond, `newest` comes from a copy of its data directory.
+        silent = {gap["host"] for gap in page["gaps"] if gap["reason"] not in {"missing", "no_journal", "pruned"}}
+        cursor.rewind({host: last for host, last in newest.items() if host not in silent}, page.get("logs", {}))
+        # A gap that ended before a host's last exported entry was reported by an earlier run.
+        self.gaps = {key: gap for key, gap in self.gaps.items() if not _is_before(gap, positions.get(gap["host"], 0))}
+        for host, last in newest.items():
+            position = positions.get(host, 0)
+            if last > position:
+                yield from self.entries(after=f"{position}@{host}")
+
+    def _page(self, **parameters: object) -> Document:
+        response = self._nodes.read(f"/v1/audit?{urlencode({**self._filters, **parameters})}")
+        if response.status == 404:
+            raise CommandError("this node runs a release without an audit trail. Upgrade it, or use `onevalue history`")
+        match page := document_of(response):
+            case {"entries": list(), "next": str() | None, "gaps": list(gaps), "newest": list()}:
+                self.gaps |= {(gap["host"], gap["reason"]): gap for gap in gaps}
+                return page
+        raise RemoteProtocolError("invalid response: expected a page of the audit trail")
+
+
+def _is_before(gap: Document, position: int) -> bool:
+    return gap["until"] is not None and gap["until"] * POSITIONS_PER_S <= position + 1
+
+
+def _print(entries: Iterable[Document], out: TextIO, *, as_json: bool) -> int:
+    """Print entries as JSON lines or as a table, and return their number."""
+    rows = []
+    count = 0
+    for count, entry in enumerate(entries, 1):  # noqa: B007  # it is returned
+        if as_json:
+            out.write(f"{json_text(entry)}\n")
+        else:
+            rows.append(_row(entry))
+    if rows:
+        out.write(table(("TIME", "KEY", "BEFORE", "AFTER", "AUTHOR", "HOST", "MESSAGE"), rows))
+    return count
+
+
+def _row(entry: Document) -> list[str]:
+    old, new, note = _token_cells(entry) if entry["event"] == Event.ACTION else _key_cells(entry)
+    message = " ".join(filter(None, (note and f"[{note}]", entry["message"])))
+    cells = (entry["key"], old, new, entry["author"], entry["host"], message)
+    return [utc(entry["time"]), *(printable(cell) or "-" for cell in cells)]
+
+
+def _key_cells(entry: Document) -> tuple[str, str, str]:
+    """Return the columns BEFORE and AFTER of a write, and the note about its event."""
+    old, new = _abbreviated(entry.get("old_text", "-"), entry.get("new_text", "-"))
+    hosts = entry.get("hosts", [])[:HOSTS_SHOWN_MAX]
+    others = entry.get("hosts_count", 0) - len(hosts)
+    named = ", ".join(hosts) + (f" and {others} more" if others else "")
+    return old, new, _NOTES.get(entry["event"], "").format(hosts=named)
+
+
+def _token_cells(entry: Document) -> tuple[str, str, str]:
+    """Return the columns BEFORE and AFTER of a token change. The note has a new token's scopes and expiry date."""
+    if (grant := entry.get("new")) is None:
+        return "", "revoked", ""
+    scopes = "; ".join(f"{kind} {' '.join(grant[kind])}" for kind in ("write", "rollout") if grant[kind])
+    expiry = f"; expires {utc(grant['expires']).partition('T')[0]}" if grant["expires"] else ""
+    return "", "created", ellipsized(scopes or "read-only", VALUE_SHOWN_MAX) + expiry
+
+
+def _abbreviated(old: str, new: str) -> list[str]:
+    """Shorten two values to VALUE_SHOWN_MAX characters each, keeping the place where they first differ."""
+    start = first_difference(old, new) - VALUE_SHOWN_MAX // 4
+    skips = start > 0 and max(len(old), len(new)) > VALUE_SHOWN_MAX
+    return [ellipsized(f"...{text[start:]}" if skips else text, VALUE_SHOWN_MAX) for text in (old, new)]
+
+
+AUDIT = Subcommand(add_audit_options, audit)

@@ -1,0 +1,1 @@
+"""`onevalue backup` and `onevalue restore`."""

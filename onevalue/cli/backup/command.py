@@ -1,0 +1,174 @@
+"""The `backup` and `restore` subcommands."""
+
+import argparse
+import json
+import sys
+import zlib
+from base64 import b64encode
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TextIO
+from urllib.parse import urlencode
+
+from onevalue.cli.backup.succession import why_not_successor
+from onevalue.cli.backup_file import backup_lines, earlier_export, read_backup, write_backup
+from onevalue.cli.changes import change_lines, diff
+from onevalue.cli.flag_effects import review_effects
+from onevalue.cli.history_pages import RESTORED
+from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.prompts import confirm
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, path_in, printable, utc
+from onevalue.cli.terminal import write_json
+from onevalue.cli.writing import add_message_option, author
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, Reading, Response, document_of, reading_of
+from onevalue.document.diffs import differences
+from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
+
+TOKENS_PER_REQUEST = 50
+STANDARD_OUTPUT = "-"
+
+
+def add_backup_options(parser: argparse.ArgumentParser) -> None:
+    parser.description = """\
+Save the document, its overrides, the scoped tokens and the audit trail in one private file. For administrators.
+
+  onevalue backup prod.backup     then see `onevalue restore` and `onevalue audit --backup`
+  onevalue backup - | gzip        write it to standard output"""
+    parser.add_argument("file", metavar="FILE", help="the backup to create or replace; - for standard output")
+    parser.add_argument("--force", action="store_true", help="replace FILE even if it has writes that the node lacks")
+    add_node_options(parser)
+
+
+def backup(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    is_piped = options.file == STANDARD_OUTPUT
+    if is_piped and out.isatty():
+        raise UsageError("a backup is not written to a terminal. Specify a file, or pipe the output to a program")
+    nodes = nodes_of(options, writes=True)
+    gaps: dict[tuple[str, str], Document] = {}
+    export = _document(nodes.read("/v1/backup"))
+
+    def records() -> Iterator[Document]:
+        cursor = ""
+        while cursor is not None:
+            page = document_of(nodes.read(f"/v1/audit?{urlencode({'limit': 1000, 'cursor': cursor})}"))
+            yield from page["entries"]
+            gaps.update(((gap["host"], gap["reason"]), gap) for gap in page["gaps"])
+            cursor = page["next"]
+        yield {"gaps": [*gaps.values()]}
+
+    if is_piped:
+        out.writelines(backup_lines(export, records()))
+        out.flush()
+    else:
+        _save(path_in(options.file), export, records(), nodes, force=options.force)
+    summary = err if is_piped else out
+    generation = export["state"]["generation"]
+    if options.json:
+        write_json({"generation": generation, "gaps": [*gaps.values()]}, summary)
+    else:
+        summary.write(f"saved generation {generation} to {'standard output' if is_piped else path_in(options.file)}\n")
+    for gap in gaps.values():
+        what = "writes" if gap["reason"] in {"down", "unreachable"} else "audit entries"
+        err.write(f"onevalue: the backup may lack {what}: {printable(gap['text'])}\n")
+    return Exit.DONE
+
+
+def _save(path: Path, export: Document, records: Iterator[Document], nodes: Nodes, *, force: bool) -> None:
+    try:
+        earlier = None if force else earlier_export(path)
+        if earlier is not None and (loss := why_not_successor(earlier, export, nodes)):
+            raise CommandError(
+                f"{path} was not replaced: {loss}. If the cluster has lost its data, run `onevalue restore {path}`."
+                " Otherwise choose another name, or add --force"
+            )
+        write_backup(path, export, records)
+    except OSError as error:
+        raise CommandError(f"cannot write {path}: {error.strerror}. An earlier backup is unchanged") from None
+
+
+def add_restore_options(parser: argparse.ArgumentParser) -> None:
+    parser.description = """\
+Restore the document, overrides and scoped tokens from a backup. Show the plan, and ask on a terminal.
+
+  onevalue restore prod.backup    keep the changes made after the backup, unless you add --overwrite"""
+    parser.add_argument("file", type=path_in, metavar="FILE", help="the backup")
+    parser.add_argument("--overwrite", action="store_true", help="also revert the changes made after the backup")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
+    add_message_option(parser)
+    add_node_options(parser)
+
+
+def restore(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    nodes = nodes_of(options, writes=True)
+    export = read_backup(options.file)[0]
+    name = f"the backup of {utc(export['time'])}"
+    message = f"{RESTORED} of {utc(export['time'])}"
+    if options.message:
+        room_size = MESSAGE_SIZE_MAX - len(message) - len(" ()")
+        message = f"{shortened(options.message, room_size)} ({message})"
+    path = f"/v1/backup?{urlencode({'author': author(), 'message': message})}"
+    requests = _restore_requests(export, overwrite=options.overwrite)
+
+    plan, *token_plans = (_document(nodes.ask(path, {**request, "dry_run": True})) for request in requests)
+    token_notes = [note for token_plan in token_plans for note in token_plan["notes"]]
+    notes = dict.fromkeys([*plan["notes"], *token_notes])
+    current = reading_of(plan["current"])
+    has_effect = plan["writes"] or token_notes
+    _print_plan(name, plan, current, err)
+    review_effects(current.value, plan["value"], nodes, err)
+    err.writelines(f"{printable(note)}\n" for note in notes)
+    if has_effect and not options.yes:
+        _confirm_restore(current, err)
+
+    for request in requests:
+        done = _document(nodes.post(path, {**request, "tag": current.tag}, "the backup was restored"))
+        if "tokens" in request:
+            err.writelines(f"{printable(note)}\n" for note in done["notes"] if note not in notes)
+            notes |= dict.fromkeys(done["notes"])
+    if options.json:
+        write_json({"value": plan["value"], "notes": [*notes]}, out)
+    else:
+        out.write(f"restored {name}\n" if has_effect else "nothing to restore\n")
+    return Exit.DONE
+
+
+def _restore_requests(export: Document, *, overwrite: bool) -> list[Document]:
+    """Return the request that restores the state, followed by those that restore the tokens."""
+    cluster = {"cluster_name": export["cluster_name"]}
+    state = json.dumps({field: export[field] for field in ("state", "deadlines")}).encode()
+    requests: list[Document] = [{**cluster, "state": b64encode(zlib.compress(state)).decode(), "overwrite": overwrite}]
+    tokens = [*export["tokens"].items()]
+    for start in range(0, len(tokens), TOKENS_PER_REQUEST):
+        batch = dict(tokens[start : start + TOKENS_PER_REQUEST])
+        requests.append({**cluster, "tokens": batch})
+    return requests
+
+
+def _print_plan(name: str, plan: Document, current: Reading, err: TextIO) -> None:
+    if current.state.count:
+        err.write(f"This cluster has a value. Restoring {name} changes it as follows:\n")
+        err.write(diff(current.value, plan["value"], err) or "(no change)\n")
+    else:
+        err.write(f"Programs will read {name}: a switch that was turned off since then turns on (docs/backup.md).\n")
+    if kept := change_lines(differences(plan["saved"], plan["value"])):
+        err.write("These changes are kept. To revert them too, add --overwrite:\n")
+        err.writelines(f"  {line}\n" for line in kept)
+
+
+def _confirm_restore(current: Reading, err: TextIO) -> None:
+    """Ask on a terminal. Without one, only a cluster that nobody has written to may be restored."""
+    if sys.stdin.isatty():
+        confirm("Restore?", err)
+    elif current.state.count:
+        raise CommandError("nothing was restored: confirmation needs a terminal. To skip it, add --yes")
+
+
+def _document(response: Response) -> Document:
+    if response.status == 404:
+        raise CommandError("this node runs a release before 0.4, which has no backups. Upgrade it, or use another node")
+    return document_of(response)
+
+
+BACKUP = Subcommand(add_backup_options, backup)
+RESTORE = Subcommand(add_restore_options, restore)

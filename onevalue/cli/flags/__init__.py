@@ -1,0 +1,1 @@
+"""`onevalue flag`: list, evaluate and change feature flags."""

@@ -1,0 +1,183 @@
+"""The `flag` subcommand: list feature flags, or show, evaluate or change one."""
+
+import argparse
+import time
+from collections.abc import Callable
+from itertools import combinations
+from typing import Any, TextIO
+
+from onevalue.cli.flags.change import change, overrides_of
+from onevalue.cli.flags.listing import print_flags
+from onevalue.cli.get import key_in
+from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.ramps.options import add_ramp_options, is_ramp, parse_steps
+from onevalue.cli.set import add_write_options
+from onevalue.cli.subcommand import Exit, Subcommand, UsageError, add_path, json_text, printable
+from onevalue.cli.terminal import write_json
+from onevalue.cli.ttl import override_lines
+from onevalue.client.nodes import Nodes
+from onevalue.common.errors import InputError
+from onevalue.document.paths import Path, find
+from onevalue.document.values import Value, is_same
+from onevalue.flags import controls
+from onevalue.flags.export import export
+from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.near_misses import near_misses
+from onevalue.flags.shapes import Kind, kind_of
+from onevalue.flags.slips.names import entry_mistake
+
+_POSITIONS = {"on": True, "true": True, "off": False, "false": False}
+
+
+def add_flag_options(parser: argparse.ArgumentParser) -> None:
+    parser.usage = "%(prog)s [PATH] [on | off | PERCENT%%] [options]"
+    parser.description = """\
+List feature flags, or show, evaluate or change one. Only `on` turns a flag on again that is off.
+
+  onevalue flag                                       list all flags, or with .shop those of a group
+  onevalue flag .shop.nav 25%                         create it, or change its percentage of users
+  onevalue flag .shop.nav 1%,10%,100% --check ./ok    a ramp: raise it step by step, and roll back on failure
+  onevalue flag .shop.nav --add users=acme --for 14d  also for this user, for two weeks
+  onevalue flag .shop.nav --add segments=staff        or for a segment; plan=pro matches an attribute
+  onevalue flag .shop.nav --exclude users=initech     never for this user; --remove takes that back
+  onevalue flag .shop.theme --split light=75,dark=25  divide its users among variants (experimental)
+  onevalue flag .shop.nav off -m INC-412              false for everyone; keeps the audience or the rules
+  onevalue flag .shop.nav                             whether it is on, and for whom
+  onevalue flag .shop.nav --user 7 --with plan=pro    true or false for this user, and why"""
+    add_path(parser, "a flag, such as .shop.nav, or a group to list")
+    parser.add_argument("to", nargs="?", type=_typed(_setting), metavar="on|off|PERCENT", help="the new setting")
+    entries: dict[str, Any] = {"action": "append", "default": [], "type": _typed(controls.entry)}
+    parser.add_argument("--add", metavar="LIST=NAME", help="add one name to the audience; repeatable", **entries)
+    parser.add_argument("--exclude", metavar="LIST=NAME", help="keep one name out of it; repeatable", **entries)
+    parser.add_argument("--remove", metavar="LIST=NAME", help="undo an --add or an --exclude; repeatable", **entries)
+    parser.add_argument(
+        "--split",
+        type=_typed(controls.weights),
+        metavar="VARIANT=WEIGHT,...",
+        help='experimental: replace the variants and their weights; "" removes them',
+    )
+    parser.add_argument("--description", type=_label, metavar="TEXT", help='what the flag is for; "" removes it')
+    parser.add_argument("--owner", type=_label, metavar="NAME", help='who is responsible for it; "" removes it')
+    parser.add_argument("--user", metavar="ID", help="evaluate the flag for this user")
+    parser.add_argument("--with", dest="context", metavar="NAME=VALUE", help="an attribute of that user", **entries)
+    add_write_options(parser)
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask before a plain boolean becomes an object")
+    add_ramp_options(parser)
+    add_node_options(parser)
+
+
+def _label(text: str) -> str:
+    return text.strip().encode(errors="replace").decode()  # an argument that is not UTF-8 has lone surrogates
+
+
+def _typed(parse: Callable[[str], object]) -> Callable[[str], object]:
+    def parsed(text: str) -> object:
+        try:
+            return parse(text)
+        except InputError as error:
+            raise argparse.ArgumentTypeError(str(error)) from None
+
+    return parsed
+
+
+def _setting(text: str) -> "Value | tuple[float, ...]":
+    if "," in text:
+        return parse_steps(text)
+    if text.lower() in _POSITIONS:
+        return _POSITIONS[text.lower()]
+    if text.isalpha():
+        raise InputError(f"{text!r} is not on, off, or a percentage such as 25%")
+    return controls.percentage(text)
+
+
+def flag(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    if is_ramp(options):
+        from onevalue.cli.ramps.command import ramp  # noqa: PLC0415  # a kill switch must start quickly
+
+        return ramp(options, out, err)
+    settings = (options.to, options.description, options.owner, options.split)
+    writes = any(setting is not None for setting in settings) or bool(options.add or options.remove or options.exclude)
+    evaluates = options.user is not None or bool(options.context)
+    if not options.path and (writes or evaluates):
+        raise UsageError("name one flag, such as .shop.nav")
+    if writes and evaluates:
+        raise UsageError("--user and --with only evaluate a flag. To add a user, use --add users=ID")
+    if not writes and (options.for_s or options.message or options.ack or options.if_match):
+        raise UsageError("nothing to change: pass on, off, a percentage, or an option such as --add")
+    if options.ack_timeout and not options.ack:
+        raise UsageError("--ack-timeout requires --ack")
+    _check_entries(options)
+    nodes = nodes_of(options, writes=writes)
+    if writes:
+        change(options, nodes, out, err)
+    else:
+        _read(options, nodes, out, err, evaluates=evaluates)
+    return Exit.DONE
+
+
+def _check_entries(options: argparse.Namespace) -> None:
+    for one, other in combinations(("add", "exclude", "remove"), 2):
+        if both := {*getattr(options, one)} & {*getattr(options, other)}:
+            raise UsageError(f"cannot both {one} and {other} {printable('='.join(min(both)))}")
+    if options.force:
+        return
+    for entry in (*options.add, *options.exclude):
+        if mistake := entry_mistake(*entry):
+            raise UsageError(f"{printable(mistake)}. To store it as typed, pass --force")
+
+
+def _read(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO, *, evaluates: bool) -> None:
+    whole = nodes.whole()
+    path = options.path
+    here = nodes.place.read(whole).value
+    item = key_in(here, path)
+    flags = export(here)
+    if _is_group(item, path) and not evaluates:
+        print_flags(flags, path, nodes, out, err, as_json=options.json)
+        return
+    found = controls.flag_at(flags, path)
+    notes = controls.problems_of(flags, found)
+    if evaluates:
+        attributes = controls.attributes(options.context)
+        value, reason = _evaluate(found, options.user, attributes)
+        fields = {"value": value, "reason": reason}
+        lines = [f"{json_text(value)}: {reason}"]
+        if found.variant_flag is not None:
+            fields["variant"] = found.variant_flag.variant_of(options.user, attributes)
+            lines.append(f"variant: {fields['variant']}")
+        notes += controls.portability_notes(found, options.user)
+    else:
+        lines = [controls.describe(found)]
+        fields = {"on": controls.is_on(found), "description": lines[0], "value": found.source}
+        if out.isatty():
+            labels = zip(("description", "owner"), controls.labels_of(found), strict=True)
+            lines += [f"{label}: {text}" for label, text in labels if text]
+            notes += override_lines(overrides_of(nodes, path), time.time())
+    if not is_same(find(whole.value, path), find(whole.state.newest, path)):
+        notes.append("a rollout is changing this flag, so other hosts may differ")
+    if options.json:
+        write_json({"name": found.name, **fields}, out)
+    else:
+        out.writelines(printable(line) + "\n" for line in lines)
+    err.writelines(f"onevalue: {printable(note)}\n" for note in notes)
+
+
+def _is_group(item: Value, path: Path) -> bool:
+    if path in {(), ("flags",)}:
+        return True
+    return kind_of(item, path) is Kind.GROUP and not near_misses(item, path)
+
+
+def _evaluate(found: ExportedFlag, user: str | None, attributes: dict[str, Any]) -> tuple[Value, str]:
+    if found.kind is Kind.AUDIENCE:
+        return controls.explain(found, user, attributes)
+    if found.kind is Kind.PLAIN and found.source is not None:
+        return found.source, "it is the same for everyone"
+    from openfeature.evaluation_context import EvaluationContext  # noqa: PLC0415  # slow to import
+
+    from onevalue.features.flags.evaluation import Flag, explain_response  # noqa: PLC0415  # as above
+
+    return explain_response(found, Flag(found, {}).evaluate(EvaluationContext(user, attributes)))
+
+
+FLAG = Subcommand(add_flag_options, flag)

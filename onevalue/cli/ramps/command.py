@@ -1,0 +1,135 @@
+"""`onevalue flag` with a list of percentages: check the flag and the cluster, and start the ramp."""
+
+import argparse
+import shlex
+from collections.abc import Mapping
+from functools import partial
+from typing import TextIO
+
+from onevalue.cli.nodes import nodes_of
+from onevalue.cli.ramps.options import steps_of
+from onevalue.cli.ramps.plan import HostCheck, is_failing
+from onevalue.cli.ramps.runner import RunningRamp
+from onevalue.cli.ramps.writes import RampWrites
+from onevalue.cli.rollouts.fleet_judge import FleetJudge
+from onevalue.cli.rollouts.hosts import query_before_rollout
+from onevalue.cli.rollouts.oversight import FleetOversight
+from onevalue.cli.rollouts.preparation import EVERY_DEFAULT_S, checks_of, tags_of_healthy_fleet
+from onevalue.cli.rollouts.runner import say
+from onevalue.cli.shell_syntax import split_command
+from onevalue.cli.subcommand import CommandError, Exit, UsageError, printable
+from onevalue.cli.terminal import write_json
+from onevalue.cli.value_arguments import key_name
+from onevalue.client.nodes import Nodes
+from onevalue.common.errors import InputError
+from onevalue.document.paths import ABSENT, Path, find, similar_path, with_key
+from onevalue.document.values import Value
+from onevalue.features.ramps.position import percent_path
+from onevalue.features.rollouts.selections import Selection
+from onevalue.flags import controls
+from onevalue.flags.export import export
+from onevalue.flags.shapes import Kind
+from onevalue.health.node_status import HostStatus
+from onevalue.programs.trials import RampTrial
+
+CHECK_EVERY_DEFAULT_S = 10.0
+
+TTL_MIN_S = 60.0
+TTL_MAX_S = 600.0
+"""A trial's TTL is twice `--every`, within these bounds. It is renewed when half of it has passed."""
+
+
+def ramp(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    steps = steps_of(options)
+    options.check = [split_command("--check", command, err) for command in options.check or ()]
+    options.every = options.every or EVERY_DEFAULT_S
+    checks = checks_of(options)
+    options.check_every = options.check_every or CHECK_EVERY_DEFAULT_S
+    nodes = nodes_of(options, writes=True)
+    flag = options.path
+    # The position comes first, so that the ramp's first write fails if the flag changes after the checks below.
+    writes = RampWrites(nodes, flag, min(TTL_MAX_S, max(TTL_MIN_S, 2 * options.every)))
+    value = nodes.whole().value
+    _require_flag(value, flag)
+    if writes.known.refusal:
+        raise CommandError(f"{printable(writes.known.refusal)}. Nothing was written")
+    before = writes.known.percent or 0
+    percents = [percent for percent in steps if percent > before]
+    if percents:
+        if len(percents) < len(steps):
+            say(err, f"{key_name(flag)} is at {before:g}%, so the ramp continues from there")
+        statuses = _statuses(nodes, err)
+        trial = RampTrial(*(with_key(value, percent_path(flag), percent) for percent in (before, percents[-1])))
+        running = RunningRamp(
+            nodes=nodes,
+            hosts=statuses.keys(),
+            reporting=frozenset(name for name, status in statuses.items() if status.report is not None),
+            oversight=_oversight(nodes, trial, statuses, options, err),
+            checks=checks,
+            options=options,
+            err=err,
+            flag=flag,
+            percents=percents,
+            before=before,
+            writes=writes,
+            host_check=HostCheck({name for name, status in statuses.items() if is_failing(status)}),
+        )
+        if (status := running.run()) != Exit.DONE:
+            return status
+    else:
+        say(err, f"{key_name(flag)} is at {before:g}% already, so nothing was written")
+    if options.json:
+        write_json(nodes.whole().document, out)
+    return Exit.DONE
+
+
+def _require_flag(value: Value, path: Path) -> None:
+    """Raise CommandError or InputError unless programs get a flag that is on, and can have a percentage."""
+    name = key_name(path)
+    command = f"onevalue flag {shlex.quote(name)}"
+    if find(value, path) is ABSENT:
+        similar = similar_path(value, path)
+        hint = f"A similar key is {key_name(similar)}" if similar else f"To create it: {command} 0%"
+        raise CommandError(f"there is no flag {name}, so nothing was written. {hint}")
+    found = controls.flag_at(export(value), path)
+    if found.kind is not Kind.AUDIENCE:
+        hint = f". To give it one: {command} 0%" if isinstance(found.source, bool) else ""
+        raise InputError(f"{name} has no audience, so nothing was written{hint}")
+    if not controls.is_on(found):
+        raise CommandError(f"{name} is off, so nothing was written. To turn it on: {command} on")
+
+
+def _statuses(nodes: Nodes, err: TextIO) -> dict[str, HostStatus]:
+    """Return the status of each host that responds. Raise CommandError unless most hosts are up."""
+    members = tags_of_healthy_fleet(nodes, "A ramp needs most of them")
+    statuses = query_before_rollout(nodes, members)
+    if silent := sorted(members.keys() - statuses.keys()):
+        say(err, f"These nodes did not respond, so the ramp does not wait for them: {' '.join(silent)}")
+    return statuses
+
+
+def _oversight(
+    nodes: Nodes, trial: RampTrial, statuses: Mapping[str, HostStatus], options: argparse.Namespace, err: TextIO
+) -> FleetOversight:
+    """Return the judge of the programs. Raise UsageError if nothing would notice a failure."""
+    judge = FleetJudge(
+        trial=trial,
+        every_s=options.every,
+        has_checks=bool(options.check),
+        ignored=options.ignore or (),
+        is_staged=False,
+    )
+    hosts = set(statuses)
+    oversight = FleetOversight(nodes, "", judge, hosts, partial(say, err))
+    if unreported := oversight.survey():
+        hosts.difference_update(unreported)
+        say(err, printable(f"Not judged: the programs of {' '.join(unreported)}, which may run an older release"))
+    if not options.check and all(status.report is None for status in statuses.values()):
+        try:
+            oversight.require_witnesses(Selection(tuple(statuses), share=1.0))
+        except UsageError:
+            raise UsageError(
+                "a failure would go unnoticed: no program receives this flag and sends receipts."
+                " Add a health check: --check ./errors.sh"
+            ) from None
+    return oversight

@@ -1,0 +1,50 @@
+"""The arguments that make `onevalue flag` a ramp. Every `flag` command loads this module, so it imports little."""
+
+import argparse
+from itertools import pairwise
+
+from onevalue.cli.rollouts.options import add_check_options
+from onevalue.cli.subcommand import UsageError
+from onevalue.common.errors import InputError
+from onevalue.flags.audiences.spellings import percent_of
+
+STEPS_MAX = 32
+
+_RAMP_OPTIONS = ("every", "check", "check_every", "ignore")
+_OTHER_CHANGES = ("add", "exclude", "remove", "description", "owner", "split", "user", "context")
+_WRITE_OPTIONS = ("for_s", "ack", "ack_timeout", "if_match", "if_none_match", "force")
+_OPTION_NAMES = {"for_s": "for", "context": "with"}
+
+
+def add_ramp_options(parser: argparse.ArgumentParser) -> None:
+    add_check_options(parser.add_argument_group("options for a ramp (experimental)"), "step", "10s")
+
+
+def parse_steps(text: str) -> tuple[float, ...]:
+    """Parse `1%,10%,100%`, or raise InputError. Each step needs its sign, since `0,5%` may mean half a percent."""
+    steps = []
+    for item in text.split(","):
+        percent = percent_of(item.strip())
+        if not percent:
+            raise InputError(f"{text!r} is not a percentage such as 0.5%, or steps above 0% such as 1%,10%,100%")
+        steps.append(percent)
+    if any(later <= earlier for earlier, later in pairwise(steps)):
+        raise InputError(f"the steps of a ramp must rise, unlike {text!r}")
+    if len(steps) > STEPS_MAX:
+        raise InputError(f"a ramp has at most {STEPS_MAX} steps")
+    return tuple(steps)
+
+
+def is_ramp(options: argparse.Namespace) -> bool:
+    return isinstance(options.to, tuple) or any(getattr(options, name) for name in _RAMP_OPTIONS)
+
+
+def steps_of(options: argparse.Namespace) -> tuple[float, ...]:
+    """Return a ramp's percentages. Raise UsageError if the other arguments do not fit a ramp."""
+    if not options.path or not options.to or options.to is True:
+        raise UsageError("a ramp needs a flag and percentages above 0%, such as .shop.nav 1%,10%,100%")
+    for name in (*_OTHER_CHANGES, *_WRITE_OPTIONS):
+        if getattr(options, name) not in (None, False, []):
+            option = _OPTION_NAMES.get(name, name).replace("_", "-")
+            raise UsageError(f"a ramp changes only the percentage, so it does not take --{option}")
+    return options.to if isinstance(options.to, tuple) else (options.to,)

@@ -1,0 +1,161 @@
+"""The requests of one ramp. Each write is conditional on the flag's position, so repeating it is safe."""
+
+import time
+from contextlib import suppress
+from dataclasses import replace
+from math import inf
+from typing import NamedTuple
+from urllib.parse import urlencode
+
+from onevalue.cli.rollouts.writes import OUTCOME_TIME_MAX_S, RETRY_PAUSE_S
+from onevalue.cli.subcommand import CommandError
+from onevalue.cli.writing import author
+from onevalue.client.failover import Request
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Response, document_of
+from onevalue.client.write_request import write_request
+from onevalue.common.errors import ClientError, ConditionFailedError, OutcomeOpenError, UnreachableError
+from onevalue.common.types import Generation
+from onevalue.document.paths import Path, path_text
+from onevalue.document.values import Value, canonical
+from onevalue.features.ramps.position import Position, position_from_json
+from onevalue.store.state import State
+
+_ANY_STATE = State(Generation(0), None)  # permits a failover after a write with an unknown outcome
+
+
+class _Step(NamedTuple):
+    percent: float
+    is_trial: bool
+
+
+class RampWrites:
+    """Its methods raise ConditionFailedError once another write, or an expiry, has ended the ramp.
+
+    Attributes:
+        known: the position that the ramp's last write has produced, or that it began with.
+        ending: the position that showed that the ramp has ended; None until then.
+        needs_rollback: whether the flag may differ from before the ramp, and the ramp has not finished.
+    """
+
+    def __init__(self, nodes: Nodes, flag: Path, ttl_s: float) -> None:
+        self._nodes = nodes
+        self._path = f"/v1/ramp?{urlencode({'flag': path_text(flag)})}"
+        self._ttl_s = ttl_s
+        self.known = self._read()
+        self.ending: Position | None = None
+        self.needs_rollback = False
+        self._trial = next(iter(self.known.trials), "")  # at first that of an earlier run, which this one replaces
+        self._uncertain: set[_Step] = set()  # writes that may have been made, or may still be
+        self._renewal_s = inf
+        self._message = ""
+
+    def begin(self, percent: float, message: str) -> None:
+        """Put a step on trial."""
+        self._message = message
+        self._write(_Step(percent, is_trial=True), message)
+
+    def keep(self, percent: float, message: str) -> None:
+        """Make a percentage permanent. That ends the trial."""
+        self._write(_Step(percent, is_trial=False), message)
+
+    def refresh(self) -> None:
+        """Check that the ramp still runs, and renew the trial if that is due.
+
+        The next call retries a failure. Once the trial must have expired, this raises CommandError instead.
+        """
+        try:
+            self._observe(self._read())
+            if time.monotonic() >= self._renewal_s:
+                with suppress(ConditionFailedError):  # the next call finds out why
+                    self._send(_Step(self.known.trials[self._trial], is_trial=True), self._message)
+        except (UnreachableError, OutcomeOpenError) as error:
+            if time.monotonic() >= self._renewal_s + self._ttl_s / 2:
+                raise CommandError(f"the step on trial could not be renewed: {error}") from None
+
+    def withdraw(self, message: str) -> None:
+        """Remove the ramp's own override, if another write has ended the ramp and left it."""
+        if self.ending is not None and self._trial in self.ending.trials:
+            request = self._request("DELETE", b"", message)
+            self._nodes.write(replace(request, path=f"{request.path}&trial={self._trial}"), _ANY_STATE)
+
+    def _read(self) -> Position:
+        return _position_in(self._nodes.read(self._path))
+
+    def _request(self, method: str, body: bytes, message: str, for_s: float | None = None) -> Request:
+        request = write_request(method, body, author=author(), message=message, for_s=for_s)
+        return replace(request, path=f"{self._path}&{request.path.partition('?')[2]}")
+
+    def _write(self, step: _Step, message: str) -> None:
+        until_s = time.monotonic() + OUTCOME_TIME_MAX_S
+        while True:
+            try:
+                self._send(step, message)
+            except (ConditionFailedError, UnreachableError, OutcomeOpenError) as error:
+                failure = error
+            else:
+                return
+            with suppress(UnreachableError):
+                if self._observe(self._read()) == step:
+                    return
+            if time.monotonic() >= until_s:
+                raise CommandError(str(failure))
+            time.sleep(RETRY_PAUSE_S)
+
+    def _send(self, step: _Step, message: str) -> None:
+        percent = int(step.percent) if step.percent == int(step.percent) else step.percent
+        fields: Value = {"percent": percent, "version": self.known.version, "trial": self._trial}
+        request = self._request("PUT", canonical(fields), message, self._ttl_s if step.is_trial else None)
+        before = set(self._uncertain), self.needs_rollback
+        self._uncertain.add(step)  # first, because a signal can interrupt the request
+        self.needs_rollback = True
+        try:
+            written = _position_in(self._nodes.write(request, _ANY_STATE))
+        except OutcomeOpenError:
+            raise
+        except ClientError as error:  # nothing was written
+            self._uncertain, self.needs_rollback = before
+            if error.status == 409:  # someone has turned the flag off, for example
+                raise ConditionFailedError(str(error), 412, {}) from None
+            raise
+        self._adopt(written, next(iter(written.trials), ""))
+
+    def _observe(self, now: Position) -> _Step | None:
+        """Compare a node's position with the ramp's. Return the write of unknown outcome that it shows, if any."""
+        if now.generation < self.known.generation:  # another node, which is behind
+            return None
+        surroundings = self.known.surroundings
+        step = self._adopt_uncertain(now)
+        has_trial = self._trial in now.trials if self._trial else not now.trials
+        if now.surroundings != surroundings or now.version != self.known.version or not has_trial:
+            self.ending = now
+            raise ConditionFailedError("another write has ended the ramp", 412, {})
+        return step
+
+    def _adopt_uncertain(self, now: Position) -> _Step | None:
+        for trial, percent in now.trials.items():
+            step = _Step(percent, is_trial=True)
+            if trial not in self.known.trials and step in self._uncertain:
+                self._adopt(now, trial)
+                return step
+        if now.percent is None or now.trials or not now.is_by_ramp or now.version == self.known.version:
+            return None
+        step = _Step(now.percent, is_trial=False)
+        if step not in self._uncertain:
+            return None
+        self._adopt(now, "")
+        return step
+
+    def _adopt(self, position: Position, trial: str) -> None:
+        self.known = position
+        self._trial = trial
+        self._uncertain = set()
+        self._renewal_s = time.monotonic() + self._ttl_s / 2 if trial else inf
+
+
+def _position_in(response: Response) -> Position:
+    if response.status == 404:
+        raise CommandError(
+            "this node runs a release before 0.6, which has no ramps. Upgrade it, or use another (--url)"
+        )
+    return position_from_json(document_of(response))

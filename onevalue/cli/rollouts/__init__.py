@@ -1,0 +1,1 @@
+"""`onevalue rollout`. The node's part is in features/rollouts/."""

@@ -1,0 +1,261 @@
+"""How the command watches the programs of a rollout: the requests and messages around its judge."""
+
+import time
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from typing import Final, Protocol
+
+from onevalue.cli.rollouts.fleet_judge import FleetJudge, Objection
+from onevalue.cli.rollouts.hosts import QUERIES_MAX, fetch_streams, query_evidence, query_news
+from onevalue.cli.rollouts.writes import RolloutWrites
+from onevalue.cli.subcommand import CommandError, UsageError, printable
+from onevalue.client.nodes import Nodes
+from onevalue.common.errors import ClientError, RefusedError, RemoteProtocolError
+from onevalue.features.rollouts import older_release
+from onevalue.features.rollouts.news import RESPONSE_AGE_MAX_S, NewsQuery, query_during_stage
+from onevalue.features.rollouts.older_release import Evidence, Question
+from onevalue.features.rollouts.selections import Selection
+from onevalue.features.rollouts.wording import ignore_option, stage_text
+from onevalue.programs.judge.exemptions import Exemption
+
+BASELINE_S: Final = 1.0  # time for the nodes to probe their programs before the first stage
+REFUSED_PAUSE_S: Final = 15.0  # before the command tries again to add canaries
+
+_ADD_CHECK: Final = "Add a health check: --check ./healthy.sh"
+_UNNOTICED: Final = (
+    "a failure would go unnoticed: no program in the first stage receives the change and sends receipts, or reports"
+    f" its result (as `onevalue watch --exec` does). {_ADD_CHECK}"
+)
+
+
+class Oversight(Protocol):
+    def sizes(self) -> Collection[int]:
+        """Return the `sizes` of `stages_of`."""
+
+    def require_witnesses(self, first: Selection) -> None:
+        """Raise UsageError unless programs can prove the first stage."""
+
+    def start(self) -> None:
+        """Take the last look before the first stage."""
+
+    def begin(self, stage: Selection, message: str) -> None:
+        """Begin a stage, and write it if it is a rollout's."""
+
+    def watch(self) -> Objection | None:
+        """Look at the programs while a stage runs, and return any harm."""
+
+    def conclude(self, left: Collection[str], *, needs_witness: bool) -> tuple[Objection | None, Objection | None]:
+        """Look at the programs when a stage is due. Return any harm, and why the stage has not passed."""
+
+    def canary_words(self) -> Sequence[str]:
+        """Return the words of ONEVALUE_CANARIES."""
+
+
+class FleetOversight:
+    """Judges the programs of the whole fleet, and writes nothing. `rollout_id` is "" for a ramp."""
+
+    def __init__(
+        self, nodes: Nodes, rollout_id: str, judge: FleetJudge, hosts: Collection[str], say: Callable[[str], None]
+    ) -> None:
+        self._nodes = nodes
+        self._rollout_id = rollout_id
+        self._judge = judge
+        self._hosts = hosts
+        self._say = say
+        self._finished: set[str] = set()
+
+    def survey(self) -> list[str]:
+        """Fetch all streams, and return the hosts that have not sent theirs.
+
+        Raises:
+            CommandError: this change has already taken an application down.
+        """
+        began_s = time.monotonic()
+        for _ in range(QUERIES_MAX):
+            self._poll(NewsQuery(self._rollout_id))
+            unreported = self._judge.streams.unreported(self._hosts, began_s)
+            if not unreported:
+                break
+        for application in self._judge.still_harmed():
+            raise CommandError(
+                f"{application.name} stopped in the last rollout of this value, and is still down. Nothing was written."
+                f" Start it, or roll out another value. If it is a job, add {ignore_option(application.name)}"
+            )
+        return unreported
+
+    def _poll(self, query: NewsQuery) -> None:
+        streams = self._judge.streams
+        queried_s = time.monotonic()
+        streams.receive_news(query, query_news(self._nodes, query), queried_s)
+        fetch_streams(self._nodes, streams)
+        self._judge.review(time.monotonic())
+
+    def _try_poll(self, query: NewsQuery) -> bool:
+        """Return whether the node responded. If not, the stage lacks proof until it does."""
+        try:
+            self._poll(query)
+        except (ClientError, RemoteProtocolError):
+            return False
+        return True
+
+    def sizes(self) -> Collection[int]:
+        return self._judge.sizes()
+
+    def require_witnesses(self, first: Selection) -> None:
+        if not self._judge.would_be_tried(first):
+            raise UsageError(_UNNOTICED)
+
+    def start(self) -> None:
+        judge = self._judge
+        names = {application.name for application in judge.verdicts}
+        for name in sorted(set(judge.ignored) - names):
+            self._say(f"onevalue: warning: --ignore: no program named {printable(name)} receives the change")
+        if judge.verdicts:
+            time.sleep(BASELINE_S)
+            self.survey()
+        for sentence in judge.blind_spots():
+            self._say(sentence)
+
+    def begin(self, stage: Selection, message: str) -> None:  # noqa: ARG002  # the caller writes
+        self._judge.begin(stage, time.monotonic())
+
+    def watch(self) -> Objection | None:
+        if not self._try_poll(query_during_stage(self._rollout_id, len(self._hosts))):
+            return None
+        return self._act()
+
+    def _act(self) -> Objection | None:
+        if harm := self._judge.harm():
+            return harm
+        for application, verdict in self._judge.verdicts.items():
+            if verdict.exemption is Exemption.FINISHED and application.name not in self._finished:
+                self._finished.add(application.name)
+                self._say(f"Not judged: {application.name}, {verdict.exemption}")
+        return None
+
+    def conclude(self, left: Collection[str], *, needs_witness: bool) -> tuple[Objection | None, Objection | None]:
+        self._judge.left = left
+        if not self._try_poll(NewsQuery(self._rollout_id)):
+            return None, Objection("the node does not report on the programs")
+        harm = self._act()
+        return harm, self._judge.missing_proof(self._hosts, time.monotonic(), needs_witness=needs_witness)
+
+    def canary_words(self) -> Sequence[str]:
+        return self._judge.canary_words()
+
+
+class ReplicaOversight(FleetOversight):
+    """Also chooses the canaries, and writes the stages."""
+
+    def __init__(
+        self, nodes: Nodes, writes: RolloutWrites, judge: FleetJudge, hosts: Collection[str], say: Callable[[str], None]
+    ) -> None:
+        super().__init__(nodes, writes.rollout_id, judge, hosts, say)
+        self._writes = writes
+        self._next_addition_s = 0.0
+
+    def begin(self, stage: Selection, message: str) -> None:
+        judge = self._judge
+        judge.begin(stage, time.monotonic())
+        self._writes.begin(stage.on, message, judge.canaries)
+        self._add_canaries()
+        self._describe_stage()
+
+    def _describe_stage(self) -> None:
+        if text := stage_text(self._judge.terms.number, self._judge.verdicts):
+            self._say(text)
+
+    def _add_canaries(self) -> bool:
+        judge = self._judge
+        more = judge.more_canaries()
+        now = time.monotonic()
+        if not more or now < self._next_addition_s:
+            return False
+        try:
+            self._writes.begin(judge.stage.on, "rollout: more canaries", judge.canaries.union(more))
+        except RefusedError:  # the token's pace, or no room. The stage goes on with the canaries that it has
+            self._next_addition_s = now + REFUSED_PAUSE_S
+            return False
+        judge.add(more, now)
+        return True
+
+    def _act(self) -> Objection | None:
+        harm = super()._act()
+        if harm is None and self._add_canaries():
+            self._describe_stage()
+        return harm
+
+
+class MemberOversight:
+    """Stages whole members, and leaves the search for harm to the nodes, as a cluster with release 0.5 needs.
+
+    Args:
+        why: the reason for that, as a clause.
+    """
+
+    def __init__(
+        self,
+        nodes: Nodes,
+        writes: RolloutWrites,
+        every_s: float,
+        hosts: Collection[str],
+        say: Callable[[str], None],
+        why: str,
+    ) -> None:
+        self._nodes = nodes
+        self._writes = writes
+        self._every_s = every_s
+        self._hosts = hosts
+        self._say = say
+        self._why = why
+        self._stages: list[Selection] = []
+        self._responses: dict[str, tuple[float, Evidence]] = {}
+
+    def sizes(self) -> Collection[int]:
+        return ()
+
+    def require_witnesses(self, first: Selection) -> None:
+        responses: dict[str, Evidence] = {}
+        for _ in range(QUERIES_MAX):
+            responses |= query_evidence(self._nodes, Question("", 0))
+            if not responses or responses.keys() >= set(self._hosts):
+                break
+        if all(set(first.on).isdisjoint(evidence.hosts) for evidence in responses.values()):
+            raise UsageError(_UNNOTICED)
+        for host in self._hosts:
+            if host not in responses:
+                raise UsageError(
+                    f"a failure could go unnoticed: {printable(host)} does not report on its programs. {_ADD_CHECK}"
+                )
+
+    def start(self) -> None:
+        if any(evidence.hosts for evidence in query_evidence(self._nodes, Question("", 0)).values()):
+            self._say(f"Stages select whole nodes, and each judges only its own programs: {self._why}")
+            time.sleep(BASELINE_S)
+
+    def begin(self, stage: Selection, message: str) -> None:
+        self._stages.append(stage)
+        self._writes.begin(stage.on, message)
+
+    def watch(self) -> Objection | None:
+        return None
+
+    def conclude(self, left: Collection[str], *, needs_witness: bool) -> tuple[Objection | None, Objection | None]:
+        with suppress(ClientError):
+            for name, evidence in query_evidence(self._nodes, Question(self._writes.rollout_id, self._every_s)).items():
+                self._responses[name] = time.monotonic(), evidence
+        current = {}
+        for name, (received_s, evidence) in self._responses.items():
+            if evidence.harm:
+                return Objection(evidence.harm), None
+            if time.monotonic() - received_s <= RESPONSE_AGE_MAX_S and evidence.stage_size >= len(self._stages[-1].on):
+                current[name] = evidence
+        if not needs_witness:  # counts cannot tell a deployment from a crash, so the checks and reports decide
+            return None, None
+        if unreported := set(self._hosts).difference(current, left):
+            return None, Objection(f"{min(unreported)} has not reported on its programs")
+        missing = older_release.missing_proof(current.values(), may_be_empty=len(self._stages) > 1)
+        return None, Objection(missing) if missing else None
+
+    def canary_words(self) -> Sequence[str]:
+        return ()

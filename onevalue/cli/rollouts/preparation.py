@@ -1,0 +1,236 @@
+"""Prepare a rollout from the command line: check the cluster and compute the stages, without writing anything."""
+
+import argparse
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from difflib import get_close_matches
+from functools import partial
+from typing import TextIO
+
+from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, fleet_of
+from onevalue.cli.rollouts.checks import Checks
+from onevalue.cli.rollouts.fleet_judge import FleetJudge
+from onevalue.cli.rollouts.hosts import members_of, query_before_rollout
+from onevalue.cli.rollouts.options import add_check_options
+from onevalue.cli.rollouts.oversight import MemberOversight, Oversight, ReplicaOversight
+from onevalue.cli.rollouts.runner import RunningRollout, say
+from onevalue.cli.rollouts.writes import RolloutWrites
+from onevalue.cli.subcommand import CommandError, UsageError, printable
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, Reading, document_of
+from onevalue.common.errors import (
+    ClientError,
+    OneValueError,
+)
+from onevalue.common.limits import STAGE_TIME_MIN_S
+from onevalue.common.members import OLDEST_SUPPORTED_RELEASE, VERSION_TAG, is_at_least, is_too_old, release_text
+from onevalue.common.problems import NAMED_MAX
+from onevalue.document.diffs import changed_paths
+from onevalue.document.paths import path_text
+from onevalue.document.values import SMALL_SIZE_MAX, WHOLE_SIZE_MAX, Value, canonical
+from onevalue.features.rollouts.plan import (
+    RESPONSE_TIME_MAX_S,
+)
+from onevalue.features.rollouts.selections import (
+    EmptyStageError,
+    check_stages,
+    stages_of,
+    unmatched_stages,
+    with_small_start,
+)
+from onevalue.programs.trials import Trial
+from onevalue.store.crdt.rebasing import overlaps
+from onevalue.store.stage import CANARIES_MAX, Stage, staged
+from onevalue.store.state import State
+
+STAGES_DEFAULT = "10%,50%,100%"
+EVERY_DEFAULT_S = 60.0
+
+REPLICAS_RELEASE = (0, 6)  # the first whose members know canaries
+CANARY_SIZE = 40  # bytes of room that a canary needs. Its id takes half, and the rest is left for other writes
+
+
+def add_stage_options(parser: "argparse._ActionsContainer", stages_default: str) -> None:
+    """Add the options that `prepare` reads."""
+    parser.add_argument(
+        "--stages",
+        action="append",
+        metavar="STAGE,...",
+        help="KEY=VALUE for nodes with this tag, 10%% for a tenth of the nodes and replicas, or node names;"
+        f" repeatable (default: {stages_default.replace('%', '%%')})",
+    )
+    add_check_options(parser, "stage")
+
+
+def require_no_rollout(state: State) -> None:
+    """Raise CommandError if a rollout is in progress. It may be another team's, so the advice is to wait."""
+    stage = state.stage
+    if stage is None:
+        return
+    author = stage.start.author if stage.id else state.author
+    keys = ", ".join(path_text(difference.path) for difference in state.pending[:NAMED_MAX])
+    if len(state.pending) > NAMED_MAX:
+        keys += f" and {len(state.pending) - NAMED_MAX} more keys"
+    raise CommandError(
+        printable(f"a rollout is in progress: {author or 'someone'} has given {keys} to {stage.extent} so far")
+        + ". Only one runs at a time, so wait for it to end; `onevalue status` shows it"
+    )
+
+
+def _warn_of_unmatched(stages: Sequence[str], hosts: Mapping[str, Mapping[str, str]], err: TextIO) -> None:
+    known = {*hosts, *(f"{key}={tag}" for tags in hosts.values() for key, tag in tags.items())}
+    for stage in unmatched_stages(stages, hosts):
+        hint = "".join(f". Did you mean {close!r}?" for close in get_close_matches(stage, known, n=1))
+        err.write(f"onevalue: warning: stage {stage!r} matches no available node and will be skipped{hint}\n")
+
+
+def _require_healthy_fleet(nodes: Nodes, present: Sequence[Document], risk: str) -> None:
+    """Raise CommandError unless most hosts are up, and all of those support rollouts."""
+    up = [member for member in present if member["status"] != "failed"]
+    expected = fleet_of(nodes, QUICK_SETTLE_TIME_S).expected
+    if present and 2 * len(up) <= expected:
+        raise CommandError(
+            f"{expected - len(up)} of {expected} nodes are down or unreachable. {risk}."
+            " Retry when they are back; `onevalue status` says how to remove a node permanently"
+        )
+    for member in up:
+        if is_too_old(member["tags"]):
+            name = printable(member["name"])
+            oldest = release_text(OLDEST_SUPPORTED_RELEASE)
+            raise CommandError(f"{name} runs a release before {oldest}. Upgrade it before a rollout")
+
+
+def tags_of_healthy_fleet(nodes: Nodes, risk: str) -> dict[str, Mapping[str, str]]:
+    """Return the tags of each host. `risk` is the sentence that says why a majority is needed."""
+    present = [member for member in members_of(nodes) if "http" in member["tags"] and member["status"] != "left"]
+    _require_healthy_fleet(nodes, present, risk)
+    return {member["name"]: member["tags"] for member in present}
+
+
+def _voters(nodes: Nodes) -> list[str]:
+    strict = document_of(nodes.read("/v1/status")).get("strict") or {}
+    return [voter.get("name") for voter in strict.get("voters", ())]
+
+
+def prepare(
+    nodes: Nodes,
+    before: Reading,
+    new: dict[str, Value],
+    options: argparse.Namespace,
+    err: TextIO,
+    warnings: TextIO | None = None,
+) -> RunningRollout:
+    """Return a rollout that is ready to run. Warnings about the stages go to `warnings`, or else to `err`.
+
+    Raises:
+        UsageError: the first stage has no host, or nothing would detect a failure of the new value.
+        CommandError: the value is unsuitable, or at least half of the hosts are down, so this may be the minority
+            side of a partition.
+    """
+    options.every = options.every or EVERY_DEFAULT_S
+    checks_of(options)  # refuse them before any query
+    members = tags_of_healthy_fleet(nodes, "A rollout could overwrite changes made there")
+    responses = query_before_rollout(nodes, members)
+    voters = _voters(nodes)  # they get the change last
+    hosts = {name: members.get(name, {}) for name in responses if name not in voters}
+    if silent := sorted(members.keys() - responses.keys()):
+        err.write(f"These nodes did not respond, so they get the value last: {' '.join(silent)}\n")
+
+    wanted = [stage.strip() for stage in ",".join(options.stages or [STAGES_DEFAULT]).split(",")]
+    select = partial(stages_of, [*wanted, "100%"], hosts, canonical(new))  # always end with a stage for all hosts
+    try:
+        check_stages(wanted, {**members, **hosts})
+        _warn_of_unmatched(wanted[1:], hosts, warnings or err)  # an unmatched first stage is an error
+        first_hosts = select()[0].on
+        room_size = _room_beside(staged(before.value, Stage(tuple(hosts), new)))
+    except EmptyStageError as error:
+        last = ". Voters always get the change last, so a rollout needs at least one other node" if voters else ""
+        raise UsageError(f"--stages: {error}{last}") from None
+    except OneValueError as error:
+        raise CommandError(f"{error}. Nothing was written") from None
+
+    writes = RolloutWrites(nodes, before, new, force=options.force)
+    is_paced = _is_paced(nodes, writes, first_hosts)
+    if is_paced:
+        _keep_pace(options, err)
+    judge = FleetJudge(
+        trial=Trial(before.value, new),
+        every_s=options.every,
+        has_checks=bool(options.check),
+        ignored=options.ignore or (),
+        voters=voters,
+        is_paced=is_paced,
+        canaries_max=min(CANARIES_MAX, room_size // CANARY_SIZE),
+    )
+    oversight = _oversight(nodes, writes, judge, {**members, **hosts}, hosts, err)
+    stages = select(oversight.sizes())
+    if is_paced:
+        stages = with_small_start(stages, oversight.sizes())
+    reporting = frozenset(name for name, response in responses.items() if response.report is not None)
+    if not options.check and reporting.isdisjoint(first_hosts):
+        oversight.require_witnesses(stages[0])
+    return RunningRollout(
+        nodes=nodes,
+        hosts=hosts,
+        stages=stages,
+        reporting=reporting,
+        writes=writes,
+        oversight=oversight,
+        checks=checks_of(options),  # the token's pace may have raised --every
+        options=options,
+        err=err,
+    )
+
+
+def checks_of(options: argparse.Namespace) -> Checks:
+    """Return the checks of `--check`. Raise UsageError if one cannot be run."""
+    if options.check_every is not None and not options.check:
+        raise UsageError("--check-every requires --check")
+    checks = Checks(options.check, max(options.every, RESPONSE_TIME_MAX_S), keeps_stdout=options.json)
+    checks.require_commands()
+    return checks
+
+
+def _oversight(
+    nodes: Nodes,
+    writes: RolloutWrites,
+    judge: FleetJudge,
+    members: Mapping[str, Mapping[str, str]],
+    hosts: Collection[str],
+    err: TextIO,
+) -> Oversight:
+    older = [name for name, tags in members.items() if not is_at_least(tags.get(VERSION_TAG, ""), REPLICAS_RELEASE)]
+    replicas = ReplicaOversight(nodes, writes, judge, hosts, partial(say, err))
+    if older:
+        why = f"{printable(older[0])} runs an older release"
+    elif unreported := replicas.survey():
+        why = f"{printable(unreported[0])} does not send its streams"
+    else:
+        return replicas
+    return MemberOversight(nodes, writes, judge.every_s, hosts, partial(say, err), why)
+
+
+def _is_paced(nodes: Nodes, writes: RolloutWrites, first_hosts: Sequence[str]) -> bool:
+    """Return whether the token may change these keys only in stages."""
+    response = None
+    with suppress(ClientError):  # the first write fails in the same way
+        response = writes.first_write(first_hosts).dry_run(nodes)
+    scopes = [tuple(names) for names in (response or {}).get("scope", {}).get("rollout", ())]
+    return overlaps(scopes, changed_paths(writes.base, writes.new))
+
+
+def _keep_pace(options: argparse.Namespace, err: TextIO) -> None:
+    """Raise UsageError if the stages are too short for the token. The node would refuse only the second write."""
+    if options.every >= STAGE_TIME_MIN_S:
+        return
+    checks_s = len(options.check) * max(options.every, RESPONSE_TIME_MAX_S)
+    if options.every + checks_s < STAGE_TIME_MIN_S:
+        raise UsageError("--every: this token needs at least 1m for each stage. Nothing was written")
+    err.write("onevalue: this token needs at least 1m for each stage, so --every is raised to that\n")
+    options.every = STAGE_TIME_MIN_S
+
+
+def _room_beside(whole: Value) -> int:
+    """Return the bytes that are left for canaries. They must not be what needs the room that release 0.5 lacks."""
+    size = len(canonical(whole))
+    return (SMALL_SIZE_MAX if size <= SMALL_SIZE_MAX else WHOLE_SIZE_MAX) - size

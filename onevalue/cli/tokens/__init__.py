@@ -1,0 +1,1 @@
+"""`onevalue token`: create, list and revoke scoped tokens."""

@@ -1,1 +1,0 @@
-"""Tests of `onevalue diff` and `onevalue apply`."""
