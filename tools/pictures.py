@@ -24,7 +24,7 @@ from urllib.request import Request, urlopen
 from PIL import Image
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
-from onevalue.cli.sources import value_from
+from onevalue.cli.inputs.sources import value_from
 from onevalue.document.paths import patch_at, path_of
 from tests.support.browser import Browser
 from tools.example_flags import FLAG_PATCHES, flags_of_three_teams

@@ -13,8 +13,8 @@ from difflib import get_close_matches
 from importlib import import_module
 from typing import NoReturn
 
+from onevalue.cli.output.terminal import write_json
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, printable
-from onevalue.cli.terminal import write_json
 from onevalue.common.errors import (
     ClientError,
     ConditionFailedError,
@@ -31,33 +31,33 @@ from onevalue.common.option_text import unabbreviated
 RUN = "run"  # The subcommand that starts a node. It shares the options of `twistd onevalue`, so Twisted parses them.
 
 SUBCOMMANDS: dict[str, tuple[str, str, str]] = {
-    "get": ("onevalue.cli.get", "GET", "print the document, or one key"),
-    "set": ("onevalue.cli.set", "SET", "write the document, or some keys"),
+    "get": ("onevalue.cli.document.get", "GET", "print the document, or one key"),
+    "set": ("onevalue.cli.document.set", "SET", "write the document, or some keys"),
     "flag": ("onevalue.cli.flags.command", "FLAG", "list, evaluate or change feature flags"),
-    "edit": ("onevalue.cli.edit", "EDIT", "change the document in your editor"),
-    "undo": ("onevalue.cli.undo", "UNDO", "revert a write"),
-    "status": ("onevalue.cli.status", "STATUS", "show the cluster's health, and which nodes are in sync"),
-    "history": ("onevalue.cli.history", "HISTORY", "show who changed what, when and why"),
+    "edit": ("onevalue.cli.document.edit", "EDIT", "change the document in your editor"),
+    "undo": ("onevalue.cli.history.undo", "UNDO", "revert a write"),
+    "status": ("onevalue.cli.status.command", "STATUS", "show the cluster's health, and which nodes are in sync"),
+    "history": ("onevalue.cli.history.command", "HISTORY", "show who changed what, when and why"),
     "audit": ("onevalue.cli.audit.command", "AUDIT", "list the changes of each key on all nodes"),
     "rollout": ("onevalue.cli.rollouts.command", "ROLLOUT", "roll out a change to some nodes first"),
     "diff": ("onevalue.cli.apply.diff", "DIFF", "compare the cluster with a file or another cluster"),
     "apply": ("onevalue.cli.apply.command", "APPLY", "write a file's changes, and keep changes made by hand"),
-    "check": ("onevalue.cli.check", "CHECK", "validate the document in a file"),
-    "dismiss": ("onevalue.cli.dismiss", "DISMISS", "clear a conflict, or an alarm about a program"),
-    "watch": ("onevalue.cli.watch", "WATCH", "print each change, or run a program for each"),
-    "once": ("onevalue.cli.once", "ONCE", "run a command on exactly one host"),
+    "check": ("onevalue.cli.document.check", "CHECK", "validate the document in a file"),
+    "dismiss": ("onevalue.cli.status.dismiss", "DISMISS", "clear a conflict, or an alarm about a program"),
+    "watch": ("onevalue.cli.watch.command", "WATCH", "print each change, or run a program for each"),
+    "once": ("onevalue.cli.once.command", "ONCE", "run a command on exactly one host"),
     RUN: ("onevalue.run", "run", "start a node on this host"),
-    "init": ("onevalue.cli.init", "INIT", "secure a cluster with a key and tokens"),
+    "init": ("onevalue.cli.cluster.init", "INIT", "secure a cluster with a key and tokens"),
     "token": ("onevalue.cli.tokens.command", "TOKEN", "create, list or revoke tokens for people and teams"),
-    "keys": ("onevalue.cli.cluster", "KEYS", "list or change the encryption keys"),
+    "keys": ("onevalue.cli.cluster.commands", "KEYS", "list or change the encryption keys"),
     "backup": ("onevalue.cli.backup.command", "BACKUP", "save the document, tokens and audit trail in a file"),
     "restore": ("onevalue.cli.backup.command", "RESTORE", "fill a cluster from such a file"),
-    "members": ("onevalue.cli.cluster", "MEMBERS", "list the nodes of the cluster"),
-    "force-leave": ("onevalue.cli.cluster", "FORCE_LEAVE", "remove a failed node permanently"),
+    "members": ("onevalue.cli.cluster.commands", "MEMBERS", "list the nodes of the cluster"),
+    "force-leave": ("onevalue.cli.cluster.commands", "FORCE_LEAVE", "remove a failed node permanently"),
     "version": ("onevalue.cli.version", "VERSION", "print the installed version"),
     "completion": ("onevalue.cli.completion", "COMPLETION", "print a shell completion script"),
-    "query": ("onevalue.cli.cluster", "QUERY", "send a query to all members"),
-    "event": ("onevalue.cli.cluster", "EVENT", "send an event to all members"),
+    "query": ("onevalue.cli.cluster.commands", "QUERY", "send a query to all members"),
+    "event": ("onevalue.cli.cluster.commands", "EVENT", "send an event to all members"),
     "simulate": ("onevalue.simulation.command", "SIMULATE", "simulate a cluster of a given size"),
 }
 """Module, attribute and summary of each subcommand. Only the chosen module is imported."""

@@ -4,8 +4,8 @@ import argparse
 from typing import TextIO
 
 from onevalue import __version__
+from onevalue.cli.output.terminal import write_json
 from onevalue.cli.subcommand import Exit, Subcommand
-from onevalue.cli.terminal import write_json
 
 
 def add_version_options(parser: argparse.ArgumentParser) -> None:

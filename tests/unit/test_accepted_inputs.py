@@ -10,7 +10,7 @@ import shlex
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from onevalue.cli.shell_syntax import split_command
+from onevalue.cli.processes.shell_syntax import split_command
 from onevalue.client.nodes import url_of
 from onevalue.common.types import Generation
 from onevalue.document.paths import patched

@@ -6,7 +6,8 @@ from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli import cluster, main
+from onevalue.cli import main
+from onevalue.cli.cluster import commands as cluster
 from onevalue.cli.subcommand import Subcommand
 from onevalue.client.nodes import Nodes
 from onevalue.node.config import OPTIONS

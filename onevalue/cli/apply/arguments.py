@@ -4,9 +4,9 @@ import argparse
 from collections.abc import Callable
 from typing import TextIO
 
-from onevalue.cli.sources import value_from
+from onevalue.cli.inputs.sources import value_from
+from onevalue.cli.inputs.value_arguments import FILE_MARK, unwrapped
 from onevalue.cli.subcommand import CommandError, UsageError, key_path, printable
-from onevalue.cli.value_arguments import FILE_MARK, unwrapped
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import Value

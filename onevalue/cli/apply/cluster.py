@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from onevalue.cli.apply.plan import Step
-from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, fleet_of
-from onevalue.cli.history_pages import History
+from onevalue.cli.history.pages import History
 from onevalue.cli.rollouts.hosts import QUERIES_MAX, members_of, query_hosts
+from onevalue.cli.status.fleet import QUICK_SETTLE_TIME_S, fleet_of
 from onevalue.cli.subcommand import CommandError, printable
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of, reading

@@ -13,20 +13,20 @@ from onevalue.cli.apply.cluster import Live, last_writes, read_live, require_con
 from onevalue.cli.apply.plan import Action, Policy, Step, merge_patch_of, plan, result_of
 from onevalue.cli.apply.report import Report
 from onevalue.cli.apply.stale_base import Mark, stale_keys
-from onevalue.cli.conflicts import check_overwritten
-from onevalue.cli.flag_effects import print_effects, warn_about_references
-from onevalue.cli.flag_warnings import warn_about_flags, warn_about_plan
-from onevalue.cli.fleet import NAMED_MAX, OTHER_HOSTS, PIPED_NOUN, QUICK_SETTLE_TIME_S, SETTLE_TIME_S, fleet_of
+from onevalue.cli.inputs.prompts import ask
+from onevalue.cli.inputs.value_arguments import key_name
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.prompts import ask
+from onevalue.cli.output.terminal import write_json
+from onevalue.cli.processes.shell_syntax import split_command
 from onevalue.cli.rollouts.preparation import add_stage_options, prepare, require_no_rollout
 from onevalue.cli.rollouts.runner import BACK
-from onevalue.cli.shell_syntax import split_command
+from onevalue.cli.status.fleet import NAMED_MAX, OTHER_HOSTS, PIPED_NOUN, QUICK_SETTLE_TIME_S, SETTLE_TIME_S, fleet_of
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, key_path, printable
-from onevalue.cli.terminal import write_json
-from onevalue.cli.value_arguments import key_name
-from onevalue.cli.write_warnings import DROPPED_MIN, Warnings, add_yes_option, warn_of_removals, warn_of_types
-from onevalue.cli.writing import ATTEMPTS_MAX, Write, add_message_option
+from onevalue.cli.writes.conflicts import check_overwritten
+from onevalue.cli.writes.flag_effects import print_effects, warn_about_references
+from onevalue.cli.writes.flag_warnings import warn_about_flags, warn_about_plan
+from onevalue.cli.writes.write_warnings import DROPPED_MIN, Warnings, add_yes_option, warn_of_removals, warn_of_types
+from onevalue.cli.writes.writing import ATTEMPTS_MAX, Write, add_message_option
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, reading_of
 from onevalue.common.errors import (

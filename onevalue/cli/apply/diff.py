@@ -8,8 +8,8 @@ from onevalue.cli.apply.cluster import last_writes, read_live, require_contact
 from onevalue.cli.apply.plan import Policy, plan
 from onevalue.cli.apply.report import Report
 from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.output.terminal import write_json
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, path_in, printable
-from onevalue.cli.terminal import write_json
 from onevalue.client.nodes import Nodes
 from onevalue.document.paths import ABSENT, path_text
 from onevalue.store.crdt.registers import value_at

@@ -12,8 +12,8 @@ from typing import TextIO
 from urllib.parse import urlencode
 
 from onevalue.cli.audit.cursor_file import CursorFile, split_id
-from onevalue.cli.backup_file import read_backup, reporting_malformed
-from onevalue.cli.history import history_command
+from onevalue.cli.backup.file import read_backup, reporting_malformed
+from onevalue.cli.history.command import history_command
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.subcommand import (
     CommandError,

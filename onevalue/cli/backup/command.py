@@ -10,16 +10,16 @@ from pathlib import Path
 from typing import TextIO
 from urllib.parse import urlencode
 
+from onevalue.cli.backup.file import backup_lines, earlier_export, read_backup, write_backup
 from onevalue.cli.backup.succession import why_not_successor
-from onevalue.cli.backup_file import backup_lines, earlier_export, read_backup, write_backup
-from onevalue.cli.changes import change_lines, diff
-from onevalue.cli.flag_effects import review_effects
-from onevalue.cli.history_pages import RESTORED
+from onevalue.cli.history.pages import RESTORED
+from onevalue.cli.inputs.prompts import confirm
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.prompts import confirm
+from onevalue.cli.output.changes import change_lines, diff
+from onevalue.cli.output.terminal import write_json
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, path_in, printable, utc
-from onevalue.cli.terminal import write_json
-from onevalue.cli.writing import add_message_option, author
+from onevalue.cli.writes.flag_effects import review_effects
+from onevalue.cli.writes.writing import add_message_option, author
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, Response, document_of, reading_of
 from onevalue.document.diffs import differences

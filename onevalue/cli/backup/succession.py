@@ -6,7 +6,7 @@ replace the last good one with that.
 
 from urllib.parse import urlencode
 
-from onevalue.cli.history_pages import History
+from onevalue.cli.history.pages import History
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import RemoteProtocolError

@@ -10,14 +10,14 @@ from dataclasses import replace
 from functools import partial
 from typing import TextIO
 
-from onevalue.cli.assignments import patch_of, sets_list_element
-from onevalue.cli.flag_effects import read_expiries
-from onevalue.cli.prompts import confirm
-from onevalue.cli.set import with_options
+from onevalue.cli.document.set import with_options
+from onevalue.cli.inputs.assignments import patch_of, sets_list_element
+from onevalue.cli.inputs.prompts import confirm
+from onevalue.cli.inputs.value_arguments import key_name
 from onevalue.cli.subcommand import CommandError, json_text, printable, utc
-from onevalue.cli.value_arguments import key_name
-from onevalue.cli.write_warnings import confirm_write, key_warnings
-from onevalue.cli.writing import ATTEMPTS_MAX, Write, confirm_rollout_end, send_and_report
+from onevalue.cli.writes.flag_effects import read_expiries
+from onevalue.cli.writes.write_warnings import confirm_write, key_warnings
+from onevalue.cli.writes.writing import ATTEMPTS_MAX, Write, confirm_rollout_end, send_and_report
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of
 from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError

@@ -6,15 +6,15 @@ from collections.abc import Callable
 from itertools import combinations
 from typing import Any, TextIO
 
+from onevalue.cli.document.get import key_in
+from onevalue.cli.document.set import add_write_options
 from onevalue.cli.flags.change import change, overrides_of
 from onevalue.cli.flags.listing import print_flags
-from onevalue.cli.get import key_in
 from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.output.terminal import write_json
 from onevalue.cli.ramps.options import add_ramp_options, is_ramp, parse_steps
-from onevalue.cli.set import add_write_options
 from onevalue.cli.subcommand import Exit, Subcommand, UsageError, add_path, json_text, printable
-from onevalue.cli.terminal import write_json
-from onevalue.cli.ttl import override_lines
+from onevalue.cli.writes.ttl import override_lines
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import InputError
 from onevalue.document.paths import Path, find

@@ -5,8 +5,8 @@ from contextlib import suppress
 from math import inf
 from typing import NamedTuple, TextIO
 
+from onevalue.cli.output.terminal import ago, write_json
 from onevalue.cli.subcommand import cell, printable, table, utc
-from onevalue.cli.terminal import ago, write_json
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError

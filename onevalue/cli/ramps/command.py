@@ -6,7 +6,10 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TextIO
 
+from onevalue.cli.inputs.value_arguments import key_name
 from onevalue.cli.nodes import nodes_of
+from onevalue.cli.output.terminal import write_json
+from onevalue.cli.processes.shell_syntax import split_command
 from onevalue.cli.ramps.options import steps_of
 from onevalue.cli.ramps.plan import HostCheck, is_failing
 from onevalue.cli.ramps.runner import RunningRamp
@@ -16,10 +19,7 @@ from onevalue.cli.rollouts.hosts import query_before_rollout
 from onevalue.cli.rollouts.oversight import FleetOversight
 from onevalue.cli.rollouts.preparation import EVERY_DEFAULT_S, checks_of, tags_of_healthy_fleet
 from onevalue.cli.rollouts.runner import say
-from onevalue.cli.shell_syntax import split_command
 from onevalue.cli.subcommand import CommandError, Exit, UsageError, printable
-from onevalue.cli.terminal import write_json
-from onevalue.cli.value_arguments import key_name
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import InputError
 from onevalue.document.paths import ABSENT, Path, find, similar_path, with_key

@@ -7,13 +7,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
-from onevalue.cli.fleet import OTHER_HOSTS, shortfall
+from onevalue.cli.inputs.value_arguments import key_name
 from onevalue.cli.ramps.plan import HostCheck, plan
 from onevalue.cli.ramps.writes import RampWrites
 from onevalue.cli.rollouts.hosts import query_hosts
 from onevalue.cli.rollouts.runner import Runner
+from onevalue.cli.status.fleet import OTHER_HOSTS, shortfall
 from onevalue.cli.subcommand import CommandError, Exit, printable
-from onevalue.cli.value_arguments import key_name
 from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError
 from onevalue.document.paths import Path
 from onevalue.features.ramps.position import Position

@@ -5,21 +5,21 @@ import time
 from contextlib import suppress
 from typing import TextIO
 
-from onevalue.cli.assignments import assignments_in, new_values, patch_of
-from onevalue.cli.flag_effects import review_effects
-from onevalue.cli.flag_warnings import missed_flags, warn_about_flags
-from onevalue.cli.fleet import OTHER_HOSTS, PIPED_NOUN, shortfall
+from onevalue.cli.inputs.assignments import assignments_in, new_values, patch_of
+from onevalue.cli.inputs.sources import STANDARD_INPUT
+from onevalue.cli.inputs.value_arguments import FILE_MARK, typed_value
 from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.output.terminal import write_json
+from onevalue.cli.processes.shell_syntax import split_command
 from onevalue.cli.rollouts.preparation import STAGES_DEFAULT, add_stage_options, prepare, require_no_rollout
 from onevalue.cli.rollouts.runner import BACK
 from onevalue.cli.rollouts.writes import rollback_request
-from onevalue.cli.shell_syntax import split_command
-from onevalue.cli.sources import STANDARD_INPUT
+from onevalue.cli.status.fleet import OTHER_HOSTS, PIPED_NOUN, shortfall
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, printable
-from onevalue.cli.terminal import write_json
-from onevalue.cli.value_arguments import FILE_MARK, typed_value
-from onevalue.cli.write_warnings import add_yes_option, confirm_write, key_warnings, warn_of_types
-from onevalue.cli.writing import add_message_option, author
+from onevalue.cli.writes.flag_effects import review_effects
+from onevalue.cli.writes.flag_warnings import missed_flags, warn_about_flags
+from onevalue.cli.writes.write_warnings import add_yes_option, confirm_write, key_warnings, warn_of_types
+from onevalue.cli.writes.writing import add_message_option, author
 from onevalue.client.failover import proposed_state
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, reading

@@ -7,7 +7,6 @@ from difflib import get_close_matches
 from functools import partial
 from typing import TextIO
 
-from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, fleet_of
 from onevalue.cli.rollouts.checks import Checks
 from onevalue.cli.rollouts.fleet_judge import FleetJudge
 from onevalue.cli.rollouts.hosts import members_of, query_before_rollout
@@ -15,6 +14,7 @@ from onevalue.cli.rollouts.options import add_check_options
 from onevalue.cli.rollouts.oversight import MemberOversight, Oversight, ReplicaOversight
 from onevalue.cli.rollouts.runner import RunningRollout, say
 from onevalue.cli.rollouts.writes import RolloutWrites
+from onevalue.cli.status.fleet import QUICK_SETTLE_TIME_S, fleet_of
 from onevalue.cli.subcommand import CommandError, UsageError, printable
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of

@@ -10,17 +10,17 @@ from dataclasses import dataclass
 from math import inf
 from typing import Any, TextIO
 
-from onevalue.cli.changes import change_lines, credit
-from onevalue.cli.conflicts import check_overwritten
-from onevalue.cli.fleet import OTHER_HOSTS, shortfall
-from onevalue.cli.program_runner import handling
+from onevalue.cli.output.changes import change_lines, credit
+from onevalue.cli.processes.program_runner import handling
 from onevalue.cli.rollouts.checks import Checks
 from onevalue.cli.rollouts.fleet_judge import Objection
 from onevalue.cli.rollouts.hosts import failure_of, members_of, query_hosts
 from onevalue.cli.rollouts.oversight import Oversight
 from onevalue.cli.rollouts.writes import RolloutWrites
+from onevalue.cli.status.fleet import OTHER_HOSTS, shortfall
 from onevalue.cli.subcommand import CommandError, Exit, printable
-from onevalue.cli.writing import Write
+from onevalue.cli.writes.conflicts import check_overwritten
+from onevalue.cli.writes.writing import Write
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, reading, reading_of
 from onevalue.common.errors import (

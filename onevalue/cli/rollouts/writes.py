@@ -13,8 +13,8 @@ from dataclasses import replace
 from itertools import chain, islice, pairwise
 from urllib.parse import parse_qsl, urlencode
 
-from onevalue.cli.history_pages import History
-from onevalue.cli.writing import Write, author
+from onevalue.cli.history.pages import History
+from onevalue.cli.writes.writing import Write, author
 from onevalue.client.failover import Request
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, reading, reading_of

@@ -10,6 +10,7 @@ from typing import TextIO
 from urllib.parse import quote
 
 from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.output.terminal import write_json
 from onevalue.cli.subcommand import (
     CommandError,
     Exit,
@@ -23,8 +24,7 @@ from onevalue.cli.subcommand import (
     utc,
     within,
 )
-from onevalue.cli.terminal import write_json
-from onevalue.cli.writing import add_message_option, author
+from onevalue.cli.writes.writing import add_message_option, author
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Response, document_of, problem_of
 from onevalue.client.write_request import write_request

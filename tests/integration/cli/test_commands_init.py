@@ -6,7 +6,7 @@ from tempfile import TemporaryDirectory
 from textwrap import indent
 from unittest.mock import patch
 
-from onevalue.cli import init
+from onevalue.cli.cluster import init
 from onevalue.common.secret_files import key_file
 from onevalue.common.tokens import Right, token_file
 from tests.support.command_in_memory import CommandTestCase

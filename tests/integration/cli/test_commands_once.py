@@ -9,8 +9,8 @@ from tempfile import TemporaryDirectory
 from typing import Any
 from unittest.mock import patch
 
-from onevalue.cli import process_tree
-from onevalue.cli import task_runner as task_player
+from onevalue.cli.once import process_tree
+from onevalue.cli.once import task_runner as task_player
 from onevalue.client.failover import Lost, Outcome, Request
 from onevalue.client.responses import Response
 from onevalue.client.task_attempt import FAILED

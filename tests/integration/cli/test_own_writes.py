@@ -11,9 +11,9 @@ from urllib.parse import parse_qs
 
 import pytest
 
-from onevalue.cli import own_writes
-from onevalue.cli.heartbeat import Heartbeat
-from onevalue.cli.program_runner import Program
+from onevalue.cli.processes.program_runner import Program
+from onevalue.cli.watch import own_writes
+from onevalue.cli.watch.heartbeat import Heartbeat
 from onevalue.client.failover import Outcome, Request
 from onevalue.client.responses import Response
 from onevalue.document.values import Value

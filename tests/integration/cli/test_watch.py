@@ -18,9 +18,9 @@ from unittest.mock import patch
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli import watch
-from onevalue.cli.program_runner import ENVIRONMENT_VALUE_MAX, handling, inherited
-from onevalue.cli.watch import Latest, Reports, Runner, line, paragraph, states
+from onevalue.cli.processes.program_runner import ENVIRONMENT_VALUE_MAX, handling, inherited
+from onevalue.cli.watch import command as watch
+from onevalue.cli.watch.command import Latest, Reports, Runner, line, paragraph, states
 from onevalue.client import http as wire
 from onevalue.client.failover import Lost, Outcome, Request
 from onevalue.client.nodes import Nodes

@@ -6,7 +6,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli.changes import change_lines, diff
+from onevalue.cli.output.changes import change_lines, diff
 from onevalue.document.diffs import differences
 from onevalue.document.values import Value
 from onevalue.store.stage import Stage, staged

@@ -2,7 +2,7 @@
 
 import json
 
-from onevalue.cli.fleet import FleetReport
+from onevalue.cli.status.fleet import FleetReport
 from onevalue.client.responses import Reading
 from onevalue.common.members import Status
 from onevalue.common.types import Generation

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from shutil import get_terminal_size
 from typing import Any
 
-from onevalue.cli import status as status_
+from onevalue.cli.status import command as status_
 from onevalue.cli.subcommand import utc
 from onevalue.client.failover import Lost
 from onevalue.programs.reports import Report

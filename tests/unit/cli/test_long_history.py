@@ -6,7 +6,7 @@ from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from onevalue.cli.own_writes import OwnWrites
+from onevalue.cli.watch.own_writes import OwnWrites
 from onevalue.client import http as wire
 from onevalue.client.nodes import Nodes
 from onevalue.common.types import Generation

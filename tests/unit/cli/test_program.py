@@ -7,7 +7,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli.exec_errors import why_failed, why_missing, why_not_started
+from onevalue.cli.processes.exec_errors import why_failed, why_missing, why_not_started
 from tests.support.golden import check_wording
 
 

@@ -8,7 +8,7 @@ from tempfile import NamedTemporaryFile
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli.sources import SOURCE_SIZE_MAX, value_from
+from onevalue.cli.inputs.sources import SOURCE_SIZE_MAX, value_from
 from onevalue.common.errors import RemoteProtocolError, TooLargeError
 from onevalue.document.values import SMALL_SIZE_MAX, canonical
 

@@ -4,7 +4,7 @@ import io
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli.terminal import Style, styled, write_json
+from onevalue.cli.output.terminal import Style, styled, write_json
 from tests.support.prompts import Terminal
 
 

@@ -7,7 +7,7 @@ from tempfile import TemporaryDirectory
 from time import process_time
 from typing import Any
 
-from onevalue.cli.sources import SOURCE_SIZE_MAX
+from onevalue.cli.inputs.sources import SOURCE_SIZE_MAX
 from onevalue.cli.subcommand import json_text
 from onevalue.client.failover import Outcome, Request
 from onevalue.common.types import Generation

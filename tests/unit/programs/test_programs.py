@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli.heartbeat import Heartbeat
+from onevalue.cli.watch.heartbeat import Heartbeat
 from onevalue.client import http as wire
 from onevalue.client.event_stream import StateFollower
 from onevalue.client.failover import Request

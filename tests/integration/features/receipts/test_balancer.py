@@ -6,8 +6,8 @@ from types import SimpleNamespace
 from twisted.internet.defer import inlineCallbacks
 from twisted.internet.threads import deferToThread
 
-from onevalue.cli import heartbeat
-from onevalue.cli.heartbeat import Heartbeat
+from onevalue.cli.watch import heartbeat
+from onevalue.cli.watch.heartbeat import Heartbeat
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import document_of
 from onevalue.common.stream_ids import addressed_id

@@ -1,0 +1,1 @@
+"""Set up a cluster, and manage its members and keys."""

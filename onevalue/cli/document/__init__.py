@@ -1,0 +1,1 @@
+"""`onevalue get`, `set`, `edit` and `check`."""

@@ -1,0 +1,77 @@
+"""The `check` subcommand: validate the value in a file, offline."""
+
+import argparse
+from typing import TextIO
+
+from onevalue.cli.inputs.sources import content_of, value_from
+from onevalue.cli.inputs.value_arguments import FILE_MARK, typed_value
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, path_in, printable
+from onevalue.cli.writes.flag_warnings import warn_about_flags
+from onevalue.cli.writes.write_warnings import Warnings
+from onevalue.common.errors import ConfigError, SchemaError
+from onevalue.document.formats.conversion import TOML_EXTENSIONS, YAML_EXTENSIONS
+from onevalue.document.values import VALUE_SIZE_DEFAULT, Value
+from onevalue.flags.export import export
+from onevalue.flags.upgrade import changed_since_0_4
+from onevalue.store.schema import Schema
+from onevalue.store.schema_files import SCHEMA_SIZE_MAX
+
+
+def add_check_options(parser: argparse.ArgumentParser) -> None:
+    parser.usage = "%(prog)s FILE [options]"
+    parser.description = """\
+Check that a node would accept the document in a file, for example in CI. No node is contacted.
+
+  onevalue check value.json                         well-formed, and within the size limit
+  onevalue check value.json --schema schema.json    also valid against a schema, as in `onevalue run --schema`
+  jq .flags all.json | onevalue check -             from standard input"""
+    parser.add_argument("file", metavar="FILE", help="a JSON, YAML or TOML file; - reads JSON from standard input")
+    parser.add_argument("--schema", metavar="FILE", help="a JSON Schema that the document must match")
+    Warnings.add_option(parser)
+
+
+def check(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    notes = err
+    err = warnings = Warnings(err)
+    schema = None if options.schema is None else _schema(options.schema)
+    err.writelines(f"onevalue: {printable(warning)}\n" for warning in (schema.warnings if schema else ()))
+    value = _value(options.file, err)
+    refusal = None if schema is None else schema.refusal(value)
+    if refusal is not None:
+        raise CommandError(SchemaError(refusal))  # as the node would say
+    warn_about_flags(value, "valid", err)
+    if not options.file.lower().endswith(YAML_EXTENSIONS + TOML_EXTENSIONS):  # a cluster's live value is JSON
+        _note_upgrade(value, notes)
+    if options.warnings_as_errors and warnings.getvalue():
+        raise CommandError(Warnings.FAILURE)
+    out.write(f"{options.file}: a node would take this value\n")
+    return Exit.DONE
+
+
+def _note_upgrade(value: Value, notes: TextIO) -> None:
+    """List the flags whose result an upgrade changes. They are valid, so this is not a warning."""
+    lines = [f"an upgrade from 0.4 changes flag {name}: {how}" for name, how in changed_since_0_4(export(value))]
+    notes.writelines(f"onevalue: note: {printable(line)}\n" for line in lines)
+
+
+def _value(source: str, err: TextIO) -> Value:
+    """Read the value from a file, or parse `source` itself if it looks like JSON."""
+    try:
+        return value_from(source.removeprefix(FILE_MARK), VALUE_SIZE_DEFAULT, err=err, assumes_numbers=True)
+    except FileNotFoundError:
+        if source[:1] not in {"{", "["}:
+            raise
+        return typed_value(source, err=err)
+
+
+def _schema(path: str) -> Schema:
+    def beside(name: str) -> bytes:
+        return content_of(str(path_in(path).absolute().parent / name), SCHEMA_SIZE_MAX)
+
+    try:
+        return Schema(content_of(path, SCHEMA_SIZE_MAX), path, beside)
+    except ValueError as error:
+        raise ConfigError(f"--schema: {path} {error}") from None
+
+
+CHECK = Subcommand(add_check_options, check)

@@ -1,0 +1,274 @@
+"""The `set` subcommand: write the value, or some of its keys."""
+
+import argparse
+import shlex
+from contextlib import suppress
+from dataclasses import replace
+from typing import TextIO
+
+from onevalue.cli.history.command import find_in_history
+from onevalue.cli.inputs.assignments import Assignment, assignments_in, new_values, patch_of, sets_list_element
+from onevalue.cli.inputs.sources import STANDARD_INPUT
+from onevalue.cli.inputs.value_arguments import FILE_MARK, depends_on_stored_type, require_utf8, typed_value
+from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.subcommand import (
+    CommandError,
+    Exit,
+    Subcommand,
+    UsageError,
+    acks,
+    json_text,
+    printable,
+    seconds,
+    tag_or_any,
+    tag_or_generation,
+    within,
+)
+from onevalue.cli.writes.flag_effects import warn_about_references
+from onevalue.cli.writes.flag_warnings import replaced_flags, warn_about_missed_flags, warn_about_plan
+from onevalue.cli.writes.ttl import add_for_option
+from onevalue.cli.writes.write_warnings import (
+    DROPPED_MIN,
+    Warnings,
+    add_yes_option,
+    confirm_write,
+    key_warnings,
+    warn_of_removals,
+    warn_of_types,
+)
+from onevalue.cli.writes.writing import Write, add_message_option, confirm_rollout_end, replacement, send_and_report
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Reading, document_of
+from onevalue.common.errors import ClientError, RemoteProtocolError
+from onevalue.common.limits import ACK_TIMEOUT_MAX_S, ACK_TIMEOUT_MIN_S, ACK_TIMEOUT_S
+from onevalue.document.paths import ABSENT, Path, find, patched, path_text, take_path, with_key
+from onevalue.document.values import Value, is_same
+
+
+def add_set_options(parser: argparse.ArgumentParser) -> None:
+    parser.usage = "%(prog)s VALUE | .PATH=VALUE... [options]"
+    parser.description = """\
+Write some keys, or the whole document, and print the new state's tag once the node has stored it on disk. On a
+terminal, show what changed and how many nodes are in sync.
+
+  onevalue set .percent=25 .a=true   change only these keys; each value is JSON
+  onevalue set .a=false -m INC-412   -m records a reason in `onevalue history`
+  onevalue set .release=v1.3         a string needs no quotes where a string is stored or the key is new
+  onevalue set '.hosts[0]=web1'      change one element of a list
+  onevalue set .percent=null         remove this key
+  onevalue set .debug=true --for 1h  for an hour, then it reverts; repeat to extend, or without --for to keep it
+  onevalue set .a=true --ack all     wait until all alive nodes have stored it on disk
+  onevalue set .n=2 --if-match TAG   only if nobody has written since you read TAG
+  onevalue set .limits=@limits.json --warnings-as-errors      in a script: write nothing if there is a warning
+
+Without a path, `set` replaces the whole document, and so removes every key that the new one lacks:
+
+  onevalue set '{"color": "blue"}'   any JSON: an object, a list, a number, true, false or null
+  onevalue set --string v1.2         a string; the same as '"v1.2"'
+  onevalue set @value.json           the contents of a file; - reads standard input
+
+`onevalue edit` opens the document in your editor, and `onevalue undo` reverts a write."""
+    parser.add_argument(
+        "value",
+        nargs="*",
+        default=(),
+        metavar="VALUE",
+        help="the value as JSON, @FILE to read a file, - for standard input; or keys as .PATH=VALUE",
+    )
+    what = parser.add_mutually_exclusive_group()
+    what.add_argument("--string", metavar="TEXT", help="write this string")
+    what.add_argument("--stdin", action="store_true", help="read JSON from standard input, as - does")
+    what.add_argument(
+        "--from-history", type=tag_or_generation, metavar="TAG", help="restore the document of an earlier state"
+    )
+    what.add_argument("--from-conflict", metavar="ID", help="restore a lost change; `onevalue status` shows the ID")
+    add_write_options(parser)
+    add_yes_option(parser)
+    Warnings.add_option(parser)
+    add_node_options(parser)
+
+
+def add_write_options(parser: argparse.ArgumentParser) -> None:
+    add_message_option(parser)
+    add_for_option(parser)
+    parser.add_argument(
+        "--ack",
+        type=acks,
+        metavar="N|majority|all",
+        help="wait until this many nodes, including the contacted node, have stored the write on disk."
+        " majority needs nodes that run with --cluster-size",
+    )
+    parser.add_argument(
+        "--ack-timeout",
+        type=within(seconds, ACK_TIMEOUT_MIN_S, ACK_TIMEOUT_MAX_S),
+        metavar="S",
+        help=f"seconds to wait for --ack, at most {ACK_TIMEOUT_MAX_S:g} (default: {ACK_TIMEOUT_S:g})",
+    )
+    parser.add_argument(
+        "--if-match", type=tag_or_any, metavar="TAG", help="write only if the current state has this tag"
+    )
+    parser.add_argument(
+        "--if-none-match", type=tag_or_any, metavar="TAG", help="write only if the current state has a different tag"
+    )
+    parser.add_argument(
+        "--force",
+        action="store_true",
+        help="write even if the node's schema or a flag check rejects the document or, with set --from-history, even if"
+        " someone else writes concurrently",
+    )
+
+
+def with_options(write: Write, options: argparse.Namespace) -> Write:
+    return replace(
+        write,
+        if_match=options.if_match or write.if_match,
+        if_keys=() if options.if_match else write.if_keys,
+        if_none_match=options.if_none_match,
+        message=options.message,
+        for_s=options.for_s or write.for_s,
+        ack=options.ack,
+        ack_s=options.ack_timeout or ACK_TIMEOUT_S,
+        force=options.force or write.force,
+    )
+
+
+def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    _check_usage(options)
+    err = warnings = Warnings(err)
+    assignments = assignments_in(options.value)
+    nodes = nodes_of(options, writes=True)
+    is_shown = out.isatty() and not options.json  # only a terminal shows the previous value and a diff
+    keys, write, before = _planned_write(options, assignments, nodes, err)
+    old = None if before is None else before.value
+    if options.warnings_as_errors:
+        _warn_in_advance(with_options(write, options), keys, before or nodes.whole(), nodes, warnings, yes=options.yes)
+        if warnings.getvalue():
+            raise CommandError(f"nothing was written: {Warnings.FAILURE}")
+    elif not options.yes:
+        confirm_write(keys, old, write.makes, out, err)
+    if not (is_shown or keys or options.from_history or any(replaced_flags(old, write.makes))):
+        before = None  # the write does not depend on it, so a script need not wait for the fleet
+    write = with_options(write, options)
+    if before is not None:
+        confirm_rollout_end(write, before, err)
+    send_and_report(write, before, nodes, out, err, as_json=options.json, old=old)
+    warn_of_types(old, write.makes, "written", err)
+    if before is not None:
+        missed = warn_about_missed_flags(keys, before.value, err, options.for_s or 0.0)
+        others = {path: new for path, new in keys.items() if path not in missed}
+        notes = key_warnings(others, before.value, new_keys=not is_shown)
+        err.writelines(f"onevalue: written, and {note}\n" for note in notes)
+    return Exit.DONE
+
+
+def _planned_write(
+    options: argparse.Namespace, assignments: list[Assignment], nodes: Nodes, err: TextIO
+) -> tuple[dict[Path, Value], Write, Reading | None]:
+    """Return the keys that the arguments name, the write, and the current state if it can be read."""
+    if assignments:
+        before = nodes.whole()
+        keys = new_values(assignments, before.value, err)
+        return keys, _patch_write(keys, before), before
+    if options.from_conflict is not None:
+        before = nodes.whole()
+        keys, write = _conflict_write(nodes, options.from_conflict, before)
+        return keys, write, before
+    if options.from_history is not None:
+        before = nodes.whole()
+        value = find_in_history(nodes, options.from_history).value  # like `undo`, it bypasses the schema
+        return {}, Write(value, value, if_match=None if options.force else before.tag, force=True), before
+    return {}, *_whole_write(options, nodes, err)
+
+
+def _warn_in_advance(
+    write: Write, keys: dict[Path, Value], before: Reading, nodes: Nodes, err: TextIO, *, yes: bool
+) -> None:
+    """Print the warnings that would otherwise follow the write. `yes` accepts removals, new types and slips."""
+    old = before.value
+    if not yes:
+        _warn_of_removals(keys, old, write.makes, err)
+        warn_of_types(old, write.makes, "planned", err)
+    warn_about_references(old, write.makes, nodes, err, yes=yes)
+    warn_about_plan(old, write.makes, write.dry_run(nodes), err, yes=yes)
+    warn_about_missed_flags(keys, old, err, write.for_s or 0.0, done="this would write")
+    err.writelines(f"onevalue: planned, and {warning}\n" for warning in key_warnings(keys, old, new_keys=False))
+
+
+def _warn_of_removals(keys: dict[Path, Value], old: Value, new: Value, err: TextIO) -> None:
+    """Check the whole value, and each assigned object: one team's keys may be a small share of all."""
+    if warn_of_removals(old, new, err, DROPPED_MIN if new else 1):
+        return
+    for path, assigned in keys.items():
+        stored = find(old, path)
+        if assigned is not None and isinstance(stored, dict):  # null removes a key on purpose
+            warn_of_removals(stored, assigned, err, DROPPED_MIN if assigned else 1)
+
+
+def _check_usage(options: argparse.Namespace) -> None:
+    if options.ack_timeout is not None and options.ack is None:
+        raise UsageError("--ack-timeout requires --ack")
+    has_option = options.stdin or {options.string, options.from_history, options.from_conflict} != {None}
+    if options.value and has_option:
+        raise UsageError("pass only one of VALUE, --string, --stdin, --from-history and --from-conflict")
+    if not (options.value or has_option):
+        raise UsageError("the value is missing. Pass JSON, @FILE for a file, or - for standard input")
+
+
+def _patch_write(keys: dict[Path, Value], before: Reading) -> Write:
+    """Return the write that sets these keys. A list is sent whole, so it must not have changed since it was read."""
+    patch = patch_of(keys, {} if before.state.is_placeholder else before.value)
+    method = "PATCH" if isinstance(patch, dict) else "PUT"  # the whole value is a list
+    write = Write(patch, patched(before.value, patch), method=method)
+    if sets_list_element(keys, before.value):
+        return write.depending_on(write.named, before)
+    return write
+
+
+def _conflict_write(nodes: Nodes, conflict_id: str, before: Reading) -> tuple[dict[Path, Value], Write]:
+    conflicts = document_of(nodes.read("/v1/status")).get("lost") or ()
+    found = next(
+        (conflict for conflict in conflicts if conflict.get("id") == conflict_id and conflict["restore"]), None
+    )
+    if found is None:
+        raise CommandError(f"there is no conflict {conflict_id!r} to restore; `onevalue status` lists them")
+    keys = {tuple(key["names"]): key.get("value") for key in found["restore"]}
+    write = _patch_write(keys, before)
+    value = before.value
+    for key in found["restore"]:
+        value = with_key(value, tuple(key["names"]), key.get("value", ABSENT))
+    if not is_same(value, write.makes):  # a merge patch cannot set null
+        write = replacement(value, before)
+    return keys, replace(write, for_s=found.get("for_s"))
+
+
+def _whole_write(options: argparse.Namespace, nodes: Nodes, err: TextIO) -> tuple[Write, Reading | None]:
+    """Return the write that replaces the whole value, and the current state if it can be read."""
+    value: Value = options.string
+    text = "".join(options.value)
+    if options.stdin or options.value == [STANDARD_INPUT]:
+        text = FILE_MARK + STANDARD_INPUT
+    if options.string is not None:
+        require_utf8(options.string)
+    elif depends_on_stored_type(text):
+        current = nodes.whole()
+        value = typed_value(text, current.value, err=err)
+        return Write(value, value), current
+    else:
+        value = typed_value(text, err=err)
+    before = None
+    with suppress(ClientError, RemoteProtocolError):  # only warnings need it, and they must not block the write
+        before = nodes.whole()
+    if options.string is not None and before is not None and isinstance(before.value, dict):
+        _reject_assignment(options.string)
+    return Write(value, value), before
+
+
+def _reject_assignment(text: str) -> None:
+    """Raise UsageError for `--string .notice=Back`, which would replace all keys with that text."""
+    path, rest = take_path(text)
+    if text.startswith(".") and path and rest.startswith("="):
+        argument = shlex.quote(printable(f"{path_text(path)}={json_text(rest[1:])}"))
+        raise UsageError(f"--string replaces the whole document. To set one key, omit it and pass {argument}")
+
+
+SET = Subcommand(add_set_options, set_)

@@ -1,0 +1,1 @@
+"""`onevalue history` and `onevalue undo`."""

@@ -1,0 +1,338 @@
+"""The `undo` subcommand: revert a write."""
+
+import argparse
+import shlex
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from typing import TextIO
+from urllib.parse import urlencode
+
+from onevalue.cli.history.command import find_in_history, history_command, last_change, undo_command
+from onevalue.cli.history.pages import entries_in
+from onevalue.cli.inputs.prompts import confirm
+from onevalue.cli.inputs.value_arguments import key_name
+from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.output.changes import brief, credit, diff
+from onevalue.cli.subcommand import (
+    CELL_SHOWN_MAX,
+    CommandError,
+    Exit,
+    Subcommand,
+    json_text,
+    key_path,
+    printable,
+    tag_or_generation,
+    utc,
+)
+from onevalue.cli.writes.flag_effects import print_effects, review_effects
+from onevalue.cli.writes.ttl import timer_lines
+from onevalue.cli.writes.writing import Write, add_message_option, replacement, send_confirmed, warn_of_rollout
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, Reading, document_of, reading_of
+from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
+from onevalue.common.escaping import ellipsized
+from onevalue.document.diffs import differing_names
+from onevalue.document.paths import (
+    ABSENT,
+    Path,
+    command_for,
+    find,
+    patched,
+    path_of,
+    path_text,
+    text_at,
+    with_key,
+    with_key_from,
+)
+from onevalue.document.values import Value, is_same
+from onevalue.store.crdt.rebasing import overlaps
+from onevalue.store.crdt.registers import is_within
+from onevalue.store.transition import Transition
+
+UNDO_OF = "undo of "  # prefix of an undo's message, here and on the live page
+NEIGHBOURS_KEPT = 4  # one more than the lines of context in a diff, so that distant changes stay apart
+
+
+def add_undo_options(parser: argparse.ArgumentParser) -> None:
+    parser.usage = "%(prog)s [TAG | .PATH] [options]"
+    parser.description = """\
+Revert the last write that changed the document, or the write TAG. Shows a diff and asks for confirmation.
+
+  onevalue undo                      revert the last change, whoever made it
+  onevalue undo 12                   revert write 12 (see `onevalue history`)
+  onevalue undo .search.cache        revert the last change of this key, and no other key
+  onevalue undo --yes                skip the confirmation, for scripts
+
+Later changes to other keys are kept. An undo can itself be undone. An override
+(`set --for`) that the write ended is restored with its remaining time."""
+    parser.add_argument(
+        "tag",
+        nargs="?",
+        type=_target,
+        metavar="TAG|.PATH",
+        help="tag or generation of the write to revert, or a key (default: the last write)",
+    )
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
+    add_message_option(parser)
+    add_node_options(parser)
+
+
+def _target(text: str) -> str | Path:
+    return key_path(text) if text.startswith(".") else tag_or_generation(text)
+
+
+def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    nodes = nodes_of(options, writes=True)
+    path: Path = ()
+    wanted = options.tag
+    if isinstance(wanted, tuple):
+        path = wanted
+        wanted = None
+    elif wanted is not None and wanted.isdigit():
+        wanted = find_in_history(nodes, wanted).tag
+    change = None
+    if path:
+        change, transition = last_change(nodes, path)
+        with _explaining_creation(transition, path):
+            proposal = _key_proposal(nodes, change, path)
+        wanted = reading_of(proposal.get("undoes")).tag
+    else:
+        proposal = _proposal(nodes, wanted)
+    current = reading_of(proposal.get("current"))
+    undone = reading_of(proposal.get("undoes"))
+    # The newest change in a merged state has no tag: the state's tag means everything that the other side brought.
+    has_tag = wanted is not None or undone.state.count - reading_of(proposal.get("before")).state.count <= 1
+    what = undone.tag if has_tag else "the newest merged change"
+    if path:
+        what = f"{ellipsized(key_name(path), CELL_SHOWN_MAX)} in {what}"
+    err.write(f"This reverts {what}, written {utc(undone.state.time)} by {credit(undone.state)}\n")
+    if not isinstance(options.tag, str) and undone.state.message.startswith(UNDO_OF):
+        err.write("That write was an undo, so this reapplies the change. For older writes, see `onevalue history`.\n")
+    reason = options.message or f"{UNDO_OF}{what}"
+    write = replacement(proposal["value"], current, reason, force=True)  # the schema must not block an undo
+    _print_changes(write, current, proposal, err)
+    review_effects(current.value, write.makes, nodes, err)
+    if "timers" in proposal:  # a value alone cannot recreate a TTL
+        write = replace(write, method="POST /v1/undo", sent={} if wanted is None else {"tag": wanted})
+    elif current.state.is_large:  # spare the node the whole document, but depend on all of it
+        write = replace(write.narrowed(current), if_keys=())
+    again = _command_for(path, undone.tag if has_tag else None)
+    if not options.yes:
+        _ask_to_confirm(again, err)
+    propose = partial(_proposal, nodes, undone.tag) if change is None else partial(_key_proposal, nodes, change, path)
+    with _suggesting_next_step(again, path):
+        rebase = partial(_rebased, propose, proposal)
+        send_confirmed(write, current, rebase, nodes, out, err, as_json=options.json)
+    return Exit.DONE
+
+
+def _print_changes(write: Write, current: Reading, proposal: Document, err: TextIO) -> None:
+    """Show what an undo would do to the value, to a running rollout and to TTLs."""
+    if not is_same(current.value, write.makes):
+        err.write(diff(*_near_changes(current.value, write.makes), err))
+        warn_of_rollout(write, current, err)
+    elif current.state.stage is not None and "timers" not in proposal:
+        err.write("This rolls back the whole rollout. On its nodes:\n" + diff(current.state.newest, write.makes, err))
+        print_effects(current.state.newest, write.makes, err)
+    if "timers" in proposal:
+        err.writelines(f"Then: {line}\n" for line in timer_lines(proposal["timers"]))
+
+
+def _near_changes(old: Value, new: Value) -> tuple[Value, Value]:
+    """Drop the keys that are too far from any change to appear in a diff, which would format them all."""
+    if not (isinstance(old, dict) and isinstance(new, dict)):
+        return old, new
+    names = sorted(old.keys() | new.keys())
+    changed = differing_names(old, new)
+    near = set()
+    for index, name in enumerate(names):
+        if name in changed:
+            near.update(names[max(0, index - NEIGHBOURS_KEPT) : index + NEIGHBOURS_KEPT + 1])
+    before = {name: old[name] for name in near if name in old}
+    after = {name: new[name] for name in near if name in new}
+    for name in changed:
+        if name in old and name in new and not is_same(old[name], new[name]):
+            before[name], after[name] = _near_changes(old[name], new[name])
+    return before, after
+
+
+def _ask_to_confirm(command: str, err: TextIO) -> None:
+    if not sys.stdin.isatty():
+        raise CommandError(f"nothing was written: confirmation needs a terminal. To skip it: {command} --yes")
+    confirm("Write this?", err)
+
+
+@contextmanager
+def _suggesting_next_step(command: str, path: Path) -> Iterator[None]:
+    """Add what to try next to the error of a rejected undo. `command` repeats the undo."""
+    try:
+        yield
+    except ConditionFailedError as error:
+        why = f"someone else has just written, so nothing was undone. Try again: {command}"
+        raise ConditionFailedError(why, error.status, error.document) from None
+    except RefusedError as error:
+        why = str(error)
+        if error.status == 403 and not path:
+            why += "\nTo revert the last change of one key: onevalue undo .PATH"
+        raise RefusedError(why, error.status, error.document) from None
+
+
+@contextmanager
+def _explaining_creation(change: Transition, path: Path) -> Iterator[None]:
+    """Give the reason if a key cannot be undone because its only change is its creation.
+
+    The first `apply` creates all keys at once. The node refuses to revert it as soon as any other key has changed.
+    """
+    try:
+        yield
+    except RefusedError as error:
+        if error.status != 409 or not _is_creation(change, path):
+            raise
+        name = printable(path_text(path))
+        why = (
+            f"nothing was written: {name} has no earlier value. It has been the same since {change.new.tag} created it"
+        )
+        if path_text(path).isprintable():
+            why += f"\nTo remove it:\n  {command_for({path: ''})}"
+        raise RefusedError(why, error.status, error.document) from None
+
+
+def _is_creation(change: Transition, path: Path) -> bool:
+    """Return whether a single write has created this key, which is not inside a list."""
+    new = change.new
+    if any(isinstance(find(new.value, path[:end]), list) for end in range(len(path))):
+        return False
+    if change.old is None:
+        return new.count <= 1
+    return new.count - change.old.count == 1 and find(change.old.value, path) is ABSENT
+
+
+def _rebased(
+    propose: Callable[[], Document], confirmed: Document, write: Write, *_: object
+) -> tuple[Write, Reading] | None:
+    """Reapply an undo to the newest state. Return the write and that state, or None if the TTLs would differ."""
+    tag = reading_of(confirmed.get("undoes")).tag
+    try:
+        proposal = propose()
+    except (RefusedError, CommandError):
+        return None
+    new = reading_of(proposal.get("current"))
+    value = proposal["value"]
+    if _timers(proposal) != _timers(confirmed):
+        return None
+    retry = replace(write, method="PUT", sent=value, makes=value, if_match=new.tag)
+    # A patch cannot restore a TTL or a null, or end a rollout. The node can, but only for a whole write.
+    is_whole_write = "before" in proposal
+    if "timers" in proposal or (is_whole_write and not retry.narrowed(new).if_keys):
+        condition = new.tag if tag == new.tag else None  # the current tag may stand for another write later
+        retry = replace(retry, method="POST /v1/undo", sent={"tag": tag}, if_match=condition)
+    return retry, new
+
+
+def _timers(proposal: Document) -> list[object]:
+    return [(timer.get("path"), timer.get("change")) for timer in proposal.get("timers", ())]
+
+
+def _command_for(path: Path, tag: str | None) -> str:
+    if path:
+        return undo_command(path)
+    return "onevalue undo" if tag is None else f"onevalue undo {tag}"
+
+
+def _proposal(nodes: Nodes, wanted: str | None, path: Path = ()) -> Document:
+    query = {} if wanted is None else {"tag": wanted}
+    if path:
+        query["changed"] = path_text(path)
+    try:
+        document = document_of(nodes.read(f"/v1/undo?{urlencode(query)}".removesuffix("?")))
+    except RefusedError as error:
+        why = printable(str(error)) + _alternatives(error.document, path)
+        raise RefusedError(why, error.status, error.document) from None
+    if "value" not in document:
+        raise RemoteProtocolError("invalid response: the value to write is missing")
+    return document
+
+
+def _key_proposal(nodes: Nodes, change: Reading, path: Path) -> Document:
+    """Return the proposal for undoing a write, restricted to one key. A list counts as one key."""
+    path = next((path[:end] for end in range(len(path)) if isinstance(find(change.value, path[:end]), list)), path)
+    try:
+        proposal = _proposal(nodes, change.tag, path)
+    except RefusedError as error:  # another of the write's keys may have changed since
+        untouched = _untouched(error.document)
+        if not overlaps(untouched, [path]):
+            raise
+        current = nodes.whole()
+        if text_at(path, current.value) != text_at(path, change.value):
+            raise
+        reverted = current.value
+        for key, old in untouched.items():
+            reverted = with_key(reverted, key, old)
+        undoes = error.document.get("undoes", change.document)
+        proposal = {"current": current.document, "undoes": undoes, "value": reverted}
+    tag = reading_of(proposal.get("undoes")).tag
+    now = reading_of(proposal.get("current")).value
+    timers = proposal.get("timers", ())
+    value = with_key_from(now, path, proposal["value"])
+    own = [timer for timer in timers if overlaps([tuple(timer["names"])], [path])]
+    if text_at(path, value) == text_at(path, now) and not own:
+        why = f"nothing was written: undoing {tag} would not change {key_name(path)}"
+        raise CommandError(f"{why}. Run undo on the node that accepted the key's last write")
+    if is_same(value, proposal["value"]) and len(own) == len(timers):
+        return proposal
+    if any(timer["change"] != "ended" for timer in own):
+        why = f"only the undo of the whole write can restore the override of {key_name(path)}"
+        raise CommandError(f"{why}:\n  onevalue undo {tag}")
+    return {"current": proposal["current"], "undoes": proposal["undoes"], "value": value}
+
+
+def _untouched(problem: Document) -> dict[Path, Value]:
+    """Return the old value, or ABSENT, of each key that a refused undo could still revert."""
+    keys = {path_of(key): old for key, old in (problem.get("parts") or {}).items()}
+    if "before" not in problem:  # a node before release 0.6 sends null both for null and for a missing key
+        return {path: old for path, old in keys.items() if old is not None}
+    before = reading_of(problem["before"]).value
+    return {path: find(before, path) for path in keys}
+
+
+def _partial_reverts(untouched: dict[Path, Value]) -> list[str]:
+    """Return the commands that give these keys their old values."""
+    assignments = {}
+    commands = []
+    for path, old in untouched.items():
+        has_null = old is None or (isinstance(old, dict) and patched({}, old) != old)  # to `set`, null means removal
+        if has_null or not path_text(path).isprintable():
+            commands.append(undo_command(path))
+        else:
+            assignments[path] = "" if old is ABSENT else json_text(old)
+    if assignments:
+        commands.insert(0, command_for(assignments))
+    return commands
+
+
+def _alternatives(problem: Document, path: Path) -> str:
+    """Suggest alternatives to a failed undo: revert only the keys still unchanged, or restore an older value.
+
+    If the user has named a key, no suggestion changes anything outside it.
+    """
+    rest = ""
+    untouched = {key: old for key, old in _untouched(problem).items() if is_within(key, [path])}
+    if commands := _partial_reverts(untouched):
+        rest = "\n  ".join(["\nTo revert only the keys that have not changed since:", *commands])
+    if not problem.get("candidates"):
+        return rest
+    if path:
+        return f"{rest}\nTo see its earlier values:\n  {history_command(path)}"
+    lines = []
+    for candidate in entries_in(problem, "candidates"):
+        # Not a comment after the command: interactive zsh has no comments, and would run a message's backticks.
+        about = f"{brief(candidate.value)}, {credit(candidate.state)}"
+        lines.append(f"  {utc(candidate.state.time)} {shlex.quote(about)}")
+        lines.append(f"    onevalue set --from-history {candidate.tag}")
+    return "\n".join([f"{rest}\nTo restore a whole earlier value:", *lines])
+
+
+UNDO = Subcommand(add_undo_options, undo)

@@ -1,0 +1,1 @@
+"""Read what the user gives a command: values, assignments, files and confirmations."""

@@ -1,0 +1,112 @@
+"""Interpret a value on the command line: JSON, `@FILE`, or an unquoted string (docs/command.md, "Input rules")."""
+
+import re
+from typing import TextIO
+
+from onevalue.cli.inputs.sources import value_from, warn_about_lost_digits
+from onevalue.cli.subcommand import UsageError, printable
+from onevalue.client.failover import TAG
+from onevalue.common.errors import NoJsonError, RemoteProtocolError, TooLargeError
+from onevalue.document.formats.conversion import TOML_EXTENSIONS, YAML_EXTENSIONS
+from onevalue.document.paths import ABSENT, Path, path_text
+from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, parse_value, type_name
+
+FILE_MARK = "@"  # Prefix of a file name, as in curl. JSON never starts with it.
+_MEANT_AS_JSON = re.compile(r"""'?[\[{"\u201c]|-?[0-9]+\Z""")  # an integer gets here only if it is too large
+_KEYWORD = re.compile("true|false|yes|no|on|off|null|none|nil|undefined|nan", re.IGNORECASE)
+"""Booleans and nulls of other languages. As strings, most programs would read all of them as true."""
+
+_FORMS = {"a boolean": "true or false", "a number": "a number such as 25 or 0.5"}
+
+
+def key_name(path: Path) -> str:
+    return printable(path_text(path)) if path else "the value"
+
+
+def require_text(text: str, path: Path = ()) -> None:
+    """Raise UsageError if an argument can never be a value, whatever is stored."""
+    if not text.strip():
+        raise UsageError(f"""nothing was given for {key_name(path)}. Is a variable unset? An empty string is '""'""")
+    require_utf8(text)
+
+
+def require_utf8(text: str) -> None:
+    """Raise UsageError if an argument has invalid bytes, which Python turns into surrogates."""
+    if re.search("[\ud800-\udfff]", text):
+        raise UsageError("the value is not valid UTF-8")
+
+
+def typed_value(text: str, stored: object = ABSENT, path: Path = (), err: TextIO | None = None) -> Value:
+    """Return the value that an argument denotes at `path`, replacing `stored`. Raise UsageError or TooLargeError."""
+    require_text(text, path)
+    try:
+        if text.startswith(FILE_MARK):
+            return unwrapped(_value_in(text.removeprefix(FILE_MARK), stored, err), err, path)
+        value = parse_value(text.encode(), VALUE_SIZE_MAX)
+    except NoJsonError as error:
+        return _string(text, stored, path, error)
+    except TooLargeError:
+        raise
+    except RemoteProtocolError as error:
+        raise UsageError(error) from None
+    if isinstance(stored, str) and _loses_spelling(text, value):
+        return text.strip()
+    if _loses_spelling(text, value) and err is not None and "." in text and type_name(stored) != "a number":
+        err.write(f"onevalue: {text.strip()} is the number {canonical(value).decode()}. A version needs quotes\n")
+    if isinstance(value, dict | list):
+        warn_about_lost_digits(text, key_name(path), err)
+    return unwrapped(value, err, path)
+
+
+def depends_on_stored_type(text: str) -> bool:
+    try:
+        return _loses_spelling(text, parse_value(text.encode(), VALUE_SIZE_MAX))
+    except RemoteProtocolError:
+        return not text.startswith(FILE_MARK) or text.lower().endswith((*YAML_EXTENSIONS, *TOML_EXTENSIONS))
+
+
+def _loses_spelling(text: str, value: Value) -> bool:
+    return type_name(value) == "a number" and canonical(value).decode() != text.strip()
+
+
+def unwrapped(value: Value, err: TextIO | None = None, path: Path = ()) -> Value:
+    """Return the value inside the output of `onevalue get --json`, unless it is for a key. Otherwise return `value`."""
+    if not isinstance(value, dict) or not value.keys() >= {"value", "generation", "origin", "time", "tag"}:
+        return value
+    if not TAG.fullmatch(str(value["tag"])):
+        return value
+    if err is not None:
+        what = f"storing all of it in {key_name(path)}" if path else f"using the value of state {value['tag']}"
+        err.write(f"onevalue: this is the output of `onevalue get --json`: {what}\n")
+    return value if path else value["value"]
+
+
+def _value_in(source: str, stored: object, err: TextIO | None) -> Value:
+    try:
+        return value_from(source, err=err, stored=lambda: stored)
+    except OSError as error:
+        what = f"{source} cannot be read: {error.strerror}" if source else "@ must be followed by a file name"
+        raise UsageError(f"{printable(what)}. A string that starts with @ needs JSON's double quotes") from None
+
+
+def _string(text: str, stored: object, path: Path, error: NoJsonError) -> str:
+    """Return an argument that is not JSON as a string, if a string belongs at `path`. Otherwise raise UsageError."""
+    if isinstance(stored, str):
+        return text
+    name = key_name(path)
+    kind = type_name(stored)
+    word = text.strip()
+    if _MEANT_AS_JSON.match(word):
+        lost_quotes = ""
+        if word[0] in "[{" and '"' not in word:
+            lost_quotes = "\nIf your shell removes quotes, use @FILE"
+        what = f"{name} ({kind})" if path and kind != "null" else name
+        raise UsageError(f"{error.in_file(what)}{lost_quotes}")
+    if kind != "null":
+        other = ". To set a key, use .PATH=VALUE; to replace it with a string, --string"
+        if path:  # a version that was once set as a number must be able to become a string again
+            other = """. A string needs quotes: '"v1"'""" if kind == "a number" else ""
+        raise UsageError(f"{name} is {kind}: use {_FORMS.get(kind, 'JSON or @FILE')}{other}")
+    if _KEYWORD.fullmatch(word):
+        raise UsageError(f"""{word} is ambiguous for {name}: use true or false, or '"{word}"' for a string""")
+    return text

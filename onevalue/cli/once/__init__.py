@@ -1,0 +1,1 @@
+"""`onevalue once`."""

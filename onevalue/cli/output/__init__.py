@@ -1,0 +1,1 @@
+"""Format values and changes for a terminal or a pipe."""

@@ -1,0 +1,1 @@
+"""Run a user's program, for `watch --exec`, `--check` and `once`."""

@@ -1,0 +1,1 @@
+"""`onevalue status` and `onevalue dismiss`."""

@@ -1,0 +1,176 @@
+"""Fetch and print the fleet's health report (`GET /v1/fleet`). A read token is enough."""
+
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import TextIO
+
+from onevalue.cli.output.terminal import Style, styled
+from onevalue.cli.subcommand import Exit, cell, printable
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, Reading, document_of
+from onevalue.common.errors import ClientError, RemoteProtocolError
+from onevalue.common.problems import Problem
+
+SETTLE_TIME_S = 1.0
+"""How long to wait for hosts to confirm that they are in sync. An undetected dead host makes the wait this long."""
+
+QUICK_SETTLE_TIME_S = 0.3  # a shorter wait, for commands in which the report is only supplementary
+NAMED_MAX = 100  # Largest fleet whose hosts are all queried and listed. For a larger one, the node provides a summary.
+OTHER_HOSTS = "For the others, see `onevalue status`"
+PIPED_NOUN = "host"  # what released output on stdout calls a node
+UNCOUNTED = "it is unknown whether uncounted programs have the latest change"
+
+
+@dataclass(frozen=True)
+class FleetReport:
+    """The health of all hosts.
+
+    Attributes:
+        have: how many of the queried hosts are in sync.
+        problems: all problems, worst first.
+        is_lower_bound: whether more hosts than `have` may have the write that `counting` was given.
+        has_moved_on: whether the report is about a later state than that write.
+    """
+
+    expected: int
+    have: int
+    asked: int
+    problems: tuple[Problem, ...]
+    document: Document
+    is_lower_bound: bool = False
+    has_moved_on: bool = False
+
+    def counting(self, written: Reading) -> "FleetReport":
+        """Return the report for an earlier write to the same node, with `have` as the hosts known to have that write.
+
+        While others write, few hosts are in sync at any one moment, although their states contain the write.
+        Acknowledgements count those hosts too, if the write asked for any.
+        """
+        held = (written.document.get("acks") or {}).get("held")
+        have = max(self.have, min(held, self.asked)) if isinstance(held, int) else self.have
+        has_moved_on = (self.document.get("state") or {}).get("tag", written.tag) != written.tag
+        return replace(self, have=have, is_lower_bound=has_moved_on and have < self.asked, has_moved_on=has_moved_on)
+
+    def count(self, noun: str = "node") -> str:
+        """Return the nodes in sync, as "2 of 3 nodes"; "" if there is only one."""
+        if self.expected < 2:
+            return ""
+        have = f"at least {self.have}" if self.is_lower_bound else self.have
+        if self.expected > NAMED_MAX:
+            return f"{have} of the {self.asked} {noun}s queried"
+        return f"{have} of {self.expected} {noun}s"
+
+    @property
+    def cluster(self) -> str:
+        """The cluster's name (`--cluster-name`), safe to print; "" if it has none."""
+        return cell(self.document.get("cluster") or "")
+
+    @property
+    def programs(self) -> str:
+        """The count of programs for a terminal, which says "none is connected" instead of "0 of 0 have the value"."""
+        programs = self.document.get("programs") or {}
+        if not self.program_count:
+            return ""
+        gaps = programs.get("incomplete")
+        if programs.get("connected") or programs.get("missing"):
+            return f"{self.program_count}; {UNCOUNTED}" if gaps else self.program_count
+        clauses = ["none is connected"]
+        if programs.get("disconnected"):
+            clauses.append(f"{cell(programs['disconnected'])} recently disconnected")
+        if gaps:
+            clauses += [f"some may be uncounted, because {' and '.join(map(cell, gaps))}", UNCOUNTED]
+        return "; ".join(clauses)
+
+    @property
+    def program_count(self) -> str:
+        """Such as "2 of 3 have the value; api on web-1 is 48 s behind"; "" if no program is known."""
+        programs = self.document.get("programs") or {}
+        text = printable(str(programs.get("text") or ""))
+        # A program that lacks a later write may still have this one.
+        is_lower_bound = self.has_moved_on and programs.get("have") != programs.get("connected")
+        return f"at least {text}" if is_lower_bound else text
+
+    @property
+    def applications(self) -> list[str]:
+        """A line for each application, such as "api (selects shop): 3 replicas, 5 of 6 programs have the value"."""
+        programs = self.document.get("programs") or {}
+        if "applications" not in programs:  # before release 0.6
+            return []
+        lines = []
+        unlisted = programs["connected"] + programs["missing"]
+        for row in programs["applications"]:
+            selection = f"selects {row['selector']}" if row["selector"] else "all keys"
+            replicas = "1 replica" if row["replicas"] == 1 else f"{row['replicas']} replicas"
+            receipts = f"{row['have']} of {row['programs']} programs have the value"
+            lines.append(printable(f"{row['name']} ({selection}): {replicas}, {receipts}"))
+            unlisted -= row["programs"]
+        if unlisted > 0:
+            lines.append(f"programs not listed here: {unlisted}. Each node lists its own")
+        return lines
+
+    @property
+    def lacking_programs(self) -> list[str]:
+        """A line for each program that lacks the value, such as "api on 10.2.0.7 (member m1): has not been seen"."""
+        lines = []
+        for program in (self.document.get("programs") or {}).get("lacking") or ():
+            name, address, member, why = (program.get(field) for field in ("name", "address", "member", "why"))
+            pid = f" (pid {program['pid']})" if program.get("pid") else ""
+            who = f"{name} on {program.get('host') or address} (member {member})"
+            if not name:
+                who = f"programs of {member}"
+            lines.append(printable(f"{who}: {why}{pid}"))
+        return lines
+
+    @property
+    def is_alone(self) -> bool:
+        """Whether other hosts are expected, but none is in sync with this node."""
+        return self.have < 2 <= self.expected
+
+    @property
+    def exit(self) -> Exit:
+        """The exit status for `status --check`."""
+        if not self.problems:
+            return Exit.DONE
+        return Exit.ERROR if any(problem.here for problem in self.problems) else Exit.OTHERS
+
+
+def fleet_of(nodes: Nodes, settle_time_s: float = SETTLE_TIME_S, *, programs: bool = False) -> FleetReport:
+    """Fetch the health report. The node responds once all hosts (and `programs`) are in sync, or on timeout."""
+    route = f"/v1/fleet?within={settle_time_s:g}"
+    if programs:
+        route += "&programs=true"
+    response = nodes.read(route, settle_time_s)
+    if response.status == 404:
+        raise RemoteProtocolError("this node's release is older than 0.3; upgrade it, or use another node with --url")
+    return fleet_in(document_of(response))
+
+
+def shortfall(nodes: Nodes, written: Reading | None = None, noun: str = "node") -> str:
+    """Wait for a write to spread. Return "" if all hosts have it, or else what is known: "1 of 3 nodes"."""
+    with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
+        fleet = fleet_of(nodes) if written is None else fleet_of(nodes).counting(written)
+        return "" if fleet.have >= fleet.expected else fleet.count(noun)
+    return f"at least 1 {noun}"
+
+
+def fleet_in(document: Document) -> FleetReport:
+    """Parse a health report. Raise RemoteProtocolError if it is invalid."""
+    try:
+        reported = document["health"]["troubles"]
+        problems = tuple(
+            Problem(cell(item["text"]), cell(item["mend"]), item["here"] is True, item["waits"] is True)
+            for item in reported
+        )
+        expected, have, asked = (document[name] for name in ("expected", "have", "asked"))
+    except (KeyError, TypeError):
+        raise RemoteProtocolError("invalid response: the health report is missing") from None
+    if not all(isinstance(count, int) for count in (expected, have, asked)):
+        raise RemoteProtocolError("invalid response: the node counts are missing")
+    return FleetReport(expected, have, asked, problems, document)
+
+
+def print_problems(problems: Iterable[Problem], out: TextIO) -> None:
+    for problem in problems:
+        style = Style.WARNING if problem.waits else Style.BAD
+        out.write(f"{styled(problem.text, style, out)}\n")

@@ -1,0 +1,48 @@
+"""Detect whether another write has overwritten the one that a command just made.
+
+The command never repeats its write, because someone may have overwritten it on purpose, as with a kill switch.
+"""
+
+from collections.abc import Collection
+
+from onevalue.cli.output.changes import credit
+from onevalue.cli.subcommand import printable
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Reading, document_of
+from onevalue.common.errors import ClientError, OvertakenError, RemoteProtocolError
+from onevalue.document.diffs import changed_paths
+from onevalue.document.paths import Path, path_text, text_at
+from onevalue.store.crdt.rebasing import overlaps
+
+
+def check_overwritten(written: Reading, before: Reading | None, nodes: Nodes, named: Collection[Path] = ()) -> str:
+    """Return a notice if a later write changed this command's keys again; "" if not, or if the node is unreachable.
+
+    Args:
+        before: the last state read before that write; None if the command read none.
+        named: the keys that a PATCH named. Only these are checked, as others may have written since `before`.
+
+    Raises:
+        OvertakenError: a concurrent write has overwritten the change.
+    """
+    try:
+        newest = nodes.whole()
+        if newest.state <= written.state:
+            return ""
+        conflicts = document_of(nodes.read("/v1/status")).get("lost") or ()
+    except (ClientError, RemoteProtocolError):  # the write itself succeeded
+        return ""
+    for conflict in conflicts:
+        if (conflict.get("origin"), conflict.get("generation")) == (written.state.origin, written.state.generation):
+            who = printable((conflict.get("by") or {}).get("author") or "someone")
+            what = f"{who} changed {printable(conflict.get('path', ''))} concurrently, and that write won"
+            raise OvertakenError(f"{what}. To restore your change, see `onevalue status`")
+    changed = [()] if before is None else changed_paths(before.value, written.value)
+    paths = [path for path in changed if not named or overlaps(named, [path])]
+    replaced = [path for path in paths if text_at(path, newest.value) != text_at(path, written.value)]
+    if not replaced:
+        return ""
+    what = printable(path_text(replaced[0])) if replaced[0] else "the document"
+    if newest.generation == written.generation:  # a state without a causal context replaces ours, and lists no conflict
+        raise OvertakenError(f"another write has overwritten your change of {what}. See `onevalue history`")
+    return f"written, but {what} has changed again since. The last write is by {credit(newest.state)}"

@@ -1,0 +1,332 @@
+"""Shared code of the subcommands that write: the author and message, the request, and the final report."""
+
+import argparse
+import getpass
+import os
+import re
+import socket
+import sys
+from argparse import ArgumentTypeError
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import TextIO
+
+from onevalue.cli.inputs.prompts import ask
+from onevalue.cli.output.changes import VALUE_SHOWN_MAX, brief, change_lines
+from onevalue.cli.output.terminal import write_json
+from onevalue.cli.status.fleet import QUICK_SETTLE_TIME_S, FleetReport, fleet_of, print_problems
+from onevalue.cli.subcommand import CommandError, json_text, printable
+from onevalue.cli.writes.conflicts import check_overwritten
+from onevalue.cli.writes.flag_effects import report_effects
+from onevalue.cli.writes.flag_warnings import warn_about_flags
+from onevalue.cli.writes.ttl import timer_lines
+from onevalue.client.failover import Request, proposed_state
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, Reading, document_of, reading, reading_of
+from onevalue.client.write_request import needs_remote_acks, write_request
+from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError, UnconfirmedError
+from onevalue.common.limits import ACK_TIMEOUT_S
+from onevalue.document.diffs import differences
+from onevalue.document.key_tags import key_tags
+from onevalue.document.paths import ABSENT, Path, patched, with_key
+from onevalue.document.values import Value, canonical, is_same
+from onevalue.flags.shapes import is_audience_flag
+from onevalue.store.crdt.rebasing import ends_rollout
+from onevalue.store.crdt.registers import leaves
+from onevalue.store.state import MESSAGE_SIZE_MAX, author_named
+
+SILENCE_MAX_S = 2.0
+"""If the node has had no peer contact for this long, even non-interactive writes wait to check replication."""
+
+ATTEMPTS_MAX = 10  # how often to try a write that the user has confirmed, while concurrent writes change unrelated keys
+
+
+def add_message_option(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "-m",
+        "--message",
+        type=message,
+        metavar="TEXT",
+        help="reason to record in `onevalue history`, such as a ticket number",
+    )
+
+
+def message(text: str) -> str:
+    """Validate a write's message. Nodes accept only one line, so lines are joined."""
+    text = re.sub(r"\s*[\t\r\n]\s*", " ", text.strip("\r\n"))
+    text = text.encode(errors="replace").decode()  # `cut -c` may have split a character
+    size = len(text.encode())
+    if size > MESSAGE_SIZE_MAX:
+        raise ArgumentTypeError(f"must be at most {MESSAGE_SIZE_MAX} bytes, not {size}")
+    return text
+
+
+def author() -> str:
+    """Return the author of a write: `ann@web1`. Under sudo, that is the invoking user."""
+    try:
+        user = os.environ.get("SUDO_USER") or getpass.getuser()
+    except (ImportError, KeyError, OSError):  # a container may run as a user without a name
+        user = str(os.getuid()) if hasattr(os, "getuid") else "unknown"
+    return author_named(printable(f"{user}@{socket.gethostname().partition('.')[0]}"))
+
+
+@dataclass(frozen=True)
+class Write:
+    """A write of the value. The other attributes are the arguments of `write_request`.
+
+    Attributes:
+        makes: the value that results from applying the write to the state that `if_match` names.
+        method: the HTTP method: PUT, or PATCH for a merge patch. A path follows, unless the route is /v1/value.
+    """
+
+    sent: Value
+    makes: Value
+    method: str = "PUT"
+    if_match: str | None = None
+    if_none_match: str | None = None
+    message: str | None = None
+    ack: str | None = None
+    ack_s: float = ACK_TIMEOUT_S
+    force: bool = False
+    for_s: float | None = None
+    if_keys: tuple[str, ...] = ()
+
+    @property
+    def named(self) -> list[Path]:
+        """The keys that a PATCH names. A PUT names none."""
+        return [path for path, _ in leaves(self.sent)] if self.method == "PATCH" else []
+
+    def depending_on(self, paths: Collection[Path], base: Reading) -> "Write":
+        """Return the write, conditional on these keys of `base`. A PUT depends on all keys."""
+        if self.method != "PATCH":
+            return replace(self, if_match=base.tag)
+        return replace(self, if_match=base.tag, if_keys=key_tags(base.value, paths))
+
+    def narrowed(self, base: Reading) -> "Write":
+        """Turn a PUT into a patch that depends only on the keys that it changes, if a merge patch can express it."""
+        changes = differences(base.value, self.makes)
+        if self.method != "PUT" or not changes or not changes[0].path:
+            return self
+        patch: Value = {}
+        for path, _, new in changes:
+            patch = with_key(patch, path, None if new is ABSENT else new)
+        if not is_same(patched(base.value, patch), self.makes):  # it cannot set null
+            return self
+        return replace(self, method="PATCH", sent=patch).depending_on([change.path for change in changes], base)
+
+    def request(self) -> Request:
+        return write_request(
+            self.method,
+            canonical(self.sent),
+            if_match=self.if_match,
+            if_none_match=self.if_none_match,
+            if_keys=self.if_keys,
+            ack=self.ack,
+            ack_s=self.ack_s,
+            author=author(),
+            message=self.message,
+            force=self.force,
+            for_s=self.for_s,
+        )
+
+    def dry_run(self, nodes: Nodes) -> Document | None:
+        """Have the node validate the write, and raise as `send` does. Return None if the node is older than 0.4.0."""
+        method, _, path = self.method.partition(" ")
+        route = f"{path or '/v1/value'}/dry-run"
+        response = nodes.write(replace(self, method=f"{method} {route}").request(), fact="the write is valid")
+        # An older node checks the token before the route, so only a GET shows that it lacks the route.
+        if response.status in {401, 403, 404} and nodes.read(route).status == 404:
+            return None
+        return document_of(response)
+
+    def send(self, nodes: Nodes) -> Reading:
+        """Send the write, and return the new state. Raises the errors of `Nodes.write` and `responses.reading`."""
+        proposed = proposed_state(self.if_match, self.makes) if self.if_none_match is None else None
+        more_s = 0.0 if self.ack is None else self.ack_s
+        return reading(nodes.write(self.request(), proposed, more_s, confirmed=needs_remote_acks(self.ack)))
+
+
+def warn_of_rollout(write: Write, before: Reading, err: TextIO) -> bool:
+    """Print a warning and return True if a write would end the rollout in progress."""
+    stage = before.state.stage
+    if stage is None or not ends_rollout(stage, before.value, write.makes, write.named):
+        return False
+    why = f": {before.state.message}" if before.state.message else ""
+    if stage.id:  # the last write may be an unrelated one
+        why = f", started by {stage.start.author}" if stage.start.author else ""
+    err.write(f"A rollout is in progress on {stage.extent}{printable(why)}\n")
+    err.write("This write ends it: all nodes return to the old value, plus your change.\n")
+    return True
+
+
+def confirm_rollout_end(write: Write, before: Reading, err: TextIO) -> None:
+    """At a terminal, ask before a write ends a rollout. Scripts are not asked: a kill switch must not wait."""
+    if sys.stdin.isatty() and warn_of_rollout(write, before, err) and ask("Write? [Y/n]", err) == "n":
+        raise CommandError("nothing was written")
+
+
+def replacement(value: Value, current: Reading, message: str | None = None, *, force: bool = False) -> Write:
+    """Return a compare-and-swap write that replaces exactly the state `current` with `value`."""
+    return Write(value, value, if_match=current.tag, message=message, force=force)
+
+
+def send_and_report(
+    write: Write,
+    before: Reading | None,
+    nodes: Nodes,
+    out: TextIO,
+    err: TextIO,
+    *,
+    as_json: bool = False,
+    old: Value = None,
+    is_reviewed: bool = False,
+) -> Reading:
+    """Send a write, and print and return the new state: its tag, or a summary on a terminal.
+
+    `before` is the last state read, if any. Without it, `old` may give the previous value, for the flag warnings.
+    `is_reviewed` means that the user has seen the effects on flags.
+    Raises the errors of `Write.send` and `check_overwritten`.
+    """
+    if before is not None:
+        old = before.value
+    try:
+        written = write.send(nodes)
+    except UnconfirmedError as error:  # the write was still applied
+        report_effects(old, write.makes, nodes, err, is_interactive=False)
+        warn_about_flags(write.makes, "written", err, before=old)
+        raise UnconfirmedError(f"{error}{_problems_suffix(nodes)}", error.status, error.document) from None
+    depends_on_state = before is not None and (write.method == "PATCH" or write.if_match is not None)
+    is_interactive = out.isatty() and not as_json
+    fleet: FleetReport | None = None
+    notice = ""
+    if is_interactive or depends_on_state or _may_be_partitioned(written):
+        fleet, notice = _wait_for_fleet(write, written, before, nodes, programs=is_interactive)
+    if as_json:
+        write_json(written.document, out)
+    elif is_interactive:
+        _print_summary(written, before, fleet, out)
+    else:
+        out.write(written.tag + "\n")
+    err.writelines(f"onevalue: {line}\n" for line in _ttl_notices(write, written, before))
+    if fleet is not None and fleet.is_alone:
+        _warn_not_replicated(fleet, err)
+    if "superseded_by" in written.document:
+        newer = reading_of(written.document["superseded_by"]).tag
+        err.write(f"onevalue: written, and superseded by {newer}\n")
+    if notice:
+        err.write(f"onevalue: {notice}\n")
+    if not is_reviewed:
+        report_effects(old, write.makes, nodes, err, is_interactive=is_interactive)
+    warn_about_flags(written.value, "written", err, written.document, old)
+    return written
+
+
+def _print_summary(written: Reading, before: Reading | None, fleet: FleetReport | None, out: TextIO) -> None:
+    out.write(_summary(written, before, fleet))
+    if fleet is None:
+        return
+    if fleet.programs:
+        out.write(f"programs  {fleet.programs}\n")
+    if fleet.have != fleet.expected:
+        print_problems(fleet.problems, out)
+
+
+def _warn_not_replicated(fleet: FleetReport, err: TextIO) -> None:
+    if fleet.is_lower_bound:
+        err.write("onevalue: written, but replication is unconfirmed because other writes followed. Use --ack\n")
+    else:
+        err.write("onevalue: written, but no other node is reachable; it will spread when one reconnects\n")
+
+
+def send_confirmed(
+    write: Write,
+    base: Reading,
+    rebase: Callable[[Write, Reading, ConditionFailedError], tuple[Write, Reading] | None],
+    nodes: Nodes,
+    out: TextIO,
+    err: TextIO,
+    *,
+    as_json: bool,
+) -> None:
+    """Send a write whose changes the user has confirmed, retrying if other writes intervene.
+
+    `base` is the state that the user saw. `rebase` returns an equivalent write and the newer state it applies to, or
+    None. The write is retried only if it still makes exactly the confirmed change. Raises the errors of
+    `send_and_report`.
+    """
+    attempt = write
+    for attempts_left in reversed(range(ATTEMPTS_MAX)):
+        try:
+            send_and_report(attempt, base, nodes, out, err, as_json=as_json, is_reviewed=True)
+            break
+        except ConditionFailedError as error:
+            retry = rebase(write, base, error) if attempts_left else None
+            if retry is None or _effect(write, base) != _effect(*retry):
+                raise
+            write, base = retry
+            attempt = write.narrowed(base)  # in a busy cluster, the whole state would have changed again
+
+
+def _effect(write: Write, base: Reading) -> object:
+    """Return how a write would change `base`, and which rollout it would affect."""
+    rollout = base.state.stage and (base.state.stage.id or base.tag)
+    return rollout, {path: sides for path, *sides in differences(base.value, write.makes)}
+
+
+def _ttl_notices(write: Write, written: Reading, before: Reading | None) -> list[str]:
+    """Return notices about how the write affected TTLs. Nodes before 0.3.0 do not report such effects."""
+    timers = written.document.get("timers")
+    if timers or write.for_s is None:
+        return timer_lines(timers or [])
+    if timers is not None or (before is not None and is_same(before.value, written.value)):
+        return ["nothing changed, so no TTL was set or extended. See `onevalue status` for pending ones"]
+    return ["the node did not confirm the TTL, so the change may be permanent. See `onevalue status`"]
+
+
+def _wait_for_fleet(
+    write: Write, written: Reading, before: Reading | None, nodes: Nodes, *, programs: bool
+) -> tuple[FleetReport | None, str]:
+    """Wait until the write has spread. Return the fleet's health, if known, and the notice of `check_overwritten`."""
+    fleet = None
+    with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
+        fleet = fleet_of(nodes, programs=programs).counting(written)
+    is_newest = fleet is not None and (fleet.document.get("state") or {}).get("tag") == written.tag
+    if is_newest:
+        return fleet, ""
+    return fleet, check_overwritten(written, before, nodes, write.named)
+
+
+def _may_be_partitioned(written: Reading) -> bool:
+    silence_s = written.document.get("last_contact_s", 0.0)
+    return silence_s is None or (isinstance(silence_s, int | float) and silence_s > SILENCE_MAX_S)
+
+
+def _problems_suffix(nodes: Nodes) -> str:
+    """Return the fleet's problems as a suffix such as " (n2 is down)", or ""."""
+    with suppress(ClientError, RemoteProtocolError):
+        if problems := fleet_of(nodes, QUICK_SETTLE_TIME_S).problems:
+            return f" ({'; '.join(problem.text for problem in problems)})"
+    return ""
+
+
+def _summary(written: Reading, before: Reading | None, fleet: FleetReport | None) -> str:
+    """Summarize a write: `25, on 3 of 3 nodes (was 50)`. For an object, the changed keys follow."""
+    where = f", on {fleet.count()}" if fleet is not None and fleet.count() else ""
+    where += f" in cluster {fleet.cluster}" if fleet is not None and fleet.cluster else ""
+    if before is None or before.generation + 1 != written.generation:  # another write came in between
+        what = "written" if isinstance(written.value, dict) else brief(written.value)
+        return f"{what}{where}\n"
+    if isinstance(written.value, dict) and isinstance(before.value, dict):
+        lines = change_lines(differences(before.value, written.value), describe=_in_words)
+        if not lines and not written.document.get("timers"):
+            lines = ["no change"]
+        return f"written{where}\n" + "".join(f"    {line}\n" for line in lines)
+    if isinstance(written.value, dict) and len(json_text(written.value)) > VALUE_SHOWN_MAX:
+        return f"written{where} (was {brief(before.value)})\n"
+    return f"{brief(written.value)}{where} (was {brief(before.value)})\n"
+
+
+def _in_words(value: Value) -> str:
+    """Name a flag instead of showing the start of its JSON. The effects of the write say who gets it."""
+    return "a flag" if is_audience_flag(value) else brief(value)
