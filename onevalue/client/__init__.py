@@ -21,8 +21,8 @@ from onevalue.common.errors import (
 )
 
 if TYPE_CHECKING:
-    from onevalue.client.api import Client
-    from onevalue.client.watched_value import TwistedWatch as Watched
+    from onevalue.client.twisted.api import Client
+    from onevalue.client.twisted.watched_value import TwistedWatch as Watched
 
 __all__ = [
     "Client",
@@ -43,6 +43,9 @@ __all__ = [
 def __getattr__(name: str) -> object:
     if name not in {"Client", "Watched"}:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from onevalue.client import api, watched_value  # noqa: PLC0415  # Twisted is slow to import
+    from onevalue.client.twisted import (
+        api,  # noqa: PLC0415  # Twisted is slow to import
+        watched_value,  # noqa: PLC0415  # Twisted is slow to import
+    )
 
     return api.Client if name == "Client" else watched_value.TwistedWatch

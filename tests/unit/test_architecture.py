@@ -217,10 +217,7 @@ class ImportTests(SynchronousTestCase):
 COMMANDS = ("__main__", "client", "cli", "features.audit.records")
 """What runs without a node."""
 
-WITH_TWISTED = ("client.api", "client.tls", "client.watched_value", "client.dialling")
-"""The client for Twisted programs."""
-
-WITH_EXTRAS = (*WITH_TWISTED, "client.provider")
+WITH_EXTRAS = ("client.twisted", "client.provider")
 """The modules of `onevalue-client` that need one of its extras."""
 
 

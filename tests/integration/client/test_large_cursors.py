@@ -8,12 +8,13 @@ from twisted.internet.defer import inlineCallbacks
 from twisted.internet.threads import deferToThread
 
 import onevalue
-from onevalue.client import reconnection, updater, watched_value
-from onevalue.client.api import Client
+from onevalue.client import reconnection, updater
 from onevalue.client.cache_file import CacheFile
 from onevalue.client.event_stream import CURSOR_HEADER_SIZE_MAX, StateFollower
 from onevalue.client.held_state import Held
 from onevalue.client.responses import reading_of
+from onevalue.client.twisted import watched_value
+from onevalue.client.twisted.api import Client
 from onevalue.replication.broadcaster import Broadcaster
 from onevalue.store.crdt.causal import OVERRIDES_SIZE_MAX, WRITERS_MAX
 from onevalue.store.crdt.cursor import Cursor

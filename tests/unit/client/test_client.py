@@ -22,7 +22,7 @@ from onevalue.client import (
     UnfitValueError,
     UnreachableError,
 )
-from onevalue.client.api import CONNECT_SHARE, TIMEOUT_S
+from onevalue.client.twisted.api import CONNECT_SHARE, TIMEOUT_S
 from onevalue.common.errors import ClientError
 from tests.support.scripted_node import Net, Peer, state_json
 

@@ -18,13 +18,13 @@ from twisted.web.client import ResponseDone
 from twisted.web.http import PotentialDataLoss
 from twisted.web.iweb import IResponse
 
-from onevalue.client.dialling import Race
 from onevalue.client.event_stream import HEARTBEAT, SILENCE_MAX_S, StateFollower
 from onevalue.client.failover import Outcome, Request
 from onevalue.client.flags import FlagReader
 from onevalue.client.reconnection import JitteredBackoff
 from onevalue.client.replica import Replica
 from onevalue.client.responses import HostIdentity, Reading
+from onevalue.client.twisted.dialling import Race
 from onevalue.common.caching import cached_property
 from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import RemoteProtocolError
@@ -60,7 +60,7 @@ class TwistedWatch(FlagReader):
         trouble: why there is no connection, or why the value differs from the node's. None during the first attempt.
     """
 
-    _log = Logger(namespace="onevalue.client.api")
+    _log = Logger(namespace="onevalue.client.api")  # programs filter their logs by this name
 
     def __init__(
         self,

@@ -36,8 +36,8 @@ from onevalue.client import failover
 from onevalue.client.failover import Lost, NotSent, Outcome, Plan, Request
 from onevalue.client.nodes import program_name, program_selector
 from onevalue.client.responses import RESPONSE_SIZE_MAX, HostIdentity, Reading, Response, reading, refusal
-from onevalue.client.tls import Endpoints
-from onevalue.client.watched_value import TwistedWatch
+from onevalue.client.twisted.tls import Endpoints
+from onevalue.client.twisted.watched_value import TwistedWatch
 from onevalue.client.write_request import plan_write
 from onevalue.common.deferreds import InFlight
 from onevalue.common.errors import RemoteProtocolError, UnreachableError

@@ -1,0 +1,1 @@
+"""The client for Twisted programs, which import it as `onevalue.client.Client`."""
