@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import onevalue
-import tests.support.determinism  # noqa: F401  # before any test module creates Hypothesis settings
+import tests.support.environment.determinism  # noqa: F401  # before any test module creates Hypothesis settings
 
 TESTS = Path(__file__).parent
 GC_THRESHOLDS = (50_000, 20, 100)

@@ -26,7 +26,7 @@ from PIL import Image
 sys.path.insert(0, str(Path(__file__).parents[1]))
 from onevalue.cli.inputs.sources import value_from
 from onevalue.document.paths import patch_at, path_of
-from tests.support.browser import Browser
+from tests.support.browser.chromium import Browser
 from tools.example_flags import FLAG_PATCHES, flags_of_three_teams
 
 OUT = Path(tempfile.gettempdir()) / "onevalue-pictures"
@@ -328,8 +328,8 @@ def serve_fake_crowd(host: str) -> None:
     from twisted.internet.defer import Deferred  # noqa: PLC0415  # as above
 
     from onevalue.common.members import Status  # noqa: PLC0415  # as above
-    from tests.support import web_node  # noqa: PLC0415  # as above
     from tests.support.fakes import make_member  # noqa: PLC0415  # as above
+    from tests.support.web import node as web_node  # noqa: PLC0415  # as above
 
     class Time:
         """The reactor, with the `advance` method of a test clock."""

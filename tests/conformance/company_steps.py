@@ -1,7 +1,7 @@
 """Steps for a document close to the size limit, and for a growing cluster."""
 
 from tests.conformance.steps import Command, step
-from tests.support.company import company, yaml_of
+from tests.support.flags.company import company, yaml_of
 
 
 @step

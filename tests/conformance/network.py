@@ -8,7 +8,7 @@ import subprocess
 from contextlib import ExitStack
 
 from tests.drills.network import SBIN, Namespace
-from tests.support.manifests import DEPLOY
+from tests.support.project.manifests import DEPLOY
 
 ROUTER = "10.0.0.100"
 POD_ADDRESSES = tuple(f"10.0.0.{number}" for number in range(11, 41))

@@ -10,9 +10,9 @@ from tests.conformance import upgrade_steps as upgrading
 from tests.conformance.document import BANNER, CHECKOUT, SEARCH, audience, trials
 from tests.conformance.network import Haproxy, Nat
 from tests.conformance.programs import OUR_CLIENTS, PROGRAMS, PROVIDERS
-from tests.support.audience_cases import TEAM, generate
-from tests.support.company import CUSTOMERS, OUTSIDER
-from tests.support.releases import PREVIOUS, WITHOUT_CURSORS
+from tests.lab.releases import PREVIOUS, WITHOUT_CURSORS
+from tests.support.flags.audience_cases import TEAM, generate
+from tests.support.flags.company import CUSTOMERS, OUTSIDER
 
 ALL_MEMBERS = ("n1", "n2", "n3")
 FAILOVER_S = 30

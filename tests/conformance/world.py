@@ -13,9 +13,9 @@ from tests.conformance.network import POD_ADDRESSES, ROUTER, Host, create_router
 from tests.conformance.programs import GUIDE, OUR_CLIENTS, Program, command_of
 from tests.conformance.writers import Writer
 from tests.drills.http_client import request
-from tests.support.every_option import every_option
-from tests.support.manifests import STATEFUL_SET, object_in
-from tests.support.releases import code_of
+from tests.lab.every_option import every_option
+from tests.lab.releases import code_of
+from tests.support.project.manifests import STATEFUL_SET, object_in
 
 MEMBERS = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"}
 COUNT = "count"

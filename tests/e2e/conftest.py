@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 import pytest_twisted
 
-from tests.support.every_option import OF_AGENTS
-from tests.support.harness import SERF, Sandbox
-from tests.support.namespaces import Network, why_not
-from tests.support.releases import RELEASES, code_of
+from tests.lab.every_option import OF_AGENTS
+from tests.lab.harness import SERF, Sandbox
+from tests.lab.namespaces import Network, why_not
+from tests.lab.releases import RELEASES, code_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import started
 
@@ -39,7 +39,7 @@ def sandbox(request: pytest.FixtureRequest, tmp_path: Path) -> Generator[Sandbox
 
 @pytest.fixture(scope="session")
 def chromium(tmp_path_factory: pytest.TempPathFactory) -> Generator[Any, None, None]:
-    from tests.support.browser import Browser  # noqa: PLC0415  # the smoke tests need no Selenium
+    from tests.support.browser.chromium import Browser  # noqa: PLC0415  # the smoke tests need no Selenium
 
     browser = Browser(tmp_path_factory.mktemp("chromium"))
     yield browser

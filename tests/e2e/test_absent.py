@@ -5,8 +5,8 @@ from collections.abc import Callable, Generator
 import pytest
 import pytest_twisted
 
-from tests.support.engines import Watched, gossiping
-from tests.support.harness import free_address
+from tests.lab.harness import free_address
+from tests.support.gossip.engines import Watched, gossiping
 from tests.support.waiting import ensure_deferred, eventually
 
 Begin = Callable[..., Watched]

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 import pytest
 
 from onevalue import Nodes
-from tests.support.certificates import Authority, Pair
-from tests.support.harness import HTTP_PORT, Node, Sandbox, free_address, run_twistd
-from tests.support.raw import connect, exchange
-from tests.support.secured_processes import OTHER, READ, WRITE, key_file, new_key, tls_node, token_file
+from tests.lab.certificates import Authority, Pair
+from tests.lab.harness import HTTP_PORT, Node, Sandbox, free_address, run_twistd
+from tests.lab.secured_processes import OTHER, READ, WRITE, key_file, new_key, tls_node, token_file
+from tests.support.load.raw import connect, exchange
 from tests.support.waiting import ensure_deferred, eventually
 
 

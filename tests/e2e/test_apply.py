@@ -6,8 +6,8 @@ import pytest
 from twisted.internet.defer import Deferred
 
 from onevalue.document.paths import patched
-from tests.support.command_process import Command, printed, run
-from tests.support.releases import PREVIOUS, WITHOUT_CURSORS, WITHOUT_RECEIPTS, code_of
+from tests.lab.command_process import Command, printed, run
+from tests.lab.releases import PREVIOUS, WITHOUT_CURSORS, WITHOUT_RECEIPTS, code_of
 from tests.support.waiting import ensure_deferred, eventually
 
 

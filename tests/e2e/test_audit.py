@@ -7,11 +7,11 @@ from base64 import b64encode
 import pytest
 from twisted.internet.defer import Deferred, gatherResults
 
-from tests.support.command_process import printed, run
-from tests.support.harness import Node, Sandbox, free_address, request
-from tests.support.page_blocks import blocks_of
-from tests.support.processes import Process
-from tests.support.proxies import KINDS_OF_UPSTREAMS, NGINX
+from tests.lab.command_process import printed, run
+from tests.lab.harness import Node, Sandbox, free_address, request
+from tests.lab.processes import Process
+from tests.lab.proxies import KINDS_OF_UPSTREAMS, NGINX
+from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
 

@@ -32,10 +32,10 @@ from onevalue.gossip.wire.serf_messages import (
     encode_serf,
 )
 from onevalue.gossip.wire.streams import encode_stream
-from tests.support.harness import GOSSIP_PORT, HTTP_PORT, Node, Sandbox
-from tests.support.raw import connect, drawn, exchange, mutated, processor_s, resident_mb, send_datagrams
+from tests.lab.harness import GOSSIP_PORT, HTTP_PORT, Node, Sandbox
+from tests.support.gossip.wire_vectors import vectors
+from tests.support.load.raw import connect, drawn, exchange, mutated, processor_s, resident_mb, send_datagrams
 from tests.support.waiting import ensure_deferred, eventually, pause
-from tests.support.wire_vectors import vectors
 
 DATAGRAMS = 2000
 STREAMS = 150

@@ -22,11 +22,19 @@ from onevalue.client import Client, Reading, UnreachableError
 from onevalue.client import http as wire
 from onevalue.client.failover import Lost, NotSent, Request
 from onevalue.client.responses import Response
-from tests.support.command_process import COMMAND_TIME_MAX_S, NOBODY, ROOT, run
-from tests.support.harness import Sandbox
-from tests.support.page_blocks import blocks_of
-from tests.support.processes import Process
-from tests.support.scripted_node import STREAM_HEAD, Script, certified, event, raw_response, scripted_node, state_json
+from tests.lab.command_process import COMMAND_TIME_MAX_S, NOBODY, ROOT, run
+from tests.lab.harness import Sandbox
+from tests.lab.processes import Process
+from tests.support.client.scripted_node import (
+    STREAM_HEAD,
+    Script,
+    certified,
+    event,
+    raw_response,
+    scripted_node,
+    state_json,
+)
+from tests.support.manual.blocks import blocks_of
 from tests.support.waiting import ensure_deferred, eventually, reactor
 from tools.loopback import refusing_port
 

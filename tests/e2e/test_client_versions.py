@@ -7,10 +7,10 @@ import sys
 import pytest
 
 from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical
-from tests.support.command_process import ROOT, printed
-from tests.support.harness import START_WITHIN_S, free_address
-from tests.support.processes import Process
-from tests.support.releases import PREVIOUS, WITHOUT_CURSORS, code_of
+from tests.lab.command_process import ROOT, printed
+from tests.lab.harness import START_WITHIN_S, free_address
+from tests.lab.processes import Process
+from tests.lab.releases import PREVIOUS, WITHOUT_CURSORS, code_of
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 BLOCKING = """

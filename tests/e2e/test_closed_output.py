@@ -1,6 +1,6 @@
 """Commands whose standard output is closed."""
 
-from tests.support.command_process import COMMAND_TIME_MAX_S, Command
+from tests.lab.command_process import COMMAND_TIME_MAX_S, Command
 from tests.support.waiting import ensure_deferred
 
 

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 from twisted.internet.defer import gatherResults
 
-from tests.support.convergence import wait_for_convergence
-from tests.support.harness import Sandbox, free_address
+from tests.lab.convergence import wait_for_convergence
+from tests.lab.harness import Sandbox, free_address
 from tests.support.waiting import at_once, ensure_deferred, eventually, started
 
 CONCURRENT_ROUNDS = 15

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.support.agent_sidecar import NodeWithAgent
-from tests.support.command_process import run
-from tests.support.harness import Node, Sandbox, free_address
-from tests.support.releases import code_of
+from tests.lab.agent_sidecar import NodeWithAgent
+from tests.lab.command_process import run
+from tests.lab.harness import Node, Sandbox, free_address
+from tests.lab.releases import code_of
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 FAST = ("--broadcast-interval", "0.2", "--join-timeout", "1")

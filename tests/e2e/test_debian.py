@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.releases import NO_HISTORY, PREVIOUS, TWO_LEVEL, WITHOUT_CURSORS, WITHOUT_RECEIPTS
+from tests.lab.releases import NO_HISTORY, PREVIOUS, TWO_LEVEL, WITHOUT_CURSORS, WITHOUT_RECEIPTS
 from tests.support.skips import skip_if_missing
 from tools.build_debian import CLONE, add_scripts, output, put
 

@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import namespaces, page_runner
-from tests.support.every_option import every_option_of_pages
-from tests.support.npm import node_modules
-from tests.support.page_blocks import PAGES, ROOT, PageError, blocks, blocks_of, marks_of
+from tests.lab import namespaces
+from tests.lab.every_option import every_option_of_pages
+from tests.lab.npm import node_modules
+from tests.support.manual import runner as page_runner
+from tests.support.manual.blocks import PAGES, ROOT, PageError, blocks, blocks_of, marks_of
 from tests.support.skips import skip_if_missing
 
 pytestmark = pytest.mark.clients
@@ -67,7 +68,7 @@ def test_an_example_that_erases_the_keys_of_other_teams_fails(command: str, tmp_
 
 
 def run_page(directory: Path, page: str) -> subprocess.CompletedProcess[str]:
-    runner = [sys.executable, "-m", "tests.support.page_runner", page]
+    runner = [sys.executable, "-m", "tests.support.manual.runner", page]
     # An error response fails the example, although the page shows the command without this check.
     (directory / ".curlrc").write_text("fail-with-body\nsilent\nshow-error\n")
     return subprocess.run(

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.page_blocks import Block, PageError
-from tests.support.page_runner import Reader
+from tests.support.manual.blocks import Block, PageError
+from tests.support.manual.runner import Reader
 
 GO = """\
 package main

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.page_blocks import ROOT
+from tests.support.manual.blocks import ROOT
 from tools.loopback import reserve_port
 
 pytestmark = pytest.mark.smoke

@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.certificates import Authority
-from tests.support.command_process import ROOT, run
-from tests.support.harness import Node, Sandbox
-from tests.support.npm import node_modules, require_package
-from tests.support.page_blocks import blocks_of
-from tests.support.processes import Process
-from tests.support.secured_processes import tls_node, token_file
+from tests.lab.certificates import Authority
+from tests.lab.command_process import ROOT, run
+from tests.lab.harness import Node, Sandbox
+from tests.lab.npm import node_modules, require_package
+from tests.lab.processes import Process
+from tests.lab.secured_processes import tls_node, token_file
+from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import at_once, ensure_deferred, eventually
 

@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.browser import CHROMEDRIVER, CHROMIUM, Browser
-from tests.support.command_process import run
-from tests.support.harness import Node, Sandbox, free_address
-from tests.support.npm import node_modules, require_package
-from tests.support.page_blocks import blocks_of
-from tests.support.processes import Process
+from tests.lab.command_process import run
+from tests.lab.harness import Node, Sandbox, free_address
+from tests.lab.npm import node_modules, require_package
+from tests.lab.processes import Process
+from tests.support.browser.chromium import CHROMEDRIVER, CHROMIUM, Browser
+from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import at_once, ensure_deferred, eventually
 

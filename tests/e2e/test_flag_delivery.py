@@ -9,10 +9,10 @@ import sys
 import pytest
 
 from onevalue.node.config import FLAGD_PORT_DEFAULT
-from tests.support.certificates import Authority
-from tests.support.harness import SEEN_WITHIN_S, free_address
-from tests.support.npm import node_modules
-from tests.support.processes import Process
+from tests.lab.certificates import Authority
+from tests.lab.harness import SEEN_WITHIN_S, free_address
+from tests.lab.npm import node_modules
+from tests.lab.processes import Process
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 pytestmark = pytest.mark.clients

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.command_process import run
-from tests.support.old_flags import receive_old_flags
-from tests.support.page_blocks import blocks_of
-from tests.support.processes import Process
+from tests.lab.command_process import run
+from tests.lab.processes import Process
+from tests.support.flags.old_flags import receive_old_flags
+from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred
 

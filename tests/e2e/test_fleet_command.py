@@ -3,11 +3,11 @@
 import os
 import sys
 
-from tests.support.command_process import COMMAND_TIME_MAX_S, ROOT, run
-from tests.support.harness import Node, Sandbox
-from tests.support.page_blocks import blocks_of
-from tests.support.processes import Process
-from tests.support.secured_processes import READ, WRITE, token_file
+from tests.lab.command_process import COMMAND_TIME_MAX_S, ROOT, run
+from tests.lab.harness import Node, Sandbox
+from tests.lab.processes import Process
+from tests.lab.secured_processes import READ, WRITE, token_file
+from tests.support.manual.blocks import blocks_of
 from tests.support.waiting import ensure_deferred, eventually
 
 

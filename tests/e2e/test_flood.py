@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.harness import HTTP_PORT, Sandbox
-from tests.support.processes import Process
-from tests.support.raw import exchange, resident_mb
+from tests.lab.harness import HTTP_PORT, Sandbox
+from tests.lab.processes import Process
+from tests.support.load.raw import exchange, resident_mb
 from tests.support.waiting import ensure_deferred
 
 pytestmark = pytest.mark.alone
@@ -28,7 +28,7 @@ async def test_unauthenticated_pipelined_requests_do_not_stall_a_node(sandbox: S
     node, other = await sandbox.cluster(2)
     assert node.process is not None
     before_mb = resident_mb(node.process.pid)
-    command = [sys.executable, "-m", "tests.support.flood", node.host, str(CONNECTIONS), str(flood_s)]
+    command = [sys.executable, "-m", "tests.support.load.flood", node.host, str(CONNECTIONS), str(flood_s)]
     flood = Process("flood", command, {"PYTHONPATH": str(Path(__file__).parents[2])}, sandbox.directory)
     times = []
     end = time.monotonic() + flood_s - 1

@@ -10,8 +10,8 @@ import pytest
 from onevalue.client.failover import Request
 from onevalue.client.http import exchange
 from onevalue.client.responses import Response
-from tests.support.manifests import DEPLOY
-from tests.support.scripted_node import raw_response, scripted_node
+from tests.support.client.scripted_node import raw_response, scripted_node
+from tests.support.project.manifests import DEPLOY
 from tests.support.skips import skip_if_missing
 
 pytestmark = pytest.mark.slow

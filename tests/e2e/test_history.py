@@ -14,9 +14,9 @@ from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.replication.signing import Signer
 from onevalue.replication.sync_messages import SyncMessage, encode_sync_message
 from onevalue.store.state import State, state_from_json
-from tests.support.convergence import wait_for_convergence
-from tests.support.harness import Node, Response, Sandbox
-from tests.support.secured_processes import key_file, new_key
+from tests.lab.convergence import wait_for_convergence
+from tests.lab.harness import Node, Response, Sandbox
+from tests.lab.secured_processes import key_file, new_key
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 

@@ -5,8 +5,8 @@ import shlex
 
 import pytest
 
-from tests.support.command_process import NOBODY, run
-from tests.support.harness import Sandbox, free_address
+from tests.lab.command_process import NOBODY, run
+from tests.lab.harness import Sandbox, free_address
 from tests.support.waiting import ensure_deferred, eventually
 
 

@@ -8,11 +8,18 @@ from pathlib import Path
 import pytest
 
 from onevalue.node.config import OPTIONS
-from tests.support.command_process import NOBODY, printed
-from tests.support.harness import NAMESPACE_OPTION, SEEN_WITHIN_S, START_WITHIN_S, Node, free_address
-from tests.support.manifests import DAEMON_SET, STATEFUL_SET, command_of, container_of, environment_of, object_in
-from tests.support.namespaces import HostNode
-from tests.support.processes import Process
+from tests.lab.command_process import NOBODY, printed
+from tests.lab.harness import NAMESPACE_OPTION, SEEN_WITHIN_S, START_WITHIN_S, Node, free_address
+from tests.lab.namespaces import HostNode
+from tests.lab.processes import Process
+from tests.support.project.manifests import (
+    DAEMON_SET,
+    STATEFUL_SET,
+    command_of,
+    container_of,
+    environment_of,
+    object_in,
+)
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import at_once, ensure_deferred, eventually
 

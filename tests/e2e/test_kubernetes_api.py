@@ -7,10 +7,10 @@ import shutil
 
 import pytest
 
-from tests.support.certificates import Authority
-from tests.support.harness import free_address
-from tests.support.manifests import DAEMON_SET, STATEFUL_SET, object_in
-from tests.support.processes import Process
+from tests.lab.certificates import Authority
+from tests.lab.harness import free_address
+from tests.lab.processes import Process
+from tests.support.project.manifests import DAEMON_SET, STATEFUL_SET, object_in
 from tests.support.waiting import ensure_deferred, eventually
 
 PROGRAMS = ("etcd", "kube-apiserver", "kubectl")

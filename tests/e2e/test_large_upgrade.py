@@ -7,12 +7,12 @@ import sys
 import pytest
 
 from onevalue.document.values import SMALL_SIZE_MAX, canonical
-from tests.support.command_process import COMMAND_TIME_MAX_S, printed, run
-from tests.support.company import company, described_flags
-from tests.support.harness import SEEN_WITHIN_S
-from tests.support.namespaces import HostNode
-from tests.support.processes import Process
-from tests.support.releases import PREVIOUS, code_of
+from tests.lab.command_process import COMMAND_TIME_MAX_S, printed, run
+from tests.lab.harness import SEEN_WITHIN_S
+from tests.lab.namespaces import HostNode
+from tests.lab.processes import Process
+from tests.lab.releases import PREVIOUS, code_of
+from tests.support.flags.company import company, described_flags
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 HUNDRED_KB = {"checkout": True, **described_flags(540)}

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 import pytest
 
-from tests.support.command_process import ROOT
-from tests.support.harness import Node, Sandbox
-from tests.support.other_systems import as_on
-from tests.support.processes import Process
+from tests.lab.command_process import ROOT
+from tests.lab.harness import Node, Sandbox
+from tests.lab.processes import Process
+from tests.support.environment.other_systems import as_on
 from tests.support.waiting import ensure_deferred, eventually
 
 COMMAND = "import sys\nfrom onevalue.cli.main import main\nsys.exit(main())"

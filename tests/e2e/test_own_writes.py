@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.command_process import Command
-from tests.support.harness import Node, Sandbox
-from tests.support.page_blocks import blocks_of
+from tests.lab.command_process import Command
+from tests.lab.harness import Node, Sandbox
+from tests.support.manual.blocks import blocks_of
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 POST = 'echo "$ONEVALUE_ORIGIN $ONEVALUE_MESSAGE" >> posts'

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.support.browser import DISCONNECTED_WITHIN_S, JSON_VIEW, Browser
-from tests.support.harness import Node, Sandbox
-from tests.support.page_actions import (
+from tests.lab.harness import Node, Sandbox
+from tests.lab.processes import Program
+from tests.support.browser.actions import (
     CONNECTIONS_PER_HOST,
     NEEDS_BROWSER,
     enter_value,
@@ -16,7 +16,7 @@ from tests.support.page_actions import (
     violations,
     write,
 )
-from tests.support.processes import Program
+from tests.support.browser.chromium import DISCONNECTED_WITHIN_S, JSON_VIEW, Browser
 from tests.support.waiting import ensure_deferred, eventually
 
 pytestmark = NEEDS_BROWSER

@@ -6,12 +6,12 @@ from contextlib import asynccontextmanager
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.support.browser import Browser
-from tests.support.harness import Node, Sandbox, free_address, request
-from tests.support.page_actions import NEEDS_BROWSER, enter_value, hosts_are, write
-from tests.support.page_blocks import blocks_of
-from tests.support.processes import Process
-from tests.support.proxies import KINDS_OF_UPSTREAMS, NGINX
+from tests.lab.harness import Node, Sandbox, free_address, request
+from tests.lab.processes import Process
+from tests.lab.proxies import KINDS_OF_UPSTREAMS, NGINX
+from tests.support.browser.actions import NEEDS_BROWSER, enter_value, hosts_are, write
+from tests.support.browser.chromium import Browser
+from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
 

@@ -3,9 +3,9 @@
 import pytest
 from twisted.internet.defer import Deferred
 
-from tests.support.command_process import run
-from tests.support.page_actions import NEEDS_BROWSER, SMALL_TARGETS, patch, shop, value_of, violations
-from tests.support.switchboard import Switchboard, row, switch
+from tests.lab.command_process import run
+from tests.support.browser.actions import NEEDS_BROWSER, SMALL_TARGETS, patch, shop, value_of, violations
+from tests.support.browser.switchboard import Switchboard, row, switch
 from tests.support.waiting import ensure_deferred
 
 pytestmark = NEEDS_BROWSER

@@ -3,9 +3,9 @@
 from selenium.webdriver.common.keys import Keys
 
 from onevalue import FixedFlags
-from tests.support.page_actions import NEEDS_BROWSER, patch, shop, value_of, violations
-from tests.support.secured_processes import ADMIN, AS_ADMIN, issue, secured
-from tests.support.switchboard import ON_OFF, Switchboard, row, switch
+from tests.lab.secured_processes import ADMIN, AS_ADMIN, issue, secured
+from tests.support.browser.actions import NEEDS_BROWSER, patch, shop, value_of, violations
+from tests.support.browser.switchboard import ON_OFF, Switchboard, row, switch
 from tests.support.waiting import ensure_deferred
 
 pytestmark = NEEDS_BROWSER

@@ -1,8 +1,8 @@
 """The page as the on-call uses it: many links, a phone, a strict browser, and colleagues who write meanwhile."""
 
-from tests.support.page_actions import CONNECTIONS_PER_HOST, NEEDS_BROWSER, patch, shop, value_of
-from tests.support.secured_processes import ADMIN, secured
-from tests.support.switchboard import RULES, Switchboard, row, switch
+from tests.lab.secured_processes import ADMIN, secured
+from tests.support.browser.actions import CONNECTIONS_PER_HOST, NEEDS_BROWSER, patch, shop, value_of
+from tests.support.browser.switchboard import RULES, Switchboard, row, switch
 from tests.support.waiting import ensure_deferred
 
 pytestmark = NEEDS_BROWSER

@@ -7,10 +7,10 @@ from itertools import count
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.support.browser import Browser
-from tests.support.harness import Sandbox
-from tests.support.page_actions import NEEDS_BROWSER, RECENTLY, patch, shop, value_of
-from tests.support.switchboard import ON_OFF, RULES, SHOP, Switchboard, row, switch
+from tests.lab.harness import Sandbox
+from tests.support.browser.actions import NEEDS_BROWSER, RECENTLY, patch, shop, value_of
+from tests.support.browser.chromium import Browser
+from tests.support.browser.switchboard import ON_OFF, RULES, SHOP, Switchboard, row, switch
 from tests.support.waiting import ensure_deferred, pause, started
 
 pytestmark = NEEDS_BROWSER

@@ -4,9 +4,9 @@ import pytest
 from selenium.webdriver.common.keys import Keys
 
 import onevalue
-from tests.support.old_flags import receive_old_flags
-from tests.support.page_actions import NEEDS_BROWSER, SMALL_TARGETS, violations
-from tests.support.switchboard import Switchboard, row, switch
+from tests.support.browser.actions import NEEDS_BROWSER, SMALL_TARGETS, violations
+from tests.support.browser.switchboard import Switchboard, row, switch
+from tests.support.flags.old_flags import receive_old_flags
 from tests.support.waiting import ensure_deferred, eventually
 
 pytestmark = NEEDS_BROWSER

@@ -4,9 +4,9 @@ import re
 
 from selenium.webdriver.common.keys import Keys
 
-from tests.support.browser import JSON_VIEW, Browser
-from tests.support.harness import Sandbox
-from tests.support.page_actions import NEEDS_BROWSER, enter_value, violations, write
+from tests.lab.harness import Sandbox
+from tests.support.browser.actions import NEEDS_BROWSER, enter_value, violations, write
+from tests.support.browser.chromium import JSON_VIEW, Browser
 from tests.support.waiting import ensure_deferred
 
 pytestmark = NEEDS_BROWSER

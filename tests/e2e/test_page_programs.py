@@ -3,9 +3,9 @@
 import sys
 from itertools import count
 
-from tests.support.page_actions import NEEDS_BROWSER, patch, shop
-from tests.support.processes import Process
-from tests.support.switchboard import Switchboard, row, switch
+from tests.lab.processes import Process
+from tests.support.browser.actions import NEEDS_BROWSER, patch, shop
+from tests.support.browser.switchboard import Switchboard, row, switch
 from tests.support.waiting import ensure_deferred, eventually, pause
 
 pytestmark = NEEDS_BROWSER

@@ -5,10 +5,10 @@ import re
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.support.browser import JSON_VIEW, Browser
-from tests.support.harness import Node, Sandbox
-from tests.support.page_actions import NEEDS_BROWSER, RECENTLY, hosts_are, replace, violations, write
-from tests.support.switchboard import Switchboard
+from tests.lab.harness import Node, Sandbox
+from tests.support.browser.actions import NEEDS_BROWSER, RECENTLY, hosts_are, replace, violations, write
+from tests.support.browser.chromium import JSON_VIEW, Browser
+from tests.support.browser.switchboard import Switchboard
 from tests.support.waiting import ensure_deferred
 
 pytestmark = NEEDS_BROWSER

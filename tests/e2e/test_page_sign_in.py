@@ -1,10 +1,10 @@
 """Signing in to the page with each kind of token."""
 
-from tests.support.browser import Browser
-from tests.support.harness import Sandbox
-from tests.support.page_actions import NEEDS_BROWSER, violations
-from tests.support.secured_processes import ADMIN, AS_ADMIN, READER, issue, secured
-from tests.support.switchboard import SHOP, Switchboard, row, switch
+from tests.lab.harness import Sandbox
+from tests.lab.secured_processes import ADMIN, AS_ADMIN, READER, issue, secured
+from tests.support.browser.actions import NEEDS_BROWSER, violations
+from tests.support.browser.chromium import Browser
+from tests.support.browser.switchboard import SHOP, Switchboard, row, switch
 from tests.support.waiting import ensure_deferred
 
 pytestmark = NEEDS_BROWSER

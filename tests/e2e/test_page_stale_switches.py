@@ -6,10 +6,10 @@ from functools import partial
 
 import pytest
 
-from tests.support.browser import Browser
-from tests.support.harness import Node, Sandbox
-from tests.support.namespaces import run
-from tests.support.page_actions import NEEDS_BROWSER, violations
+from tests.lab.harness import Node, Sandbox
+from tests.lab.namespaces import run
+from tests.support.browser.actions import NEEDS_BROWSER, violations
+from tests.support.browser.chromium import Browser
 from tests.support.waiting import ensure_deferred, eventually
 
 pytestmark = NEEDS_BROWSER

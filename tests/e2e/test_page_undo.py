@@ -2,11 +2,11 @@
 
 from selenium.webdriver.common.keys import Keys
 
-from tests.support.browser import Browser
-from tests.support.harness import Node, Sandbox
-from tests.support.page_actions import NEEDS_BROWSER, SMALL_TARGETS, patch, shop, value_of, violations
-from tests.support.secured_processes import ADMIN, AS_ADMIN, issue, secured
-from tests.support.switchboard import SHOP, Switchboard
+from tests.lab.harness import Node, Sandbox
+from tests.lab.secured_processes import ADMIN, AS_ADMIN, issue, secured
+from tests.support.browser.actions import NEEDS_BROWSER, SMALL_TARGETS, patch, shop, value_of, violations
+from tests.support.browser.chromium import Browser
+from tests.support.browser.switchboard import SHOP, Switchboard
 from tests.support.waiting import ensure_deferred
 
 pytestmark = NEEDS_BROWSER

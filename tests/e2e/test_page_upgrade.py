@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.support.browser import Browser
-from tests.support.harness import Sandbox
-from tests.support.page_actions import NEEDS_BROWSER
-from tests.support.releases import LATEST_IN_CI
+from tests.lab.harness import Sandbox
+from tests.lab.releases import LATEST_IN_CI
+from tests.support.browser.actions import NEEDS_BROWSER
+from tests.support.browser.chromium import Browser
 from tests.support.waiting import ensure_deferred, eventually
 
 pytestmark = NEEDS_BROWSER

@@ -7,10 +7,10 @@ import pytest
 from selenium.webdriver.common.keys import Keys
 
 from onevalue.document.paths import path_text
-from tests.support.browser import Browser
-from tests.support.harness import Node, Sandbox, free_address
-from tests.support.page_actions import NEEDS_BROWSER, SMALL_TARGETS, patch, shop, value_of, violations
-from tests.support.switchboard import ON_OFF, SHOP, Switchboard, row, switch
+from tests.lab.harness import Node, Sandbox, free_address
+from tests.support.browser.actions import NEEDS_BROWSER, SMALL_TARGETS, patch, shop, value_of, violations
+from tests.support.browser.chromium import Browser
+from tests.support.browser.switchboard import ON_OFF, SHOP, Switchboard, row, switch
 from tests.support.waiting import ensure_deferred
 
 pytestmark = NEEDS_BROWSER

@@ -4,10 +4,10 @@ import os
 
 import pytest
 
-from tests.support import promises
-from tests.support.command_process import Command, run
-from tests.support.harness import Node, Sandbox
-from tests.support.metrics_node import full_node
+from tests.lab.command_process import Command, run
+from tests.lab.harness import Node, Sandbox
+from tests.support.features.metrics_node import full_node
+from tests.support.project import promises
 from tests.support.waiting import ensure_deferred, eventually
 
 TABLES = ("members", "history", "keys list", "query onevalue --ack", "set 7", "get")

@@ -13,8 +13,8 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.threads import deferToThread
 
 from onevalue.client.nodes import Nodes
-from tests.support.command_process import printed, run
-from tests.support.page_blocks import blocks_of
+from tests.lab.command_process import printed, run
+from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
 from tools.loopback import refusing_port, reserve_port

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.harness import Node, Sandbox
-from tests.support.raw import Raw, connect, resident_mb
+from tests.lab.harness import Node, Sandbox
+from tests.support.load.raw import Raw, connect, resident_mb
 from tests.support.waiting import ensure_deferred, eventually
 
 GET = b"GET /get HTTP/1.1\r\nHost: localhost\r\n\r\n"

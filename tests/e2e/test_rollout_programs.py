@@ -7,11 +7,11 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
 
-from tests.support.command_process import run
-from tests.support.harness import SEEN_WITHIN_S
-from tests.support.processes import Process
-from tests.support.releases import WITHOUT_CURSORS, code_of
-from tests.support.supervised import Supervised
+from tests.lab.command_process import run
+from tests.lab.harness import SEEN_WITHIN_S
+from tests.lab.processes import Process
+from tests.lab.releases import WITHOUT_CURSORS, code_of
+from tests.lab.supervised import Supervised
 from tests.support.waiting import ensure_deferred, eventually
 
 pytestmark = pytest.mark.clients

@@ -47,10 +47,10 @@ from onevalue.gossip.wire.serf_messages import (
 from onevalue.gossip.wire.streams import PUSH_PULL_NODES_MAX, STREAM_SIZE_MAX, encode_stream
 from onevalue.replication.sync_messages import SyncMessage, encode_sync_message
 from onevalue.store.state import State
-from tests.support.harness import GOSSIP_PORT, Node, Sandbox
-from tests.support.prober import HTTP, UDP, Sample, read_samples
-from tests.support.processes import Process
-from tests.support.raw import connect, resident_mb, send_datagrams
+from tests.lab.harness import GOSSIP_PORT, Node, Sandbox
+from tests.lab.processes import Process
+from tests.support.load.prober import HTTP, UDP, Sample, read_samples
+from tests.support.load.raw import connect, resident_mb, send_datagrams
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause
 
 pytestmark = [
@@ -225,7 +225,7 @@ class Watch:
     async def __aenter__(self) -> Self:
         await at_once(self.node.start(), self._control.start())
         hosts = [f"{node.host}={_pid(node)}" for node in (self.node, self._control)]
-        command = [sys.executable, "-m", "tests.support.prober", str(self._path), *hosts]
+        command = [sys.executable, "-m", "tests.support.load.prober", str(self._path), *hosts]
         self._prober = Process("prober", command, {"PYTHONPATH": str(Path(__file__).parents[2])}, self._directory)
 
         async def measured() -> bool:

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from onevalue.document.values import Value
-from tests.support.command_process import ROOT
-from tests.support.harness import Node, Sandbox, free_address
-from tests.support.processes import Process
+from tests.lab.command_process import ROOT
+from tests.lab.harness import Node, Sandbox, free_address
+from tests.lab.processes import Process
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 REFUSED_S = 6.0

@@ -6,9 +6,9 @@ import time
 import pytest
 
 from tests.drills.scenes.clock import clock_skip_reason, faked_clock
-from tests.support.command_process import printed, run
-from tests.support.harness import Node, Sandbox
-from tests.support.releases import code_of
+from tests.lab.command_process import printed, run
+from tests.lab.harness import Node, Sandbox
+from tests.lab.releases import code_of
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 

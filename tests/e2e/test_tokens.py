@@ -7,8 +7,8 @@ import pytest
 from onevalue.document.paths import patched
 from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical
 from onevalue.store.crdt.overrides import TIMERS_MAX
-from tests.support.command_process import Command, printed, run
-from tests.support.releases import TWO_LEVEL, code_of
+from tests.lab.command_process import Command, printed, run
+from tests.lab.releases import TWO_LEVEL, code_of
 from tests.support.waiting import ensure_deferred, eventually
 
 ADMIN = "the-administrators-token"

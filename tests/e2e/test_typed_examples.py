@@ -7,7 +7,7 @@ import sys
 from importlib.util import find_spec
 from pathlib import Path
 
-from tests.support.page_blocks import PAGES, ROOT, code_of
+from tests.support.manual.blocks import PAGES, ROOT, code_of
 from tests.support.skips import skip_if_missing
 
 GUIDES = [*(page for page in PAGES if page != "CONTRIBUTING.md"), "client/README.md"]

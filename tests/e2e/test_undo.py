@@ -7,9 +7,9 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
-from tests.support.command_process import printed, run
-from tests.support.harness import free_address
-from tests.support.releases import PREVIOUS, code_of
+from tests.lab.command_process import printed, run
+from tests.lab.harness import free_address
+from tests.lab.releases import PREVIOUS, code_of
 from tests.support.waiting import ensure_deferred, eventually
 
 RULES = {

@@ -13,9 +13,9 @@ from twisted.web.client import RequestTransmissionFailed, ResponseFailed
 from onevalue.common.members import VERSION_TAG
 from onevalue.document.paths import Path, patched
 from onevalue.store.crdt.registers import value_at
-from tests.support.command_process import run
-from tests.support.harness import Node, Sandbox
-from tests.support.releases import PREVIOUS, TWO_LEVEL, WITHOUT_CURSORS, WITHOUT_RECEIPTS, code_of
+from tests.lab.command_process import run
+from tests.lab.harness import Node, Sandbox
+from tests.lab.releases import PREVIOUS, TWO_LEVEL, WITHOUT_CURSORS, WITHOUT_RECEIPTS, code_of
 from tests.support.waiting import POLL_S, at_once, ensure_deferred, eventually, pause, started
 
 DOCUMENT = {

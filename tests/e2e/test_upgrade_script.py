@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.command_process import ROOT, run
-from tests.support.harness import Sandbox
-from tests.support.processes import Process
+from tests.lab.command_process import ROOT, run
+from tests.lab.harness import Sandbox
+from tests.lab.processes import Process
 from tests.support.waiting import ensure_deferred, eventually
 
 HOSTS = ("n1", "n2", "n3")

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support.harness import Node, Sandbox, free_address
-from tests.support.releases import LATEST_IN_CI, WITHOUT_ROLLOUTS
+from tests.lab.harness import Node, Sandbox, free_address
+from tests.lab.releases import LATEST_IN_CI, WITHOUT_ROLLOUTS
 from tests.support.waiting import ensure_deferred, eventually
 
 

@@ -7,8 +7,8 @@ import time
 import pytest
 
 from onevalue.web.event_stream import BEHIND_TIME_MAX_S
-from tests.support.harness import HTTP_PORT, Node, Sandbox
-from tests.support.raw import Raw, connect, resident_mb
+from tests.lab.harness import HTTP_PORT, Node, Sandbox
+from tests.support.load.raw import Raw, connect, resident_mb
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause
 
 WATCH = b"GET /v1/watch HTTP/1.1\r\nHost: localhost\r\n\r\n"

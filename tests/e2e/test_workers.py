@@ -5,9 +5,9 @@ from importlib.util import find_spec
 
 import pytest
 
+from tests.lab.workers import CeleryWorker, SingleProcess, Uwsgi, WebServer
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
-from tests.support.workers import CeleryWorker, SingleProcess, Uwsgi, WebServer
 
 GUNICORN = "gunicorn --workers 2 --bind {address}"
 UWSGI_OPTIONS = "--master --processes 2 --need-app --http-socket {address} --module shop"

@@ -30,7 +30,7 @@ from onevalue.gossip.wire.serf_messages import EventSlot, SerfState
 from onevalue.gossip.wire.streams import Outgoing, StreamDecoder, encode_stream
 from tests.fuzz import seeds
 from tests.fuzz.targets import Target
-from tests.support.serf_net import make_serf
+from tests.support.gossip.serf_net import make_serf
 
 STREAM_SIZE_MAX = 1 << 13
 """The largest incoming stream. Larger ones are slow, and are processed in slices."""

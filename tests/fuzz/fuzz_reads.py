@@ -7,8 +7,8 @@ duration), a two-byte length, and the data. After each step, both servers must h
 from collections.abc import Iterator
 
 from tests.fuzz.targets import Target
-from tests.support.web_node import PausingWire, Wire
-from tests.support.web_twins import Twins
+from tests.support.web.node import PausingWire, Wire
+from tests.support.web.twins import Twins
 
 CONNECTIONS = 4
 STEPS_MAX = 32

@@ -6,8 +6,8 @@ same value, no request causes an internal error, and a disconnected client leave
 
 from onevalue.features.redis.commands import COMMANDS
 from tests.fuzz.targets import Target
-from tests.support.redis_node import TurnReactor, connect, make_service, request
-from tests.support.web_node import WebNode
+from tests.support.features.redis_node import TurnReactor, connect, make_service, request
+from tests.support.web.node import WebNode
 
 SIZE_MAX = 1 << 12
 PIECE_SIZE = 13

@@ -12,7 +12,7 @@ from onevalue.gossip.agent import rpc
 from onevalue.gossip.wire.msgpack_dialect import Splitter
 from tests.fuzz import seeds
 from tests.fuzz.targets import Target
-from tests.support.wire_vectors import DATA
+from tests.support.gossip.wire_vectors import DATA
 
 SIZE_MAX = 1 << 12
 PIECE_SIZE = 13

@@ -11,7 +11,7 @@ from onevalue.gossip.wire.memberlist_messages import MessageId
 from onevalue.gossip.wire.msgpack_dialect import Reader
 from onevalue.gossip.wire.packets import CRC_HEADER_SIZE, PACKET_DEPTH_MAX, decompress_message
 from onevalue.gossip.wire.serf_messages import Relay, SerfMessageId, encode_serf
-from tests.support.wire_vectors import Vector, vectors
+from tests.support.gossip.wire_vectors import Vector, vectors
 
 LABEL = b"blue"
 """The label of the vectors that have one."""

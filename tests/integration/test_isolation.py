@@ -10,7 +10,7 @@ import pytest
 from twisted.internet import reactor
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.isolation import START_S, isolated
+from tests.support.environment.isolation import START_S, isolated
 from tools.loopback import refusing_port, reserve_address, reserve_port
 
 

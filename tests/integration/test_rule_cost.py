@@ -20,8 +20,8 @@ from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical
 from onevalue.flags.export import export
 from onevalue.flags.flagd.rule_cost import LOOPS, STEPS_MAX
 from onevalue.flags.flagd.rules import OPERATORS
-from tests.support.flags import ACCUMULATOR, DOUBLING, slow_rule
-from tests.support.npm import node_modules
+from tests.lab.npm import node_modules
+from tests.support.flags.prepared import ACCUMULATOR, DOUBLING, slow_rule
 from tests.support.skips import takes_long
 
 RULE_TIME_MAX_S = 1

@@ -18,7 +18,7 @@ from pathlib import Path
 
 from tests.conformance.programs import PROVIDERS, command_of
 from tests.conformance.world import ONEVALUE, TREE_UNDER_TEST, settings_of
-from tests.support.releases import code_of
+from tests.lab.releases import code_of
 
 FLAG = "shop.parser"
 PROGRAMS = Path(__file__).with_name("programs")

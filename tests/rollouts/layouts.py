@@ -4,7 +4,7 @@ from enum import StrEnum
 from pathlib import Path
 
 from tests.conformance.network import ROUTER, Host
-from tests.support.manifests import DEPLOY
+from tests.support.project.manifests import DEPLOY
 
 POD_ADDRESSES = tuple(f"10.0.0.{number}" for number in range(11, 100))
 

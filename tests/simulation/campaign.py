@@ -11,9 +11,9 @@ from typing import Any, TextIO
 from twisted.logger import formatEvent, globalLogBeginner
 
 from onevalue.simulation.command import quiet
+from tests.lab.releases import NO_HISTORY, WITHOUT_RECEIPTS, is_importable
 from tests.simulation.run import Run, Verdict
 from tests.simulation.scenario import draw
-from tests.support.releases import NO_HISTORY, WITHOUT_RECEIPTS, is_importable
 
 FRESH_SEEDS = 10**9
 """A campaign begins at a random seed below this, unless the first is given."""

@@ -11,13 +11,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.simulation.cluster import Cluster, Settings
 from onevalue.simulation.network import LATENCIES, Link
+from tests.lab.releases import NO_HISTORY, WITHOUT_RECEIPTS, is_importable
 from tests.simulation.__main__ import main
 from tests.simulation.campaign import campaign, simulate
 from tests.simulation.run import Run
 from tests.simulation.scenario import FAULTS, draw
 from tests.simulation.upgrade import is_old
-from tests.support.campaign_seeds import SEEDS, SMOKE_SEEDS
-from tests.support.releases import NO_HISTORY, WITHOUT_RECEIPTS, is_importable
+from tests.support.simulation.campaign_seeds import SEEDS, SMOKE_SEEDS
 
 EXTENDED_SEEDS = (0, 1, 3, 5, 11, 12, 15, 17)
 """Larger clusters, and more writes."""

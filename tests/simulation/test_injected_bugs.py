@@ -10,8 +10,8 @@ from tests.simulation import injected_bugs as injected
 from tests.simulation.rollout_checker import RolloutChecker
 from tests.simulation.run import Run
 from tests.simulation.scenario import Scenario, draw
-from tests.support.campaign_seeds import SEEDS
-from tests.support.writes import EMPTY, write
+from tests.support.simulation.campaign_seeds import SEEDS
+from tests.support.store.writes import EMPTY, write
 
 KNOWN = {
     "compares only generations": 9004,

@@ -15,8 +15,8 @@ from onevalue.simulation.cluster import Cluster, Host, SimNode
 from onevalue.simulation.disk import Disk
 from onevalue.store.journal.records import Contents, LamportClocks, Peer
 from onevalue.store.state import State, state_from_json, with_context
+from tests.lab.releases import WITHOUT_RECEIPTS, is_importable, module_of
 from tests.simulation.scenario import Scenario
-from tests.support.releases import WITHOUT_RECEIPTS, is_importable, module_of
 
 DOWNTIME_S = 2.0
 """The longest time between the stop of an old node and the start of the new one."""

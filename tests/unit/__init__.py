@@ -1,3 +1,3 @@
 """Unit tests: trial TestCases without sockets or real clocks; run by trial and by pytest."""
 
-import tests.support.determinism  # noqa: F401  # trial has no conftest.py
+import tests.support.environment.determinism  # noqa: F401  # trial has no conftest.py

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.isolation import isolated
+from tests.support.environment.isolation import isolated
 
 
 @pytest.fixture(autouse=True)

@@ -12,8 +12,8 @@ from onevalue.client.nodes import Nodes
 from onevalue.common.errors import OutcomeOpenError
 from onevalue.common.option_text import unabbreviated
 from onevalue.node import options as node_options
-from tests.support.promises import ROOT
-from tests.support.releases import RELEASES
+from tests.lab.releases import RELEASES
+from tests.support.project.promises import ROOT
 
 _LINES = (ROOT / "tests" / "data" / "released_options.txt").read_text("utf-8").splitlines()
 RELEASED = [line.split() for line in _LINES if not line.startswith("#")]

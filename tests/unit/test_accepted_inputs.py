@@ -17,8 +17,8 @@ from onevalue.document.paths import patched
 from onevalue.document.values import is_same
 from onevalue.node.options import Options
 from onevalue.store.state import State
-from tests.support.command_in_memory import CommandTestCase
-from tests.support.web_node import WebNode
+from tests.support.cli.command_in_memory import CommandTestCase
+from tests.support.web.node import WebNode
 
 VALUE = {"on": True, "rate": 0.5, "release": "v1", "hosts": ["a"], "shop": {"checkout": True}}
 STATE = {"value": 1, "generation": 1, "origin": "n1", "time": 1.0, "tag": "1-0123456789abcdef"}

@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 import onevalue
 from onevalue.node.config import OPTIONS
 from onevalue.node.feature import EVERY_NODE
-from tests.support.syntax_trees import parse, walk
+from tests.support.project.syntax_trees import parse, walk
 
 ROOT = Path(onevalue.__file__).parent
 

@@ -10,8 +10,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT
 from onevalue.node.config import FLAGD_PORT_DEFAULT, OPTIONS
 from onevalue.node.options import OF_THE_COMMAND
-from tests.support.manifests import DAEMON_SET, DOCKERFILE, STATEFUL_SET, container_of, object_in
-from tests.support.web_node import WebNode
+from tests.support.project.manifests import DAEMON_SET, DOCKERFILE, STATEFUL_SET, container_of, object_in
+from tests.support.web.node import WebNode
 
 ROOT = Path(__file__).parents[2]
 MANIFEST = DAEMON_SET.read_text("utf-8")

@@ -16,8 +16,8 @@ from onevalue.node import config
 from onevalue.node.config import OPTIONS
 from onevalue.web.openapi.document import document
 from onevalue.web.router import Router
-from tests.support.page_blocks import blocks_of
-from tests.support.web_node import WebNode
+from tests.support.manual.blocks import blocks_of
+from tests.support.web.node import WebNode
 
 ROOT = Path(__file__).parents[2]
 GOSSIP = (ROOT / "docs" / "gossip-wire.md").read_text(encoding="utf-8")

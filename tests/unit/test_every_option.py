@@ -5,7 +5,7 @@ from tempfile import TemporaryDirectory
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.every_option import APART, every_option, variables
+from tests.lab.every_option import APART, every_option, variables
 
 
 class EveryOptionTests(SynchronousTestCase):
@@ -15,5 +15,5 @@ class EveryOptionTests(SynchronousTestCase):
             on = every_option(Path(directory), "n1", "127.0.0.1").keys()
         apart = {variables()[name] for name in APART}
         assert not on & apart
-        advice = "add the option to `every_option`, or with a reason to APART, in tests/support/every_option.py"
+        advice = "add the option to `every_option`, or with a reason to APART, in tests/lab/every_option.py"
         assert on | apart == set(variables().values()), advice

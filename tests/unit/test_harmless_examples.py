@@ -11,8 +11,8 @@ from importlib import import_module
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.cli.main import HELP, RUN, SUBCOMMANDS
-from tests.support.page_blocks import PAGES, ROOT, blocks_of, code_of, prose_of
-from tests.support.page_writes import warns, whole_writes
+from tests.support.manual.blocks import PAGES, ROOT, blocks_of, code_of, prose_of
+from tests.support.manual.writes import warns, whole_writes
 
 WHOLE_WRITES = """\
 onevalue set 43

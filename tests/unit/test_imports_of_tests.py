@@ -28,4 +28,4 @@ class ImportTests(SynchronousTestCase):
             "from .test_page import write",
         ):
             assert TEST_IMPORT.search(line), line
-        assert not TEST_IMPORT.search("from tests.support.releases import latest_code")
+        assert not TEST_IMPORT.search("from tests.lab.releases import latest_code")

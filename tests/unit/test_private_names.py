@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.http import HTTPChannel
 
 import onevalue
-from tests.support.syntax_trees import parse, walk
+from tests.support.project.syntax_trees import parse, walk
 
 ROOT = Path(onevalue.__file__).parent
 FRAMEWORKS = ("twisted", "klein", "treq", "werkzeug")

@@ -11,9 +11,9 @@ from onevalue.cli.cluster import commands as cluster
 from onevalue.cli.subcommand import Subcommand
 from onevalue.client.nodes import Nodes
 from onevalue.node.config import OPTIONS
-from tests.support import promises
-from tests.support.metrics_node import full_node
-from tests.support.web_node import WebNode
+from tests.support.features.metrics_node import full_node
+from tests.support.project import promises
+from tests.support.web.node import WebNode
 
 
 class RemovalTests(SynchronousTestCase):

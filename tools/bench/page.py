@@ -5,7 +5,7 @@ import statistics
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from tests.support.browser import Browser
+from tests.support.browser.chromium import Browser
 from tools.bench.capacity import FLAG, GROUP, Workload, create_flags
 from tools.bench.processes import HTTP_PORT, Server, cluster
 from tools.bench.tables import table

@@ -24,7 +24,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from tests.drills.scenes.clock import faked_clock
-from tests.support.company import described_flags
+from tests.support.flags.company import described_flags
 
 HERE = Path(__file__).parent
 HOSTS = {"n1": "127.0.21.1", "n2": "127.0.21.2", "n3": "127.0.21.3"}

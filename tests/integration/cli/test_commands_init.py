@@ -9,9 +9,9 @@ from unittest.mock import patch
 from onevalue.cli.cluster import init
 from onevalue.common.secret_files import key_file
 from onevalue.common.tokens import Right, token_file
-from tests.support.command_in_memory import CommandTestCase
-from tests.support.every_option import variables as variables_of_options
-from tests.support.page_blocks import blocks_of
+from tests.lab.every_option import variables as variables_of_options
+from tests.support.cli.command_in_memory import CommandTestCase
+from tests.support.manual.blocks import blocks_of
 
 
 class InitTests(CommandTestCase):

@@ -14,7 +14,7 @@ from onevalue.cli.once import task_runner as task_player
 from onevalue.client.failover import Lost, Outcome, Request
 from onevalue.client.responses import Response
 from onevalue.client.task_attempt import FAILED
-from tests.support.command_in_memory import CommandTestCase, json_response
+from tests.support.cli.command_in_memory import CommandTestCase, json_response
 from tests.support.golden import check_wording
 
 ENDED = {

@@ -19,10 +19,10 @@ import pytest
 from onevalue.common.types import Generation
 from onevalue.document.paths import patched
 from onevalue.store.state import State
-from tests.support.command_in_memory import CommandTestCase
-from tests.support.page_blocks import blocks_of
+from tests.support.cli.command_in_memory import CommandTestCase
+from tests.support.manual.blocks import blocks_of
 from tests.support.skips import takes_long
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 RELAY = """#!/bin/sh
 printf '%s\\t' onevalue "$@"

@@ -18,9 +18,9 @@ from onevalue.client.failover import Outcome, Request
 from onevalue.client.responses import Response
 from onevalue.document.values import Value
 from onevalue.store.state import EPOCH_SIZE
-from tests.support.command_in_memory import CommandTestCase, json_response
+from tests.support.cli.command_in_memory import CommandTestCase, json_response
+from tests.support.client.scripted_node import state_json
 from tests.support.golden import check_wording
-from tests.support.scripted_node import state_json
 
 REFUSAL = json_response(401, {"detail": "a token is wanted"})
 """Ends the command."""

@@ -27,8 +27,8 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.reconnection import PAUSE_MAX_S, RETRY_MAX_S, RETRY_MIN_S
 from onevalue.client.responses import HostIdentity, Reading, Response, reading_of
 from onevalue.common.errors import RefusedError
+from tests.support.client.scripted_node import event, state_json
 from tests.support.golden import check_wording
-from tests.support.scripted_node import event, state_json
 
 
 class EndError(Exception):

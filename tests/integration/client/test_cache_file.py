@@ -13,9 +13,9 @@ from onevalue.client import in_memory, updater
 from onevalue.client.cache_file import ABANDONED_AFTER_S, CURRENT_FOR_S, CacheFile
 from onevalue.client.held_state import Held
 from onevalue.client.responses import reading_of
-from tests.support.blocking_client import FROZEN, PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
-from tests.support.command_process import NOBODY
-from tests.support.scripted_node import STREAM_HEAD, event, scripted_node, state_json
+from tests.lab.command_process import NOBODY
+from tests.support.client.blocking_client import FROZEN, PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
+from tests.support.client.scripted_node import STREAM_HEAD, event, scripted_node, state_json
 from tests.support.skips import skip_if_missing
 
 FIXTURES = Path(__file__).parents[2] / "data" / "caches"

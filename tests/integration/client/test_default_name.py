@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.client.default_name import Launch, default_name
-from tests.support.releases import ROOT
+from tests.lab.releases import ROOT
 
 PRINT_NAME = "from onevalue.client.nodes import program_name; print(program_name())"
 

@@ -11,7 +11,7 @@ import threading
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.scripted_node import STREAM_HEAD, TIME_MAX_S, event, scripted_node
+from tests.support.client.scripted_node import STREAM_HEAD, TIME_MAX_S, event, scripted_node
 
 PARENT = """
 import os, queue, signal, sys

@@ -16,8 +16,8 @@ from twisted.trial.unittest import SynchronousTestCase
 import onevalue
 from onevalue.client.responses import Reading
 from onevalue.store.stage import Stage, staged
-from tests.support.command_process import NOBODY
-from tests.support.scripted_node import STREAM_HEAD, ScriptedNode, event, raw_response, scripted_node, state_json
+from tests.lab.command_process import NOBODY
+from tests.support.client.scripted_node import STREAM_HEAD, ScriptedNode, event, raw_response, scripted_node, state_json
 
 PATIENCE_S = 20.0
 

@@ -21,11 +21,11 @@ from onevalue.store.crdt.cursor import Cursor
 from onevalue.store.crdt.overrides import MERGED_SIZE_MAX, TIMERS_MAX
 from onevalue.store.state import context_of
 from onevalue.store.store import Source
-from tests.support.blocking_client import BlockingClientTestCase, stream_of
-from tests.support.scripted_node import raw_response, state_json
+from tests.support.client.blocking_client import BlockingClientTestCase, stream_of
+from tests.support.client.scripted_node import raw_response, state_json
+from tests.support.node.whole_node import WholeNodeTestCase, reactor
 from tests.support.skips import takes_long
-from tests.support.whole_node import WholeNodeTestCase, reactor
-from tests.support.writes import EMPTY, write
+from tests.support.store.writes import EMPTY, write
 
 
 def writer(number):

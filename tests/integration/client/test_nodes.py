@@ -9,8 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import onevalue
 from onevalue.client import nodes
-from tests.support.command_process import NOBODY
-from tests.support.scripted_node import raw_response, scripted_node, state_json
+from tests.lab.command_process import NOBODY
+from tests.support.client.scripted_node import raw_response, scripted_node, state_json
 
 
 class RequestTests(SynchronousTestCase):

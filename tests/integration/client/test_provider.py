@@ -23,9 +23,9 @@ from onevalue.client.responses import reading_of
 from onevalue.flags.controls import is_boolean
 from onevalue.flags.export import export
 from onevalue.openfeature import Provider
-from tests.support.blocking_client import PATIENCE_S, BlockingClientTestCase, stream_of
-from tests.support.command_process import NOBODY
-from tests.support.scripted_node import event, raw_response, state_json
+from tests.lab.command_process import NOBODY
+from tests.support.client.blocking_client import PATIENCE_S, BlockingClientTestCase, stream_of
+from tests.support.client.scripted_node import event, raw_response, state_json
 
 THEMES = {"state": "ENABLED", "variants": {"a": "light", "b": "dark"}, "defaultVariant": "a"}
 NAV = {"enabled": True, "enabled_for": {"percent": 50, "plan": {"pro": True}}, "split": {"light": 1, "dark": 1}}

@@ -5,8 +5,8 @@ from tempfile import TemporaryDirectory
 from unittest import mock
 
 from onevalue.store.stage import Stage, staged
-from tests.support.blocking_client import BlockingClientTestCase, stream_of
-from tests.support.scripted_node import STREAM_HEAD, event
+from tests.support.client.blocking_client import BlockingClientTestCase, stream_of
+from tests.support.client.scripted_node import STREAM_HEAD, event
 
 LABELLED = {"state": "ENABLED", "variants": {"on": True}, "defaultVariant": "on", "metadata": {"flagSetId": "shop"}}
 VALUE = {"shop": {"checkout": True}, "shopping": True, "sale": LABELLED}

@@ -11,9 +11,9 @@ import pytest
 from onevalue import Nodes, RefusedError, UnreachableError, aio
 from onevalue.client import nodes
 from onevalue.client.reconnection import HEDGE_AFTER_S
-from tests.support.blocking_client import FROZEN, PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
-from tests.support.command_process import NOBODY
-from tests.support.scripted_node import event, raw_response, scripted_node, state_json
+from tests.lab.command_process import NOBODY
+from tests.support.client.blocking_client import FROZEN, PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
+from tests.support.client.scripted_node import event, raw_response, scripted_node, state_json
 
 
 class WatchTests(BlockingClientTestCase):

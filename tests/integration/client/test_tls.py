@@ -19,8 +19,8 @@ from twisted.web.server import Site
 
 from onevalue.client import Client, UnreachableError
 from onevalue.node.http_endpoint import endpoint_of
-from tests.support.certificates import Authority, Pair
-from tests.support.scripted_node import state_json
+from tests.lab.certificates import Authority, Pair
+from tests.support.client.scripted_node import state_json
 
 HOST = "127.0.0.1"
 

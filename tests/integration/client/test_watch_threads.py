@@ -10,8 +10,8 @@ from unittest import mock
 import onevalue
 from onevalue.client import in_memory, threads, updater
 from onevalue.client.responses import HostIdentity
-from tests.support.blocking_client import PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
-from tests.support.scripted_node import event
+from tests.support.client.blocking_client import PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
+from tests.support.client.scripted_node import event
 
 
 class ThreadTestCase(BlockingClientTestCase):

@@ -15,7 +15,7 @@ from twisted.trial.unittest import TestCase
 from onevalue.features.audit import file as audit_file
 from onevalue.features.audit.file import SLOW_S, TICK_S, AuditFile
 from onevalue.features.audit.log import AuditLog
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 
 class ThreadClock(Clock):

@@ -22,8 +22,8 @@ from onevalue.node import own_address
 from onevalue.node.config import NodeConfig
 from onevalue.node.own_address import CHECK_INTERVAL_S, OwnAddress
 from tests.support.fakes import FakeMembership
-from tests.support.memory_reactor import Names
-from tests.support.swim_net import VSN
+from tests.support.gossip.memory_reactor import Names
+from tests.support.gossip.swim_net import VSN
 
 FIRST, NEXT = "10.0.0.1", "10.0.0.9"
 PORT = 7946

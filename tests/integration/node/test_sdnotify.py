@@ -28,7 +28,7 @@ from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.store.writer import Writer
 from tests.support.fakes import FakeMembership, make_member
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 
 class Systemd:

@@ -32,8 +32,8 @@ from onevalue.store.store import Source
 from onevalue.tap import makeService
 from onevalue.web.service import WebService
 from tests.support.fakes import make_member
-from tests.support.open_journal import Steps
-from tests.support.whole_node import POLL_S, WholeNodeTestCase, build_node, configured, reactor
+from tests.support.node.whole_node import POLL_S, WholeNodeTestCase, build_node, configured, reactor
+from tests.support.store.open_journal import Steps
 from tools.loopback import refusing_port, reserve_port
 from twisted.plugins.onevalue_plugin import onevalue as plugin
 

@@ -17,7 +17,7 @@ from onevalue.node.host import KEYRING_NAME
 from onevalue.node.options import Options
 from onevalue.node.reloading import Reloader
 from onevalue.replication.broadcaster import Broadcaster
-from tests.support.whole_node import build_node
+from tests.support.node.whole_node import build_node
 from tools.loopback import refusing_port
 
 reactor: Any = _reactor

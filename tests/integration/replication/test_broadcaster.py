@@ -32,11 +32,11 @@ from onevalue.replication.sync_messages import SYNC_MESSAGE_SIZE_MAX, Exchange, 
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer
+from tests.support.client.scripted_node import Net
 from tests.support.fakes import FakeMembership, at_once, make_member
 from tests.support.golden import check_wording
-from tests.support.journals import MemoryJournal
-from tests.support.open_journal import Steps
-from tests.support.scripted_node import Net
+from tests.support.store.journals import MemoryJournal
+from tests.support.store.open_journal import Steps
 from tools.loopback import refusing_port
 
 reactor: Any = _reactor

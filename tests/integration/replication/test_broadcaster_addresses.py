@@ -25,7 +25,7 @@ from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer
 from tests.support.fakes import FakeMembership, at_once, make_member
-from tests.support.journals import MemoryJournal
+from tests.support.store.journals import MemoryJournal
 
 reactor: Any = _reactor
 OURS = SyncMessage("me", learning=False, state=State(Generation(3), 7))

@@ -30,9 +30,9 @@ from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer
 from tests.support.fakes import FakeMembership, at_once, make_member
 from tests.support.golden import check_wording
-from tests.support.journals import MemoryJournal
-from tests.support.signed_exchanges import NEW, OLD, Request, TamperingConnection, envelope
-from tests.support.web_node import Response, WebNode
+from tests.support.replication.signed_exchanges import NEW, OLD, Request, TamperingConnection, envelope
+from tests.support.store.journals import MemoryJournal
+from tests.support.web.node import Response, WebNode
 
 reactor: Any = _reactor
 INTERVAL_S = 2.0

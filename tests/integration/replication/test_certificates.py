@@ -25,7 +25,7 @@ from onevalue.replication.signing import Signer
 from onevalue.replication.sync_messages import Exchange, SyncMessage, encode_sync_message
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.certificates import Authority, Pair
+from tests.lab.certificates import Authority, Pair
 from tests.support.golden import check_wording
 from tools.loopback import reserve_address
 

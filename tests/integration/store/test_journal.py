@@ -22,8 +22,8 @@ from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, PEERS_MAX, Conte
 from onevalue.store.journal.sqlite_file import FILE_NAME, open_file
 from onevalue.store.state import State, with_context
 from onevalue.store.store import Source
-from tests.support.open_journal import JournalTestCase, Steps, state
 from tests.support.skips import takes_long
+from tests.support.store.open_journal import JournalTestCase, Steps, state
 
 
 class DistrustTests(JournalTestCase):

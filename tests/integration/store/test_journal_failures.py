@@ -17,8 +17,8 @@ from onevalue.store.journal.journal import CLOSE_TIMEOUT_S, RETRY_MAX_S, RETRY_M
 from onevalue.store.journal.records import PEERS_MAX, Contents, LamportClocks, Peer
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.open_journal import JournalTestCase, Steps, state
-from tests.support.unprivileged import as_nobody
+from tests.support.environment.unprivileged import as_nobody
+from tests.support.store.open_journal import JournalTestCase, Steps, state
 
 
 def large(generation: int) -> list[State]:

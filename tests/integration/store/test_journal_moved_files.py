@@ -10,7 +10,7 @@ import pytest
 from twisted.internet.defer import inlineCallbacks
 
 from onevalue.common.errors import JournalError
-from tests.support.open_journal import JournalTestCase, Steps, state
+from tests.support.store.open_journal import JournalTestCase, Steps, state
 
 
 class MovedFileTests(JournalTestCase):

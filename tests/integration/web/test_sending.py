@@ -13,7 +13,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.fuzz.fuzz_reads import GET, VALUE
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 NONE = b"GET /none HTTP/1.1\r\nHost: n1\r\n\r\n"
 REQUESTS = 1800

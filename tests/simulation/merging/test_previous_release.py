@@ -10,8 +10,8 @@ from onevalue.store.crdt.causal import RULES
 from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.registers import leaves, value_at
 from onevalue.store.state import context_of, state_from_json, with_context
-from tests.support.releases import TWO_LEVEL, WITHOUT_RECEIPTS, module_of
-from tests.support.writes import EMPTY, write
+from tests.lab.releases import TWO_LEVEL, WITHOUT_RECEIPTS, module_of
+from tests.support.store.writes import EMPTY, write
 
 FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 

@@ -10,9 +10,9 @@ from onevalue.cli.subcommand import acks, age, key_path, seconds, tag, within
 from onevalue.client.nodes import split, url_of
 from onevalue.common.types import Generation
 from onevalue.store.state import State
-from tests.support.command_in_memory import CommandTestCase
+from tests.support.cli.command_in_memory import CommandTestCase
 from tests.support.golden import check_wording
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 TAG = "12-0123456789abcdef"
 NODES = ["http://n1:8080", "http://n2:8080"]

@@ -4,8 +4,8 @@ import json
 
 from onevalue.client.failover import Request
 from onevalue.document.key_tags import KeyTag
-from tests.support.command_in_memory import URL, CommandTestCase
-from tests.support.prompts import PromptTestCase
+from tests.support.cli.command_in_memory import URL, CommandTestCase
+from tests.support.cli.prompts import PromptTestCase
 
 RULES = {
     "state": "ENABLED",

@@ -17,10 +17,10 @@ from onevalue.cli.subcommand import cell, json_text, table, utc
 from onevalue.client.failover import NotSent
 from onevalue.client.responses import Response
 from onevalue.document.values import Value
-from tests.support.certificates import Authority
-from tests.support.command_in_memory import URL, CommandTestCase, json_response
+from tests.lab.certificates import Authority
+from tests.support.cli.command_in_memory import URL, CommandTestCase, json_response
+from tests.support.client.scripted_node import state_json
 from tests.support.golden import check_wording
-from tests.support.scripted_node import state_json
 
 
 class GetTests(CommandTestCase):

@@ -12,10 +12,10 @@ from onevalue.common.members import KeyResult, QueryResult, Status
 from onevalue.common.types import Generation
 from onevalue.programs.reports import Report
 from onevalue.store.state import State
-from tests.support.command_in_memory import URL, CommandTestCase, json_response
+from tests.support.cli.command_in_memory import URL, CommandTestCase, json_response
+from tests.support.cli.prompts import Terminal
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
-from tests.support.prompts import Terminal
 
 KEY = bytes(range(16))
 

@@ -6,9 +6,9 @@ from onevalue.document.values import Value
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.command_in_memory import CommandTestCase, json_response
+from tests.support.cli.command_in_memory import CommandTestCase, json_response
 from tests.support.fakes import make_member
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 BEFORE: dict[str, Value] = {"checkout": False, "percent": 10}
 

@@ -12,8 +12,8 @@ from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State, context_of, with_context
-from tests.support.command_in_memory import CommandTestCase, json_response
-from tests.support.web_node import WebNode
+from tests.support.cli.command_in_memory import CommandTestCase, json_response
+from tests.support.web.node import WebNode
 
 
 class DismissTests(CommandTestCase):

@@ -11,10 +11,10 @@ from typing import Any
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.store.state import State
-from tests.support.command_in_memory import CommandTestCase, json_response
+from tests.support.cli.command_in_memory import CommandTestCase, json_response
+from tests.support.client.scripted_node import state_json
 from tests.support.golden import check_wording
-from tests.support.scripted_node import state_json
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 BROKEN: dict[str, Any] = {"flags": {"sale": {**ON, "state": "enabled"}}}

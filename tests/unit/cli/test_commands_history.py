@@ -11,9 +11,9 @@ from onevalue.document.diffs import differences
 from onevalue.document.values import Value
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import EPOCH_SIZE
-from tests.support.command_in_memory import CommandTestCase, json_response
+from tests.support.cli.command_in_memory import CommandTestCase, json_response
+from tests.support.client.scripted_node import state_json
 from tests.support.golden import check_wording
-from tests.support.scripted_node import state_json
 
 
 def written(generation: int, value: Value, message: str = "", author: str = "ann@web1") -> dict[str, Any]:

@@ -9,10 +9,10 @@ from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.programs.streams import Ending
 from onevalue.store.state import MESSAGE_SIZE_MAX, State
-from tests.support.command_in_memory import CommandTestCase, json_response
+from tests.support.cli.command_in_memory import CommandTestCase, json_response
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 FLAGS: dict[str, Value] = {"flags": {"checkout": True, "a.b": [10, 20]}, "percent": 10, "name": "v1"}
 

@@ -8,7 +8,7 @@ from onevalue.programs.registry import FROZEN_AFTER_S
 from onevalue.programs.streams import Ending, Traits
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.stage import Stage
-from tests.support.command_in_memory import CommandTestCase
+from tests.support.cli.command_in_memory import CommandTestCase
 from tests.support.fakes import make_member
 
 

@@ -7,10 +7,10 @@ from tempfile import TemporaryDirectory
 
 from onevalue.document.values import VALUE_SIZE_DEFAULT
 from onevalue.store.schema import Schema
-from tests.support.command_in_memory import json_response
+from tests.support.cli.command_in_memory import json_response
+from tests.support.cli.prompts import PromptTestCase
+from tests.support.client.scripted_node import state_json
 from tests.support.golden import check_wording
-from tests.support.prompts import PromptTestCase
-from tests.support.scripted_node import state_json
 
 SCHEMA = '{"type": "object", "properties": {"percent": {"maximum": 100}}}'
 REFUSAL = ".percent must be at most 100, not 250 (schema). To write it anyway, add --force\n"

@@ -6,10 +6,10 @@ from onevalue.client.failover import Lost
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.store.state import State
-from tests.support.command_in_memory import URL, CommandTestCase, json_response
+from tests.support.cli.command_in_memory import URL, CommandTestCase, json_response
+from tests.support.client.scripted_node import state_json
 from tests.support.golden import check_wording
-from tests.support.scripted_node import state_json
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 TAG = "4-0123456789abcdef"
 

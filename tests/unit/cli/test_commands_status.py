@@ -12,9 +12,9 @@ from onevalue.cli.subcommand import utc
 from onevalue.client.failover import Lost
 from onevalue.programs.reports import Report
 from onevalue.store.stage import Stage, staged
-from tests.support.command_in_memory import CommandTestCase, json_response
+from tests.support.cli.command_in_memory import CommandTestCase, json_response
+from tests.support.client.scripted_node import state_json
 from tests.support.golden import check_wording
-from tests.support.scripted_node import state_json
 
 STATE = {"value": 25, "generation": 3, "origin": "n2", "time": 1.7e9}
 STATUS = {

@@ -9,9 +9,9 @@ from onevalue.document.paths import patched
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Source
-from tests.support.command_in_memory import CommandTestCase, json_response
-from tests.support.scripted_node import state_json
-from tests.support.web_node import WALL_TIME_S, WebNode
+from tests.support.cli.command_in_memory import CommandTestCase, json_response
+from tests.support.client.scripted_node import state_json
+from tests.support.web.node import WALL_TIME_S, WebNode
 
 JSON = {"Content-Type": "application/json"}
 

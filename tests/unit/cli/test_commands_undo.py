@@ -9,10 +9,10 @@ from onevalue.client.failover import CLOSED, Lost
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.command_in_memory import json_response
+from tests.support.cli.command_in_memory import json_response
+from tests.support.cli.prompts import PromptTestCase
+from tests.support.client.scripted_node import state_json
 from tests.support.golden import check_wording
-from tests.support.prompts import PromptTestCase
-from tests.support.scripted_node import state_json
 
 
 class UndoTests(PromptTestCase):

@@ -8,9 +8,9 @@ from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.upgrade import older_conflicts
 from onevalue.store.state import State, context_of, with_context
-from tests.support.command_in_memory import CommandTestCase
+from tests.support.cli.command_in_memory import CommandTestCase
 from tests.support.golden import check_wording
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 HOSTS = [f"web-{number}" for number in range(500)]
 MANY = {f"k{number}": 0 for number in range(20)}

@@ -5,9 +5,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from onevalue.document.paths import patched
-from tests.support.command_in_memory import CommandTestCase
+from tests.support.cli.command_in_memory import CommandTestCase
+from tests.support.features.page_node import PageNode
 from tests.support.golden import check_wording
-from tests.support.page_node import PageNode
 
 NAV = {"enabled": True, "enabled_for": {"percent": 50}, "disabled_for": {"segments": {"blocked": True}}}
 SHOP = {"shop": {"nav": NAV}, "segments": {"blocked": {"users": ["initech"]}}}

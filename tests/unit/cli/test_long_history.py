@@ -13,9 +13,9 @@ from onevalue.common.types import Generation
 from onevalue.store.journal import history_queries
 from onevalue.store.state import State
 from onevalue.web.routes import history as history_routes
-from tests.support.command_in_memory import URL, CommandTestCase, json_response
+from tests.support.cli.command_in_memory import URL, CommandTestCase, json_response
 from tests.support.skips import takes_long
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 
 class HistoryTestCase(CommandTestCase):

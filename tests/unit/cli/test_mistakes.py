@@ -5,9 +5,9 @@ import json
 from onevalue.common.types import Generation
 from onevalue.document.paths import path_of, path_text, similar_path
 from onevalue.store.state import State
-from tests.support.command_in_memory import CommandTestCase, json_response
-from tests.support.scripted_node import state_json
-from tests.support.web_node import WebNode
+from tests.support.cli.command_in_memory import CommandTestCase, json_response
+from tests.support.client.scripted_node import state_json
+from tests.support.web.node import WebNode
 
 VALUE = {"shop": {"checkout": True, "rate": 0.5}, "search": {"cache": 1, "hosts": ["a"]}}
 

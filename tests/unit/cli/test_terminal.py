@@ -5,7 +5,7 @@ import io
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.cli.output.terminal import Style, styled, write_json
-from tests.support.prompts import Terminal
+from tests.support.cli.prompts import Terminal
 
 
 class TerminalTests(SynchronousTestCase):

@@ -14,10 +14,10 @@ from onevalue.common.types import Generation
 from onevalue.document.paths import command_for
 from onevalue.document.values import Value, canonical
 from onevalue.store.state import State
-from tests.support.command_in_memory import URL, CommandTestCase
+from tests.support.cli.command_in_memory import URL, CommandTestCase
 from tests.support.golden import check_wording
 from tests.support.skips import takes_long
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 BEFORE: dict[str, Any] = {
     "checkout": True,

@@ -24,7 +24,7 @@ from onevalue.client import (
 )
 from onevalue.client.twisted.api import CONNECT_SHARE, TIMEOUT_S
 from onevalue.common.errors import ClientError
-from tests.support.scripted_node import Net, Peer, state_json
+from tests.support.client.scripted_node import Net, Peer, state_json
 
 URLS = ["http://10.0.0.1:81", "http://10.0.0.2:82/"]
 TAG = state_json(4, 1)["tag"]

@@ -11,10 +11,10 @@ from onevalue.client.event_stream import CATCH_UP_TIME_MAX_S, StateFollower
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.crdt.merging import merge
-from tests.support.moving_programs import FIRST, KEYS, Cluster, Program, shop, with_rollout, with_whole
+from tests.support.client.moving_programs import FIRST, KEYS, Cluster, Program, shop, with_rollout, with_whole
 from tests.support.skips import takes_long
+from tests.support.store.writes import write
 from tests.support.strategies import PROPERTY
-from tests.support.writes import write
 
 
 class ExampleTests(SynchronousTestCase):

@@ -17,13 +17,13 @@ from onevalue.document.values import canonical
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.store import Source
 from onevalue.web.event_stream import PIECE_SIZE
-from tests.support.followers import start_stream
-from tests.support.moving_programs import FIRST, Cluster, Program, shop, with_rollout, with_whole
-from tests.support.scripted_node import state_json
+from tests.support.client.followers import start_stream
+from tests.support.client.moving_programs import FIRST, Cluster, Program, shop, with_rollout, with_whole
+from tests.support.client.scripted_node import state_json
 from tests.support.skips import takes_long
+from tests.support.store.writes import write
 from tests.support.strategies import PROPERTY
-from tests.support.web_node import WebNode, unchunked
-from tests.support.writes import write
+from tests.support.web.node import WebNode, unchunked
 
 LARGE = write(FIRST, {"ads": {"text": "x" * EDITED_SIZE_MIN}, "users": list(range(100))}, "first")
 PATCH_SIZE_MAX = 500

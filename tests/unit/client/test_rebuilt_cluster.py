@@ -6,8 +6,8 @@ from onevalue.client.event_stream import StateFollower
 from onevalue.common.types import Generation
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.followers import connect, start_stream
-from tests.support.web_node import WebNode
+from tests.support.client.followers import connect, start_stream
+from tests.support.web.node import WebNode
 
 
 def new_node(name, clock_s, *values, state=None, voters=()):

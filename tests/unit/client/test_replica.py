@@ -10,8 +10,8 @@ from onevalue.client.responses import HostIdentity
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.programs.streams import Application, Traits, replica_id
 from onevalue.store.stage import Place, Stage, staged
-from tests.support.followers import start_stream
-from tests.support.web_node import WatchTestCase, unchunked
+from tests.support.client.followers import start_stream
+from tests.support.web.node import WatchTestCase, unchunked
 
 OLD = {"shop": "v1"}
 NEW = {"shop": "v2"}

@@ -16,8 +16,8 @@ from onevalue.client.twisted.api import TIMEOUT_S
 from onevalue.client.twisted.watched_value import CLOSE_TIME_MAX_S
 from onevalue.document.values import Value
 from onevalue.store.stage import Stage, staged
-from tests.support.scripted_node import Net, event, state_json
-from tests.support.web_node import logged_errors
+from tests.support.client.scripted_node import Net, event, state_json
+from tests.support.web.node import logged_errors
 
 
 class WatchedTests(SynchronousTestCase):

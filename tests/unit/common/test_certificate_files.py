@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.client.http import CA_BUNDLE_SIZE_MAX, trusted_in
 from onevalue.common.text_files import certificates_in
-from tests.support.certificates import Authority
+from tests.lab.certificates import Authority
 
 
 class CertificateTests(SynchronousTestCase):

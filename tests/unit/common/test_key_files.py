@@ -16,8 +16,8 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from onevalue.common.errors import ConfigError, LocalProtocolError
 from onevalue.common.key_text import KEYS_MAX, encode_key, fingerprint
 from onevalue.common.secret_files import KEY_FILE_SIZE_MAX, KeyringFile, choose_keys, key_file
+from tests.support.environment.unprivileged import as_nobody
 from tests.support.golden import check_wording
-from tests.support.unprivileged import as_nobody
 
 OLD, NEW, OTHER = bytes(range(16)), bytes(range(100, 124)), bytes(range(200, 232))
 OTHER_UID = 12345

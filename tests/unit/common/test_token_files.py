@@ -24,8 +24,8 @@ from onevalue.common.tokens import (
     parse_tokens,
     token_file,
 )
+from tests.lab.releases import WITHOUT_RECEIPTS, module_of
 from tests.support.golden import check_wording
-from tests.support.releases import WITHOUT_RECEIPTS, module_of
 from tests.support.skips import takes_long
 
 WRITE, READ, OTHER = "w" * TOKEN_LENGTH_MIN, "ABCxyz019-._~+/==", "o" * TOKEN_LENGTH_MAX

@@ -10,8 +10,8 @@ from onevalue.document.paths import patch_at, patched
 from onevalue.flags.effects import EFFECTS_SHOWN_MAX, effect_lines, flag_effects
 from onevalue.flags.expiries import Expiry, by_deadline, expired, expiries_in
 from onevalue.flags.references import DEADLINES_CHECKED_MAX, may_move_references, reference_warnings
+from tests.support.features.page_node import ON_OFF, PageNode
 from tests.support.golden import check_wording
-from tests.support.page_node import ON_OFF, PageNode
 from tests.support.skips import takes_long
 
 NAV = {"enabled": True, "enabled_for": {"percent": 100}, "disabled_for": {"segments": {"blocked": True}}}

@@ -15,8 +15,8 @@ from onevalue.document.paths import patched
 from onevalue.features.flags.ofrep import user_of
 from onevalue.flags.edits import audience_patch, conversion_patch
 from onevalue.flags.export import Export, export
-from tests.support.audience_cases import TEAM, generate
-from tests.support.flags import flags_of
+from tests.support.flags.audience_cases import TEAM, generate
+from tests.support.flags.prepared import flags_of
 
 
 def flag(enabled_for, disabled_for=None):

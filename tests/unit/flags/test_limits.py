@@ -15,7 +15,7 @@ from onevalue.flags.export import export
 from onevalue.flags.flagd.limits import RULE_NESTING_MAX, TOO_COSTLY
 from onevalue.flags.flagd.parser_limits import KEY_SIZE_MAX, NESTING_MAX
 from onevalue.flags.upgrade import changed_since_0_4
-from tests.support.flags import ACCUMULATOR, DOUBLING, ENDLESS_COMPARISON, flags_of, slow_rule
+from tests.support.flags.prepared import ACCUMULATOR, DOUBLING, ENDLESS_COMPARISON, flags_of, slow_rule
 from tests.support.golden import check_wording
 
 ON = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}

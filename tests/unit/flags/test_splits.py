@@ -11,7 +11,7 @@ from onevalue import FixedFlags
 from onevalue.flags.checks import flag_warnings
 from onevalue.flags.effects import flag_effects
 from onevalue.flags.export import export
-from tests.support.flags import flags_of
+from tests.support.flags.prepared import flags_of
 from tests.support.golden import check_wording
 
 THIRDS = {"light": 50, "dark": 25, "blue": 25}

@@ -16,8 +16,8 @@ from onevalue.gossip.queries import SAVE_TIME_MAX_S, QueryManager, Save
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.settings import LAN, SerfSettings
 from onevalue.gossip.wire.encryption import Envelope, Keyring
-from tests.support.memory_reactor import GossipReactor
-from tests.support.swim_net import PORT
+from tests.support.gossip.memory_reactor import GossipReactor
+from tests.support.gossip.swim_net import PORT
 
 OLD, NEW, OTHER = bytes(range(16)), bytes(range(100, 132)), bytes(range(40, 64))
 OWN = ("10.0.0.1", PORT)

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from onevalue.gossip.joining import LOOKUP_EXPIRY_S, LOOKUPS_MAX, RESOLVE_TIME_MAX_S, Resolver
-from tests.support.memory_reactor import GossipReactor, Names
+from tests.support.gossip.memory_reactor import GossipReactor, Names
 
 
 class ResolverTests(SynchronousTestCase):

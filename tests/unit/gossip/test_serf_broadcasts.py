@@ -11,7 +11,7 @@ from onevalue.gossip.swim.broadcast_queue import retransmit_limit
 from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import decode_packet
 from onevalue.gossip.wire.serf_messages import UserEventMessage, decode_serf
-from tests.support.serf_net import deliver, make_serf, receive_alive, time_of
+from tests.support.gossip.serf_net import deliver, make_serf, receive_alive, time_of
 from tests.support.skips import takes_long
 
 OVERHEAD = 3

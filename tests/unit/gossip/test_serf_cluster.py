@@ -9,7 +9,7 @@ from onevalue.common.members import Status
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.events import JoinDone, MemberFailed, MemberJoin, MemberReap, UserEvents
 from onevalue.gossip.settings import LAN, SerfSettings
-from tests.support.serf_net import SerfNet, emitted, make_serf, member, quick, receive_alive
+from tests.support.gossip.serf_net import SerfNet, emitted, make_serf, member, quick, receive_alive
 from tests.support.skips import takes_long
 
 ALIVE, FAILED, LEFT = Status.ALIVE, Status.FAILED, Status.LEFT

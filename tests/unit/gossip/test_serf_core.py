@@ -32,8 +32,8 @@ from onevalue.gossip.wire.serf_messages import (
     encode_serf,
 )
 from onevalue.gossip.wire.streams import encode_stream
-from tests.support.serf_net import deliver, emitted, make_serf, member, receive_alive, time_of
-from tests.support.swim_net import PORT, decode_stream
+from tests.support.gossip.serf_net import deliver, emitted, make_serf, member, receive_alive, time_of
+from tests.support.gossip.swim_net import PORT, decode_stream
 
 PEER: Address = ("10.0.0.2", PORT)
 

@@ -18,7 +18,7 @@ from onevalue.gossip.serf.lamport import (
 )
 from onevalue.gossip.settings import SerfSettings
 from onevalue.gossip.wire.serf_messages import EventSlot, UserEventMessage, decode_serf, encode_serf
-from tests.support.serf_net import time_of
+from tests.support.gossip.serf_net import time_of
 
 NEW, DUPLICATE, TOO_OLD, REFUSED = RingVerdict.NEW, RingVerdict.DUPLICATE, RingVerdict.TOO_OLD, RingVerdict.REFUSED
 

@@ -7,7 +7,7 @@ from onevalue.common.members import Status
 from onevalue.gossip.serf.events import MemberLeave, MemberReap
 from onevalue.gossip.settings import SerfSettings
 from onevalue.gossip.wire.serf_messages import LeaveIntent, encode_serf
-from tests.support.serf_net import SerfNet, deliver, make_serf, receive_alive, time_of
+from tests.support.gossip.serf_net import SerfNet, deliver, make_serf, receive_alive, time_of
 from tests.support.skips import takes_long
 
 ALIVE, FAILED, LEAVING, LEFT = Status.ALIVE, Status.FAILED, Status.LEAVING, Status.LEFT

@@ -22,9 +22,9 @@ from onevalue.gossip.wire.memberlist_messages import Alive, Dead, NodeStatus, Pu
 from onevalue.gossip.wire.packets import encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import LeaveIntent, encode_serf, encode_tags
 from onevalue.gossip.wire.streams import StreamDecoder
-from tests.support.serf_net import UNKNOWN_ADDRESS, SerfNet, make_serf, member, receive_alive, time_of
+from tests.support.gossip.serf_net import UNKNOWN_ADDRESS, SerfNet, make_serf, member, receive_alive, time_of
+from tests.support.gossip.swim_net import PORT, VSN, Engine
 from tests.support.skips import takes_long
-from tests.support.swim_net import PORT, VSN, Engine
 
 ALIVE, FAILED, LEFT = Status.ALIVE, Status.FAILED, Status.LEFT
 DAY_S = 24 * 3600.0

@@ -8,7 +8,7 @@ from onevalue.gossip.serf.events import JoinDone
 from onevalue.gossip.serf.incoming import HELD_EVENT_TIMES_MAX
 from onevalue.gossip.serf.joins import NAMED_PUSH_PULLS_MAX
 from onevalue.gossip.wire.serf_messages import UserEventMessage
-from tests.support.serf_net import SerfNet, deliver, make_serf
+from tests.support.gossip.serf_net import SerfNet, deliver, make_serf
 
 
 def dial_by_name(net, name, peers):

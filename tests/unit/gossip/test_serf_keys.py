@@ -24,9 +24,9 @@ from onevalue.gossip.wire.internal_queries import (
 from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, decode_serf, encode_serf
-from tests.support.serf_net import UNKNOWN_ADDRESS, SerfNet, emitted, make_serf, time_of
+from tests.support.gossip.serf_net import UNKNOWN_ADDRESS, SerfNet, emitted, make_serf, time_of
+from tests.support.gossip.swim_net import PORT
 from tests.support.skips import takes_long
-from tests.support.swim_net import PORT
 
 OLD, NEW, OTHER = bytes(range(16)), bytes(range(100, 132)), bytes(range(40, 64))
 

@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.gossip.serf.lamport import LAMPORT_TIME_MAX, LamportClock
-from tests.support.serf_net import time_of
+from tests.support.gossip.serf_net import time_of
 
 
 class LamportClockTests(SynchronousTestCase):

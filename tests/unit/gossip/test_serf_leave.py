@@ -12,7 +12,16 @@ from onevalue.gossip.settings import LAN
 from onevalue.gossip.wire.memberlist_messages import Dead, PacketMessage, PushPull, User
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import LeaveIntent, decode_serf
-from tests.support.serf_net import UNKNOWN_ADDRESS, SerfNet, deliver, emitted, make_serf, member, receive_alive, time_of
+from tests.support.gossip.serf_net import (
+    UNKNOWN_ADDRESS,
+    SerfNet,
+    deliver,
+    emitted,
+    make_serf,
+    member,
+    receive_alive,
+    time_of,
+)
 from tests.support.skips import takes_long
 
 

@@ -20,8 +20,8 @@ from onevalue.gossip.settings import SerfSettings
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.wire.memberlist_messages import NodeStatus
 from onevalue.gossip.wire.serf_messages import encode_tags
-from tests.support.serf_net import time_of
-from tests.support.swim_net import PORT, VSN
+from tests.support.gossip.serf_net import time_of
+from tests.support.gossip.swim_net import PORT, VSN
 
 ALIVE, LEAVING, LEFT, FAILED = Status.ALIVE, Status.LEAVING, Status.LEFT, Status.FAILED
 OLD, SAME, NEW = time_of(4), time_of(5), time_of(6)

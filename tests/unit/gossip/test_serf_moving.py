@@ -9,7 +9,7 @@ from onevalue.gossip import reports
 from onevalue.gossip.serf.events import MemberFailed
 from onevalue.gossip.settings import LAN
 from onevalue.gossip.swim.events import NameConflict
-from tests.support.serf_net import SerfNet
+from tests.support.gossip.serf_net import SerfNet
 
 AS_SERF = replace(LAN, dead_node_reclaim_s=0.0)
 """Serf agents take another address only from a member that has left."""

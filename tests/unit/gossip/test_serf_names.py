@@ -16,9 +16,9 @@ from onevalue.gossip.wire.internal_queries import decode_conflict_answer
 from onevalue.gossip.wire.memberlist_messages import Dead, User
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, decode_serf
-from tests.support.serf_net import SerfNet, deliver, emitted, make_serf, member, receive_alive, time_of
+from tests.support.gossip.serf_net import SerfNet, deliver, emitted, make_serf, member, receive_alive, time_of
+from tests.support.gossip.swim_net import PORT, VSN
 from tests.support.skips import takes_long
-from tests.support.swim_net import PORT, VSN
 
 SECOND: Address = ("10.0.0.99", PORT)
 

@@ -28,8 +28,8 @@ from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter, encode_
 from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import decode_packet
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, Relay, SerfMessage, decode_serf, encode_serf
-from tests.support.serf_net import SerfNet, deliver, emitted, make_serf, receive_alive, time_of
-from tests.support.swim_net import PORT
+from tests.support.gossip.serf_net import SerfNet, deliver, emitted, make_serf, receive_alive, time_of
+from tests.support.gossip.swim_net import PORT
 
 SENDER = bytes([10, 0, 9, 9])
 

@@ -9,8 +9,8 @@ from onevalue.gossip.settings import SerfSettings
 from onevalue.gossip.wire.memberlist_messages import Ack, Ping
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import decode_coordinate
-from tests.support.serf_net import UNKNOWN_ADDRESS, SerfNet, make_serf, receive_alive
-from tests.support.swim_net import PORT
+from tests.support.gossip.serf_net import UNKNOWN_ADDRESS, SerfNet, make_serf, receive_alive
+from tests.support.gossip.swim_net import PORT
 
 
 class CoordinateTests(SynchronousTestCase):

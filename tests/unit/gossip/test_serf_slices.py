@@ -13,8 +13,8 @@ from onevalue.gossip.wire.internal_queries import TagFilter, encode_filter
 from onevalue.gossip.wire.memberlist_messages import NodeState, NodeStatus, PushPull, User
 from onevalue.gossip.wire.packets import encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import EventSlot, Query, SerfState, encode_serf, encode_tags
-from tests.support.serf_net import UNKNOWN_ADDRESS, emitted, make_serf, time_of
-from tests.support.swim_net import PORT, VSN
+from tests.support.gossip.serf_net import UNKNOWN_ADDRESS, emitted, make_serf, time_of
+from tests.support.gossip.swim_net import PORT, VSN
 
 PEER: Address = ("10.0.0.2", PORT)
 LONG = 3000

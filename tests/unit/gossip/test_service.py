@@ -35,8 +35,8 @@ from onevalue.gossip.transport import ACCEPT_QUEUE_MAX, INBOUND_STREAMS_MAX, UDP
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import Alive, NodeState, NodeStatus, Ping, PushPull
 from onevalue.gossip.wire.packets import encode_message
-from tests.support.memory_reactor import GossipReactor, Names, UdpPort
-from tests.support.swim_net import VSN
+from tests.support.gossip.memory_reactor import GossipReactor, Names, UdpPort
+from tests.support.gossip.swim_net import VSN
 
 OWN: Address = ("10.0.0.1", 7946)
 OTHER: Address = ("10.0.0.2", 7946)

@@ -14,7 +14,7 @@ from onevalue.gossip.transport import Sockets
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import Alive
 from onevalue.gossip.wire.packets import encode_message
-from tests.support.swim_net import VSN
+from tests.support.gossip.swim_net import VSN
 
 OWN: Address = ("10.0.0.1", 7946)
 NEW_MEMBERS = 50

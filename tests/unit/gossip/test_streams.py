@@ -22,7 +22,7 @@ from onevalue.gossip.streams import (
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import Ack, Err, Ping, StreamMessage, User
 from onevalue.gossip.wire.streams import Outgoing, StreamDecoder, encode_stream
-from tests.support.memory_reactor import GossipReactor
+from tests.support.gossip.memory_reactor import GossipReactor
 
 TIME_MAX_S = 10.0
 _PING = Ping(SequenceNumber(7), "n1")

@@ -18,8 +18,8 @@ from onevalue.gossip.swim.timers import (
     WorkBacklog,
 )
 from onevalue.gossip.wire.memberlist_messages import Ack, NodeState, NodeStatus, Ping, PushPull
-from tests.support.swim_bench import Bench, address_of, alive
-from tests.support.swim_net import PORT, VSN
+from tests.support.gossip.swim_bench import Bench, address_of, alive
+from tests.support.gossip.swim_net import PORT, VSN
 
 LONG = 3 * SLICE_COST
 """Entries that take some slices."""

@@ -8,8 +8,8 @@ from onevalue.gossip.settings import SwimSettings
 from onevalue.gossip.swim.events import LeaveSent, MemberGone, MemberJoined, MemberSuspected, Refuted
 from onevalue.gossip.swim.events import SuspicionEnded as Ended
 from onevalue.gossip.wire.memberlist_messages import NodeStatus
+from tests.support.gossip.swim_net import SwimNet, make_swim
 from tests.support.skips import takes_long
-from tests.support.swim_net import SwimNet, make_swim
 
 ALIVE, SUSPECT, DEAD, LEFT = NodeStatus.ALIVE, NodeStatus.SUSPECT, NodeStatus.DEAD, NodeStatus.LEFT
 

@@ -15,9 +15,9 @@ from onevalue.gossip.swim.core import PINGS_PER_PACKET_MAX, STREAM_USER_SIZE_MAX
 from onevalue.gossip.swim.events import MemberGone, UserMessage
 from onevalue.gossip.wire.memberlist_messages import Ack, Alive, Dead, Err, NodeStatus, Ping, PushPull, Suspect, User
 from onevalue.gossip.wire.packets import COMPOUND_PARTS_MAX, encode_message, encode_packet
+from tests.support.gossip.swim_bench import UNKNOWN_ADDRESS, Bench, addr_of, address_of, alive
+from tests.support.gossip.swim_net import PORT, VSN, decode_stream, make_swim
 from tests.support.skips import takes_long
-from tests.support.swim_bench import UNKNOWN_ADDRESS, Bench, addr_of, address_of, alive
-from tests.support.swim_net import PORT, VSN, decode_stream, make_swim
 
 CRC_ID, COMPOUND_ID = 12, 7
 PLAIN = SwimSettings(compression=False)

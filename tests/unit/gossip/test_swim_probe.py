@@ -20,8 +20,8 @@ from onevalue.gossip.wire.memberlist_messages import (
     Ping,
     Suspect,
 )
-from tests.support.swim_bench import UNKNOWN_ADDRESS, Bench, addr_of, address_of, alive
-from tests.support.swim_net import PORT, decode_stream
+from tests.support.gossip.swim_bench import UNKNOWN_ADDRESS, Bench, addr_of, address_of, alive
+from tests.support.gossip.swim_net import PORT, decode_stream
 
 OLD = bytes([1, 2, 2, 2, 5, 5])  # speaks neither TCP pings nor nacks nor CRCs
 

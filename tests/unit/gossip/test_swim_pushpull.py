@@ -31,8 +31,8 @@ from onevalue.gossip.wire.memberlist_messages import (
     Suspect,
 )
 from onevalue.gossip.wire.streams import Outgoing
-from tests.support.swim_bench import Bench, addr_of, address_of
-from tests.support.swim_net import PORT, VSN, decode_stream
+from tests.support.gossip.swim_bench import Bench, addr_of, address_of
+from tests.support.gossip.swim_net import PORT, VSN, decode_stream
 
 SLOW = replace(LAN, gossip_interval_s=1000.0, probe_interval_s=1000.0)
 """No message leaves the queue during a test."""

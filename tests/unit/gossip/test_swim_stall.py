@@ -9,7 +9,7 @@ from onevalue.gossip.swim.gossip import STALL_SHARE
 from onevalue.gossip.swim.probe import DROPPED_MAX
 from onevalue.gossip.swim.suspicion import POSTPONEMENTS_MAX, Suspicion
 from onevalue.gossip.wire.memberlist_messages import Ack, Alive, NodeStatus, Ping, Suspect
-from tests.support.swim_bench import Bench, address_of, alive
+from tests.support.gossip.swim_bench import Bench, address_of, alive
 
 QUIET = SwimSettings(
     probe_interval_s=1000.0

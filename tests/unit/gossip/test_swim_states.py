@@ -20,8 +20,8 @@ from onevalue.gossip.swim.events import (
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.swim.state_rules import INCARNATION_MAX
 from onevalue.gossip.wire.memberlist_messages import Alive, Dead, NodeStatus, Suspect
-from tests.support.swim_bench import Bench, addr_of, address_of, alive
-from tests.support.swim_net import PORT, VSN
+from tests.support.gossip.swim_bench import Bench, addr_of, address_of, alive
+from tests.support.gossip.swim_net import PORT, VSN
 
 
 def _suspect(name: str, incarnation: int = 1, accuser: str = "x") -> Suspect:

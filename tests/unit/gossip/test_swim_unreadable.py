@@ -14,7 +14,7 @@ from onevalue.gossip.swim.unreadable import (
 )
 from onevalue.gossip.wire.encryption import NO_KEY, NOT_ENCRYPTED, Envelope, Keyring
 from onevalue.gossip.wire.memberlist_messages import Ack, Err
-from tests.support.swim_bench import Bench, address_of, alive
+from tests.support.gossip.swim_bench import Bench, address_of, alive
 
 B: Address = ("10.0.0.2", 7946)
 KEY = UndecipherableError("no key of the ring decrypts it")

@@ -10,7 +10,7 @@ from onevalue.common.types import SequenceNumber
 from onevalue.gossip.wire.encryption import LABEL_SIZE_MAX, OVERHEAD, Envelope
 from onevalue.gossip.wire.memberlist_messages import Ping, StreamMessage, User
 from onevalue.gossip.wire.streams import STREAM_SIZE_MAX, StreamDecoder, encode_stream
-from tests.support.signed_exchanges import NEW, OLD, envelope
+from tests.support.replication.signed_exchanges import NEW, OLD, envelope
 
 PLAIN = encode_stream(Ping(SequenceNumber(1), "n1"), compress=False)
 

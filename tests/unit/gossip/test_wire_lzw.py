@@ -12,9 +12,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.gossip.wire.lzw import compress, decompress
+from tests.support.gossip.wire_vectors import DATA
 from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY
-from tests.support.wire_vectors import DATA
 
 CLEAR, EOF = 256, 257
 

@@ -31,8 +31,16 @@ from onevalue.gossip.wire.serf_messages import (
     encode_tags,
 )
 from onevalue.gossip.wire.streams import StreamDecoder, encode_stream
-from tests.support.wire_vectors import Vector, expected, expected_coordinate, expected_filter, leaves, octets, vectors
-from tests.support.wire_vectors import wrappers as wrappers_of
+from tests.support.gossip.wire_vectors import (
+    Vector,
+    expected,
+    expected_coordinate,
+    expected_filter,
+    leaves,
+    octets,
+    vectors,
+)
+from tests.support.gossip.wire_vectors import wrappers as wrappers_of
 
 _PAYLOADS: dict[str, tuple[Callable[[bytes], Any], Callable[[Any], bytes]]] = {
     "keyRequest": (decode_key_request, encode_key_request),

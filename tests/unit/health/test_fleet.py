@@ -9,7 +9,7 @@ from onevalue.programs.reports import Report
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.fakes import make_member
-from tests.support.fleet_node import FleetTestCase
+from tests.support.features.fleet_node import FleetTestCase
 from tests.support.golden import check_wording
 
 

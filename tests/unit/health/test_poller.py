@@ -12,7 +12,7 @@ from onevalue.common.members import QueryResult
 from onevalue.health.fleet import ALL_POLLED_MAX
 from onevalue.health.poller import NAMES_SIZE_MAX
 from tests.support.fakes import make_member
-from tests.support.web_node import WebNode, logged_errors
+from tests.support.web.node import WebNode, logged_errors
 
 
 class PollerTests(SynchronousTestCase):

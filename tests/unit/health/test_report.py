@@ -11,8 +11,8 @@ from onevalue.replication.rumours import encode_event
 from onevalue.store.state import State
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
-from tests.support.journals import FailingJournal
-from tests.support.web_node import WALL_TIME_S, WebNode
+from tests.support.store.journals import FailingJournal
+from tests.support.web.node import WALL_TIME_S, WebNode
 
 
 class IsolatedTests(SynchronousTestCase):

@@ -10,8 +10,8 @@ from onevalue.health.responder import StatusResponder
 from onevalue.programs.reports import Report
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.journals import FailingJournal
-from tests.support.web_node import WebNode
+from tests.support.store.journals import FailingJournal
+from tests.support.web.node import WebNode
 
 
 class ResponderTests(SynchronousTestCase):

@@ -12,7 +12,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.node.service import STOP_TIME_MAX_S
-from tests.support.node_setup import node_of
+from tests.support.node.setup import node_of
 
 
 class Part(Service):

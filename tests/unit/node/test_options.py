@@ -24,8 +24,8 @@ from onevalue.gossip.wire.schema import META_SIZE_MAX
 from onevalue.gossip.wire.serf_messages import encode_tags
 from onevalue.node.options import Options
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT
-from tests.support.certificates import Authority, Pair
-from tests.support.node_setup import ADVERTISED, OWN, parse
+from tests.lab.certificates import Authority, Pair
+from tests.support.node.setup import ADVERTISED, OWN, parse
 
 CHANGED = replace(LAN, probe_interval_s=3.0, compression=False)
 

@@ -11,7 +11,7 @@ from onevalue.common.addresses import HttpAddress, http_at
 from onevalue.common.secret_files import auth_file
 from onevalue.node.config import OPTIONS
 from tests.support.golden import check_wording
-from tests.support.node_setup import parse
+from tests.support.node.setup import parse
 
 
 def refusal(*arguments: str, **environ: str) -> str:

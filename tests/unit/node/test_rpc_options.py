@@ -10,7 +10,7 @@ from twisted.python.usage import UsageError
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.secret_files import AUTH_KEY_SIZE_MAX, auth_file
-from tests.support.node_setup import parse
+from tests.support.node.setup import parse
 
 
 class RpcOptionsTests(SynchronousTestCase):

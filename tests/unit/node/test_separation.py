@@ -11,7 +11,7 @@ from onevalue.replication.cluster_name import SETTLE_S, ClusterName
 from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.records import EMPTY, Contents
 from onevalue.store.store import Store
-from tests.support.replication_node import state
+from tests.support.replication.node import state
 
 HOME = DirectoryIdentity("n1", "machine", "production")
 UPGRADED = replace(EMPTY, state=state(5), home=HOME.text)

@@ -12,7 +12,7 @@ from onevalue.store.journal.records import PEERS_MAX, Contents, LamportClocks, P
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from tests.support.fakes import FakeMembership, make_member
-from tests.support.journals import MemoryJournal
+from tests.support.store.journals import MemoryJournal
 
 
 class RecordingJournal(MemoryJournal):

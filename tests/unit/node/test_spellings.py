@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.addresses import http_at
 from onevalue.common.option_text import bare, in_units, items
 from tests.support.golden import check_wording
-from tests.support.node_setup import ADVERTISED, OWN, parse
+from tests.support.node.setup import ADVERTISED, OWN, parse
 
 TAKEN: list[tuple[str, str, str, object]] = [
     # option, text, field, what it becomes

@@ -1,7 +1,7 @@
 """The summary of the reports of several `watch --exec` programs on one host."""
 
 from onevalue.programs.exec_watchers import LATE_AFTER_S
-from tests.support.rollout_node import NEXT, OLD, RolloutTestCase
+from tests.support.features.rollout_node import NEXT, OLD, RolloutTestCase
 
 
 class WatcherReportTests(RolloutTestCase):

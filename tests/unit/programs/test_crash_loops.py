@@ -7,8 +7,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.programs.registry import Programs
 from onevalue.programs.streams import Ending, Traits
-from tests.support.program_cluster import ProgramCluster
-from tests.support.rollout_node import NEXT, RolloutTestCase
+from tests.support.features.rollout_node import NEXT, RolloutTestCase
+from tests.support.simulation.program_cluster import ProgramCluster
 
 
 @dataclass(eq=False)

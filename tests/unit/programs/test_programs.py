@@ -21,9 +21,9 @@ from onevalue.programs.reports import Report
 from onevalue.programs.streams import REMEMBERED_S, Ending
 from onevalue.programs.tally import OVERDUE_AFTER_S, Tally
 from onevalue.web import program_streams
-from tests.support.fleet_node import FleetTestCase
-from tests.support.followers import start_stream
-from tests.support.web_node import WatchTestCase, WebNode, unchunked
+from tests.support.client.followers import start_stream
+from tests.support.features.fleet_node import FleetTestCase
+from tests.support.web.node import WatchTestCase, WebNode, unchunked
 
 
 class ReceiptTests(WatchTestCase):

@@ -11,7 +11,7 @@ from onevalue.replication.acknowledgements import CONFIRMATIONS_MAX, PARALLEL_MA
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.replication_node import Node, member, members, state
+from tests.support.replication.node import Node, member, members, state
 
 
 class AckRig:

@@ -7,7 +7,7 @@ from onevalue.replication.admission import GENERATION_LEAP_MAX, PULLED_GENERATIO
 from onevalue.replication.dissemination import PULL_PAUSE_S, PULLS_AFTER_REFUSAL
 from onevalue.store.state import GENERATION_MAX
 from onevalue.store.store import Source
-from tests.support.replication_node import Node, member, members, state
+from tests.support.replication.node import Node, member, members, state
 
 
 class BoundTests(SynchronousTestCase):

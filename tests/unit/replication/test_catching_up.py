@@ -13,7 +13,7 @@ from onevalue.document.values import VALUE_SIZE_MAX, canonical
 from onevalue.replication.catching_up import PATCHED_SIZE_MIN
 from onevalue.replication.delta_bases import KNOWN_MAX
 from onevalue.replication.sync_messages import decode_sync_message, encode_sync_message
-from tests.support.replication_node import Node, member, state
+from tests.support.replication.node import Node, member, state
 
 DOCUMENT = {"padding": "x" * PATCHED_SIZE_MIN, "shop": {"on": True, "hosts": ["a", "b"]}}
 PATCH_SIZE_MAX = PATCHED_SIZE_MIN // 8

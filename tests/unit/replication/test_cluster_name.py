@@ -10,7 +10,7 @@ from onevalue.common.members import CLUSTER_TAG, EVENT_NAME, HTTP_TAG, KEYS_TAG,
 from onevalue.gossip.agent.screened import ScreenedMembers
 from onevalue.replication.cluster_name import NAME_SIZE_MAX, REFUSED_MAX, REFUSED_S, SETTLE_S, ClusterName
 from onevalue.replication.sync_messages import SyncMessage, decode_sync_message, encode_sync_message
-from tests.support.replication_node import Node, member, state
+from tests.support.replication.node import Node, member, state
 
 OLD = {HTTP_TAG: "http:8080"}
 

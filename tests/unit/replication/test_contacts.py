@@ -10,7 +10,7 @@ from onevalue.common.members import CALLS_TAG, Member, Status
 from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.peers import contact_of, http_url
 from onevalue.store.store import Source
-from tests.support.replication_node import Node, member, members, state
+from tests.support.replication.node import Node, member, members, state
 
 SETTINGS = ReplicationSettings()
 

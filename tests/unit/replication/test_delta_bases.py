@@ -16,7 +16,7 @@ from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State, with_context
 from onevalue.store.store import writer_of
-from tests.support.replication_node import Node, member, state
+from tests.support.replication.node import Node, member, state
 
 FIRST = with_context(state(0, 42))
 

@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.digest_comparison import CALLED_EVERY, ack_digest_of
-from tests.support.replication_node import Node, member, members, state
+from tests.support.replication.node import Node, member, members, state
 
 WANTED = ReplicationSettings().members_to_notify
 

@@ -24,7 +24,7 @@ from onevalue.replication.sync_messages import (
 )
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.replication_node import Node, member, members, state
+from tests.support.replication.node import Node, member, members, state
 from tests.support.skips import takes_long
 
 LARGE = "x" * (STATE_SENT_SIZE_MAX + 1)

@@ -12,7 +12,7 @@ from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.state import State
 from onevalue.store.store import Store
 from tests.support.fakes import FakeMembership, make_member
-from tests.support.simulated_settings import SETTINGS
+from tests.support.simulation.settings import SETTINGS
 
 
 class FirstJoinTests(SynchronousTestCase):

@@ -7,7 +7,7 @@ from onevalue.replication.admission import PULLED_GENERATION_MAX
 from onevalue.replication.bootstrap import PARALLEL_MAX, PAUSE_S
 from onevalue.store.state import GENERATION_MAX
 from onevalue.store.store import Source
-from tests.support.replication_node import Node, member, members, state
+from tests.support.replication.node import Node, member, members, state
 
 TIMEOUT_S = ReplicationSettings().join_timeout_s
 

@@ -21,7 +21,7 @@ from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import EPOCH_SIZE, MESSAGE_SIZE_MAX, State
 from onevalue.store.store import Source
-from tests.support.replication_node import Node, member, members
+from tests.support.replication.node import Node, member, members
 
 WRITER = "ip-10-120-33-214.eu-central-1.compute.internal"
 PATH = ("payments", "limits", "eu-central", "requests_per_s")

@@ -5,7 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.types import Generation
 from onevalue.replication.peers import PeerStates
 from onevalue.store.state import State
-from tests.support.replication_node import Node, member, state
+from tests.support.replication.node import Node, member, state
 
 
 class PeerStatesTests(SynchronousTestCase):

@@ -23,7 +23,7 @@ from onevalue.store.store import Source, Store
 from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 from tests.support.fakes import FakeMembership, at_once, make_member
-from tests.support.journals import MemoryJournal
+from tests.support.store.journals import MemoryJournal
 
 SIGNER = Signer(Envelope(), bytes)
 

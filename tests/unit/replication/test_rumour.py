@@ -26,7 +26,7 @@ from onevalue.replication.rumours import (
 )
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Source
-from tests.support.replication_node import Node, member, members, state
+from tests.support.replication.node import Node, member, members, state
 from tests.support.strategies import PROPERTY, states
 
 SETTINGS = ReplicationSettings()

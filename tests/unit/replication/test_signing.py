@@ -13,7 +13,7 @@ from onevalue.common.errors import LocalProtocolError, UndecipherableError
 from onevalue.gossip.wire.encryption import LABEL_SIZE_MAX
 from onevalue.replication.signing import NONCE_HEADER, NONCE_SIZE, SIGNATURE_HEADER, Signer
 from tests.support.golden import check_wording
-from tests.support.signed_exchanges import NEW, OLD, envelope
+from tests.support.replication.signed_exchanges import NEW, OLD, envelope
 from tests.support.strategies import PROPERTY
 
 BODY = b'{"learning":false,"name":"a","state":{"generation":2,"origin":"a","time":1.5,"value":43}}'

@@ -5,7 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication import PushOutcome
 from onevalue.store.state import State
-from tests.support.replication_node import Node, member, state
+from tests.support.replication.node import Node, member, state
 
 PATIENCE_S = ReplicationSettings().tie_patience_s
 

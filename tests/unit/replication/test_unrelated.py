@@ -9,7 +9,7 @@ from onevalue.replication.unrelated import UnrelatedHistories
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
-from tests.support.replication_node import member
+from tests.support.replication.node import member
 
 INITIAL = State(Generation(0), {})
 

@@ -8,7 +8,7 @@ from onevalue.common.members import Status
 from onevalue.simulation.cluster import Cluster, Host, Settings, SimNode, known_to_all
 from onevalue.simulation.network import LATENCIES, Link
 from tests.simulation.scenario import KEY
-from tests.support.simulated_settings import SETTINGS
+from tests.support.simulation.settings import SETTINGS
 
 
 class ClusterTests(SynchronousTestCase):

@@ -14,7 +14,7 @@ from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.records import EMPTY
 from onevalue.store.state import State
-from tests.support.simulated_settings import SETTINGS
+from tests.support.simulation.settings import SETTINGS
 from tests.support.skips import takes_long
 
 IMAGE = DirectoryIdentity("image").text

@@ -11,7 +11,7 @@ from onevalue.store.state import State, with_context
 from onevalue.store.store import Source, Store
 from onevalue.store.undo import Undo
 from onevalue.store.write_search import WriteSearch
-from tests.support.journals import MemoryJournal
+from tests.support.store.journals import MemoryJournal
 
 HOSTS = {"ann": "n1", "bob": "n2", "carl": "n3"}
 FIRST = with_context(State(Generation(1), {"a": 0, "b": 0}))

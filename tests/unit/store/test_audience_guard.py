@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.golden import check_wording
-from tests.support.secured_node import ADMIN, SecuredNode
+from tests.support.web.secured_node import ADMIN, SecuredNode
 
 NAV = {"enabled": True, "enabled_for": {"percent": 10, "segments": ["staff"]}, "disabled_for": {"segments": "banned"}}
 SEGMENTS = {"staff": {"users": ["ann"]}, "banned": {"users": ["eve"]}, "unused": {}}

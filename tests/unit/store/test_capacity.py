@@ -9,10 +9,10 @@ from onevalue.health.document import key_count_problems, release_problems, size_
 from onevalue.replication.delta_bases import KnownBases, basis_fields, basis_from_json
 from onevalue.store.crdt.merging import merge
 from onevalue.store.store import Source
+from tests.support.consensus.local_voters import LocalVoters
 from tests.support.fakes import make_member
-from tests.support.local_voters import LocalVoters
-from tests.support.secured_node import ADMIN, SecuredNode
-from tests.support.writes import EMPTY, received, write
+from tests.support.store.writes import EMPTY, received, write
+from tests.support.web.secured_node import ADMIN, SecuredNode
 
 KIB = 1024
 

@@ -19,8 +19,8 @@ from onevalue.store.crdt.stamp_table import LOG_LENGTH_MAX, StampTable
 from onevalue.store.crdt.stamps import Conflict, Stamp
 from onevalue.store.state import State
 from tests.support.skips import takes_long
+from tests.support.store.writes import EMPTY, received, write
 from tests.support.strategies import PROPERTY, strings
-from tests.support.writes import EMPTY, received, write
 
 times = st.floats(0, 2.0**52)
 stamps = st.builds(Stamp, times, st.integers(0, 2**63 - 1), strings, strings, st.sampled_from([0.0, 5.5]))

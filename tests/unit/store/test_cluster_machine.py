@@ -23,7 +23,7 @@ from onevalue.replication.admission import GENERATION_LEAP_MAX
 from onevalue.simulation.cluster import Host, Settings
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.state import State
-from tests.support.checked_cluster import CheckedCluster
+from tests.support.simulation.checked_cluster import CheckedCluster
 from tests.support.skips import takes_long
 from tests.support.strategies import LONG_PROPERTY
 

@@ -16,9 +16,9 @@ from onevalue.store.schema import Schema
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.write_options import DEFAULTS, WriteOptions
-from tests.support.flags import DOUBLING, segment_users
-from tests.support.local_voters import LocalVoters
-from tests.support.web_node import WebNode
+from tests.support.consensus.local_voters import LocalVoters
+from tests.support.flags.prepared import DOUBLING, segment_users
+from tests.support.web.node import WebNode
 
 FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 FIRST = {"sale": FLAG, "limit": 1, "checkout": True}

@@ -8,7 +8,7 @@ from onevalue.store.crdt.attribution import changes_of_others
 from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.overrides import Layers, reverts
 from onevalue.store.transition import Transition
-from tests.support.writes import EMPTY, write
+from tests.support.store.writes import EMPTY, write
 
 
 def calls(function):

@@ -15,9 +15,9 @@ from onevalue.features.rollouts.stages import begin_stage
 from onevalue.store.drafts import Drafts
 from onevalue.store.stage import Stage
 from onevalue.store.write_options import WriteOptions
-from tests.support.replication_node import state
-from tests.support.web_node import WebNode
-from tests.support.writer_rig import WriterRig
+from tests.support.replication.node import state
+from tests.support.store.writer_rig import WriterRig
+from tests.support.web.node import WebNode
 
 ABOVE = "x" * (VALUE_SIZE_DEFAULT - 1)  # and two quotes
 

@@ -7,9 +7,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.features.tokens.scopes import ABANDONED_AFTER_S
 from onevalue.store.flag_guards import changed_keys
 from onevalue.store.store import Source
+from tests.support.consensus.local_voters import LocalVoters
 from tests.support.golden import check_wording
-from tests.support.local_voters import LocalVoters
-from tests.support.secured_node import ADMIN, SecuredNode
+from tests.support.web.secured_node import ADMIN, SecuredNode
 
 ON = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 NAV = {"enabled": True, "enabled_for": {}}

@@ -21,10 +21,10 @@ from onevalue.store.crdt.overrides import TIMERS_MAX
 from onevalue.store.crdt.registers import diff, overlay, patch_from_json, patch_to_json
 from onevalue.store.state import State, context_of, with_context
 from onevalue.store.transition import Transition
-from tests.support import writes
 from tests.support.skips import takes_long
+from tests.support.store import writes
+from tests.support.store.writes import EMPTY, received
 from tests.support.strategies import PROPERTY, values
-from tests.support.writes import EMPTY, received
 
 HOUR = 3600.0
 FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}

@@ -20,8 +20,8 @@ from onevalue.store.crdt.causal_parser import context_from_json
 from onevalue.store.crdt.local_writes import Intent, after_expiry, apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.state import State, context_of, with_context
-from tests.support import writes
-from tests.support.releases import WITHOUT_CURSORS, module_of
+from tests.lab.releases import WITHOUT_CURSORS, module_of
+from tests.support.store import writes
 
 
 def write(base, host, keys, time=1.0):

@@ -33,7 +33,7 @@ from onevalue.store.journal.records import (
 from onevalue.store.journal.sqlite_file import FILE_NAME
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Source
-from tests.support.unprivileged import as_nobody
+from tests.support.environment.unprivileged import as_nobody
 
 PAGE_SIZE = 4096
 

@@ -8,7 +8,7 @@ from onevalue.store.journal import sqlite_file
 from onevalue.store.journal.records import HistoryEntry, Transaction
 from onevalue.store.journal.stored_context import inline_stamps, with_stored_context
 from onevalue.store.store import Source
-from tests.support.writes import EMPTY, received, write
+from tests.support.store.writes import EMPTY, received, write
 
 KEYS = 100
 

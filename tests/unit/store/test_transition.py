@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.store.journal.records import OwnWrite
 from onevalue.store.store import Source, Store
 from onevalue.store.transition import shared_transition
-from tests.support.writes import EMPTY, write
+from tests.support.store.writes import EMPTY, write
 
 
 class SharedTransitionTests(SynchronousTestCase):

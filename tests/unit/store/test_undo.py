@@ -20,7 +20,7 @@ from onevalue.store.undo import (
 )
 from onevalue.store.write_search import ANY_VALUE, QUERIES_MAX, WriteSearch
 from tests.support.golden import check_wording
-from tests.support.journals import MemoryJournal
+from tests.support.store.journals import MemoryJournal
 
 
 def state(generation: int, value: Value, origin: str = "n1") -> State:

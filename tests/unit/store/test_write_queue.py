@@ -1,7 +1,7 @@
 """The order in which waiting writes are committed."""
 
 from onevalue.store.write_options import WriteOptions
-from tests.support.writer_rig import WriterRig
+from tests.support.store.writer_rig import WriterRig
 
 
 class TurnTests(WriterRig):

@@ -21,8 +21,8 @@ from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Condition, Source
 from onevalue.store.write_options import WriteOptions
 from onevalue.store.write_queue import ACKNOWLEDGED, VALIDATION_TIME_MAX_S, WAITING_SIZE_MAX, WAITING_WRITES_MAX
-from tests.support.replication_node import state
-from tests.support.writer_rig import WriterRig
+from tests.support.replication.node import state
+from tests.support.store.writer_rig import WriterRig
 
 FULL = sqlite3.OperationalError("the disk is full")
 

@@ -22,7 +22,7 @@ from onevalue.store.store import Condition, Source, Store
 from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 from tests.support.fakes import FakeMembership, at_once
-from tests.support.replication_node import state
+from tests.support.replication.node import state
 from tests.support.skips import takes_long
 
 CRASHES = 40

@@ -24,8 +24,8 @@ from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Change, Condition, Source
 from onevalue.store.write_options import WriteOptions
 from tests.support.skips import takes_long
+from tests.support.store.writer_rig import WriterRig
 from tests.support.strategies import LONG_PROPERTY
-from tests.support.writer_rig import WriterRig
 
 FAULTS = {"failed": sqlite3.OperationalError("the disk is full"), "in doubt": InDoubtCommitError("the disk failed")}
 

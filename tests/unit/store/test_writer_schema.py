@@ -14,8 +14,8 @@ from onevalue.store.stage import Stage
 from onevalue.store.state import MESSAGE_SIZE_MAX, State
 from onevalue.store.store import Source
 from onevalue.store.write_options import WriteOptions
-from tests.support.replication_node import state
-from tests.support.writer_rig import WriterRig
+from tests.support.replication.node import state
+from tests.support.store.writer_rig import WriterRig
 
 SCHEMA = Schema(b'{"type": "object", "properties": {"percent": {"maximum": 100}}}')
 GOOD: dict[str, Value] = {"percent": 10}

@@ -7,9 +7,9 @@ from onevalue.common.errors import NotDurableError
 from onevalue.store.journal.journal import STALL_S
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.node_setup import node_of
-from tests.support.replication_node import state
-from tests.support.writer_rig import WriterRig
+from tests.support.node.setup import node_of
+from tests.support.replication.node import state
+from tests.support.store.writer_rig import WriterRig
 
 
 class StallTests(WriterRig):

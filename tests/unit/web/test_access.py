@@ -13,7 +13,7 @@ from onevalue.web.access import REALM, Access, http_exposure
 from onevalue.web.router import Level, Route, Router
 from onevalue.web.security import Guard
 from tests.support.golden import check_wording
-from tests.support.web_node import Response, WebNode, logged_errors
+from tests.support.web.node import Response, WebNode, logged_errors
 
 WRITE, READ, WRONG = "write-token-of-tests", "read-token-of-tests+/=", "some-token-of-nobody"
 WRITE_ONLY, BOTH = parse_tokens(f"write {WRITE}"), parse_tokens(f"write {WRITE}\nread {READ}")

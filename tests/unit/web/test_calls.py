@@ -18,8 +18,8 @@ from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.web.server.factory import CALLERS_MAX
 from onevalue.web.service import make_call_site
-from tests.support.signed_exchanges import NEW, OLD, TamperingConnection, envelope
-from tests.support.web_node import WebNode
+from tests.support.replication.signed_exchanges import NEW, OLD, TamperingConnection, envelope
+from tests.support.web.node import WebNode
 
 OURS = State(Generation(3), "secret", "me", 1.0)
 THEIRS = State(Generation(7), "hidden", "n1", 2.0)

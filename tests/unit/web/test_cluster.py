@@ -13,7 +13,7 @@ from onevalue.common.limits import QUERY_TIME_MAX_S
 from onevalue.common.members import KeyResult, Member, QueryRequest, QueryResult, Status
 from onevalue.web.routes.cluster import KEY_ACTIONS
 from tests.support.fakes import make_member
-from tests.support.web_node import Response, WebNode
+from tests.support.web.node import Response, WebNode
 
 KEY = bytes(range(32))
 KEY_BODY = json.dumps({"key": encode_key(KEY)}).encode()

@@ -9,9 +9,9 @@ from onevalue.client.event_stream import StateFollower
 from onevalue.store.crdt.cursor import Cursor
 from onevalue.web import cursor_events
 from onevalue.web.cursor_events import SMALL_CURSOR_SIZE
-from tests.support.followers import connect, start_stream
-from tests.support.web_node import WALL_TIME_S, WebNode, unchunked
-from tests.support.writes import EMPTY, write
+from tests.support.client.followers import connect, start_stream
+from tests.support.store.writes import EMPTY, write
+from tests.support.web.node import WALL_TIME_S, WebNode, unchunked
 
 FIRST = write(EMPTY, {"sale": False}, "first")
 

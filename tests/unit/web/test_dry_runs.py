@@ -5,7 +5,7 @@ import json
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.store.schema import Schema
-from tests.support.secured_node import ADMIN, READER, VALUE, SecuredNode
+from tests.support.web.secured_node import ADMIN, READER, VALUE, SecuredNode
 
 FASTER = {"pay": {"rps": 11}}
 

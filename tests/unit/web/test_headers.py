@@ -8,7 +8,7 @@ from onevalue.common.types import Generation
 from onevalue.store.state import State
 from onevalue.web.server.connection import REQUEST_TIME_MAX_S
 from onevalue.web.server.factory import SWEEP_INTERVAL_S
-from tests.support.web_node import Response, WebNode
+from tests.support.web.node import Response, WebNode
 
 SHOP = "https://shop.example"
 REFUSED = [

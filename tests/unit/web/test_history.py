@@ -19,9 +19,9 @@ from onevalue.web.routes.history import (
     HISTORY_RESPONSES_MAX,
     PIECE_SIZE,
 )
-from tests.support.journals import MemoryJournal
-from tests.support.web_cases import FullJournal, ProblemTestCase
-from tests.support.web_node import WebNode, Wire
+from tests.support.store.journals import MemoryJournal
+from tests.support.web.cases import FullJournal, ProblemTestCase
+from tests.support.web.node import WebNode, Wire
 
 
 class ReadJournal(MemoryJournal):

@@ -9,8 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.web import security as hosts
 from onevalue.web.security import names_beside, names_of_this_host
-from tests.support.web_node import WebNode, Wire
-from tests.support.web_twins import Twins
+from tests.support.web.node import WebNode, Wire
+from tests.support.web.twins import Twins
 
 LAN = IPv4Address("TCP", "192.0.2.1", 8080)
 REBOUND = ("evil.example", "127.0.0.1.evil.example", "localhost.evil.example", "evillocalhost", "n1.evil.example", "n2")

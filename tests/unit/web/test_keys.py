@@ -13,9 +13,9 @@ from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX, State
 from onevalue.store.store import Source
 from onevalue.store.undo import Undo
 from tests.support.fakes import make_member
-from tests.support.journals import SlowJournal
-from tests.support.web_cases import Cluster, FullJournal
-from tests.support.web_node import Response, WebNode, unchunked
+from tests.support.store.journals import SlowJournal
+from tests.support.web.cases import Cluster, FullJournal
+from tests.support.web.node import Response, WebNode, unchunked
 
 MERGE = {"Content-Type": "application/merge-patch+json"}
 

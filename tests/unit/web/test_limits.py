@@ -31,9 +31,9 @@ from onevalue.web.server.factory import (
 )
 from onevalue.web.server.request import BODY_SIZE_MAX, DENSE_WAIT_MAX_S
 from tests.support.fakes import TurnClock
-from tests.support.journals import SlowJournal
 from tests.support.skips import takes_long
-from tests.support.web_node import PausingWire, WebNode, Wire, logged_errors
+from tests.support.store.journals import SlowJournal
+from tests.support.web.node import PausingWire, WebNode, Wire, logged_errors
 
 GET = b"GET /get HTTP/1.1\r\nHost: n1\r\n\r\n"
 

@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.tokens import parse_tokens
 from onevalue.web.access import Access
-from tests.support.web_node import WebNode, Wire, start_service
+from tests.support.web.node import WebNode, Wire, start_service
 
 ANN, BOB = "a" * 16, "b" * 16
 BOTH = f"write {ANN}\nread {BOB}"

@@ -23,8 +23,8 @@ from onevalue.web.openapi.components import REASONS
 from onevalue.web.responses import _STATUS
 from onevalue.web.server.connection import REQUEST_TIME_MAX_S
 from tests.support.fakes import make_member
-from tests.support.web_cases import Cluster
-from tests.support.web_node import Response, WebNode, logged_errors
+from tests.support.web.cases import Cluster
+from tests.support.web.node import Response, WebNode, logged_errors
 
 WEB = Path(web.__path__[0])
 DOCUMENT = WebNode(value_size_max=65536).get("/v1/openapi.json").json

@@ -14,8 +14,8 @@ from onevalue.replication.sync_messages import (
 )
 from onevalue.store.state import State
 from onevalue.store.writer import Writer
-from tests.support.journals import SlowJournal
-from tests.support.web_node import WebNode, logged_errors
+from tests.support.store.journals import SlowJournal
+from tests.support.web.node import WebNode, logged_errors
 
 BAD_PATHS = [
     ("/set/abc", "is not an integer"),

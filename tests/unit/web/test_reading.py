@@ -16,7 +16,7 @@ from onevalue.web.server.factory import SWEEP_INTERVAL_S, LimitedSite
 from onevalue.web.service import WebService
 from onevalue.web.watch import WATCHERS_PERCENT_MAX
 from tests.support.fakes import TurnClock, make_member
-from tests.support.web_node import Response, WebNode, Wire, logged_errors
+from tests.support.web.node import Response, WebNode, Wire, logged_errors
 
 
 class ReadTestCase(SynchronousTestCase):

@@ -3,7 +3,7 @@
 import json
 
 from onevalue.store.schema import Schema
-from tests.support.rollout_node import OLD, RolloutTestCase
+from tests.support.features.rollout_node import OLD, RolloutTestCase
 
 SCHEMA = Schema(b'{"type": "object", "properties": {"percent": {"maximum": 100}}}', "/etc/schema.json")
 WAYS: list[tuple[str, str, dict[str, object]]] = [

@@ -9,8 +9,8 @@ from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.web.service import STOP_GRACE_S, WebService, _url
-from tests.support.journals import SlowJournal
-from tests.support.web_node import WebNode, start_service
+from tests.support.store.journals import SlowJournal
+from tests.support.web.node import WebNode, start_service
 
 
 class TakenReactor(MemoryReactorClock):

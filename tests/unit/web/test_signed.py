@@ -15,8 +15,8 @@ from onevalue.gossip.wire.encryption import Envelope
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
 from onevalue.replication.sync_messages import SyncMessage, decode_sync_message, encode_sync_message
 from onevalue.store.state import State
-from tests.support.signed_exchanges import NEW, OLD, envelope
-from tests.support.web_node import Response, WebNode, Wire
+from tests.support.replication.signed_exchanges import NEW, OLD, envelope
+from tests.support.web.node import Response, WebNode, Wire
 
 SYNC_MESSAGE = SyncMessage("n2", False, State(Generation(4), 8, "n2", 12.0))
 BODY = encode_sync_message(SYNC_MESSAGE)

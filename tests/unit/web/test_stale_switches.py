@@ -9,8 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.health.stale_switches import STALE_AGE_MAX_S, STALE_AGE_MIN_S
 from onevalue.store.state import context_of
 from onevalue.web.views.stale_switches import READ_TIME_MAX_S, WRITES_READ_MAX
-from tests.support.journals import MemoryJournal
-from tests.support.web_node import WALL_TIME_S, WebNode
+from tests.support.store.journals import MemoryJournal
+from tests.support.web.node import WALL_TIME_S, WebNode
 
 
 class HangingJournal(MemoryJournal):

@@ -5,7 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.scheduler import TURN_TIME_S
 from tests.support.skips import takes_long
-from tests.support.web_node import WebNode, Wire
+from tests.support.web.node import WebNode, Wire
 
 GET = b"GET /get HTTP/1.1\r\nHost: n1\r\n\r\n"
 NONE = b"GET /none HTTP/1.1\r\nHost: n1\r\n\r\n"

@@ -14,9 +14,9 @@ from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.web.routes.cluster import MEMBERS_PER_TURN
 from tests.support.fakes import FakeMembership, make_member
-from tests.support.journals import SlowJournal
-from tests.support.web_cases import ProblemTestCase
-from tests.support.web_node import WALL_TIME_S, WebNode
+from tests.support.store.journals import SlowJournal
+from tests.support.web.cases import ProblemTestCase
+from tests.support.web.node import WALL_TIME_S, WebNode
 
 
 class ContractTests(SynchronousTestCase):

@@ -15,7 +15,7 @@ from onevalue.web.event_stream import HEARTBEAT, RETRY_MS
 from onevalue.web.server.connection import RESPONSE_TIME_MAX_S
 from onevalue.web.server.factory import SWEEP_INTERVAL_S
 from onevalue.web.watch import HEARTBEAT_INTERVAL_S, PREAMBLE
-from tests.support.web_node import WATCH, WatchTestCase, WebNode, events, logged_errors, unchunked
+from tests.support.web.node import WATCH, WatchTestCase, WebNode, events, logged_errors, unchunked
 
 
 class StreamTests(WatchTestCase):

@@ -13,7 +13,7 @@ from onevalue.web.server.factory import SWEEP_INTERVAL_S
 from onevalue.web.watch import WATCHERS_PERCENT_MAX
 from tests.support.fakes import TurnClock
 from tests.support.skips import takes_long
-from tests.support.web_node import (
+from tests.support.web.node import (
     LAST_CHUNK,
     WATCH,
     StalledWire,

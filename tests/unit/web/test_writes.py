@@ -7,9 +7,9 @@ from onevalue.replication.acknowledgements import CONFIRMATIONS_MAX
 from onevalue.replication.sync_messages import SyncMessage, decode_sync_message, encode_sync_message
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.journals import MemoryJournal, SlowJournal
-from tests.support.web_cases import Cluster
-from tests.support.web_node import Response, WebNode, Wire
+from tests.support.store.journals import MemoryJournal, SlowJournal
+from tests.support.web.cases import Cluster
+from tests.support.web.node import Response, WebNode, Wire
 
 
 def only(wire: Wire) -> Response:

@@ -19,10 +19,10 @@ from onevalue.node.value_file import CHECK_INTERVAL_S, RETRY_MIN_S, UnfitStateEr
 from onevalue.node.value_paths import check_directory
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
+from tests.support.features.value_files import DirectoryTestCase, FollowedStoreTestCase, state
 from tests.support.golden import check_wording
-from tests.support.node_setup import parse
-from tests.support.open_journal import Steps
-from tests.support.value_files import DirectoryTestCase, FollowedStoreTestCase, state
+from tests.support.node.setup import parse
+from tests.support.store.open_journal import Steps
 
 
 def contents(directory: Path) -> dict[str, str]:

@@ -38,12 +38,12 @@ from onevalue.node.value_file import (
 from onevalue.node.value_paths import check_path
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.certificates import Authority
+from tests.lab.certificates import Authority
+from tests.support.environment.unprivileged import as_nobody
+from tests.support.features.value_files import DirectoryTestCase, FollowedStoreTestCase, state
 from tests.support.golden import check_wording
-from tests.support.node_setup import node_of, parse
-from tests.support.open_journal import Steps
-from tests.support.unprivileged import as_nobody
-from tests.support.value_files import DirectoryTestCase, FollowedStoreTestCase, state
+from tests.support.node.setup import node_of, parse
+from tests.support.store.open_journal import Steps
 
 
 class ReplaceTests(DirectoryTestCase):

@@ -12,8 +12,8 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.responses import document_of
 from onevalue.common.stream_ids import addressed_id
 from onevalue.replication.broadcaster import Broadcaster
-from tests.support.blocking_client import wait_until
-from tests.support.whole_node import WholeNodeTestCase
+from tests.support.client.blocking_client import wait_until
+from tests.support.node.whole_node import WholeNodeTestCase
 
 
 @dataclass

@@ -11,7 +11,7 @@ from onevalue.features.receipts import saving
 from onevalue.features.receipts.saving import Saving
 from onevalue.programs import stream_changes
 from onevalue.programs.streams import REMEMBERED_S, Ending
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 
 class ThreadClock(Clock):

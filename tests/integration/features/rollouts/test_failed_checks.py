@@ -6,7 +6,7 @@ from contextlib import redirect_stderr
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.cli.rollouts.checks import Checks
-from tests.support.command_in_memory import Terminal
+from tests.support.cli.command_in_memory import Terminal
 
 TIME_MAX_S = 60.0
 

@@ -20,9 +20,9 @@ from onevalue.health.node_status import encode_host_status
 from onevalue.programs.reports import Report
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.command_in_memory import URL, CommandTestCase, json_response
-from tests.support.journals import SlowJournal
-from tests.support.web_node import WebNode
+from tests.support.cli.command_in_memory import URL, CommandTestCase, json_response
+from tests.support.store.journals import SlowJournal
+from tests.support.web.node import WebNode
 
 OLD: dict[str, Value] = {"release": "v1"}
 NEW: dict[str, Value] = {"release": "v2"}

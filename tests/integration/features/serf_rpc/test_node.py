@@ -16,8 +16,8 @@ from onevalue.gossip.agent import flow, rpc
 from onevalue.gossip.agent.rpc import encode_request
 from onevalue.node.reloading import Reloader
 from onevalue.node.service import StartError
-from tests.support.open_journal import Steps
-from tests.support.whole_node import WholeNodeTestCase, build_node, configured
+from tests.support.node.whole_node import WholeNodeTestCase, build_node, configured
+from tests.support.store.open_journal import Steps
 from tools.loopback import reserve_port
 
 reactor: Any = _reactor

@@ -11,12 +11,12 @@ from onevalue.store.schema import Schema
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.applying import BASE, FASTER, ApplyTestCase
-from tests.support.command_in_memory import json_response
+from tests.support.cli.applying import BASE, FASTER, ApplyTestCase
+from tests.support.cli.command_in_memory import json_response
+from tests.support.client.scripted_node import state_json
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
-from tests.support.scripted_node import state_json
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 
 class ApplyTests(ApplyTestCase):

@@ -5,8 +5,8 @@ import shlex
 
 from onevalue.cli.apply import stale_base
 from onevalue.document.paths import patched
-from tests.support.applying import BASE, FASTER, ApplyTestCase
-from tests.support.command_in_memory import json_response
+from tests.support.cli.applying import BASE, FASTER, ApplyTestCase
+from tests.support.cli.command_in_memory import json_response
 
 STRICTLY = ("--prune", "--warnings-as-errors")
 NAV = {"enabled": True, "enabled_for": {"users": ["ann", "bob"], "percent": "10%"}}

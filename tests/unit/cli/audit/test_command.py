@@ -9,9 +9,9 @@ from onevalue.cli.audit import command
 from onevalue.common.members import Status
 from onevalue.common.types import Generation
 from onevalue.store.state import State
-from tests.support.command_in_memory import CommandTestCase, json_response
+from tests.support.cli.command_in_memory import CommandTestCase, json_response
 from tests.support.fakes import make_member
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 
 class AuditCommandTests(CommandTestCase):

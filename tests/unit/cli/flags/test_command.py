@@ -11,13 +11,13 @@ from onevalue.common.members import HTTP_TAG, VERSION_TAG
 from onevalue.common.types import Generation
 from onevalue.flags.export import export
 from onevalue.store.state import EPOCH_SIZE, State
-from tests.support.command_in_memory import CommandTestCase, json_response
+from tests.support.cli.command_in_memory import CommandTestCase, json_response
 from tests.support.fakes import make_member
-from tests.support.flags import DOUBLING
+from tests.support.features.page_node import ON_OFF, RULES, PageNode
+from tests.support.flags.prepared import DOUBLING
 from tests.support.golden import check_wording
-from tests.support.page_node import ON_OFF, RULES, PageNode
-from tests.support.secured_node import ADMIN, SecuredNode
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
+from tests.support.web.secured_node import ADMIN, SecuredNode
 
 NAV = {"enabled": True, "enabled_for": {"percent": 25}}
 

@@ -13,9 +13,9 @@ from onevalue.programs.reports import Report
 from onevalue.programs.streams import Traits
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.stage import Stage
-from tests.support.fleet_command import RespondingProgram
+from tests.support.cli.fleet_command import RespondingProgram
+from tests.support.cli.ramp_cluster import DOCUMENT, RampTestCase
 from tests.support.golden import check_wording
-from tests.support.ramp_cluster import DOCUMENT, RampTestCase
 from tests.support.skips import takes_long
 
 

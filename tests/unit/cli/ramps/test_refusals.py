@@ -3,10 +3,10 @@
 from onevalue.cli.subcommand import Exit
 from onevalue.common.types import Generation
 from onevalue.store.state import EPOCH_SIZE, State
-from tests.support.command_in_memory import CommandTestCase, json_response
+from tests.support.cli.command_in_memory import CommandTestCase, json_response
 from tests.support.golden import check_wording
-from tests.support.secured_node import ADMIN, READER, SecuredNode
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
+from tests.support.web.secured_node import ADMIN, READER, SecuredNode
 
 FLAG = {"enabled": True, "enabled_for": {"percent": 0}}
 VALUE = {"shop": {"nav": FLAG, "old": {**FLAG, "enabled": False}, "checkout": True}, "pay": {"retry": FLAG}}

@@ -14,11 +14,11 @@ from onevalue.features.rollouts.older_release import Evidence, encode_evidence
 from onevalue.store.stage import ROLLOUT, Stage, staged
 from onevalue.store.state import EPOCH_SIZE, State
 from onevalue.store.store import Source
-from tests.support.command_in_memory import URL, CommandTestCase, json_response
+from tests.support.cli.command_in_memory import URL, CommandTestCase, json_response
+from tests.support.client.scripted_node import state_json
 from tests.support.golden import check_wording
-from tests.support.scripted_node import state_json
-from tests.support.secured_node import SecuredNode
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
+from tests.support.web.secured_node import SecuredNode
 
 OLD = {"release": "v1.2"}
 NEXT = {"release": "v1.3"}

@@ -7,9 +7,9 @@ from onevalue.features.rollouts.news import NewsQuery
 from onevalue.features.rollouts.node_judge import UNWATCHED_AFTER_S
 from onevalue.features.rollouts.wording import stage_text
 from onevalue.programs.streams import Application, Traits
-from tests.support.fleet_command import FleetCommand, RespondingProgram
+from tests.support.cli.fleet_command import FleetCommand, RespondingProgram
 from tests.support.golden import check_wording
-from tests.support.program_cluster import ProgramCluster
+from tests.support.simulation.program_cluster import ProgramCluster
 
 OLD = {"shop": {"parser": "v1"}, "ads": {"on": True}}
 NEW = {**OLD, "shop": {"parser": "v2"}}

@@ -17,11 +17,11 @@ from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.records import Row
 from onevalue.store.journal.sqlite_rows import read_feature_rows
 from onevalue.web.access import Access
-from tests.support import web_node
-from tests.support.command_in_memory import CommandTestCase, json_response
+from tests.support.cli.command_in_memory import CommandTestCase, json_response
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
-from tests.support.secured_node import ADMIN, READER, SecuredNode
+from tests.support.web import node as web_node
+from tests.support.web.secured_node import ADMIN, READER, SecuredNode
 
 
 class TokenTestCase(CommandTestCase):

@@ -21,8 +21,8 @@ from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.store.write_options import WriteOptions
 from tests.support.fakes import TurnClock
-from tests.support.journals import HeldStorage
-from tests.support.web_node import WALL_TIME_S, WebNode
+from tests.support.store.journals import HeldStorage
+from tests.support.web.node import WALL_TIME_S, WebNode
 
 DOCUMENT: Value = {"shop": {"banner": "hi", "open": True}, "hosts": ["a", "b"], "release": "v1"}
 NONE = "(none)"

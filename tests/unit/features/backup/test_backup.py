@@ -19,12 +19,12 @@ from onevalue.store.crdt.stamp_table import StampTable
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Source
-from tests.support.command_in_memory import CommandTestCase, Terminal, json_response
+from tests.support.cli.command_in_memory import CommandTestCase, Terminal, json_response
+from tests.support.client.followers import connect, start_stream
 from tests.support.fakes import make_member
-from tests.support.followers import connect, start_stream
-from tests.support.secured_node import ADMIN, READER, SecuredNode
 from tests.support.skips import takes_long
-from tests.support.web_node import unchunked
+from tests.support.web.node import unchunked
+from tests.support.web.secured_node import ADMIN, READER, SecuredNode
 
 VALUE = {"shop": {"checkout": True, "coupons": True, "banner": "Grüße", "regions": ["eu"]}, "rps": 10}
 FIXTURES = Path(__file__).parents[3] / "data" / "backups"

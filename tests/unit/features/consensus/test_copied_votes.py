@@ -12,8 +12,8 @@ from onevalue.features.consensus.register import Epoch, Vote
 from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.records import EMPTY, Contents
 from onevalue.store.state import State
+from tests.support.consensus.strict_cluster import StrictCluster
 from tests.support.skips import takes_long
-from tests.support.strict_cluster import StrictCluster
 
 ELSEWHERE = DirectoryIdentity("elsewhere").text
 

@@ -24,8 +24,8 @@ from onevalue.features.consensus.rounds import Operation, QuorumCall
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
 from onevalue.store.state import EPOCH_SIZE, State
 from onevalue.store.store import Condition
+from tests.support.consensus.strict_cluster import VOTERS, StrictCluster
 from tests.support.golden import check_wording
-from tests.support.strict_cluster import VOTERS, StrictCluster
 
 
 class DeciderTests(StrictCluster):

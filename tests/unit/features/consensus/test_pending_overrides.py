@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.consensus.feature import override_warnings
-from tests.support.page_node import PageNode
+from tests.support.features.page_node import PageNode
 
 
 class OverrideWarningTests(SynchronousTestCase):

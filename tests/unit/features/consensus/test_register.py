@@ -10,8 +10,8 @@ from onevalue.common.types import Generation
 from onevalue.features.consensus.register import NEW_DISK, Call, Epoch, Prepare, Vote, Voter, VoterReply, handle_call
 from onevalue.features.consensus.rounds import Chosen, Operation, Proposer, QuorumCall, Round
 from onevalue.store.state import EPOCH_SIZE, State
-from tests.support.strict_bugs import BUGS, simulate
-from tests.support.voter_simulation import Violation, VoterSimulation
+from tests.support.consensus.strict_bugs import BUGS, simulate
+from tests.support.consensus.voter_simulation import Violation, VoterSimulation
 
 SEEDS = 40
 

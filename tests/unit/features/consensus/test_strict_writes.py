@@ -13,8 +13,8 @@ from onevalue.store.stage import Stage
 from onevalue.store.state import State
 from onevalue.store.store import Condition
 from onevalue.store.write_options import WriteOptions
+from tests.support.consensus.strict_cluster import StrictCluster
 from tests.support.skips import takes_long
-from tests.support.strict_cluster import StrictCluster
 
 
 def with_member(name: str) -> Callable[[Value], Value]:

@@ -19,7 +19,7 @@ from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.journal.records import EMPTY, state_at_start
 from onevalue.store.state import EPOCH_SIZE, State
 from onevalue.store.store import Source
-from tests.support.strict_cluster import VOTERS, StrictCluster
+from tests.support.consensus.strict_cluster import VOTERS, StrictCluster
 
 
 @pytest.mark.thorough

@@ -8,8 +8,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.members import HTTP_TAG, KEYS_TAG, VERSION_TAG
 from onevalue.features.flags.health import HIDDEN_MAX, HIDDEN_REPORTED_S, FlagHealth
 from tests.support.fakes import make_member
+from tests.support.flags.ofrep import ON, evaluate_flag, node_with
 from tests.support.golden import check_wording
-from tests.support.ofrep import ON, evaluate_flag, node_with
 
 
 def problems(node):

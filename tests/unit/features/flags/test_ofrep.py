@@ -18,11 +18,11 @@ from onevalue.flags.key_tree import PATH_DEPTH_MAX, PATH_LENGTH_MAX
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.fakes import TurnClock
-from tests.support.flags import flags_of
+from tests.support.flags.ofrep import FLAGS, ON, evaluate_flag, node_with
+from tests.support.flags.prepared import flags_of
 from tests.support.golden import check_wording
-from tests.support.node_setup import parse
-from tests.support.ofrep import FLAGS, ON, evaluate_flag, node_with
-from tests.support.web_node import Response, WebNode, start_service, unchunked
+from tests.support.node.setup import parse
+from tests.support.web.node import Response, WebNode, start_service, unchunked
 
 EVENTS = "/ofrep/v1/events"
 SHOP = "https://shop.example"

@@ -4,9 +4,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.flags.ofrep import CATCH_UP_TIME_MAX_S
 from onevalue.store.store import Source
-from tests.support.ofrep import FLAGS
-from tests.support.web_node import WebNode
-from tests.support.writes import EMPTY, write
+from tests.support.flags.ofrep import FLAGS
+from tests.support.store.writes import EMPTY, write
+from tests.support.web.node import WebNode
 
 FIRST = write(EMPTY, {"sale": True}, "a")
 KILLED = write(FIRST, {"sale": False}, "a")

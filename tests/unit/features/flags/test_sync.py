@@ -30,7 +30,7 @@ from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.stage import Stage, staged
 from onevalue.store.store import Source, Store
 from onevalue.web.access import Access
-from tests.support.flagd_node import VALUE, Client, SyncTestCase, message, state
+from tests.support.flags.flagd_node import VALUE, Client, SyncTestCase, message, state
 
 FLAGS = {"shop": {"checkout": False}, "shop.checkout": False, "search": True}
 READER, OTHER = "r" * 32, "o" * 32

@@ -8,7 +8,7 @@ from onevalue.features.flags.sync_listings import RENEWAL_TIME_MAX_S
 from onevalue.features.flags.sync_protocol import WAIT_TIME_MAX_S
 from onevalue.programs.streams import Application, Ending, replica_id
 from onevalue.store.stage import Stage, staged
-from tests.support.flagd_node import Client, SyncTestCase, message, state
+from tests.support.flags.flagd_node import Client, SyncTestCase, message, state
 
 OLD = {"parser": "v1"}
 NEW = {"parser": "v2"}

@@ -25,9 +25,9 @@ from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.fakes import make_member
-from tests.support.memory_reactor import GossipReactor
-from tests.support.metrics_node import SqliteLike, full_node
-from tests.support.web_node import WALL_TIME_S, WebNode
+from tests.support.features.metrics_node import SqliteLike, full_node
+from tests.support.gossip.memory_reactor import GossipReactor
+from tests.support.web.node import WALL_TIME_S, WebNode
 
 ROOT = Path(__file__).parents[4]
 DEPLOY = ROOT / "deploy"

@@ -16,8 +16,8 @@ from onevalue.features.page.topics import (
 from onevalue.health.node_status import HostStatus
 from onevalue.store.state import State
 from onevalue.store.transition import Transition
-from tests.support.page_node import PageNode
-from tests.support.web_node import WebNode
+from tests.support.features.page_node import PageNode
+from tests.support.web.node import WebNode
 
 ALL = ("n1", "n2", "n3")
 

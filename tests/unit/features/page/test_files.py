@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.tokens import parse_tokens
 from onevalue.features.page.files import DIRECTORY, HEADERS, MEDIA_TYPES, SECURITY_POLICY, PageRoutes, load
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 LINE_LENGTH_MAX = 120
 LINES_MAX = 450  # as for every other file (CONTRIBUTING.md)

@@ -5,8 +5,8 @@ import json
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.page.flag_changes import BECOMES_OBJECT
-from tests.support.flags import DOUBLING
-from tests.support.page_node import ON_OFF, RULES, PageNode
+from tests.support.features.page_node import ON_OFF, RULES, PageNode
+from tests.support.flags.prepared import DOUBLING
 
 NAV = {"enabled": True, "owner": "ann", "enabled_for": {"percent": 25, "users": {"a": True, "b": True, "c": False}}}
 

@@ -5,7 +5,7 @@ import json
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.page.key_routes import DIFFERENCES_SHOWN_MAX
-from tests.support.page_node import ON_OFF, RULES, PageNode
+from tests.support.features.page_node import ON_OFF, RULES, PageNode
 
 
 class PreviewTests(SynchronousTestCase):

@@ -24,9 +24,9 @@ from onevalue.store.store import Source
 from onevalue.web.event_stream import HEARTBEAT, UNSENT_SIZE_MAX
 from onevalue.web.views.hosts import MEMBERS_LISTED_MAX, MEMBERS_PER_TURN
 from tests.support.fakes import TurnClock, make_member
-from tests.support.journals import FailingJournal
-from tests.support.live_feed import KINDS, LIVE, LiveTestCase, events
-from tests.support.web_node import LAST_CHUNK, WALL_TIME_S, StalledWire, WebNode, logged_errors, unchunked
+from tests.support.features.live_feed import KINDS, LIVE, LiveTestCase, events
+from tests.support.store.journals import FailingJournal
+from tests.support.web.node import LAST_CHUNK, WALL_TIME_S, StalledWire, WebNode, logged_errors, unchunked
 
 
 def conditions(payload: dict[str, Any]) -> list[str]:

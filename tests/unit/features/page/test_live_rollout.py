@@ -13,7 +13,7 @@ from onevalue.features.page.topics import VALUE_SENT_SIZE_MAX
 from onevalue.programs.reports import Report
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
-from tests.support.live_feed import LiveTestCase
+from tests.support.features.live_feed import LiveTestCase
 
 OLD: Value = {"release": "v1.2"}
 NEXT: dict[str, Value] = {"release": "v1.3"}

@@ -5,7 +5,7 @@ import json
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.page.narration import CHANGES_MAX, span
-from tests.support.page_node import ON_OFF, RULES, PageNode
+from tests.support.features.page_node import ON_OFF, RULES, PageNode
 
 DOCUMENT = {
     "nav": {"enabled": True, "enabled_for": {"percent": 50}},

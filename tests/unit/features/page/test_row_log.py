@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.page import row_log
 from onevalue.features.page.row_log import BATCH_LENGTH_MAX
-from tests.support.page_node import ON_OFF, PageNode
+from tests.support.features.page_node import ON_OFF, PageNode
 
 NAMES = ("a", "b", "segments", "enabled_for")
 VALUES = (

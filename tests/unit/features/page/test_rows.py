@@ -12,9 +12,9 @@ from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.schema import Schema
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.page_node import ON_OFF, RULES, PageNode
-from tests.support.strict_cluster import StrictCluster
-from tests.support.web_node import WALL_TIME_S, WebNode
+from tests.support.consensus.strict_cluster import StrictCluster
+from tests.support.features.page_node import ON_OFF, RULES, PageNode
+from tests.support.web.node import WALL_TIME_S, WebNode
 
 
 def column(node, field):

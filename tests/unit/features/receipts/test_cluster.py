@@ -14,7 +14,7 @@ from onevalue.health.program_count import SHARING_MEMBERS_MAX
 from onevalue.programs import stream_changes
 from onevalue.programs.streams import REMEMBERED_S, Ending
 from onevalue.simulation.cluster import known_to_all
-from tests.support.program_cluster import ProgramCluster
+from tests.support.simulation.program_cluster import ProgramCluster
 from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY
 

@@ -11,7 +11,7 @@ from onevalue.features.receipts.heartbeats import BATCH_LENGTH_MAX, Heartbeat, e
 from onevalue.features.receipts.routes import HeartbeatRoutes
 from onevalue.programs.tally import OVERDUE_AFTER_S
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
-from tests.support.web_node import WebNode
+from tests.support.web.node import WebNode
 
 
 class ForwardingTests(SynchronousTestCase):

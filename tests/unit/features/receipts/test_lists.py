@@ -9,7 +9,7 @@ from onevalue.programs.dismissals import QUERY_NAME, Dismissal, encode_fields
 from onevalue.programs.registry import FROZEN_AFTER_S
 from onevalue.programs.stream_table import StreamTable
 from onevalue.programs.streams import Ending, Stream, Traits
-from tests.support.program_cluster import ProgramCluster
+from tests.support.simulation.program_cluster import ProgramCluster
 
 
 class ClusterTestCase(SynchronousTestCase):

@@ -9,9 +9,9 @@ from onevalue.features.redis.patterns import PATTERN_SIZE_MAX
 from onevalue.features.redis.server import AUTH_TIME_MAX_S
 from onevalue.store.schema import Schema
 from onevalue.store.state import AUTHOR_SIZE_MAX
+from tests.support.features.redis_node import RedisTestCase
 from tests.support.golden import check_wording
-from tests.support.journals import SlowJournal
-from tests.support.redis_node import RedisTestCase
+from tests.support.store.journals import SlowJournal
 
 OK = b"+OK\r\n"
 NIL = b"$-1\r\n"

@@ -1,8 +1,8 @@
 """Change notifications for Redis clients."""
 
 from onevalue.features.redis.listener import NAMES_MAX
+from tests.support.features.redis_node import Client, RedisTestCase, request
 from tests.support.golden import check_wording
-from tests.support.redis_node import Client, RedisTestCase, request
 
 OK = b"+OK\r\n"
 OLD = b">2\r\n$10\r\ninvalidate\r\n*2\r\n$5\r\nvalue\r\n$8\r\nonevalue\r\n"

@@ -17,8 +17,8 @@ from onevalue.features.redis.resp import (
     encode,
     encode_error,
 )
+from tests.support.features.redis_node import request
 from tests.support.golden import check_wording
-from tests.support.redis_node import request
 
 
 def read(*pieces: bytes) -> list[list[bytes]]:

@@ -7,10 +7,10 @@ from onevalue.common.services import STOP_GRACE_S
 from onevalue.common.tokens import parse_tokens
 from onevalue.features.redis import server
 from onevalue.features.redis.server import AUTH_TIME_MAX_S, BEHIND_TIME_MAX_S, REQUEST_TIME_MAX_S
+from tests.support.features.redis_node import RedisTestCase, connect, request
 from tests.support.golden import check_wording
-from tests.support.journals import SlowJournal
-from tests.support.redis_node import RedisTestCase, connect, request
-from tests.support.web_node import logged_errors
+from tests.support.store.journals import SlowJournal
+from tests.support.web.node import logged_errors
 
 GET = request("GET", "value")
 REPLY = b"$2\r\n42\r\n"

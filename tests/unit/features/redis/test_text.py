@@ -8,7 +8,7 @@ from onevalue.document.values import VALUE_DEPTH_MAX, Value
 from onevalue.features.redis.database import RefusalError
 from onevalue.features.redis.text import parse_text
 from onevalue.store.drafts import Drafts
-from tests.support.replication_node import state
+from tests.support.replication.node import state
 
 
 def value_of(text: bytes, size_max: int = 1000, stored: Value = 42) -> Value:

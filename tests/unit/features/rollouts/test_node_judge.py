@@ -13,7 +13,7 @@ from onevalue.features.rollouts.plan import ROLLBACK_PREFIX
 from onevalue.programs.probes import FREEZE_TICKS, PROBES_PER_TICK
 from onevalue.programs.registry import Programs
 from onevalue.programs.streams import REMEMBERED_S, Ending, Traits
-from tests.support.rollout_node import NEXT, RolloutTestCase
+from tests.support.features.rollout_node import NEXT, RolloutTestCase
 
 
 @dataclass(eq=False)

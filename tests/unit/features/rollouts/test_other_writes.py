@@ -14,8 +14,8 @@ from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State, context_of
 from onevalue.store.transition import Transition
 from tests.support.fakes import make_member
-from tests.support.rollout_node import RolloutTestCase
-from tests.support.web_node import Response, WebNode
+from tests.support.features.rollout_node import RolloutTestCase
+from tests.support.web.node import Response, WebNode
 
 FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
 OLD: dict[str, Any] = {"app": {"web": {"release": 1, "threads": 4}}, "checkout": True, "flags": {"f": FLAG}}

@@ -15,9 +15,9 @@ from onevalue.programs.reports import REASON_SIZE_MAX, Report
 from onevalue.store.stage import ROLLOUT, Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.journals import SlowJournal
-from tests.support.rollout_node import NEXT, OLD, RolloutTestCase
-from tests.support.web_node import WebNode
+from tests.support.features.rollout_node import NEXT, OLD, RolloutTestCase
+from tests.support.store.journals import SlowJournal
+from tests.support.web.node import WebNode
 
 
 class StageTests(RolloutTestCase):

@@ -14,8 +14,8 @@ from onevalue.gossip.agent.rpc import encode_request
 from onevalue.gossip.serf.filters import FILTERS_MAX
 from onevalue.gossip.serf.join_addresses import TARGETS_MAX
 from onevalue.gossip.serf.own_queries import QUERY_TIME_MAX_S
+from tests.support.features.rpc_node import TAGS, Client, RpcTestCase
 from tests.support.golden import check_wording
-from tests.support.rpc_node import TAGS, Client, RpcTestCase
 
 OLD, NEW = bytes(range(32)), bytes(range(100, 116))
 

@@ -8,8 +8,8 @@ from onevalue.features.serf_rpc.server import CONNECTIONS_MAX, HANDSHAKE_TIME_MA
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.flow import BEHIND_TIME_MAX_S, UNSENT_SIZE_MAX
 from onevalue.gossip.agent.rpc import REQUEST_SIZE_MAX, REQUESTS, ErrorText, encode_request
+from tests.support.features.rpc_node import Client, RpcTestCase
 from tests.support.golden import check_wording
-from tests.support.rpc_node import Client, RpcTestCase
 from tests.support.skips import takes_long
 
 HELLO = encode_request("handshake", 0, rpc.Handshake())

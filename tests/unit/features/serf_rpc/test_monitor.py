@@ -14,7 +14,7 @@ from onevalue.common.errors import LocalProtocolError
 from onevalue.features.serf_rpc.log_monitor import LINE_LENGTH_MAX, LINES_MAX, LogMonitor
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.rpc import ErrorText
-from tests.support.rpc_node import RpcTestCase
+from tests.support.features.rpc_node import RpcTestCase
 
 
 class ThreadReactor(MemoryReactorClock):

@@ -9,8 +9,8 @@ from onevalue.features.serf_rpc.server import LEAVE_TIME_MAX_S, LEFT_PAUSE_S
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.flow import BEHIND_TIME_MAX_S
 from onevalue.gossip.agent.rpc import encode_request
+from tests.support.features.rpc_node import Client, RpcTestCase
 from tests.support.golden import check_wording
-from tests.support.rpc_node import Client, RpcTestCase
 
 LEAVE = encode_request("leave", 5)
 

@@ -5,7 +5,7 @@ import msgpack
 from onevalue.features.serf_rpc.server import CONNECTIONS_MAX
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.flow import BEHIND_TIME_MAX_S
-from tests.support.rpc_node import Client, RpcTestCase
+from tests.support.features.rpc_node import Client, RpcTestCase
 
 
 class StatisticsTests(RpcTestCase):

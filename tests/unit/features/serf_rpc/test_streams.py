@@ -12,8 +12,8 @@ from onevalue.gossip.serf import events as serf_events
 from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import encode_message
 from onevalue.gossip.wire.serf_messages import SerfMessage, UserEventMessage, encode_serf
+from tests.support.features.rpc_node import Client, RpcTestCase
 from tests.support.golden import check_wording
-from tests.support.rpc_node import Client, RpcTestCase
 
 
 class FilterTests(RpcTestCase):

@@ -5,7 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import NotReadyError
 from onevalue.features.tasks.register import RefusedTaskError
-from tests.support.task_voters import TaskCluster
+from tests.support.consensus.task_voters import TaskCluster
 
 
 class AdmissionTests(SynchronousTestCase):

@@ -5,7 +5,7 @@ from unittest.mock import patch
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.health.checks import ObservedProblem
-from tests.support.task_voters import TaskCluster
+from tests.support.consensus.task_voters import TaskCluster
 
 
 class TaskHealthTests(SynchronousTestCase):

@@ -11,7 +11,7 @@ from onevalue.features.tasks.register import TASKS_MAX, Document, Run, TaskReque
 from onevalue.features.tasks.routes import TaskRoutes
 from onevalue.features.tasks.service import Tasks
 from onevalue.node.feature import Feature
-from tests.support.web_node import Response, WebNode
+from tests.support.web.node import Response, WebNode
 
 RUN, OTHER = "0" * 12, "1" * 12
 

@@ -19,11 +19,11 @@ from onevalue.flags.flagd.parser_limits import KEY_SIZE_MAX, NESTING_MAX
 from onevalue.store.crdt.causal import RULES
 from onevalue.store.state import State, state_from_json
 from onevalue.store.store import Source
-from tests.support.flags import DOUBLING, ENDLESS_COMPARISON, segment_users, slow_rule
+from tests.support.flags.ofrep import FLAGS, ON
+from tests.support.flags.prepared import DOUBLING, ENDLESS_COMPARISON, segment_users, slow_rule
 from tests.support.golden import check_wording
-from tests.support.ofrep import FLAGS, ON
-from tests.support.secured_node import ADMIN, READER, SecuredNode
 from tests.support.skips import takes_long
+from tests.support.web.secured_node import ADMIN, READER, SecuredNode
 
 IS_PRO = {"if": [{"in": ["pro", {"merge": [{"var": "plan"}]}]}, "on", "off"]}
 IN_GROUP = {"if": [{"some": [{"var": "groups"}, {"==": [{"var": ""}, "beta"]}]}, "on", "off"]}

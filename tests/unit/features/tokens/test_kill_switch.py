@@ -17,9 +17,9 @@ from onevalue.store.state import context_of, state_from_json
 from onevalue.store.store import Source
 from onevalue.store.write_options import WriteOptions
 from onevalue.store.write_queue import WAITING_WRITES_MAX
-from tests.support.local_voters import LocalVoters
-from tests.support.secured_node import ADMIN, SecuredNode
+from tests.support.consensus.local_voters import LocalVoters
 from tests.support.skips import takes_long
+from tests.support.web.secured_node import ADMIN, SecuredNode
 
 TEAMS = ("ads", "search")
 SWITCHES = ("checkout", "coupons", "reviews")

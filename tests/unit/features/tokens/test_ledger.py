@@ -17,10 +17,10 @@ from onevalue.features.tokens.ledger import REVOKED, Ledger
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.replication.sync_messages import decode_sync_message, encode_sync_message
 from onevalue.store.journal.journal import Journal
-from tests.support.journals import HeldStorage
-from tests.support.secured_node import SecuredNode
 from tests.support.skips import takes_long
+from tests.support.store.journals import HeldStorage
 from tests.support.strategies import PROPERTY
+from tests.support.web.secured_node import SecuredNode
 
 
 def digest(number):

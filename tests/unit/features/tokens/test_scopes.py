@@ -21,11 +21,11 @@ from onevalue.store.schema import Schema
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.store.write_options import WriteOptions
+from tests.support.consensus.local_voters import LocalVoters
+from tests.support.features.redis_node import TurnReactor, connect, make_service
 from tests.support.golden import check_wording
-from tests.support.local_voters import LocalVoters
-from tests.support.redis_node import TurnReactor, connect, make_service
-from tests.support.secured_node import ADMIN, READER, VALUE, SecuredNode
 from tests.support.skips import takes_long
+from tests.support.web.secured_node import ADMIN, READER, VALUE, SecuredNode
 
 BANNER, CHECKOUT, RELEASE = {"shop": {"banner": "b"}}, {"shop": {"checkout": False}}, {"shop": {"release": "v2"}}
 RPS = {"pay": {"rps": 1}}

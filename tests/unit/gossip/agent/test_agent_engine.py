@@ -15,7 +15,7 @@ from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.client import PAUSE_MAX_S
 from onevalue.gossip.agent.engine import POLL_S, RENEW_S
 from onevalue.gossip.agent.own_tag import CONTESTED_MAX, TAG_TIMEOUT_S
-from tests.support.fake_serf_agent import EngineTestCase, agent_member
+from tests.support.gossip.fake_serf_agent import EngineTestCase, agent_member
 
 OWN = {HTTP_TAG: "http:8080", VERSION_TAG: __version__, "ov-keys": "1"}
 """The tags that the node gives its agent."""

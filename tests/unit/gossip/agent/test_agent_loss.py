@@ -7,8 +7,8 @@ from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.client import CONNECT_TIME_MAX_S, LARGE, PAUSE_MAX_S, PAUSE_MIN_S, REQUEST_TIME_MAX_S
 from onevalue.gossip.agent.engine import POLL_S, STOP_TIME_MAX_S
 from onevalue.gossip.agent.views import REJOIN_AFTER_S, REJOIN_MAX, REJOIN_PAUSE_S
-from tests.support.fake_serf_agent import EngineTestCase, agent_member
 from tests.support.fakes import make_member
+from tests.support.gossip.fake_serf_agent import EngineTestCase, agent_member
 
 
 class DisconnectTests(EngineTestCase):

@@ -12,7 +12,7 @@ from onevalue.common.members import QueryRequest
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.client import DEDICATED_MAX, REQUESTS_MAX
 from onevalue.gossip.agent.requests import QUERIES_MAX
-from tests.support.fake_serf_agent import KEY, EngineTestCase
+from tests.support.gossip.fake_serf_agent import KEY, EngineTestCase
 
 
 class RequestTests(EngineTestCase):

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.wire.msgpack_dialect import Splitter
-from tests.support.wire_vectors import DATA
+from tests.support.gossip.wire_vectors import DATA
 
 SIZE_MAX = 1 << 20
 

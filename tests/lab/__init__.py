@@ -1,0 +1,1 @@
+"""Real processes for tests and tools: nodes, the networks between them, and the programs that read from them."""

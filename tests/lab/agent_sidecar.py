@@ -1,0 +1,25 @@
+"""A node process that uses a Serf agent as its engine."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from tests.lab.every_option import BESIDE_AGENT, OF_AGENTS
+from tests.lab.harness import HTTP_PORT, Node, SerfAgent
+
+
+@dataclass
+class NodeWithAgent(Node):
+    """A node with a Serf agent of the same name and address."""
+
+    agent: SerfAgent = field(init=False, repr=False)
+    without: Sequence[str] = (*BESIDE_AGENT, *OF_AGENTS)
+
+    def command(self) -> list[str]:
+        words = super().command()
+        at = words.index("--advertise")
+        there = ["--engine", "agent", "--agent", self.host, "--http", f"tcp:{HTTP_PORT}:interface={self.host}"]
+        return [*words[:at], *there, *words[at + 2 :]]
+
+    async def engine(self) -> dict[str, object]:
+        found: dict[str, object] = (await self.call("GET", "/v1/status")).json()["engine"]
+        return found

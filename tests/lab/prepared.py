@@ -1,0 +1,181 @@
+"""A fork server for the end-to-end tests: it imports `twistd` or `onevalue` once, and forks for each run.
+
+The imports cost a second of CPU time for a node and a quarter for a command, and the tests start hundreds of each. A
+forked process runs the same code as a new one, but skips the interpreter's shutdown. Tests that measure, and nodes that
+need other environment variables, start new processes.
+
+`Forker` is the client. A run's standard streams and exit status are files in a directory of the `Forker`, because the
+working directory may be on a full disk.
+"""
+
+import gc
+import json
+import os
+import select
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from importlib import import_module
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from types import ModuleType
+from typing import NoReturn
+
+from tests.drills.network import enter
+
+LINE_SIZE_MAX = 200_000
+STATUS_SUFFIX, INPUT_SUFFIX, ERRORS_SUFFIX = ".status", ".input", ".errors"
+
+
+@dataclass
+class Order:
+    """One run. Its files are `output` and that path with the suffixes above."""
+
+    command: list[str]
+    environ: dict[str, str]
+    directory: str
+    namespace: str | None
+    output: str
+
+
+class Forker:
+    """A fork server for `program`, "twistd" or "onevalue". It ends with the tests."""
+
+    def __init__(self, program: str) -> None:
+        self._directory = TemporaryDirectory(prefix="onevalue-nodes-")
+        self._forked = 0
+        self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        with theirs:
+            command = [sys.executable, "-m", "tests.lab.prepared", program, str(theirs.fileno())]
+            self._process = subprocess.Popen(command, pass_fds=[theirs.fileno()], cwd=Path(__file__).parents[2])
+
+    def fork(
+        self,
+        command: Sequence[str],
+        environ: Mapping[str, str],
+        directory: Path,
+        namespace: str | None = None,
+        stdin: bytes = b"",
+    ) -> tuple[int, Path]:
+        """Start a run, in the network namespace at this path if one is given. Return its pid and its output file."""
+        self._forked += 1
+        output = Path(self._directory.name, str(self._forked))
+        output.touch()
+        output.with_suffix(INPUT_SUFFIX).write_bytes(stdin)
+        order = Order(list(command), dict(environ), str(directory), namespace, str(output))
+        self._socket.send(json.dumps(asdict(order)).encode())
+        return int(self._socket.recv(LINE_SIZE_MAX)), output
+
+
+def serve(requests: socket.socket) -> Order:
+    """Fork for each request, and return the request in the child. Raise SystemExit at the end of the tests."""
+    outputs: dict[int, str] = {}
+    wake, woken = socket.socketpair()
+    wake.setblocking(False)
+    signal.set_wakeup_fd(wake.fileno())
+    signal.signal(signal.SIGCHLD, lambda *_: None)
+    while True:
+        ready, _, _ = select.select([requests, woken], [], [])
+        if woken in ready:
+            woken.recv(LINE_SIZE_MAX)
+            _note_ends(outputs)
+        if requests in ready:
+            request = requests.recv(LINE_SIZE_MAX)
+            if not request:  # the tests have ended; they may have left nodes if they were killed
+                for left in outputs:
+                    os.kill(left, signal.SIGKILL)
+                sys.exit()
+            order = Order(**json.loads(request))
+            pid = os.fork()
+            if not pid:
+                signal.set_wakeup_fd(-1)
+                signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+                for each in (requests, wake, woken):
+                    each.close()
+                return order
+            outputs[pid] = order.output
+            requests.send(str(pid).encode())
+
+
+def _note_ends(outputs: dict[int, str]) -> None:
+    """Write the exit status, or minus the signal, of each node that has ended."""
+    with suppress(ChildProcessError):
+        while (ended := os.waitpid(-1, os.WNOHANG))[0]:
+            pid, status = ended
+            path = Path(outputs.pop(pid) + STATUS_SUFFIX)
+            partial = path.with_suffix(".partial")
+            partial.write_text(str(os.waitstatus_to_exitcode(status)), encoding="ascii")
+            partial.replace(path)
+
+
+def _become(order: Order, errors_suffix: str) -> None:
+    """Adopt the environment that a new process would have been given."""
+    if order.namespace is not None:
+        enter(order.namespace)
+    appending = os.O_WRONLY | os.O_CREAT | os.O_APPEND
+    for target, (suffix, flags) in enumerate(
+        [(INPUT_SUFFIX, os.O_RDONLY), ("", appending), (errors_suffix, appending)]
+    ):
+        opened = os.open(order.output + suffix, flags)
+        os.dup2(opened, target)
+        os.close(opened)
+    os.environ.clear()
+    os.environ.update(order.environ)
+    os.chdir(order.directory)
+    sys.argv = order.command
+
+
+REACTOR = "twisted.internet.reactor"
+
+MODULES = (
+    "twisted.plugins.onevalue_plugin",
+    "onevalue.daemon",
+    "twisted.scripts.twistd",
+    # what a node imports for its options
+    "onevalue.features.files.feature",
+    "onevalue.features.flags.feature",
+    "onevalue.features.redis.feature",
+    "onevalue.features.serf_rpc.feature",
+    "jsonschema_rs",
+)
+
+
+def _load_twistd() -> Callable[[], None]:
+    # Klein imports the reactor for a method that is unused here. Each node must create its own reactor.
+    sys.modules[REACTOR] = ModuleType(REACTOR)
+    for name in MODULES:
+        import_module(name)
+    del sys.modules[REACTOR]
+    return sys.modules["twisted.scripts.twistd"].run
+
+
+def _load_command() -> Callable[[], int]:
+    for name in ("cluster", "history", "status", "undo", "get", "set"):
+        import_module(f"onevalue.cli.{name}")
+    return import_module("onevalue.cli.main").main
+
+
+def main() -> NoReturn:
+    """Import the program, and run it in each child. The standard error of a node goes to its output."""
+    is_node = sys.argv[1] == "twistd"
+    run = _load_twistd() if is_node else _load_command()
+    gc.freeze()  # a collection in a child would copy every page that it shares with this process
+    _become(serve(socket.socket(fileno=int(sys.argv[2]))), "" if is_node else ERRORS_SUFFIX)
+    try:
+        status = run()
+    except SystemExit as stop:
+        status = stop.code
+    if not isinstance(status, int | None):
+        sys.stderr.write(f"{status}\n")
+        status = 1
+    sys.stdout.flush()
+    sys.stderr.flush()
+    os._exit(status or 0)
+
+
+if __name__ == "__main__":
+    main()

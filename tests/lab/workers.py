@@ -1,0 +1,164 @@
+"""Real application servers, whose workers run the programs in tests/data/workers."""
+
+import os
+import signal
+import sys
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from itertools import count
+from pathlib import Path
+
+from tests.lab.harness import START_WITHIN_S, free_address, request
+from tests.lab.processes import Process
+from tests.support.waiting import POLL_S, at_once, eventually
+
+ROOT = Path(__file__).parents[2]
+PROGRAMS = ROOT / "tests" / "data" / "workers"
+CONCURRENT_JOBS = 4
+
+
+def _exists(pid: int) -> bool:
+    return Path(f"/proc/{pid}").exists()
+
+
+class Server(ABC):
+    """A master and its workers, in a process group of their own."""
+
+    worker_count = 2
+    stop_signal = "TERM"
+    recycle_signal = signal.SIGTERM
+
+    def __init__(self, words: Sequence[str], directory: Path, environ: Mapping[str, str]) -> None:
+        self._words = words
+        self._directory = directory
+        self._environ = {
+            "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+            "PYTHONPATH": f"{ROOT}:{PROGRAMS}",
+            "HOME": str(directory),
+            **environ,
+        }
+        self._masters: list[Process] = []
+
+    @property
+    def output(self) -> str:
+        return "".join(master.output for master in self._masters)
+
+    @abstractmethod
+    def _command(self) -> list[str]: ...
+
+    @abstractmethod
+    async def _run_job(self) -> str:
+        """Have any worker run `shop.work`, and return its result."""
+
+    async def start(self) -> None:
+        self._masters.append(Process(self._words[0], ["setsid", *self._command()], self._environ, self._directory))
+
+    async def stop(self) -> None:
+        self._masters[-1].signal(self.stop_signal)
+        await self._masters[-1].ended()
+
+    async def kill(self) -> None:
+        for master in self._masters:
+            if master.running:  # it counts as running while a worker has its pipes
+                with suppress(ProcessLookupError):
+                    os.killpg(master.pid, signal.SIGKILL)
+                await master.kill()
+
+    async def recycle(self, workers: set[int]) -> None:
+        """End these workers gracefully, so that the master starts new ones."""
+        for pid in workers:
+            os.kill(pid, self.recycle_signal)
+
+        async def have_ended() -> bool:
+            return not any(map(_exists, workers))
+
+        await eventually(have_ended, START_WITHIN_S, "the old workers have ended")
+
+    async def readings(self) -> dict[int, set[bool]]:
+        """Run jobs until every worker has had one. Return the values of the switch that each has read, by its pid."""
+        readings: dict[int, set[bool]] = {}
+
+        async def run_job() -> None:
+            pid, checkout = (await self._run_job()).split()
+            readings.setdefault(int(pid), set()).add(checkout == "True")
+
+        async def all_have_worked() -> bool:
+            self._masters[-1].assert_running()
+            await at_once(*(run_job() for _ in range(CONCURRENT_JOBS)))
+            return len(readings) >= self.worker_count
+
+        await eventually(all_have_worked, START_WITHIN_S, "every worker has run a job")
+        return readings
+
+
+class WebServer(Server):
+    """A WSGI server. In its command, {address} stands for the host and port to listen on."""
+
+    def __init__(self, words: Sequence[str], directory: Path, environ: Mapping[str, str]) -> None:
+        super().__init__(words, directory, environ)
+        self._address = f"{free_address()}:8000"
+
+    def _command(self) -> list[str]:
+        return [word.format(address=self._address) for word in self._words]
+
+    async def _run_job(self) -> str:
+        return (await request("GET", f"http://{self._address}/")).text
+
+
+class Uwsgi(WebServer):
+    stop_signal = "INT"  # TERM makes it reload
+    recycle_signal = signal.SIGHUP
+
+
+class SingleProcess(WebServer):
+    """A server that is its own only worker, and that a supervisor restarts."""
+
+    worker_count = 1
+
+    async def recycle(self, _workers: set[int]) -> None:
+        await self.stop()
+        await self.start()
+
+
+class CeleryWorker(Server):
+    def __init__(self, words: Sequence[str], directory: Path, environ: Mapping[str, str]) -> None:
+        from celery import Celery  # noqa: PLC0415  # only installed for the slow tests
+
+        super().__init__(words, directory, {**environ, "C_FORCE_ROOT": "yes"})
+        self._job_numbers = count()
+        self._outbox = directory / "outbox"
+        self._queue = directory / "queue"
+        self._outbox.mkdir()
+        self._queue.mkdir()
+        folders = dict.fromkeys(("data_folder_in", "data_folder_out"), str(self._outbox))
+        folders["control_folder"] = str(directory / "sender")
+        self._sender = Celery(broker="filesystem://", broker_transport_options=folders, set_as_current=False)
+
+    def _command(self) -> list[str]:
+        return list(self._words)
+
+    async def recycle(self, workers: set[int]) -> None:
+        """Let Celery recycle the workers. One that is killed by a signal can leave a queue of the pool locked."""
+        remaining = set(workers)
+
+        async def have_all_grown() -> bool:
+            pid, _ = (await self._run_job("grow")).split()
+            remaining.discard(int(pid))
+            return not remaining
+
+        await eventually(have_all_grown, START_WITHIN_S, "the old workers have exceeded their memory limit")
+
+    async def _run_job(self, task: str = "work") -> str:
+        result = self._directory / f"result-{next(self._job_numbers)}"
+        with self._sender.connection_for_write() as connection:
+            self._sender.send_task(task, [str(result)], connection=connection)
+        for message in self._outbox.iterdir():  # a worker could otherwise read half of a message
+            message.rename(self._queue / message.name)
+
+        async def is_done() -> bool:
+            self._masters[-1].assert_running()
+            return result.read_text(encoding="ascii").endswith("\n")
+
+        await eventually(is_done, START_WITHIN_S, "a worker has run the task", POLL_S)
+        return result.read_text(encoding="ascii")

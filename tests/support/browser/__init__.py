@@ -1,0 +1,1 @@
+"""Drive the web page in Chromium."""

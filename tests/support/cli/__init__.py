@@ -1,0 +1,1 @@
+"""Run the command in the test's process."""

@@ -1,0 +1,1 @@
+"""Nodes and connections for tests of the Python clients."""

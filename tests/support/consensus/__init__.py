@@ -1,0 +1,1 @@
+"""Voters in memory, for strict clusters and tasks."""

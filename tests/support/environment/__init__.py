@@ -1,0 +1,1 @@
+"""Control what a test sees of the machine."""

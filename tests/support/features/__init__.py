@@ -1,0 +1,1 @@
+"""In-memory nodes with one feature each."""

@@ -1,0 +1,57 @@
+"""An in-memory node, with shortcuts for the page's routes."""
+
+import json
+from operator import itemgetter
+from urllib.parse import urlencode
+
+from onevalue.store.schema import Schema
+from tests.support.web.node import WebNode
+
+JSON = {"Content-Type": "application/json"}
+ON_OFF = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
+RULES = {**ON_OFF, "defaultVariant": "off", "targeting": {"fractional": [["on", 25], ["off", 75]]}}
+
+
+class PageNode(WebNode):
+    def __init__(self, value, schema=None, **more):
+        super().__init__(**more)
+        self.write("PUT", value, author="ci", message="first")
+        if schema is not None:
+            self.context.writer.schema = Schema(json.dumps(schema).encode())
+
+    @property
+    def value(self):
+        return self.store.current.value
+
+    def write(self, method, body, path="/v1/value", **query):
+        """Write a second after the previous write."""
+        self.clock.advance(1)
+        response = self.request(method, f"{path}?{urlencode(query)}", json.dumps(body).encode(), JSON)
+        assert response.status == 200, response.body
+
+    def override(self, patch, for_s=60):
+        self.write("PATCH", patch, **{"for": for_s})
+
+    def overrides(self):
+        """Return the TTL of each override, by path."""
+        return [(each["path"], each["for_s"]) for each in self.get("/v1/status").json.get("temporary", [])]
+
+    def groups(self):
+        """Return the groups and their rows in the order in which the page shows them."""
+        groups = sorted(self.get("/v1/page/keys").json["groups"], key=lambda group: group["rows"][0]["names"][:-1])
+        return [{**group, "rows": sorted(group["rows"], key=itemgetter("names"))} for group in groups]
+
+    def rows(self):
+        return {row["path"]: row for group in self.groups() for row in group["rows"]}
+
+    def preview(self, action, path, text=None, **more):
+        body = {"action": action, "path": path, **more, **({} if text is None else {"text": text})}
+        return self.request("POST", "/v1/page/preview", json.dumps(body).encode(), JSON)
+
+    def change(self, action, path, text=None, **query):
+        """Preview a change and write its patch, as the page does. Return the patch."""
+        response = self.preview(action, path, text)
+        assert response.status == 200, response.body
+        patch = json.loads(response.json["patch"])
+        self.write("PATCH", patch, **query)
+        return patch

@@ -1,0 +1,1 @@
+"""Example flags, and in-memory nodes that serve them."""

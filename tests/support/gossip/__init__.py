@@ -1,0 +1,1 @@
+"""SWIM and Serf in memory."""

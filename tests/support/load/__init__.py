@@ -1,0 +1,1 @@
+"""Overload a real node, and measure how it responds."""

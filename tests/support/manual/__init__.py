@@ -1,0 +1,1 @@
+"""Parse and run the examples of the manual."""

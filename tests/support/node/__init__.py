@@ -1,0 +1,1 @@
+"""Assemble a node in the test's process."""

@@ -1,0 +1,1 @@
+"""Inspect the project's own files."""

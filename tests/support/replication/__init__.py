@@ -1,0 +1,1 @@
+"""The replication core and its exchanges, without I/O."""

@@ -1,0 +1,1 @@
+"""States, writers and journals."""

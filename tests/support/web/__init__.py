@@ -1,0 +1,1 @@
+"""A node's HTTP service in memory."""

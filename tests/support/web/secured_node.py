@@ -1,0 +1,54 @@
+"""An in-memory node with a key and a token file, in a cluster of eight hosts."""
+
+import json
+import os
+
+from twisted.internet.defer import Deferred
+
+from onevalue.common.tokens import parse_tokens
+from onevalue.common.types import Generation
+from onevalue.features.tokens.registry import Registry
+from onevalue.features.tokens.sync import LedgerSync
+from onevalue.gossip.wire.encryption import Envelope, Keyring
+from onevalue.store.state import State
+from onevalue.web.access import Access
+from tests.support.fakes import make_member
+from tests.support.web.node import WebNode
+
+ADMIN, READER = "the-administrators-token", "the-token-of-all-readers"
+VALUE = {"shop": {"banner": "", "checkout": True, "release": "v1"}, "pay": {"rps": 10}}
+
+
+class SecuredNode(WebNode):
+    """Its `peers` are the other nodes that it can call, by name."""
+
+    def __init__(self, hosts=1, **more):
+        self.peers = {}
+        more.setdefault("envelope", Envelope(b"", Keyring((b"k" * 32,), os.urandom)))
+        more.setdefault("access", Access(parse_tokens(f"write {ADMIN} root\nread {READER}")))
+        more.setdefault("state", State(Generation(1), VALUE))
+        super().__init__(**more)
+        self.set_members(*(make_member(f"n{n + 1}", http="http:8080", ov="0.5.0") for n in range(hosts)))
+        self.start_features()
+        services = [each for feature in self.features for each in feature.services]
+        [self.registry] = (each for each in services if isinstance(each, Registry))
+        [self.sync] = (each for each in services if isinstance(each, LedgerSync))
+
+    def set_members(self, *members):
+        self.membership.set_members(*members)
+        self.replicator.members_changed(members, self.clock.seconds())
+
+    def call_member(self, name, body):
+        if name not in self.peers:
+            return super().call_member(name, body)
+        return Deferred.fromCoroutine(self.peers[name].sync.receive(body))
+
+    def call(self, token, route, body=None):
+        """Send a request such as `PUT /v1/value`, with a JSON body."""
+        text = b"" if body is None else json.dumps(body).encode()
+        return self.request(*route.split(), text, {"Authorization": f"Bearer {token}"} if token else {})
+
+    def create(self, name, **fields):
+        response = self.call(ADMIN, "POST /v1/tokens", {"name": name, **fields})
+        assert response.status == 200, response.body
+        return response.json["token"]
