@@ -23,10 +23,10 @@ run: $(VENV)/installed ## start one node in the foreground: http://127.0.0.1:808
 demo: $(VENV)/installed ## start three nodes with example settings on 127.0.0.1: http://127.0.0.1:8080 to 8082
 	$(BIN)/python tools/demo.py
 
-drills: $(VENV)/installed ## failure drills (docs/drills.md); ARGS="kill stop" or ARGS=all, without ARGS a list
+drills: $(VENV)/installed ## failure drills (docs/internals/drills.md); ARGS="kill stop" or ARGS=all, without ARGS a list
 	$(BIN)/python -m tests.drills $(ARGS)
 
-soak: $(VENV)/installed ## a large cluster under writes and faults (docs/drills.md); ARGS="--nodes 30 --minutes 30"; needs root
+soak: $(VENV)/installed ## a large cluster under writes and faults (docs/internals/drills.md); ARGS="--nodes 30 --minutes 30"; needs root
 	$(BIN)/python -m tests.drills.soak $(ARGS)
 
 # CI passes --cov, and so also runs the property tests and other costly unit tests.
@@ -47,7 +47,7 @@ test-extended: $(VENV)/installed-lint $(VENV)/installed-test ## what CI omits: n
 	$(BIN)/python tools/check_package.py --all
 	$(BIN)/python tools/check_client.py --all
 
-conformance: $(VENV)/installed-test ## the table of docs/providers.md; needs root, nftables, haproxy, npm, go and mvn
+conformance: $(VENV)/installed-test ## the table of docs/guides/providers.md; needs root, nftables, haproxy, npm, go and mvn
 	$(BIN)/python -m tests.conformance $(ARGS)
 
 rollouts: $(VENV)/installed-test $(VENV)/installed-workers ## good and bad values, rolled out to real programs; needs what conformance needs, and jq
@@ -66,13 +66,13 @@ format: $(VENV)/installed-lint
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
 
-promises: $(VENV)/installed-test ## record the current public interface as promised (docs/promises.md)
+promises: $(VENV)/installed-test ## record the current public interface as promised (docs/reference/promises.md)
 	RECORD=yes $(BIN)/python -m pytest tests/e2e/test_promises.py
 
-figures: $(VENV)/installed-plot ## the experiments of docs/simulation.md; ARGS="spread detect" for some of them; takes an hour
+figures: $(VENV)/installed-plot ## the experiments of docs/internals/simulation.md; ARGS="spread detect" for some of them; takes an hour
 	$(BIN)/python -m tools.simulation_figures $(ARGS)
 
-bench: $(VENV)/installed-test ## the tables of docs/benchmarks.md; needs wrk
+bench: $(VENV)/installed-test ## the tables of docs/reference/benchmarks.md; needs wrk
 	$(BIN)/python -m tools.bench $(ARGS)
 
 simulate: $(VENV)/installed-test ## a campaign of SEEDS fresh seeds, then injected bugs that must be detected

@@ -18,24 +18,24 @@ validation:
 nav:
   - Trying it:
       - README.md
-      - docs/production.md
-      - docs/layouts.md
-      - docs/guarantees.md
-      - docs/limits.md
-      - docs/glossary.md
+      - docs/guides/production.md
+      - docs/operations/layouts.md
+      - docs/reference/guarantees.md
+      - docs/reference/limits.md
+      - docs/reference/glossary.md
       - All pages: docs/README.md
   - Developers:
-      - docs/feature-flags.md
-      - docs/git.md
-      - docs/rollouts.md
-      - docs/ramps.md
-      - docs/schemas.md
+      - docs/guides/feature-flags.md
+      - docs/guides/git.md
+      - docs/guides/rollouts.md
+      - docs/guides/ramps.md
+      - docs/guides/schemas.md
       - Programs:
-          - docs/python-client.md
-          - docs/providers.md
-          - docs/ofrep.md
-          - docs/value-file.md
-          - docs/failover.md
+          - docs/guides/python-client.md
+          - docs/guides/providers.md
+          - docs/guides/ofrep.md
+          - docs/guides/value-file.md
+          - docs/reference/failover.md
       - Recipes:
           - docs/recipes/haproxy.md
           - docs/recipes/nginx.md
@@ -46,54 +46,54 @@ nav:
           - docs/recipes/php.md
           - docs/recipes/opentelemetry.md
       - Reference:
-          - docs/flag-reference.md
-          - docs/rollout-reference.md
-          - docs/apply-reference.md
-          - docs/python-reference.md
-          - docs/command.md
-          - docs/http.md
-          - docs/promises.md
+          - docs/reference/flags.md
+          - docs/reference/rollouts.md
+          - docs/guides/apply-reference.md
+          - docs/reference/python.md
+          - docs/reference/commands.md
+          - docs/reference/http.md
+          - docs/reference/promises.md
   - Product managers:
-      - docs/page.md
-      - docs/overrides.md
-      - docs/audit.md
+      - docs/guides/page.md
+      - docs/guides/overrides.md
+      - docs/operations/audit.md
   - Operators:
       - Installation:
-          - docs/systemd.md
-          - docs/kubernetes.md
-          - docs/options.md
-          - docs/cluster-names.md
-          - docs/flag-delivery.md
+          - docs/operations/systemd.md
+          - docs/operations/kubernetes.md
+          - docs/reference/options.md
+          - docs/operations/cluster-names.md
+          - docs/guides/flag-delivery.md
       - On call:
-          - docs/operating.md
-          - docs/monitoring.md
-          - docs/receipts.md
-          - docs/receipt-reference.md
-          - docs/undo-and-reset.md
-          - docs/backup.md
-          - docs/drills.md
+          - docs/operations/incidents.md
+          - docs/operations/monitoring.md
+          - docs/operations/receipts.md
+          - docs/reference/receipt-reference.md
+          - docs/guides/undo-and-reset.md
+          - docs/operations/backup.md
+          - docs/internals/drills.md
       - Security:
-          - docs/security.md
-          - docs/keys.md
-          - docs/access.md
-          - docs/tokens.md
-          - docs/token-reference.md
+          - docs/operations/security.md
+          - docs/operations/keys.md
+          - docs/operations/access.md
+          - docs/operations/tokens.md
+          - docs/operations/token-reference.md
           - SECURITY.md
       - Upgrades:
-          - docs/upgrading.md
+          - docs/operations/upgrading.md
           - CHANGELOG.md
   - Contributors:
       - CONTRIBUTING.md
-      - docs/architecture.md
-      - docs/crdt.md
-      - docs/internals.md
-      - docs/gossip-wire.md
-      - docs/benchmarks.md
-      - docs/simulation.md
+      - docs/internals/architecture.md
+      - docs/internals/crdt.md
+      - docs/internals/design-notes.md
+      - docs/internals/gossip-wire.md
+      - docs/reference/benchmarks.md
+      - docs/internals/simulation.md
   - Rarely needed:
-      - docs/strict.md
-      - docs/once.md
-      - docs/redis.md
-      - docs/agent.md
-      - docs/serf-tools.md
-      - docs/original-program.md
+      - docs/extras/strict.md
+      - docs/extras/once.md
+      - docs/extras/redis.md
+      - docs/extras/agent.md
+      - docs/extras/serf-tools.md
+      - docs/extras/original-program.md

@@ -83,7 +83,7 @@ setup(
             "openfeature-provider-ofrep>=0.3",  # feature flags through --ofrep
             "openfeature-hooks-opentelemetry>=0.3",  # docs/recipes/opentelemetry.md
             "opentelemetry-sdk>=1.30",  # likewise
-            "fastapi>=0.110",  # the example in docs/python-client.md
+            "fastapi>=0.110",  # the example in docs/guides/python-client.md
             "httpx>=0.27",  # FastAPI's test client
             "redis>=8.2",  # clients of --redis
             "txredisapi>=1.6",  # likewise

@@ -3,7 +3,7 @@
 #   git archive HEAD | docker build -f deploy/Dockerfile -t onevalue -
 #   docker run --rm --network host onevalue
 #
-# Pass options of `onevalue run` as environment variables or as arguments after the image name; docs/kubernetes.md has
+# Pass options of `onevalue run` as environment variables or as arguments after the image name; docs/operations/kubernetes.md has
 # examples. `docker build -f deploy/Dockerfile -t onevalue .` builds the working directory instead, but then `onevalue
 # version` cannot report the commit.
 

@@ -1,5 +1,5 @@
 # Three OneValue members that serve programs which hold no secret. Needs Kubernetes 1.26 or newer, and is valid under the
-# `restricted` Pod Security level. A namespace has either this or kubernetes.yaml. See docs/kubernetes.md.
+# `restricted` Pod Security level. A namespace has either this or kubernetes.yaml. See docs/operations/kubernetes.md.
 
 # For programs. Only members that have finished their initial sync get connections.
 apiVersion: v1
@@ -29,7 +29,7 @@ spec:
 ---
 # The environment of a program, for `envFrom`. A copy in another namespace needs the host onevalue.NAMESPACE.
 # Give each program its team's key too, as in FLAGD_SOURCE_SELECTOR=shop, and Python programs
-# FLAGD_STREAM_DEADLINE_MS=20000. See docs/providers.md.
+# FLAGD_STREAM_DEADLINE_MS=20000. See docs/guides/providers.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -141,7 +141,7 @@ spec:
             # minReadySeconds cannot provide that pause: many Kubernetes releases ignore it with the Parallel policy.
             preStop: {exec: {command: [sleep, "15"]}}
           resources:
-            requests: {cpu: 100m, memory: 256Mi} # for 5,000 programs per member; see docs/layouts.md
+            requests: {cpu: 100m, memory: 256Mi} # for 5,000 programs per member; see docs/operations/layouts.md
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}

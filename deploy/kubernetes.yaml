@@ -1,4 +1,4 @@
-# OneValue on each node of a Kubernetes cluster, 1.26 or newer. docs/kubernetes.md says how to install and use it.
+# OneValue on each node of a Kubernetes cluster, 1.26 or newer. docs/operations/kubernetes.md says how to install and use it.
 
 # For applications: http://onevalue:8080 always routes to the pod on their own node.
 apiVersion: v1

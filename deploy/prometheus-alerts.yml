@@ -1,4 +1,4 @@
-# Alerts for a cluster that Prometheus scrapes at /metrics as one job. docs/monitoring.md says what each means and what to
+# Alerts for a cluster that Prometheus scrapes at /metrics as one job. docs/operations/monitoring.md says what each means and what to
 # do. Severity "page": the value is, or may soon be, wrong on some host. "ticket" can wait for working hours.
 groups:
   - name: onevalue

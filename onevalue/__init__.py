@@ -9,7 +9,7 @@
     flags.get("shop.limits.rps", default=100)
 
 `onevalue.aio` is the asyncio client, `onevalue.client` the Twisted client, and `onevalue.openfeature` has a provider
-for OpenFeature. See docs/python-client.md.
+for OpenFeature. See docs/guides/python-client.md.
 """
 
 TYPE_CHECKING = False  # importing `typing` would more than double the load time

@@ -261,7 +261,7 @@ def documented_blocks(page: str, heading: str) -> list[str]:
 
 def check_audit_file(package: Path) -> None:
     """Follow the documentation, and read the audit file as a log shipper would."""
-    [setup] = documented_blocks("audit.md", "Under systemd")
+    [setup] = documented_blocks("operations/audit.md", "Under systemd")
     read = ("grep", "shipped", "/var/log/onevalue-audit/audit.jsonl")
     as_nobody = ("setpriv", "--reuid=nobody", "--regid=nogroup")
     with booted(bare_copy("audit")) as host:
@@ -289,8 +289,8 @@ def check_repository(before: Path, current: Path) -> None:
     put(root, "usr/local/bin/ssh", '#!/bin/sh\nshift 2\nexec "$@"\n', 0o755)  # the only host is this one
     shutil.copy(CLONE / "deploy/upgrade.sh", root / "root")
     (root / "srv/onevalue").mkdir()
-    create_key, publish, subscribe = documented_blocks("systemd.md", "APT repository")
-    roll_back, _ = documented_blocks("upgrading.md", "Rollback")
+    create_key, publish, subscribe = documented_blocks("operations/systemd.md", "APT repository")
+    roll_back, _ = documented_blocks("operations/upgrading.md", "Rollback")
     with booted(root) as host:
 
         def shell(script: str) -> None:

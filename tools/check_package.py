@@ -25,7 +25,7 @@ START_TIME_MAX_S = 20.0
 PROGRAM = "import onevalue, onevalue.aio; print(onevalue.watch().value)"
 
 SDIST_FILES = (
-    *("LICENSE", "Makefile", "tools/demo.py", "docs/systemd.md"),
+    *("LICENSE", "Makefile", "tools/demo.py", "docs/operations/systemd.md"),
     *("deploy/Dockerfile", "deploy/kubernetes.yaml", "deploy/onevalue.service", "deploy/onevalue.socket"),
 )
 """Files that are not installed but that users need."""

@@ -1,4 +1,4 @@
-"""`make package`: upgrade the previous release as docs/upgrading.md describes, and check its version and value.
+"""`make package`: upgrade the previous release as the upgrade guide describes, and check its version and value.
 
 The documented rollback must restore the old version. Installing only the new wheel, as older scripts do, must work too.
 """
@@ -23,8 +23,8 @@ START_TIME_MAX_S = 60.0
 
 
 def documented(heading: str, environment: Path) -> list[list[str]]:
-    """Return the pip commands in a section of docs/upgrading.md, with this environment in place of /opt/onevalue."""
-    found = re.findall(r"/opt/onevalue/bin/(pip .*)", "".join(documented_blocks("upgrading.md", heading)))
+    """Return the pip commands in a section of the upgrade guide, with this environment in place of /opt/onevalue."""
+    found = re.findall(r"/opt/onevalue/bin/(pip .*)", "".join(documented_blocks("operations/upgrading.md", heading)))
     return [command.replace("/opt/onevalue", str(environment)).split() for command in found]
 
 
@@ -92,13 +92,13 @@ def main() -> None:
         found = with_node(python, directory, "get")
         expected = (today.name.split("-")[1], '"as it was"\n')
         if found != expected:
-            sys.exit(f"after the upgrade in docs/upgrading.md, the node has {found}, expected {expected}")
+            sys.exit(f"after the upgrade in docs/operations/upgrading.md, the node has {found}, expected {expected}")
 
         old_version = before.name.split("-")[1]
         for command in documented("Rollback", directory / "env"):
             run(python, *(word.replace("VERSION", old_version) for word in command), cwd=source)
         if (found := with_node(python, directory, "get")) != (old_version, expected[1]):
-            sys.exit(f"after the rollback to {old_version} in docs/upgrading.md, the node has {found}")
+            sys.exit(f"after the rollback to {old_version} in docs/operations/upgrading.md, the node has {found}")
 
         run(python, "pip", "install", "--quiet", "--upgrade", str(today), cwd=directory)
         if (installed := run(python, "onevalue", "version", cwd=directory).split()[1]) != expected[0]:

@@ -43,9 +43,6 @@ __all__ = [
 def __getattr__(name: str) -> object:
     if name not in {"Client", "Watched"}:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from onevalue.client.twisted import (
-        api,  # noqa: PLC0415  # Twisted is slow to import
-        watched_value,  # noqa: PLC0415  # Twisted is slow to import
-    )
+    from onevalue.client.twisted import api, watched_value  # noqa: PLC0415  # Twisted is slow to import
 
     return api.Client if name == "Client" else watched_value.TwistedWatch

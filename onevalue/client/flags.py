@@ -1,4 +1,4 @@
-"""Evaluate feature flags and read settings in the program, from a document in memory (docs/feature-flags.md)."""
+"""Evaluate feature flags and read settings in the program, from a document in memory (docs/guides/feature-flags.md)."""
 
 import json
 import logging

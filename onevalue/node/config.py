@@ -1,7 +1,7 @@
 """A node's options, each declared once as a field of `NodeConfig`.
 
 Adding a field adds the command-line option, its environment variable and its `--help` entry. A test prints any row that
-is missing from docs/options.md.
+is missing from docs/reference/options.md.
 """
 # ruff: noqa: RUF009  # `option` returns a field, like `dataclasses.field`
 
@@ -141,16 +141,17 @@ class NodeConfig:
     )
     voters: tuple[str, ...] = option_list(
         "--voters NAME: the nodes that decide each write by majority; three or five, comma-separated"
-        " ([strict.md](strict.md)). Use it when exactly one of several writers must win, but not for kill switches,"
+        " ([strict.md](../extras/strict.md)). Use it when exactly one of several writers must win,"
+        " but not for kill switches,"
         " which must work without a majority",
         node_name,
         VOTERS_MAX,
-        verbatim="The list must be the same on all hosts. To change the voters, see docs/strict.md",
+        verbatim="The list must be the same on all hosts. To change the voters, see docs/extras/strict.md",
         beside_agent=False,
         feature="consensus",
     )
     forget_voters: bool = option(
-        "--forget-voters: turn strict mode off, starting from this node's state ([strict.md](strict.md)). All"
+        "--forget-voters: turn strict mode off, starting from this node's state ([strict.md](../extras/strict.md)). All"
         " other nodes must be stopped",
         yes_or_no,
         False,
@@ -159,11 +160,11 @@ class NodeConfig:
     )
     task_voters: tuple[str, ...] = option_list(
         "--task-voters NAME: the nodes that decide which host runs a `onevalue once` task; three or five,"
-        " comma-separated, or one for development ([once.md](once.md)). Writes of the value do not need them",
+        " comma-separated, or one for development ([once.md](../extras/once.md)). Writes of the value do not need them",
         node_name,
         VOTERS_MAX,
         words="same as `--voters`",
-        verbatim="The list must be the same on all hosts. To change the voters, see docs/once.md",
+        verbatim="The list must be the same on all hosts. To change the voters, see docs/extras/once.md",
         beside_agent=False,
         feature="tasks",
     )
@@ -184,14 +185,15 @@ class NodeConfig:
     http: HttpAddress = option(
         "--http WHERE: the HTTP port, an address such as `10.0.0.1:8080`, or a"
         " [strports description](https://docs.twisted.org/en/stable/core/howto/endpoints.html): `ssl:...` for"
-        " [TLS](access.md#tls), `systemd:...` for [socket activation](systemd.md#socket-activation)",
+        " [TLS](../operations/access.md#tls),"
+        " `systemd:...` for [socket activation](../operations/systemd.md#socket-activation)",
         read_http,
         read_http(str(HTTP_PORT_DEFAULT)),
         words=f"{HTTP_PORT_DEFAULT}, on the gossip addresses",
     )
     token_file: TokenFile | None = option(
         "--token-file FILE: client tokens, one `write TOKEN` or `read TOKEN` per line, preferably as digests"
-        " ([access.md](access.md#tokens)). Reloaded on SIGHUP",
+        " ([access.md](../operations/access.md#tokens)). Reloaded on SIGHUP",
         file_unless_none(token_file),
         None,
         words="none: anyone can read and write",
@@ -204,7 +206,7 @@ class NodeConfig:
     )
     host_names: tuple[str, ...] = option_list(
         "--host-names NAME: additional names of this host, comma-separated, for"
-        " [browsers](access.md#host-names-and-cors)",
+        " [browsers](../operations/access.md#host-names-and-cors)",
         host_name,
         HOST_NAMES_MAX,
     )
@@ -215,14 +217,15 @@ class NodeConfig:
         HOST_NAMES_MAX,
     )
     ofrep: bool = option(
-        "--ofrep: serve feature flags over OFREP ([feature-flags.md](feature-flags.md))",
+        "--ofrep: serve feature flags over OFREP ([feature-flags.md](../guides/feature-flags.md))",
         yes_or_no,
         False,
         feature="flags",
     )
     flagd: HttpAddress | None = option(
         "--flagd [HOST:]PORT: push feature flags to flagd's in-process providers"
-        " ([flag-delivery.md](flag-delivery.md)), on loopback unless HOST is given. Also takes a description, as"
+        " ([flag-delivery.md](../guides/flag-delivery.md)), on loopback unless HOST is given."
+        " Also takes a description, as"
         " `--http` does",
         partial(read_local_http, default_port=FLAGD_PORT_DEFAULT),
         None,
@@ -230,7 +233,7 @@ class NodeConfig:
     )
     flagd_proxied: Address | None = option(
         "--flagd-proxied [HOST:]PORT: a second `--flagd` port, for a proxy that sends each client's address with"
-        " the PROXY protocol ([providers.md](providers.md)), on loopback unless HOST is given",
+        " the PROXY protocol ([providers.md](../guides/providers.md)), on loopback unless HOST is given",
         partial(_local_address, FLAGD_PROXIED_PORT_DEFAULT),
         None,
         only_with="--flagd",
@@ -242,7 +245,7 @@ class NodeConfig:
         only_with="--flagd",
     )
     redis: Address | None = option(
-        "--redis [HOST:]PORT: serve the document over the Redis protocol ([redis.md](redis.md)), on loopback"
+        "--redis [HOST:]PORT: serve the document over the Redis protocol ([redis.md](../extras/redis.md)), on loopback"
         " unless HOST is given. AUTH accepts the tokens in `--token-file`",
         partial(_local_address, REDIS_PORT_DEFAULT),
         None,
@@ -264,34 +267,34 @@ class NodeConfig:
     )
     schema: SchemaFile | None = option(
         "--schema FILE: a JSON Schema that values written by clients must match"
-        " ([schemas.md](schemas.md)). Reloaded on SIGHUP",
+        " ([schemas.md](../guides/schemas.md)). Reloaded on SIGHUP",
         schema_file,
         None,
         words="none: clients may write any value",
     )
     value_file: Path | None = option(
-        "--value-file FILE: a file that always holds the document ([value-file.md](value-file.md))",
+        "--value-file FILE: a file that always holds the document ([value-file.md](../guides/value-file.md))",
         check_path,
         None,
         feature="files",
     )
     value_dir: Path | None = option(
         "--value-dir DIR: a directory with a file for each top-level key of the document, laid out like a mounted"
-        " ConfigMap ([value-file.md](value-file.md#configmap-style-directory))",
+        " ConfigMap ([value-file.md](../guides/value-file.md#configmap-style-directory))",
         check_directory,
         None,
         feature="files",
     )
     flags_file: Path | None = option(
         "--flags-file FILE: a file that holds the feature flags in flagd's format"
-        " ([flag-delivery.md](flag-delivery.md#the-flags-file))",
+        " ([flag-delivery.md](../guides/flag-delivery.md#the-flags-file))",
         check_path,
         None,
         feature="flags",
     )
     audit_file: Path | None = option(
         "--audit-file FILE: a file to which the node appends its audit entries as JSON lines"
-        " ([audit.md](audit.md#the-audit-file))",
+        " ([audit.md](../operations/audit.md#the-audit-file))",
         check_appended_path,
         None,
     )
@@ -337,7 +340,7 @@ class NodeConfig:
     )
     settings: tuple[tuple[str, float | int | bool], ...] = option_list(
         "--setting NAME=VALUE: override one gossip setting of the profile"
-        " ([gossip-wire.md](gossip-wire.md#41-settings), 4.1, 5.12 and 7); may be repeated",
+        " ([gossip-wire.md](../internals/gossip-wire.md#41-settings), 4.1, 5.12 and 7); may be repeated",
         gossip_setting,
         META_SIZE_MAX,
         beside_agent=False,
@@ -361,7 +364,7 @@ class NodeConfig:
 
     # Serf
     rpc: Address | None = option(
-        "--rpc HOST[:PORT]: serve Serf's RPC protocol, for Serf's own tools ([serf-tools.md](serf-tools.md))."
+        "--rpc HOST[:PORT]: serve Serf's RPC protocol, for Serf's own tools ([serf-tools.md](../extras/serf-tools.md))."
         f" Keep it on loopback. The default port is {RPC_PORT_DEFAULT}",
         _rpc_address,
         None,
@@ -377,7 +380,7 @@ class NodeConfig:
         beside_agent=False,
     )
     engine: str = option(
-        "--engine agent: use a Serf agent on this host for membership ([agent.md](agent.md))",
+        "--engine agent: use a Serf agent on this host for membership ([agent.md](../extras/agent.md))",
         one_of("gossip", "agent"),
         "gossip",
         words="`gossip`: the built-in engine",

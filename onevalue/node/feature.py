@@ -1,4 +1,4 @@
-"""The interface between a node and its features (docs/architecture.md).
+"""The interface between a node and its features (docs/internals/architecture.md).
 
 An option in config.py names a directory in features/. If the option is set, the node imports `feature.py` from it and
 calls `feature(config, world, parts)`. An optional `prepare(config, journal)` runs before the store is loaded.

@@ -24,7 +24,7 @@ REMEDIES = {
         " another port (`--http 8081`, `--bind 127.0.0.1:7947`)"
     ),
     errno.EADDRNOTAVAIL: "This host does not have this address: correct it, or wait until the network is up",
-    errno.EACCES: "A port below 1024 needs root, or systemd socket activation (docs/systemd.md)",
+    errno.EACCES: "A port below 1024 needs root, or systemd socket activation (docs/operations/systemd.md)",
 }
 """Advice for a failure to listen, by errno."""
 

@@ -1,7 +1,7 @@
 """Admission control: reject states with an implausibly high generation.
 
 `Store.merge` accepts any generation, so one bad message with the maximum would freeze the value: no write could exceed
-it. These limits apply before the merge (docs/crdt.md).
+it. These limits apply before the merge (docs/internals/crdt.md).
 """
 
 from onevalue.common.types import Generation

@@ -1,6 +1,7 @@
 """The store holds this node's replica: it merges states into it, and notifies observers of each change.
 
-The document is a state-based CRDT (crdt/merging.py, docs/crdt.md), so nodes that received the same states converge
+The document is a state-based CRDT (crdt/merging.py, docs/internals/crdt.md).
+So nodes that received the same states converge
 despite loss, duplication or reordering. Local writes wait in writer.py until they are durable, and are then merged like
 any other state.
 """

@@ -27,7 +27,7 @@ from math import inf
 from pathlib import Path
 
 DRIVERS = Path(__file__).parent / "drivers"
-GUIDE = Path(__file__).parents[2] / "docs" / "providers.md"
+GUIDE = Path(__file__).parents[2] / "docs/guides/providers.md"
 BUILD_TIME_MAX_S = 900
 RESULTS_TIME_MAX_S = 120
 

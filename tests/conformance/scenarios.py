@@ -33,7 +33,7 @@ FROZEN_PEER_S = SILENT_PEER_S | {"python": 70}
 """Python's gRPC waits 60 s for the response to a PING, and the provider has no setting for that."""
 
 OLD_BUCKETING = ("java",)
-"""The locked version predates the bucketing of April 2026. See "Minimum versions" in docs/providers.md."""
+"""The locked version predates the bucketing of April 2026. See "Minimum versions" in docs/guides/providers.md."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -503,7 +503,7 @@ def upgrade(member, successor, flag):
 
 
 def install(change, successor, *while_down):
-    """Upgrade a member or roll it back, as docs/upgrading.md describes. It misses writes while it is down."""
+    """Upgrade a member or roll it back, as the upgrade guide describes. It misses writes while it is down."""
     return (
         upgrading.AwaitWrites(),
         upgrading.AwaitHealth(change.member),

@@ -376,7 +376,7 @@ class Splits:
 
 @step
 class ExamplePrints:
-    """The example in docs/providers.md prints this line."""
+    """The example in docs/guides/providers.md prints this line."""
 
     provider: str
     line: str

@@ -1,4 +1,4 @@
-"""The steps of docs/upgrading.md, and steady writes meanwhile. steps.py describes steps."""
+"""The steps of docs/operations/upgrading.md, and steady writes meanwhile. steps.py describes steps."""
 
 import shlex
 

@@ -1,6 +1,6 @@
 """Check a cluster's guarantees against the acknowledged writes, the disks and the recorded reads. Pure: no I/O.
 
-The invariants, from docs/guarantees.md:
+The invariants, from docs/reference/guarantees.md:
 
 - An acknowledged write is on the disk of the node that acknowledged it. Its tag is in that node's history even if
   another write won, unless that disk was lost.

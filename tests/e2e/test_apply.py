@@ -1,4 +1,4 @@
-"""`onevalue apply` against real nodes. tests/e2e/test_doc_examples.py runs the pipeline of docs/git.md."""
+"""`onevalue apply` against real nodes. tests/e2e/test_doc_examples.py runs the pipeline of docs/guides/git.md."""
 
 import json
 

@@ -356,7 +356,7 @@ async def test_the_example_of_the_documentation_runs(sandbox: Sandbox) -> None:
         else:
             connection.sendall(raw_response(200, state_json(6, 43) if line.startswith(b"PATCH") else state_json(5, 42)))
 
-    [example] = [each.code for each in blocks_of("docs/python-client.md") if "react(main)" in each.code]
+    [example] = [each.code for each in blocks_of("docs/guides/python-client.md") if "react(main)" in each.code]
     path = sandbox.directory / "example.py"
     with scripted_node(script) as node:
         path.write_text(example.replace("http://127.0.0.1:8080", node.url))

@@ -20,10 +20,10 @@ pytestmark = pytest.mark.clients
 FOLLOWED = [page for page in PAGES if marks_of(page).exists()]
 
 NEEDED = {
-    "docs/production.md": ["haproxy", "nginx", "prometheus"],
-    "docs/serf-tools.md": ["serf"],
-    "docs/ofrep.md": ["nginx"],
-    "docs/redis.md": ["redis-cli"],
+    "docs/guides/production.md": ["haproxy", "nginx", "prometheus"],
+    "docs/extras/serf-tools.md": ["serf"],
+    "docs/guides/ofrep.md": ["nginx"],
+    "docs/extras/redis.md": ["redis-cli"],
     "docs/recipes/haproxy.md": ["haproxy", "socat"],
     "docs/recipes/nginx.md": ["nginx"],
     "docs/recipes/release.md": ["systemctl"],
@@ -51,7 +51,7 @@ def test_documented_commands_produce_the_documented_output(page: str, tmp_path: 
             warnings.warn(f"{page}: a block was {line}", stacklevel=1)
 
 
-# The first example of docs/backup.md in release 0.4, and the test of a token in docs/access.md.
+# The first example of docs/operations/backup.md in release 0.4, and the test of a token in docs/operations/access.md.
 HARMFUL = ["""onevalue set '{"checkout": true}'""", "curl -X PUT -d 43 http://127.0.0.1:8080/v1/value"]
 
 

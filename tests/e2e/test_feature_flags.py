@@ -1,7 +1,7 @@
 """Feature flags without a flag server, with the official clients of OpenFeature.
 
 Programs ask a node by OFREP (`--ofrep`), or read the file of `--value-file`. The web page is that of
-docs/ofrep.md.
+docs/guides/ofrep.md.
 """
 
 import json
@@ -124,7 +124,7 @@ async def test_a_web_page_of_another_site_is_notified_of_a_switch(sandbox: Sandb
     site = sandbox.directory / "site"
     site.mkdir()
     (site / "node_modules").symlink_to(node_modules())
-    [block] = [each for each in blocks_of("docs/ofrep.md") if "OFREPWebProvider({" in each.code]
+    [block] = [each for each in blocks_of("docs/guides/ofrep.md") if "OFREPWebProvider({" in each.code]
     host = free_address()
     node = await sandbox.node("n1", options=["--ofrep", "--cors-origin", f"http://{host}:8000"]).start()
     code = block.code.replace("https://flags.shop.example", node.url)

@@ -28,7 +28,7 @@ async def test_old_flags_are_listed_unless_they_are_partly_on_or_in_the_code(san
     checkout = sandbox.directory / "checkout"
     checkout.mkdir()
     (checkout / "app.py").write_text('flags.enabled("shop.checkout")\n')
-    [recipe] = [block.code for block in blocks_of("docs/feature-flags.md") if "ready_to_remove" in block.code]
+    [recipe] = [block.code for block in blocks_of("docs/guides/feature-flags.md") if "ready_to_remove" in block.code]
     environ = {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "ONEVALUE_URL": node.url}
     script = Process("recipe", ["sh", "-c", recipe], environ, checkout)
     assert await script.ended(60) == 0

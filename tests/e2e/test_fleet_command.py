@@ -12,7 +12,7 @@ from tests.support.waiting import ensure_deferred, eventually
 
 
 async def shell(node: Node, sandbox: Sandbox, line: str) -> tuple[int, str]:
-    [found] = [block.code.strip() for block in blocks_of("docs/command.md") if line in block.code]
+    [found] = [block.code.strip() for block in blocks_of("docs/reference/commands.md") if line in block.code]
     words = found.removeprefix("*/5 * * * * ").replace("onevalue", f"{sys.executable} -m onevalue")
     environ = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url}
     process = Process("sh", ["/bin/sh", "-c", words], environ, sandbox.directory)

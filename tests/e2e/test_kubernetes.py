@@ -81,7 +81,7 @@ class Pod(Node):
 
 
 async def create_secret(sandbox):
-    """Create the secret as docs/kubernetes.md does, and return the path of the administrator's token."""
+    """Create the secret as docs/operations/kubernetes.md does, and return the path of the administrator's token."""
     await printed(NOBODY, sandbox, "init", "--digests", "--dir", str(sandbox.directory))
     (secret := sandbox.directory / "secret").mkdir()
     (sandbox.directory / "onevalue.key").rename(secret / "keys")

@@ -1,4 +1,4 @@
-"""Large documents beside real nodes and commands of release 0.5, as docs/upgrading.md describes them."""
+"""Large documents beside real nodes and commands of release 0.5, as docs/operations/upgrading.md describes them."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Python programs without Twisted, at a real node: `onevalue`, and the web applications of docs/python-client.md."""
+"""Python programs without Twisted, at a real node: `onevalue`, and the web applications of python-client.md."""
 
 import json
 import os
@@ -91,7 +91,9 @@ async def test_a_plain_program_never_loads_twisted(sandbox: Sandbox) -> None:
 async def test_the_documented_web_application_reads_a_flag(sandbox):
     if find_spec("fastapi") is None:
         skip_if_missing("no fastapi: pip install fastapi")
-    [example] = [each.code for each in blocks_of("docs/python-client.md") if each.code.startswith("from fastapi")]
+    [example] = [
+        each.code for each in blocks_of("docs/guides/python-client.md") if each.code.startswith("from fastapi")
+    ]
     node = await sandbox.node("n").start()
     await node.call("PUT", "/v1/value", json={"checkout": True})
     output = await runs(f"{example}\n{REQUEST_ROOT}", node, sandbox)

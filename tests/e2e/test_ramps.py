@@ -1,4 +1,4 @@
-"""Ramps on real members, and the recipes of docs/ramps.md."""
+"""Ramps on real members, and the recipes of docs/guides/ramps.md."""
 
 import json
 import shlex
@@ -23,7 +23,7 @@ USER_COUNT = 2000
 
 
 def recipe(word):
-    return next(block.code for block in blocks_of("docs/ramps.md") if word in block.code.partition("\n")[0])
+    return next(block.code for block in blocks_of("docs/guides/ramps.md") if word in block.code.partition("\n")[0])
 
 
 async def percent_of(node, name):

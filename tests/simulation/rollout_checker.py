@@ -1,4 +1,4 @@
-"""Check the guarantees that docs/http.md gives for staged rollouts.
+"""Check the guarantees that docs/reference/http.md gives for staged rollouts.
 
 To stay cheap, it inspects a node only when its value changes, not after every step.
 """

@@ -1,7 +1,7 @@
-"""Input that a release accepted keeps its meaning (docs/promises.md).
+"""Input that a release accepted keeps its meaning (docs/reference/promises.md).
 
 Add the new forms of each release. Remove a line only if accepting it lost data, widened access or gave programs a wrong
-value, and say so in docs/upgrading.md.
+value, and say so in docs/operations/upgrading.md.
 """
 
 import io

@@ -1,4 +1,4 @@
-"""The layers, purity and form of the package (docs/architecture.md), checked on its syntax trees."""
+"""The layers, purity and form of the package (docs/internals/architecture.md), checked on its syntax trees."""
 
 import ast
 import re

@@ -15,7 +15,7 @@ from tests.support.web.node import WebNode
 
 ROOT = Path(__file__).parents[2]
 MANIFEST = DAEMON_SET.read_text("utf-8")
-PAGE = (ROOT / "docs" / "kubernetes.md").read_text("utf-8")
+PAGE = (ROOT / "docs/operations/kubernetes.md").read_text("utf-8")
 PORTS = {
     ("http", HTTP_PORT_DEFAULT, "TCP"),
     ("gossip-tcp", GOSSIP_PORT_DEFAULT, "TCP"),

@@ -20,9 +20,9 @@ from tests.support.manual.blocks import blocks_of
 from tests.support.web.node import WebNode
 
 ROOT = Path(__file__).parents[2]
-GOSSIP = (ROOT / "docs" / "gossip-wire.md").read_text(encoding="utf-8")
-HTTP = (ROOT / "docs" / "http.md").read_text(encoding="utf-8")
-REFERENCE = GOSSIP + HTTP + (ROOT / "docs" / "limits.md").read_text(encoding="utf-8")
+GOSSIP = (ROOT / "docs/internals/gossip-wire.md").read_text(encoding="utf-8")
+HTTP = (ROOT / "docs/reference/http.md").read_text(encoding="utf-8")
+REFERENCE = GOSSIP + HTTP + (ROOT / "docs/reference/limits.md").read_text(encoding="utf-8")
 
 _CELL = r"\|\s*([^|\n]*?)\s*"
 _ROW = re.compile(rf"^{_CELL}{_CELL}\|", re.MULTILINE)
@@ -52,10 +52,10 @@ def constant(dotted: str) -> object:
 
 
 class DepartureTests(SynchronousTestCase):
-    """Intended differences from memberlist and Serf are marked in the code and listed in docs/gossip-wire.md."""
+    """Intended differences from memberlist and Serf are marked in the code and listed in gossip-wire.md."""
 
     def test_every_mark_has_its_word_in_brackets(self) -> None:
-        """As in `DEPARTURE (reclaim): why`. The word names a row in docs/gossip-wire.md."""
+        """As in `DEPARTURE (reclaim): why`. The word names a row in docs/internals/gossip-wire.md."""
         marks = [(str(path), mark) for path, source in self._sources() for mark in self._marks(source)]
         assert marks
         assert [(path, mark) for path, mark in marks if not re.fullmatch(r"DEPARTURE \([a-z0-9-]+\):", mark)] == []
@@ -110,7 +110,7 @@ class RouteTests(SynchronousTestCase):
         found = [("any" if each.any_method else each.method, re.sub(r"\{[^}]*\}", "{}", each.path)) for each in routes]
         listed = [(first, re.sub(r"\{[^}]*\}", "{}", second)) for first, second in rows(HTTP)]
         assert sorted(found) == sorted(row for row in listed if row[1].startswith("/")), (
-            "give each route a row in docs/http.md"
+            "give each route a row in docs/reference/http.md"
         )
 
     def test_the_example_of_a_new_route_responds_as_it_declares(self) -> None:
@@ -125,28 +125,33 @@ class RouteTests(SynchronousTestCase):
 
 class OptionTests(SynchronousTestCase):
     def test_every_default_port_is_in_the_table_of_ports(self) -> None:
-        page = (ROOT / "docs" / "operating.md").read_text(encoding="utf-8")
+        page = (ROOT / "docs/operations/incidents.md").read_text(encoding="utf-8")
         ports = {port for name, port in (vars(types) | vars(config)).items() if name.endswith("_PORT_DEFAULT")}
         assert {int(port) for port in re.findall(r"^\| (\d+) ", section(page, "Ports"), re.MULTILINE)} == ports
 
     def test_documented_options_match_the_code(self) -> None:
-        page = (ROOT / "docs" / "options.md").read_text(encoding="utf-8")
+        page = (ROOT / "docs/reference/options.md").read_text(encoding="utf-8")
         rows = [f"| `{each.usage}` | {each.meaning} | {each.default} |" for each in OPTIONS.values()]
-        advice = ["docs/options.md needs, in the order of NodeConfig:", *(row for row in rows if row not in page)]
+        advice = [
+            "docs/reference/options.md needs, in the order of NodeConfig:",
+            *(row for row in rows if row not in page),
+        ]
         assert re.findall(r"^\| `--.*", page, re.MULTILINE) == rows, "\n".join(advice)
 
 
 class WalkThroughTests(SynchronousTestCase):
     def test_its_deploy_script_is_that_of_the_guide_to_git(self):
         """Only the guide's copy is tested with failed, cancelled and retried jobs."""
-        [script] = [block.code for block in blocks_of("docs/production.md") if block.code.startswith("cat > deploy.sh")]
-        [pipeline] = [block.code for block in blocks_of("docs/git.md") if "cat > deploy.sh" in block.code]
+        [script] = [
+            block.code for block in blocks_of("docs/guides/production.md") if block.code.startswith("cat > deploy.sh")
+        ]
+        [pipeline] = [block.code for block in blocks_of("docs/guides/git.md") if "cat > deploy.sh" in block.code]
         assert script.removesuffix("chmod +x deploy.sh\n") in pipeline
 
 
 class ArchitectureTests(SynchronousTestCase):
     def test_every_observer_of_the_store_is_listed(self):
-        page = (ROOT / "docs" / "architecture.md").read_text(encoding="utf-8")
+        page = (ROOT / "docs/internals/architecture.md").read_text(encoding="utf-8")
         section = page.partition("## Observers of the store")[2].partition("\n## ")[0]
         package = ROOT / "onevalue"
         observers = {

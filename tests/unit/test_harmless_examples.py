@@ -37,7 +37,7 @@ onevalue apply prod.yaml --overwrite .shop
 curl -X PATCH -d '{"percent": 25}' http://127.0.0.1:8080/v1/value
 curl -X PUT -d 43 http://127.0.0.1:8080/v1/value/dry-run"""
 
-HISTORY = ("CHANGELOG.md", "docs/upgrading.md")
+HISTORY = ("CHANGELOG.md", "docs/operations/upgrading.md")
 """Pages whose sentences quote commands to say what has changed."""
 
 

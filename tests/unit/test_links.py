@@ -32,5 +32,6 @@ class LinkTests(SynchronousTestCase):
         assert broken == []
 
     def test_the_index_lists_every_page(self) -> None:
-        listed = re.findall(r"\]\(([\w-]+\.md)\)", (ROOT / "docs" / "README.md").read_text(encoding="utf-8"))
-        assert sorted(["README.md", *listed]) == [page.name for page in PAGES if page.parent == ROOT / "docs"]
+        docs = ROOT / "docs"
+        listed = re.findall(r"\]\(([\w/-]+\.md)\)", (docs / "README.md").read_text(encoding="utf-8"))
+        assert sorted(docs / name for name in ["README.md", *listed]) == sorted(docs.rglob("*.md"))

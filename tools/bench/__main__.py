@@ -1,4 +1,4 @@
-"""Run the benchmarks, and write their tables into docs/benchmarks.md. Options select single tables."""
+"""Run the benchmarks, and write their tables into docs/reference/benchmarks.md. Options select single tables."""
 
 import argparse
 import os
@@ -27,7 +27,7 @@ from tools.bench import (
 )
 from tools.bench.tables import with_tables
 
-PAGE = Path(__file__).parents[2] / "docs" / "benchmarks.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/benchmarks.md"
 
 BENCHMARKS: dict[str, Callable[..., str]] = {
     "reads": throughput.reads,

@@ -15,7 +15,7 @@ def with_tables(page: str, tables: str) -> str:
         heading = new[: new.index(" |") + 2]
         old = re.findall(rf"(?m)(?<=\n\n){re.escape(heading)}.*\n(?:\|.*\n)+", page)
         if len(old) != 1:
-            raise RuntimeError(f"docs/benchmarks.md needs exactly one table that starts with {heading}")
+            raise RuntimeError(f"docs/reference/benchmarks.md needs exactly one table that starts with {heading}")
         page = page.replace(old[0], new)
     return page
 

@@ -150,7 +150,10 @@ def _print_plan(name: str, plan: Document, current: Reading, err: TextIO) -> Non
         err.write(f"This cluster has a value. Restoring {name} changes it as follows:\n")
         err.write(diff(current.value, plan["value"], err) or "(no change)\n")
     else:
-        err.write(f"Programs will read {name}: a switch that was turned off since then turns on (docs/backup.md).\n")
+        err.write(
+            f"Programs will read {name}: a switch that was turned off since then turns on"
+            " (docs/operations/backup.md).\n"
+        )
     if kept := change_lines(differences(plan["saved"], plan["value"])):
         err.write("These changes are kept. To revert them too, add --overwrite:\n")
         err.writelines(f"  {line}\n" for line in kept)

@@ -40,7 +40,7 @@ order to write. Run this on one host, and follow the printed steps. Existing fil
   onevalue init --digests --join 10.0.0.1,10.0.0.2,10.0.0.3     for a cluster: list all its nodes
   onevalue init                                                 for a single node
 
-For nodes behind one address, as in docs/production.md, add --proxy."""
+For nodes behind one address, as in docs/guides/production.md, add --proxy."""
     parser.add_argument(
         "--digests",
         action="store_true",
@@ -101,7 +101,8 @@ def init(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         own = tokens
         if options.digests:
             err.write(
-                f"warning: {tokens} was kept, and has a token in clear text. docs/access.md shows how to hash it\n"
+                f"warning: {tokens} was kept, and has a token in clear text."
+                " docs/operations/access.md shows how to hash it\n"
             )
     out.writelines(f"{'made' if new else 'kept'}  {path}\n" for path, new in made.items())
     out.write(_next_steps(key, tokens, own, name, hosts, elsewhere, proxy_options))
@@ -172,13 +173,13 @@ def _next_steps(
     steps = {
         f"Copy {'both files' if own == tokens else 'only these two files'} to the other hosts:": copies,
         "Start the node on every host with this command. First stop any nodes that run without the key:": [run],
-        "Or restart the service (docs/systemd.md) on every host. It picks up both files:": (
+        "Or restart the service (docs/operations/systemd.md) on every host. It picks up both files:": (
             [*settings, "systemctl restart onevalue"] if finds_both else []
         ),
         "Writing needs the token. Anyone can read, unless you change that in the token file:": [
             f"onevalue set .example=1 --token-file {quote(str(own))}"
         ],
-        f"{keep}\nGive each person, team and pipeline its own (docs/tokens.md):": [
+        f"{keep}\nGive each person, team and pipeline its own (docs/operations/tokens.md):": [
             f"onevalue token create ann --write .shop --token-file {quote(str(own))}"
         ],
     }

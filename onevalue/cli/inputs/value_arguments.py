@@ -1,4 +1,4 @@
-"""Interpret a value on the command line: JSON, `@FILE`, or an unquoted string (docs/command.md, "Input rules")."""
+"""Interpret a value on the command line: JSON, `@FILE`, or an unquoted string (docs/reference/commands.md)."""
 
 import re
 from typing import TextIO

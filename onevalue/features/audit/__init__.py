@@ -1,4 +1,4 @@
-"""The audit trail: one entry per changed key, for the writes of all hosts (docs/audit.md).
+"""The audit trail: one entry per changed key, for the writes of all hosts (docs/operations/audit.md).
 
 Every write has one origin, so the trail needs no replication. Each node logs its own writes in the transaction that
 commits them (`changes`, `log`), and the node that a client queries merges the logs of all hosts (`trail`) and reports

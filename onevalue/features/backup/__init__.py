@@ -1,1 +1,1 @@
-"""Back up a cluster to one file, and restore it (docs/backup.md)."""
+"""Back up a cluster to one file, and restore it (docs/operations/backup.md)."""

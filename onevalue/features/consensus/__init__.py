@@ -1,1 +1,1 @@
-"""Strict clusters (`--voters`): linearizable writes, decided by CASPaxos (docs/strict.md)."""
+"""Strict clusters (`--voters`): linearizable writes, decided by CASPaxos (docs/extras/strict.md)."""

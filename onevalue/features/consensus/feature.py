@@ -1,4 +1,4 @@
-"""The `--voters` feature: writes to the value go through consensus (docs/strict.md)."""
+"""The `--voters` feature: writes to the value go through consensus (docs/extras/strict.md)."""
 
 from onevalue.common.escaping import first_few
 from onevalue.document.diffs import changed_paths

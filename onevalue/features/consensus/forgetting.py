@@ -1,4 +1,4 @@
-"""`--forget-voters`: turn off consensus in a strict cluster, continuing from one node's data (docs/strict.md)."""
+"""`--forget-voters`: turn off a strict cluster's consensus, continuing from one node's data (docs/extras/strict.md)."""
 
 import socket
 from collections.abc import Sequence

@@ -1,1 +1,1 @@
-"""Prometheus metrics (docs/monitoring.md)."""
+"""Prometheus metrics (docs/operations/monitoring.md)."""

@@ -1,4 +1,4 @@
-"""The HTTP routes for tasks, used by `onevalue once` and other clients (docs/once.md)."""
+"""The HTTP routes for tasks, used by `onevalue once` and other clients (docs/extras/once.md)."""
 
 from collections.abc import Mapping
 

@@ -1,1 +1,1 @@
-"""Scoped tokens, which administrators create and revoke for the whole cluster (docs/tokens.md)."""
+"""Scoped tokens, which administrators create and revoke for the whole cluster (docs/operations/tokens.md)."""

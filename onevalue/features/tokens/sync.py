@@ -29,7 +29,9 @@ PUSH_TIME_MAX_S = 15.0  # the deadline of a push to all hosts
 PUSHES_MAX = 64  # concurrent calls of all pushes
 RECONCILIATIONS_MAX = 4  # Concurrent reconciliations. A skipped one starts again at the next sync message.
 ROUNDS_MAX = 256  # calls in one reconciliation
-NEEDS_KEY = "tokens need a cluster key, or anyone could create them. Give all nodes --key-file (docs/keys.md)"
+NEEDS_KEY = (
+    "tokens need a cluster key, or anyone could create them. Give all nodes --key-file (docs/operations/keys.md)"
+)
 
 
 class LedgerSync(Service):

@@ -12,7 +12,7 @@ from tests.drills.network import Network
 from tests.drills.waiting import until
 
 SHARED_AFTER_S = 5.0
-"""The other members know of a program after this long (docs/receipt-reference.md)."""
+"""The other members know of a program after this long (docs/reference/receipt-reference.md)."""
 
 FAILOVER_WITHIN_S = 40.0
 ALARM_WITHIN_S = 60.0

@@ -116,7 +116,7 @@ class InitTests(CommandTestCase):
 
     def test_with_a_proxy_it_prints_the_commands_of_the_walk_through(self):
         """tests/e2e/test_doc_examples.py runs that page."""
-        blocks = [block.code for block in blocks_of("docs/production.md")]
+        blocks = [block.code for block in blocks_of("docs/guides/production.md")]
         [command] = [code for code in blocks if code.startswith("onevalue init")]
         [service] = [code for code in blocks if "systemctl restart onevalue" in code]
         with patch.object(init, "SERVICE_DIRECTORY", self.directory):

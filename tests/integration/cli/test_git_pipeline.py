@@ -1,4 +1,4 @@
-"""Run the scripts of docs/git.md through cancelled, retried and reordered jobs, with people's edits between them.
+"""Run the scripts of git.md through cancelled, retried and reordered jobs, with people's edits between them.
 
 The shell, git and the runners' clones are real. Their `onevalue` hands its arguments to this process, which runs the
 command against an in-memory node, and can kill the job before or after it.
@@ -63,7 +63,7 @@ class PipelineTests(CommandTestCase):
         self.node = WebNode(state=State(Generation(0), 42)).start_features()
         self.commits = []
         self.by_hand = {}
-        first_apply, scripts, *_ = (block.code for block in blocks_of("docs/git.md") if block.code)
+        first_apply, scripts, *_ = (block.code for block in blocks_of("docs/guides/git.md") if block.code)
         assert self.shell("origin", f"{first_apply}\n{scripts}") == 0, self.output
         self.commit(FIRST)
         for runner in RUNNERS:

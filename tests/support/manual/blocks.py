@@ -1,6 +1,6 @@
 """Parse the code blocks of a documentation page, and the marks that say how to test each.
 
-Marks are kept outside the pages. Those of docs/keys.md are in tests/data/pages/docs/keys.txt:
+Marks are kept outside the pages. Those of docs/operations/keys.md are in tests/data/pages/docs/operations/keys.txt:
 
     run
         onevalue set 44
@@ -84,12 +84,12 @@ class Block:
 
 
 def marks_of(page: str) -> Path:
-    """Return the file with the marks of a page, such as "docs/keys.md". For an absolute path, it is beside the page."""
+    """Return the file with the marks of a page, such as "README.md". For an absolute path, it is beside the page."""
     return MARKS / Path(page).with_suffix(".txt")
 
 
 def blocks_of(page: str) -> list[Block]:
-    """Return the blocks of a page of this repository, such as "docs/keys.md".
+    """Return the blocks of a page of this repository, such as "docs/operations/keys.md".
 
     Raises:
         PageError: the marks do not fit the page; the message says what to do.

@@ -174,7 +174,8 @@ class FlagWarningTests(CommandTestCase):
     def test_flag_modules_are_imported_lazily(self) -> None:
         program = (
             "import sys, onevalue.cli.document.set; from io import StringIO\n"
-            "from onevalue.cli.writes.flag_warnings import warn_about_flags; warn_about_flags(43, 'written', StringIO())\n"
+            "from onevalue.cli.writes.flag_warnings import warn_about_flags\n"
+            "warn_about_flags(43, 'written', StringIO())\n"
             "sys.exit('onevalue.flags.checks' in sys.modules)"
         )
         subprocess.run([sys.executable, "-c", program], check=True)

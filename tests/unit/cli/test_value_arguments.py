@@ -1,4 +1,4 @@
-"""Test the input rules of `onevalue set` (docs/command.md)."""
+"""Test the input rules of `onevalue set` (docs/reference/commands.md)."""
 
 import json
 import shlex

@@ -1,4 +1,4 @@
-"""The guarantees of docs/guarantees.md under local writes, remote writes and disk failures."""
+"""The guarantees of docs/reference/guarantees.md under local writes, remote writes and disk failures."""
 
 import sqlite3
 from dataclasses import dataclass

@@ -31,8 +31,8 @@ from tests.support.web.node import WALL_TIME_S, WebNode
 
 ROOT = Path(__file__).parents[4]
 DEPLOY = ROOT / "deploy"
-MONITORING = ROOT / "docs" / "monitoring.md"
-HTTP = ROOT / "docs" / "http.md"
+MONITORING = ROOT / "docs/operations/monitoring.md"
+HTTP = ROOT / "docs/reference/http.md"
 
 Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
 
