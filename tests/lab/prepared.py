@@ -154,9 +154,10 @@ def _load_twistd() -> Callable[[], None]:
 
 
 def _load_command() -> Callable[[], int]:
-    for name in ("cluster", "history", "status", "undo", "get", "set"):
-        import_module(f"onevalue.cli.{name}")
-    return import_module("onevalue.cli.main").main
+    command = import_module("onevalue.cli.main")
+    for name in ("members", "history", "status", "undo", "get", "set"):
+        import_module(command.SUBCOMMANDS[name][0])
+    return command.main
 
 
 def main() -> NoReturn:

@@ -206,7 +206,7 @@ class ImportTests(SynchronousTestCase):
         trees = modules()
         admitted = ("__version__", "common.installation", *COMMANDS, *PURE)
         for name, tree in trees.items():
-            if is_within(name, COMMANDS) and name not in WITH_EXTRAS:
+            if is_within(name, COMMANDS) and not is_within(name, WITH_EXTRAS):
                 top = [each for node in when_imported(tree) for each in _imported_by(node)]
                 wrong = [each for each in own(top) if not is_within(each, admitted) or is_within(each, WITH_EXTRAS)]
                 assert wrong == [], name
