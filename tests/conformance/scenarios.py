@@ -10,7 +10,7 @@ from tests.conformance import upgrade_steps as upgrading
 from tests.conformance.document import BANNER, CHECKOUT, SEARCH, audience, trials
 from tests.conformance.network import Haproxy, Nat
 from tests.conformance.programs import OUR_CLIENTS, PROGRAMS, PROVIDERS
-from tests.lab.releases import PREVIOUS, WITHOUT_CURSORS
+from tests.lab.releases import PREVIOUS, commit_of
 from tests.support.flags.audience_cases import TEAM, generate
 from tests.support.flags.company import CUSTOMERS, OUTSIDER
 
@@ -569,7 +569,7 @@ UPGRADES = (
             *switch_off(BANNER),
             do.Idle(3.5 * EXEC_HEARTBEAT_S),
         ),
-        older_release=WITHOUT_CURSORS,
+        older_release=commit_of("0.4"),
     ),
     Scenario(
         "upgrade",

@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 
 from onevalue.document.paths import patched
 from tests.lab.command_process import Command, printed, run
-from tests.lab.releases import PREVIOUS, WITHOUT_CURSORS, WITHOUT_RECEIPTS, code_of
+from tests.lab.releases import PREVIOUS, code_of, commit_of
 from tests.support.waiting import ensure_deferred, eventually
 
 
@@ -41,8 +41,8 @@ async def keeps_a_kill_switch(sandbox, node, other):
     "release",
     [
         PREVIOUS,
-        pytest.param(WITHOUT_CURSORS, marks=pytest.mark.extended),
-        WITHOUT_RECEIPTS,
+        pytest.param(commit_of("0.4"), marks=pytest.mark.extended),
+        commit_of("0.3"),
     ],
 )
 @ensure_deferred

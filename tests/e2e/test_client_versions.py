@@ -10,7 +10,7 @@ from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical
 from tests.lab.command_process import ROOT, printed
 from tests.lab.harness import START_WITHIN_S, free_address
 from tests.lab.processes import Process
-from tests.lab.releases import PREVIOUS, WITHOUT_CURSORS, code_of
+from tests.lab.releases import PREVIOUS, code_of, commit_of
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 BLOCKING = """
@@ -90,7 +90,7 @@ async def have_sent_receipts(programs, node, sandbox):
     await eventually(check, 10, f"{node.name} has a receipt from each program")
 
 
-@pytest.mark.parametrize("older", [PREVIOUS, pytest.param(WITHOUT_CURSORS, marks=pytest.mark.extended)])
+@pytest.mark.parametrize("older", [PREVIOUS, pytest.param(commit_of("0.4"), marks=pytest.mark.extended)])
 @pytest.mark.parametrize("first", ["older", "today"])
 @pytest.mark.parametrize("clients", ["older", "today"])
 @ensure_deferred

@@ -5,7 +5,7 @@ import pytest
 from tests.lab.agent_sidecar import NodeWithAgent
 from tests.lab.command_process import run
 from tests.lab.harness import Node, Sandbox, free_address
-from tests.lab.releases import code_of
+from tests.lab.releases import code_of, commit_of
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 FAST = ("--broadcast-interval", "0.2", "--join-timeout", "1")
@@ -89,7 +89,7 @@ async def test_a_serf_agent_does_not_connect_two_clusters(sandbox: Sandbox) -> N
 @ensure_deferred
 async def test_a_cluster_with_several_names_survives_its_upgrade(sandbox: Sandbox) -> None:
     """Through a rolling upgrade, a restart of all nodes, and the addition of a host."""
-    hosts, old = [free_address(), free_address()], {"PYTHONPATH": code_of("acaf664")}
+    hosts, old = [free_address(), free_address()], {"PYTHONPATH": code_of(commit_of("0.2"))}
     nodes = [
         sandbox.node(name, host=host, join=hosts, options=("--cluster-name", name, *FAST), environ=dict(old))
         for name, host in zip(("eu", "us"), hosts, strict=True)

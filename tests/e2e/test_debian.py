@@ -10,15 +10,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.releases import NO_HISTORY, PREVIOUS, TWO_LEVEL, WITHOUT_CURSORS, WITHOUT_RECEIPTS
+from tests.lab.releases import NO_HISTORY, PREVIOUS, commit_of
 from tests.support.skips import skip_if_missing
 from tools.build_debian import CLONE, add_scripts, output, put
 
 SETTINGS = "etc/default/onevalue"
 RELEASED = {
-    "0.2.0": f"{TWO_LEVEL}:dist/debian",
-    "0.3.0": f"{WITHOUT_RECEIPTS}:deploy/debian",
-    "0.4.0": f"{WITHOUT_CURSORS}:deploy/debian",
+    "0.2.0": f"{commit_of('0.2')}:dist/debian",
+    "0.3.0": f"{commit_of('0.3')}:deploy/debian",
+    "0.4.0": f"{commit_of('0.4')}:deploy/debian",
     "0.5.0": f"{PREVIOUS}:deploy/debian",
 }
 WITH_CONFFILE = ("0.2.0", "0.3.0")

@@ -5,7 +5,7 @@ import pytest
 from onevalue.document.values import canonical
 from onevalue.simulation.key_change import flag_document
 from tests.lab.harness import Node, Sandbox
-from tests.lab.releases import code_of
+from tests.lab.releases import code_of, commit_of
 from tests.support.waiting import ensure_deferred, eventually
 
 EVENTS_ONLY = ("--members-to-notify", "0")
@@ -40,7 +40,7 @@ async def test_only_old_nodes_fetch_the_document(sandbox: Sandbox) -> None:
     assert (await reader.value())["message"] == "INC-412"
     assert (await writer.call("GET", "/v1/value.json?pointer=/release")).text == '"v2"'
 
-    environ = {"PYTHONPATH": code_of("acaf664")}
+    environ = {"PYTHONPATH": code_of(commit_of("0.2"))}
     old = await sandbox.node("old", join=[writer], options=EVENTS_ONLY, environ=environ).start()
     await writer.sees({"old": "alive"})
     assert (await writer.call("PATCH", "/v1/value", data=b'{"counter":3}')).status == 200

@@ -10,7 +10,7 @@ import pytest
 from tests.lab.command_process import run
 from tests.lab.harness import SEEN_WITHIN_S
 from tests.lab.processes import Process
-from tests.lab.releases import WITHOUT_CURSORS, code_of
+from tests.lab.releases import code_of, commit_of
 from tests.lab.supervised import Supervised
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -68,7 +68,7 @@ async def test_a_plain_write_that_crashes_a_program_is_named_and_stays(sandbox):
 @pytest.mark.extended
 @ensure_deferred
 async def test_the_command_and_the_client_of_release_0_4_work(sandbox):
-    previous = {"PYTHONPATH": code_of(WITHOUT_CURSORS)}
+    previous = {"PYTHONPATH": code_of(commit_of("0.4"))}
     async with fleet_of(sandbox, 1) as fleet:
         [new] = fleet.nodes
         await fleet.serve(new.host, **previous)

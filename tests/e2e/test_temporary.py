@@ -8,7 +8,7 @@ import pytest
 from tests.drills.scenes.clock import clock_skip_reason, faked_clock
 from tests.lab.command_process import printed, run
 from tests.lab.harness import Node, Sandbox
-from tests.lab.releases import code_of
+from tests.lab.releases import code_of, commit_of
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 
@@ -110,7 +110,7 @@ async def test_a_host_whose_clock_is_two_hours_ahead(sandbox: Sandbox) -> None:
 @ensure_deferred
 async def test_a_ttl_survives_an_upgrade_and_a_restart(sandbox: Sandbox) -> None:
     """The upgrade resumes by the wall clock. The restart uses the saved remainder, although the clock has jumped."""
-    old = {"PYTHONPATH": code_of("acaf664"), **faked_clock("-10m")}
+    old = {"PYTHONPATH": code_of(commit_of("0.2")), **faked_clock("-10m")}
     node = await sandbox.node("n1", environ=old).start()
     await node.call("PUT", "/v1/value", json={"checkout": True})
     await node.call("PATCH", "/v1/value?for=3600", json={"checkout": False})

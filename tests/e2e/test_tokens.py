@@ -8,7 +8,7 @@ from onevalue.document.paths import patched
 from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical
 from onevalue.store.crdt.overrides import TIMERS_MAX
 from tests.lab.command_process import Command, printed, run
-from tests.lab.releases import TWO_LEVEL, code_of
+from tests.lab.releases import code_of, commit_of
 from tests.support.waiting import ensure_deferred, eventually
 
 ADMIN = "the-administrators-token"
@@ -71,7 +71,7 @@ async def test_status_names_an_older_node_and_another_token_file(sandbox):
     admin, other = token_file(sandbox, "admin", f"write {ADMIN}\n"), token_file(sandbox, "other", f"write {'x' * 16}\n")
     n1, _ = await sandbox.cluster(2, options=admin)
     await sandbox.node("odd", join=[n1], options=other).start()
-    old = await sandbox.node("old", join=[n1], options=admin, environ={"PYTHONPATH": code_of(TWO_LEVEL)}).start()
+    old = await sandbox.node("old", join=[n1], options=admin, environ={"PYTHONPATH": code_of(commit_of("0.2"))}).start()
     await n1.sees({"odd": "alive", "old": "alive"})
     token = await printed(n1, sandbox, "token", "create", "ann", "--write", ".", *admin)
     assert (await n1.call("PUT", "/v1/value?ack=all", data=b"7", headers=bearer(token))).status == 200

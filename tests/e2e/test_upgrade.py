@@ -15,7 +15,7 @@ from onevalue.document.paths import Path, patched
 from onevalue.store.crdt.registers import value_at
 from tests.lab.command_process import run
 from tests.lab.harness import Node, Sandbox
-from tests.lab.releases import PREVIOUS, TWO_LEVEL, WITHOUT_CURSORS, WITHOUT_RECEIPTS, code_of
+from tests.lab.releases import PREVIOUS, code_of, commit_of
 from tests.support.waiting import POLL_S, at_once, ensure_deferred, eventually, pause, started
 
 DOCUMENT = {
@@ -29,7 +29,7 @@ DOCUMENT = {
     for team in ("pay", "search", "mail")
 }
 
-DIGEST_FIELDS = {WITHOUT_RECEIPTS: "context_digest", WITHOUT_CURSORS: "rules_digest", PREVIOUS: "rules_digest"}
+DIGEST_FIELDS = {commit_of("0.3"): "context_digest", commit_of("0.4"): "rules_digest", PREVIOUS: "rules_digest"}
 
 
 class Writers:
@@ -103,7 +103,7 @@ async def overrides(node: Node) -> list[str]:
 
 @pytest.mark.without("key-file")  # the test exchanges states as a node does
 @pytest.mark.parametrize(
-    "release", [WITHOUT_RECEIPTS, pytest.param(WITHOUT_CURSORS, marks=pytest.mark.extended), PREVIOUS]
+    "release", [commit_of("0.3"), pytest.param(commit_of("0.4"), marks=pytest.mark.extended), PREVIOUS]
 )
 @ensure_deferred
 async def test_a_rolling_upgrade_and_a_rollback_lose_nothing(sandbox: Sandbox, release: str) -> None:
@@ -154,7 +154,7 @@ async def test_a_rolling_upgrade_and_a_rollback_lose_nothing(sandbox: Sandbox, r
 async def test_a_host_of_release_0_2_gets_the_value_and_fails_the_health_check(sandbox: Sandbox) -> None:
     new = await sandbox.node("new").start()
     assert (await new.call("PUT", "/v1/value", json=DOCUMENT)).status == 200
-    old = await sandbox.node("forgotten", join=[new], environ={"PYTHONPATH": code_of(TWO_LEVEL)}).start()
+    old = await sandbox.node("forgotten", join=[new], environ={"PYTHONPATH": code_of(commit_of("0.2"))}).start()
     await new.sees({"forgotten": "alive"})
     await patch(new, {"pay": {"enabled": False}}, "&for=3600")
     await patch(old, {"mail": {"release": "v2"}})

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.lab.harness import Node, Sandbox, free_address
-from tests.lab.releases import LATEST_IN_CI, WITHOUT_ROLLOUTS
+from tests.lab.releases import LATEST_IN_CI, RELEASES
 from tests.support.waiting import ensure_deferred, eventually
 
 
@@ -47,7 +47,7 @@ async def test_nodes_of_both_versions_share_a_cluster(sandbox: Sandbox, before: 
     assert (await new.value())["author"] == "ann", "responses of the old node keep the author"
 
 
-@pytest.mark.parametrize("before", [WITHOUT_ROLLOUTS], indirect=True)
+@pytest.mark.parametrize("before", [RELEASES[0]], indirect=True)
 @ensure_deferred
 async def test_an_old_node_shows_the_old_value_and_its_writes_end_a_rollout(sandbox: Sandbox, before: str) -> None:
     hosts = [free_address(), free_address()]

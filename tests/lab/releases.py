@@ -15,26 +15,34 @@ from typing import Any
 import pytest
 
 ROOT = Path(__file__).parents[2]
-WITHOUT_ROLLOUTS = "0c9fe4b"
-TWO_LEVEL = "acaf664"
-"""The release that merges only two levels of keys."""
 
-WITHOUT_RECEIPTS = "e43d51b3"
-"""Release 0.3. Simulations mix it with today's code, because it merges differently."""
 
-WITHOUT_CURSORS = "28f46c71"
-"""Release 0.4. Its members do not share their programs' streams either."""
+def _read_changelog():
+    changelog = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
+    versions = {}
+    for version, commits in reversed(re.findall(r"^## ([\d.]+) \(([0-9a-f, ]+)\)$", changelog, re.MULTILINE)):
+        versions |= dict.fromkeys(commits.split(", "), version)
+    return versions
 
-PREVIOUS = "ba329d04"
+
+VERSIONS = _read_changelog()
+"""The version of each released commit, oldest first."""
+
+RELEASES = tuple(VERSIONS)
+
+PREVIOUS = RELEASES[-1]
 """The release that a cluster is upgraded from and rolled back to."""
-
-RELEASES = (WITHOUT_ROLLOUTS, "992de76", TWO_LEVEL, WITHOUT_RECEIPTS, WITHOUT_CURSORS, PREVIOUS)
 
 NO_HISTORY = "this is no clone with the whole history, or there is no git"
 
 _RENAMED = re.compile(r'(?<=from )onevalue\b(?!\.gossip\.wire|\.common\.errors)|(?<=import_module\(f")onevalue\b')
 """Imports that get the new package name. The simulated network and the checkers need one set of classes for gossip
 messages and errors, so those are today's."""
+
+
+def commit_of(version):
+    """Return the last commit that was released as a version such as "0.5"."""
+    return [commit for commit in RELEASES if VERSIONS[commit].startswith(f"{version}.")][-1]
 
 
 def code_of(release: str) -> str:

@@ -18,11 +18,11 @@ from pathlib import Path
 
 from tests.conformance.programs import PROVIDERS, command_of
 from tests.conformance.world import ONEVALUE, TREE_UNDER_TEST, settings_of
-from tests.lab.releases import code_of
+from tests.lab.releases import code_of, commit_of
 
 FLAG = "shop.parser"
 PROGRAMS = Path(__file__).with_name("programs")
-RELEASE_0_5 = "ba329d04"
+RELEASE_0_5 = commit_of("0.5")
 GRACE_S = 5
 GUNICORN_BOOT_ERROR = 3
 """If a worker exits with this status, the master exits too, and so leaves the restart to the supervisor."""

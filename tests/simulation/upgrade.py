@@ -15,7 +15,7 @@ from onevalue.simulation.cluster import Cluster, Host, SimNode
 from onevalue.simulation.disk import Disk
 from onevalue.store.journal.records import Contents, LamportClocks, Peer
 from onevalue.store.state import State, state_from_json, with_context
-from tests.lab.releases import WITHOUT_RECEIPTS, is_importable, module_of
+from tests.lab.releases import commit_of, is_importable, module_of
 from tests.simulation.scenario import Scenario
 
 DOWNTIME_S = 2.0
@@ -24,7 +24,7 @@ DOWNTIME_S = 2.0
 OLD_CLASSES = {"ReplicationSettings": "SpreadSettings"}
 NEW_FIELDS = {"spread": "replication"}
 
-old_module = partial(module_of, WITHOUT_RECEIPTS)
+old_module = partial(module_of, commit_of("0.3"))
 
 
 def is_old(obj: object) -> bool:
@@ -47,7 +47,7 @@ class UpgradingCluster(Cluster):
         super().__init__(scenario.seed, scenario.nodes, scenario.link, scenario.settings, on_start)
         rng = Random(f"{scenario.seed} upgrade")
         count = max(scenario.seeds, round(scenario.old * scenario.nodes))
-        self.has_upgrade = scenario.old > 0 and is_importable(WITHOUT_RECEIPTS)
+        self.has_upgrade = scenario.old > 0 and is_importable(commit_of("0.3"))
         self._plan = [
             (host, rng.uniform(0, scenario.upgrade_s), rng.uniform(0, DOWNTIME_S))
             for host in self.hosts[:count]

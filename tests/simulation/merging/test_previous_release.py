@@ -10,14 +10,14 @@ from onevalue.store.crdt.causal import RULES
 from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.registers import leaves, value_at
 from onevalue.store.state import context_of, state_from_json, with_context
-from tests.lab.releases import TWO_LEVEL, WITHOUT_RECEIPTS, module_of
+from tests.lab.releases import commit_of, module_of
 from tests.support.store.writes import EMPTY, write
 
 FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 
 
 def old(name):
-    return module_of(WITHOUT_RECEIPTS, f"store.{name}")
+    return module_of(commit_of("0.3"), f"store.{name}")
 
 
 def is_old(state):
@@ -100,8 +100,8 @@ def test_a_switch_that_an_old_merge_has_dropped_is_restored():
 
 
 def test_the_ttls_of_release_0_2_become_overrides_of_single_keys():
-    state = module_of(TWO_LEVEL, "store.state")
-    merging = module_of(TWO_LEVEL, "store.merging")
+    state = module_of(commit_of("0.2"), "store.state")
+    merging = module_of(commit_of("0.2"), "store.merging")
     first = merging.built(
         merging.rooted(state.State(0, {})), state.State(1, {"log": {"level": {"app": 0, "db": 0}}}, "a", 1.0), "a"
     )

@@ -24,7 +24,7 @@ from onevalue.common.tokens import (
     parse_tokens,
     token_file,
 )
-from tests.lab.releases import WITHOUT_RECEIPTS, module_of
+from tests.lab.releases import commit_of, module_of
 from tests.support.golden import check_wording
 from tests.support.skips import takes_long
 
@@ -147,7 +147,7 @@ class DigestTests(SynchronousTestCase):
     @takes_long
     def test_release_0_3_refuses_a_file_with_a_digest(self):
         with pytest.raises(ValueError, match="in line 2"):
-            module_of(WITHOUT_RECEIPTS, "common.secret_files").parse_tokens(f"write {WRITE}\nread {hashed(READ)}")
+            module_of(commit_of("0.3"), "common.secret_files").parse_tokens(f"write {WRITE}\nread {hashed(READ)}")
 
     def test_hexadecimal_digits_without_the_prefix_are_still_a_token(self):
         digits = hashed(WRITE)[7:]

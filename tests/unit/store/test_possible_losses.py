@@ -20,7 +20,7 @@ from onevalue.store.crdt.causal_parser import context_from_json
 from onevalue.store.crdt.local_writes import Intent, after_expiry, apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.state import State, context_of, with_context
-from tests.lab.releases import WITHOUT_CURSORS, module_of
+from tests.lab.releases import commit_of, module_of
 from tests.support.store import writes
 
 
@@ -60,8 +60,8 @@ class SwitchTests(SynchronousTestCase):
         assert [conflict.text for conflict in conflicts if conflict.path == ("checkout",)] == [b"false"]
 
     def test_a_member_of_the_previous_release_converges(self):
-        older_merge = module_of(WITHOUT_CURSORS, "store.crdt.merging").merge
-        older_parse = module_of(WITHOUT_CURSORS, "store.state").state_from_json
+        older_merge = module_of(commit_of("0.4"), "store.crdt.merging").merge
+        older_parse = module_of(commit_of("0.4"), "store.state").state_from_json
 
         def for_older(state):
             return older_parse(json.loads(state.json_for(RULES)))
