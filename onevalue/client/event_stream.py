@@ -14,6 +14,7 @@ from onevalue.client.replica import Replica, place_of, quoted
 from onevalue.client.responses import HostIdentity, Reading, decode
 from onevalue.client.sse import EventParser, ServerSentEvent
 from onevalue.common.errors import InvalidResponseError
+from onevalue.common.wording import abridged
 from onevalue.document.diffs import clipped
 from onevalue.document.paths import path_text
 from onevalue.document.values import Value
@@ -267,8 +268,7 @@ class StateFollower:
 
     def _take_new_keys(self, held: Held, member: Reading, now_s: float) -> None:
         kept = [clipped(path_text(path)) for path in kept_keys(held.reading.state, member.state)]
-        if len(kept) > KEPT_KEYS_NAMED_MAX:
-            kept[KEPT_KEYS_NAMED_MAX:] = [f"{len(kept) - KEPT_KEYS_NAMED_MAX} more"]
+        kept = abridged(kept, KEPT_KEYS_NAMED_MAX, "{} more")
         if kept:
             self._stream.agrees_since_s = math.inf
             trouble = (

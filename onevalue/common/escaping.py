@@ -6,7 +6,6 @@ are kept.
 
 import json
 import re
-from collections.abc import Sequence
 
 _CODED = re.compile("[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 
@@ -24,11 +23,3 @@ def blanked(text: str) -> str:
 def ellipsized(text: str, length_max: int) -> str:
     """Truncate a string to at most `length_max` characters, ending it with dots if it was too long."""
     return text if len(text) <= length_max else f"{text[: length_max - 3]}..."
-
-
-def first_few(names: Sequence[str], count_max: int) -> str:
-    """List some names, and count the rest: "a, b and 3 more"."""
-    listed = ", ".join(names[:count_max])
-    if len(names) <= count_max:
-        return listed
-    return f"{listed} and {len(names) - count_max} more"

@@ -11,6 +11,7 @@ from operator import is_not
 from typing import Any, NamedTuple, TypeVar
 
 from onevalue.common.errors import OneValueError
+from onevalue.common.wording import and_more
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import Value, canonical, is_same
 
@@ -208,6 +209,6 @@ def diff_lines(old: Value, new: Value, path: Path) -> list[str]:
         texts = ["nothing" if side is ABSENT else canonical(side).decode() for side in sides]
         start = max(0, first_difference(*texts) - _CONTEXT_LENGTH)
         lines.append(f"{clipped(path_text(key))}: {' -> '.join(clipped(text, start) for text in texts)}")
-    if len(found) > len(lines):
-        lines.append(f"and {len(found) - len(lines)} more")
+    if rest := and_more(len(found) - len(lines), "and {} more"):
+        lines.append(rest)
     return lines

@@ -10,7 +10,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from onevalue.common.escaping import ellipsized, first_few
+from onevalue.common.escaping import ellipsized
+from onevalue.common.wording import abridged, first_few
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.flags.audiences.audience import Audience
@@ -87,10 +88,9 @@ def flag_effects(old: Value, new: Value) -> list[Effect]:
 def effect_lines(effects: list[Effect]) -> list[str]:
     """Return a line for each effect that is not obvious, up to EFFECTS_SHOWN_MAX."""
     lines = [effect.text for effect in effects if not effect.is_obvious]
-    more_count = len(lines) - EFFECTS_SHOWN_MAX
-    if more_count <= 1:
+    if len(lines) == EFFECTS_SHOWN_MAX + 1:  # a count would save no line
         return lines
-    return [*lines[:EFFECTS_SHOWN_MAX], f"{more_count} more flags change"]
+    return abridged(lines, EFFECTS_SHOWN_MAX, "{} more flags change")
 
 
 class _Members:

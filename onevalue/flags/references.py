@@ -7,7 +7,7 @@ its segment was written.
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
-from onevalue.common.escaping import first_few
+from onevalue.common.wording import first_few
 from onevalue.document.diffs import differences
 from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value, canonical

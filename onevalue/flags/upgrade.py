@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
-from onevalue.common.escaping import first_few
 from onevalue.common.problems import NAMED_MAX
+from onevalue.common.wording import first_few
 from onevalue.document.values import Value
 from onevalue.flags.audiences.conditions import SPELLINGS_RELEASE, SPLITS_RELEASE, Form, Release
 from onevalue.flags.controls import describe

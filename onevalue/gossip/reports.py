@@ -8,6 +8,7 @@ from onevalue.common.logs import LimitedLog, shown
 from onevalue.common.members import EVENT_NAME, MemberEvent
 from onevalue.common.membership import EngineFigures
 from onevalue.common.types import Address, host_port
+from onevalue.common.wording import first_few
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.names import Dispute
@@ -129,8 +130,7 @@ def unreached(serf: Serf, own: Sequence[Address], lacks: str | None = None) -> s
     speaks_ipv6 = any(":" in host for host, _ in own)
     far = [] if speaks_ipv6 else [member.name for member in members if ":" in member.address and member.is_present]
     if far:
-        more = f" and {len(far) - 1} more" if len(far) > 1 else ""
-        return f"{serf.name} has only IPv4, and cannot reach the IPv6 address of {far[0]}{more}"
+        return f"{serf.name} has only IPv4, and cannot reach the IPv6 address of {first_few(far, 1)}"
     if serf.swim.counters["refutations"] - serf.swim.refuted_before < UNREACHED_AFTER:
         return None
     others = [member.address for member in members if member.name != serf.name and member.is_present]

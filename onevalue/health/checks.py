@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from onevalue.common.members import HAS_LEFT, NOT_FOUND, NOT_JOINED, OTHER_CLUSTER
 from onevalue.common.problems import NAMED_MAX, Problem
+from onevalue.common.wording import abridged, counted, plural
 from onevalue.gossip.swim.unreadable import OTHER_LABEL
 from onevalue.health.hosts import Hosts
 
@@ -142,7 +143,7 @@ def _missing(hosts: Hosts, *, asked: bool) -> Iterator[Problem]:
         fixes = [_fix_mismatch(why) for why in hosts.absent.values() if why not in _ABSENT]
         yield from _summarized(absent, "{} nodes that --join names are missing", fixes[0] if fixes else remedy)
     if hosts.never_seen:
-        who = f"{_counted(hosts.never_seen)} {_has(hosts.never_seen)} not joined yet"
+        who = f"{counted(hosts.never_seen, 'node has', 'nodes have')} not joined yet"
         remedy = "check whether all nodes are running and reachable, or correct --cluster-size"
         yield Problem(who, remedy, waits=True)
     silent = _silent(hosts) if asked else []
@@ -240,11 +241,11 @@ def _in_sync(hosts: Hosts) -> str:
     count = hosts.count
     if hosts.in_stage:  # "in sync" would suggest that all hosts read the same value
         if have < count:
-            return f"{have} of {count} nodes {_has(have)} received the rollout."
-        return f"A rollout is in progress on {hosts.in_stage} of {_counted(count)}."
+            return f"{have} of {count} nodes {plural(have, 'has', 'have')} received the rollout."
+        return f"A rollout is in progress on {hosts.in_stage} of {counted(count, 'node')}."
     if hosts.unasked:
         return f"{have} of {hosts.asked} sampled nodes in sync ({count} in total)."
-    return "Single node." if have == count == 1 else f"{have} of {_counted(count)} in sync."
+    return "Single node." if have == count == 1 else f"{have} of {counted(count, 'node')} in sync."
 
 
 def _more(hosts: Hosts) -> list[str]:
@@ -257,15 +258,16 @@ def _more(hosts: Hosts) -> list[str]:
     absent = {name: why for name, why in hosts.absent.items() if why != HAS_LEFT}
     sentences += [f"{name} {why}." for name, why in [*absent.items()][:NAMED_MAX]]
     if hosts.suspect:
-        sentences.append(f"{_named(hosts.suspect)} {_is(len(hosts.suspect))} not responding, and may be down.")
+        verb = plural(len(hosts.suspect), "is", "are")
+        sentences.append(f"{_named(hosts.suspect)} {verb} not responding, and may be down.")
     if hosts.never_seen:
-        sentences.append(f"{_counted(hosts.never_seen)} {_has(hosts.never_seen)} not joined yet.")
+        sentences.append(f"{counted(hosts.never_seen, 'node has', 'nodes have')} not joined yet.")
     if hosts.behind:
-        sentences.append(f"{_named(hosts.behind)} {_is(len(hosts.behind))} behind.")
+        sentences.append(f"{_named(hosts.behind)} {plural(len(hosts.behind), 'is', 'are')} behind.")
     if hosts.ahead:
         sentences.append(f"{_are_ahead(hosts.ahead)}.")
     if silent := _silent(hosts):
-        sentences.append(f"{_named(silent)} {_has(len(silent))} not reported yet.")
+        sentences.append(f"{_named(silent)} {plural(len(silent), 'has', 'have')} not reported yet.")
     return sentences
 
 
@@ -274,11 +276,11 @@ def _down(down: Mapping[str, float | None]) -> str:
     if len(last) == 1:
         return f"{_is_down(last[0], down[last[0]])}. It will catch up when it returns."
     named = []
-    for name in last[:NAMED_MAX]:
+    for name in last:
         span = coarse_duration(down[name])
         named.append(f"{name} for {span}" if span else name)
-    more = [f"{len(last) - NAMED_MAX} more"] if len(last) > NAMED_MAX else []
-    return f"{len(last)} nodes are down: {_listed([*named, *more])}. They will catch up when they return."
+    named = abridged(named, NAMED_MAX, "{} more")
+    return f"{len(last)} nodes are down: {_listed(named)}. They will catch up when they return."
 
 
 # Formatting -----------------------------------------------------------------------------------------------------------
@@ -299,7 +301,7 @@ def _silent(hosts: Hosts) -> list[str]:
 
 
 def _are_ahead(names: Sequence[str]) -> str:
-    return f"{_named(names)} {_has(len(names))} a newer value than this node"
+    return f"{_named(names)} {plural(len(names), 'has', 'have')} a newer value than this node"
 
 
 def _is_down(name: str, for_s: float | None) -> str:
@@ -339,20 +341,8 @@ def _clause(text: str) -> str:
 
 
 def _named(names: Sequence[str]) -> str:
-    return _listed(sorted(names)) if len(names) <= NAMED_MAX else _counted(len(names))
+    return _listed(sorted(names)) if len(names) <= NAMED_MAX else counted(len(names), "node")
 
 
 def _listed(items: Sequence[str]) -> str:
     return items[0] if len(items) == 1 else f"{', '.join(items[:-1])} and {items[-1]}"
-
-
-def _counted(count: int) -> str:
-    return "1 node" if count == 1 else f"{count} nodes"
-
-
-def _is(count: int) -> str:
-    return "is" if count == 1 else "are"
-
-
-def _has(count: int) -> str:
-    return "has" if count == 1 else "have"

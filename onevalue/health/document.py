@@ -4,9 +4,10 @@ from collections.abc import Iterator, Sequence
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from onevalue.common.escaping import escape_controls, first_few
+from onevalue.common.escaping import escape_controls
 from onevalue.common.members import OLDEST_SUPPORTED_RELEASE, Member, is_too_old, may_reject_large_states, release_text
 from onevalue.common.problems import NAMED_MAX, Problem
+from onevalue.common.wording import first_few
 from onevalue.document.diffs import differences
 from onevalue.document.encoding import document_text
 from onevalue.document.paths import Path, path_text

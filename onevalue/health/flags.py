@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from onevalue.common.problems import NAMED_MAX, Problem
+from onevalue.common.wording import and_more
 from onevalue.document.paths import find
 from onevalue.document.values import Value
 from onevalue.flags.export import Export, export
@@ -45,5 +46,5 @@ def _invalid(exported: Export, value: Value) -> Iterator[str]:
 
 def first_problems(texts: Sequence[str], remedy: str) -> Iterator[Problem]:
     yield from (Problem(text, remedy) for text in texts[:NAMED_MAX])
-    if len(texts) > NAMED_MAX:
-        yield Problem(f"{len(texts) - NAMED_MAX} more flags have such a problem")
+    if rest := and_more(len(texts) - NAMED_MAX, "{} more flags have such a problem"):
+        yield Problem(rest)

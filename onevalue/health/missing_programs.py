@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from onevalue.common.problems import Problem
+from onevalue.common.wording import and_more
 from onevalue.health.checks import coarse_duration
 from onevalue.health.node_status import SharedLosses
 from onevalue.programs.dismissals import dismiss_command
@@ -64,7 +65,7 @@ def problems_of(missing: Sequence[Missing], now: float, *, here: bool) -> list[P
     if not alarming:
         return []
     worst = max(alarming, key=_urgency)
-    others = f"; {len(alarming) - 1} more missing" if len(alarming) > 1 else ""
+    others = and_more(len(alarming) - 1, "; {} more missing")
     text = f"program {worst.stream.program} lacks the value, and {worst.reason(now)}{others}"
     return [Problem(text, _remedy(worst.stream.name), here)]
 

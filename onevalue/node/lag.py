@@ -6,6 +6,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from onevalue.common.metrics import Histogram, LagFigures
 from onevalue.common.services import RepeatingService
+from onevalue.common.wording import and_more
 
 PROBE_INTERVAL_S = 0.5
 """The probe interval. A stall this long is always detected; the shorter a stall, the likelier it is missed."""
@@ -56,7 +57,7 @@ class LagProbe(RepeatingService):
         if now - self._line_at < LINE_PAUSE_S and lag_s < 2 * self._logged_lag_s:
             self._suppressed += 1
             return
-        more = f"; {self._suppressed} more stalls since the last warning" if self._suppressed else ""
+        more = and_more(self._suppressed, "; {} more stalls since the last warning")
         self._log.warn("this node stalled for {lag_s:.2f} s{more}", lag_s=lag_s, more=more)
         self._line_at = now
         self._logged_lag_s = lag_s

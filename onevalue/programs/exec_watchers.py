@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from onevalue.common.problems import NAMED_MAX, Problem
+from onevalue.common.wording import and_more
 from onevalue.programs.dismissals import Alarm, dismiss_command
 from onevalue.programs.progress import INTERVAL_S
 from onevalue.programs.reports import Report
@@ -123,8 +124,8 @@ class ExecWatchers:
             symptom, remedy = _STUCK[condition]
             remedy += f". If it is gone or harmless: {dismiss_command(name)}"
             yield Problem(f"`watch --exec {name}` on {address or self._host} {symptom}", remedy, here=True)
-        if len(stuck) > NAMED_MAX:
-            yield Problem(f"{len(stuck) - NAMED_MAX} more `watch --exec` programs are stuck", here=True)
+        if rest := and_more(len(stuck) - NAMED_MAX, "{} more `watch --exec` programs are stuck"):
+            yield Problem(rest, here=True)
 
     def _condition(self, watcher: Watcher, current: Version, now: float) -> str:
         silence_s = now - watcher.heartbeat_s

@@ -6,6 +6,7 @@ from math import inf
 from typing import Final, NamedTuple
 
 from onevalue.common.escaping import ellipsized, escape_controls
+from onevalue.common.wording import and_more
 from onevalue.document.diffs import Difference
 from onevalue.document.paths import path_text
 from onevalue.flags.export import FLAG_SET_PREFIX
@@ -107,6 +108,5 @@ def _roots(differences: Sequence[Difference]) -> frozenset[str] | None:
 def _summary(differences: Sequence[Difference], author: str) -> str:
     path = differences[0].path
     keys = ellipsized(path_text(path), KEY_SHOWN_MAX) if path else "the whole value"
-    if len(differences) > 1:
-        keys += f" and {len(differences) - 1} more"
+    keys += and_more(len(differences) - 1)
     return escape_controls(f"{keys} by {author}")

@@ -13,6 +13,7 @@ from typing import Final, TypeVar
 from onevalue.common.escaping import escape_controls
 from onevalue.common.problems import Problem
 from onevalue.common.signals import Signal
+from onevalue.common.wording import and_more
 from onevalue.document.values import tag_of
 from onevalue.programs.dismissals import Alarm, dismiss_command
 from onevalue.programs.exec_watchers import ExecWatchers, Watcher
@@ -360,8 +361,7 @@ class Programs:
         text = f"program {slowest.program} is {now - version.superseded_s:.0f} s behind"
         if self.is_frozen(slowest):
             text += " (frozen)"
-        if len(overdue) > 1:
-            text += f", and {len(overdue) - 1} more"
+        text += and_more(len(overdue) - 1, ", and {} more")
         remedy = f"resume or restart that program. If it is harmless: {dismiss_command(slowest.name)}"
         yield Problem(text, remedy if self._store.current.count else _RESTORE_FIRST, here=True)
 
@@ -371,7 +371,7 @@ class Programs:
 
     def _programs_ahead(self, now: float) -> Iterator[Problem]:
         if ahead := self._ahead(now):
-            others = f", and {len(ahead) - 1} more programs are ahead" if len(ahead) > 1 else ""
+            others = and_more(len(ahead) - 1, ", and {} more programs are ahead")
             text = f"program {ahead[0].program} keeps newer values of {ahead[0].kept} than this node has{others}"
             yield Problem(text, _WRITE_AGAIN, here=True)
 

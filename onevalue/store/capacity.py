@@ -11,7 +11,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from onevalue.common.errors import TooLargeError
-from onevalue.common.escaping import escape_controls, first_few
+from onevalue.common.escaping import escape_controls
+from onevalue.common.wording import first_few
 from onevalue.document.encoding import document_text
 from onevalue.document.values import SMALL_SIZE_MAX, VALUE_SIZE_MAX, WHOLE_SIZE_MAX
 from onevalue.flags.room import largest_to_store

@@ -10,7 +10,7 @@ from itertools import starmap
 from typing import Any
 
 from onevalue.common.errors import ConflictError
-from onevalue.common.escaping import first_few
+from onevalue.common.wording import first_few
 from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value, is_same
 from onevalue.flags.audiences.audience import Audience

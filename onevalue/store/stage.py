@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from onevalue.common.errors import OneValueError, RemoteProtocolError
+from onevalue.common.wording import counted
 from onevalue.document.diffs import differences
 from onevalue.document.encoding import document_text, encoded
 from onevalue.document.paths import ABSENT, Path
@@ -110,8 +111,7 @@ class Stage:
     @property
     def extent(self) -> str:
         """Such as "2 hosts and 3 replicas"."""
-        hosts = "host" if len(self.on) == 1 else "hosts"
-        return f"{len(self.on)} {hosts}{and_replicas(self.replica_count)}"
+        return counted(len(self.on), "host") + and_replicas(self.replica_count)
 
     def identity(self) -> dict[str, Value]:
         """Serialize the rollout's id, start and replicas for `/v1/status` and the web page. Empty if it has no id."""
@@ -132,7 +132,7 @@ def and_replicas(count: int) -> str:
     """Return the words that follow a stage's hosts."""
     if not count:
         return ""
-    return " and 1 replica" if count == 1 else f" and {count} replicas"
+    return f" and {counted(count, 'replica')}"
 
 
 def stage_of(value: Value) -> Stage | None:

@@ -37,6 +37,7 @@ from onevalue.common.errors import (
     RemoteProtocolError,
     UnconfirmedError,
 )
+from onevalue.common.wording import counted
 from onevalue.document.paths import ABSENT, Path, patched, path_text
 from onevalue.document.sharing import shared
 from onevalue.document.values import Value, is_same
@@ -378,8 +379,7 @@ def _contended() -> ConditionFailedError:
 
 
 def _count(steps: Sequence[Step]) -> str:
-    count = sum(step.writes for step in steps)
-    return "1 key" if count == 1 else f"{count} keys"
+    return counted(sum(step.writes for step in steps), "key")
 
 
 APPLY = Subcommand(add_apply_options, apply)

@@ -34,6 +34,7 @@ from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.escaping import ellipsized
 from onevalue.common.option_text import SECONDS
+from onevalue.common.wording import and_more
 from onevalue.document.diffs import first_difference
 from onevalue.document.paths import ABSENT, Path, find, path_text, similar_path
 from onevalue.features.audit.records import LIMIT_MAX, POSITIONS_PER_S, TIME_MAX_S, Event, Query
@@ -263,7 +264,7 @@ def _key_cells(entry: Document) -> tuple[str, str, str]:
     old, new = _abbreviated(entry.get("old_text", "-"), entry.get("new_text", "-"))
     hosts = entry.get("hosts", [])[:HOSTS_SHOWN_MAX]
     others = entry.get("hosts_count", 0) - len(hosts)
-    named = ", ".join(hosts) + (f" and {others} more" if others else "")
+    named = ", ".join(hosts) + and_more(others)
     return old, new, _NOTES.get(entry["event"], "").format(hosts=named)
 
 

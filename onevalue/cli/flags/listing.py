@@ -10,7 +10,8 @@ from onevalue.cli.subcommand import cell, printable, table, utc
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
-from onevalue.common.escaping import ellipsized, first_few
+from onevalue.common.escaping import ellipsized
+from onevalue.common.wording import abridged, first_few
 from onevalue.document.paths import Path, path_text
 from onevalue.flags.export import Export
 from onevalue.flags.listing import FlagSummary, list_flags
@@ -38,9 +39,8 @@ def print_flags(flags: Export, group: Path, nodes: Nodes, out: TextIO, err: Text
     rows = [_row(flag, changes.get(flag.path, {}), is_terminal=out.isatty()) for flag in summaries]
     out.write(table(COLUMNS, rows))
     problems = [f"{path_text(flag.path)}: {flag.problems[0]}" for flag in summaries if flag.problems]
-    err.writelines(f"onevalue: {printable(problem)}\n" for problem in problems[:PROBLEMS_SHOWN_MAX])
-    if len(problems) > PROBLEMS_SHOWN_MAX:
-        err.write(f"onevalue: {len(problems) - PROBLEMS_SHOWN_MAX} more flags have problems, which --json lists\n")
+    problems = abridged(problems, PROBLEMS_SHOWN_MAX, "{} more flags have problems, which --json lists")
+    err.writelines(f"onevalue: {printable(problem)}\n" for problem in problems)
     if paths := [printable(path_text(flag.path)) for flag in summaries if flag.path in removable]:
         listed = first_few(paths, REMOVABLE_SHOWN_MAX)
         err.write(f"onevalue: ready to remove, after 30 days fully on or off: {listed}\n")

@@ -8,6 +8,7 @@ from onevalue.cli.output.terminal import Style, indented, styled
 from onevalue.cli.subcommand import CELL_SHOWN_MAX, json_text, printable, utc
 from onevalue.client.responses import Reading
 from onevalue.common.escaping import ellipsized
+from onevalue.common.wording import abridged, counted
 from onevalue.document.diffs import Difference, writer_at
 from onevalue.document.paths import ABSENT, Path, path_of, path_text
 from onevalue.document.values import Value
@@ -40,8 +41,9 @@ def change_lines(
         if who := writer_at(path, others or {}):
             values += f"  {who}"
         lines.append(f"{printable(path_text(path))}: {values}" if path else values)
-    more = len(lines) - CHANGES_SHOWN_MAX
-    return lines if more <= 1 else [*lines[:CHANGES_SHOWN_MAX], f"and {more} more"]
+    if len(lines) == CHANGES_SHOWN_MAX + 1:  # a count would save no line
+        return lines
+    return abridged(lines, CHANGES_SHOWN_MAX)
 
 
 def changes_by(transition: Transition, others: Mapping[Path, str] | None = None) -> list[str]:
@@ -61,8 +63,7 @@ def changes_by(transition: Transition, others: Mapping[Path, str] | None = None)
         lines.append("no change")
     missing = state.count - before.count - 1
     if missing > 0 and not others:
-        writes = "writes" if missing > 1 else "write"
-        lines.append(f"(or {missing} earlier {writes} that this node has not seen)")
+        lines.append(f"(or {counted(missing, 'earlier write')} that this node has not seen)")
     return lines
 
 

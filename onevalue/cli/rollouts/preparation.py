@@ -25,6 +25,7 @@ from onevalue.common.errors import (
 from onevalue.common.limits import STAGE_TIME_MIN_S
 from onevalue.common.members import OLDEST_SUPPORTED_RELEASE, VERSION_TAG, is_at_least, is_too_old, release_text
 from onevalue.common.problems import NAMED_MAX
+from onevalue.common.wording import and_more
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import path_text
 from onevalue.document.values import SMALL_SIZE_MAX, WHOLE_SIZE_MAX, Value, canonical
@@ -69,8 +70,7 @@ def require_no_rollout(state: State) -> None:
         return
     author = stage.start.author if stage.id else state.author
     keys = ", ".join(path_text(difference.path) for difference in state.pending[:NAMED_MAX])
-    if len(state.pending) > NAMED_MAX:
-        keys += f" and {len(state.pending) - NAMED_MAX} more keys"
+    keys += and_more(len(state.pending) - NAMED_MAX, " and {} more keys")
     raise CommandError(
         printable(f"a rollout is in progress: {author or 'someone'} has given {keys} to {stage.extent} so far")
         + ". Only one runs at a time, so wait for it to end; `onevalue status` shows it"

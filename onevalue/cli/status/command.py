@@ -20,6 +20,7 @@ from onevalue.cli.writes.ttl import override_lines
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.escaping import ellipsized
+from onevalue.common.wording import abridged, and_more
 from onevalue.document.diffs import clipped
 from onevalue.document.paths import command_for, path_text
 from onevalue.store.stage import and_replicas, plain
@@ -319,8 +320,9 @@ def _stale_switches(switches: Sequence[Document], now: float) -> dict[str, str]:
             summary = f"{cell(path_text(path))} since {utc(when)} ({ago(now - when)}) by {_who(switch)}"
             why = f": {cell(message)}" if message else ""
             lines.append(f"{summary}{why}. To turn it on: {cell(command_for({path: 'true'}))}")
-    more = len(switches) - STALE_SWITCHES_SHOWN_MAX
-    return _labelled("off", [*lines, f"and {more} more"] if more > 0 else lines)
+    if rest := and_more(len(switches) - STALE_SWITCHES_SHOWN_MAX, "and {} more"):
+        lines.append(rest)
+    return _labelled("off", lines)
 
 
 def _labelled(name: str, lines: Sequence[str]) -> dict[str, str]:
@@ -355,18 +357,14 @@ def _hosts(document: Document, fleet: FleetReport) -> str:
             down.append(f"{name} is down{_since(member.get('since'))}")
         elif member.get("condition") == "left" and since is not None:
             left.append(f"{name} left {ago(time.time() - since)}")
-    return "; ".join([summary, *_first_few(down, "down"), *_first_few(left, "left")])
+    down = abridged(down, DEPARTED_SHOWN_MAX, "{} more down")
+    left = abridged(left, DEPARTED_SHOWN_MAX, "{} more left")
+    return "; ".join([summary, *down, *left])
 
 
 def _departure_time(member: Document) -> float | None:
     since = member.get("since")
     return since if isinstance(since, int | float) else None
-
-
-def _first_few(clauses: Sequence[str], condition: str) -> Sequence[str]:
-    """Return the first DEPARTED_SHOWN_MAX clauses, followed by a count of the rest."""
-    more = len(clauses) - DEPARTED_SHOWN_MAX
-    return [*clauses[:DEPARTED_SHOWN_MAX], f"{more} more {condition}"] if more > 0 else clauses
 
 
 def _since(when: object) -> str:

@@ -11,6 +11,7 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.problems import Problem
+from onevalue.common.wording import counted
 
 SETTLE_TIME_S = 1.0
 """How long to wait for hosts to confirm that they are in sync. An undetected dead host makes the wait this long."""
@@ -101,7 +102,7 @@ class FleetReport:
         unlisted = programs["connected"] + programs["missing"]
         for row in programs["applications"]:
             selection = f"selects {row['selector']}" if row["selector"] else "all keys"
-            replicas = "1 replica" if row["replicas"] == 1 else f"{row['replicas']} replicas"
+            replicas = counted(row["replicas"], "replica")
             receipts = f"{row['have']} of {row['programs']} programs have the value"
             lines.append(printable(f"{row['name']} ({selection}): {replicas}, {receipts}"))
             unlisted -= row["programs"]

@@ -1,6 +1,6 @@
 """The `--voters` feature: writes to the value go through consensus (docs/extras/strict.md)."""
 
-from onevalue.common.escaping import first_few
+from onevalue.common.wording import first_few
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import command_for, path_text, text_at
 from onevalue.features.consensus.admission import LINEAGE_CALL, VoterAdmission

@@ -18,6 +18,7 @@ from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.common.scheduler import FanOut, cancel
 from onevalue.common.services import ClientConnection, ClientsService, readable_address, share_of
 from onevalue.common.silent_hosts import shorten_keepalive, silence_s
+from onevalue.common.wording import and_more, counted
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.health import FlagHealth
 from onevalue.features.flags.sync_callers import Origin
@@ -102,12 +103,12 @@ class SyncService(ClientsService):
         )
         remedy = "correct FLAGD_SOURCE_SELECTOR, or create the flags"
         for selector, count in unmatched.most_common(NAMED_MAX):
-            programs = "1 program reads its" if count == 1 else f"{count} programs read their"
+            programs = counted(count, "program reads its", "programs read their")
             yield Problem(
                 f"the flagd selector {shown(selector)} matches no flag, so {programs} defaults", remedy, here=True
             )
-        if len(unmatched) > NAMED_MAX:
-            yield Problem(f"{len(unmatched) - NAMED_MAX} more flagd selectors match no flag", here=True)
+        if rest := and_more(len(unmatched) - NAMED_MAX, "{} more flagd selectors match no flag"):
+            yield Problem(rest, here=True)
 
     def exposure(self) -> list[str]:
         return [warning for address in self._addresses for warning in self._exposure_of(address)]

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from math import inf
 from typing import Final
 
+from onevalue.common.wording import and_more, first_few
 from onevalue.programs.judge.exemptions import Exemption
 from onevalue.programs.judge.harm import Harm, Symptom
 from onevalue.programs.judge.history import replicas_of
@@ -39,8 +40,7 @@ def canary_word(application: Application, replica: str) -> str:
 
 def harm_text(application: Application, harm: Harm) -> str:
     program = f"{application_text(application)} on {_word(harm.replica, 'a host')}"
-    if harm.replica_count > 1:
-        program += f" and {harm.replica_count - 1} more"
+    program += and_more(harm.replica_count - 1)
     if harm.symptom is Symptom.LOOP:
         return f"{program} has restarted {harm.loop_length} times with the new value"
     if harm.symptom is Symptom.FREEZE:
@@ -64,18 +64,11 @@ def stage_text(number: int, verdicts: Mapping[Application, Verdict]) -> str:
             left_out.append(f"{application.name} on {_replicas(sorted(verdict.crashing))}, {Exemption.CRASHING}")
     sentences = []
     if judged:
-        sentences.append(f"Stage {number}: {_listed(judged, ', ', APPLICATIONS_NAMED_MAX)}")
+        sentences.append(f"Stage {number}: {first_few(judged, APPLICATIONS_NAMED_MAX)}")
     if left_out and number == 1:
-        sentences.append(f"Not judged: {_listed(left_out, '; ', APPLICATIONS_NAMED_MAX)}")
+        sentences.append(f"Not judged: {first_few(left_out, APPLICATIONS_NAMED_MAX, '; ')}")
     return ". ".join(sentences)
 
 
 def _replicas(names: Sequence[str]) -> str:
-    return _listed(names, " ", REPLICAS_NAMED_MAX)
-
-
-def _listed(items: Sequence[str], separator: str, length_max: int) -> str:
-    text = separator.join(items[:length_max])
-    if len(items) > length_max:
-        text += f" and {len(items) - length_max} more"
-    return text
+    return first_few(names, REPLICAS_NAMED_MAX, " ")

@@ -20,6 +20,7 @@ from onevalue.common.key_text import decode_key
 from onevalue.common.logs import LimitedLog
 from onevalue.common.members import EVENT_NAME
 from onevalue.common.scheduler import Scheduler, cancel, next_turn
+from onevalue.common.wording import counted
 from onevalue.features.serf_rpc.log_monitor import LogMonitor, level_of
 from onevalue.features.serf_rpc.sessions import EventFilter, MemberPatterns, RpcSession, Subscriptions, rpc_member
 from onevalue.gossip.agent import rpc
@@ -282,7 +283,7 @@ def _join_reply(joined: JoinResult) -> Reply:
         return Reply("", body)
     count = len(joined.errors)
     reasons = "".join(f"\t* Failed to join {text}: {reason}\n" for text, reason in joined.errors)
-    return Reply(f"{count} error{'' if count == 1 else 's'} occurred:\n{reasons}\n", body)
+    return Reply(f"{counted(count, 'error')} occurred:\n{reasons}\n", body)
 
 
 def _key_reply(command: str, outcome: events.KeyOutcome) -> Reply:

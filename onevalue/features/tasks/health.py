@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator
 
 from onevalue.common.problems import Problem
+from onevalue.common.wording import plural
 from onevalue.document.values import SMALL_SIZE_MAX
 from onevalue.features.consensus.decider import Decider
 from onevalue.features.tasks.register import MAKE_ROOM, NEARLY_FULL, TASKS_MAX, unexpired, usage
@@ -15,8 +16,9 @@ def voter_problems(decider: Decider, is_present: Callable[[str], bool], pending:
     readiness = decider.readiness
     away = [name for name in decider.voting.names if name != host and not is_present(name)]
     if away:
-        who = f"task voter {away[0]} is" if len(away) == 1 else f"task voters {', '.join(away)} are"
-        yield Problem(f"{who} down", f"start {', '.join(away)}, or correct --task-voters")
+        names = ", ".join(away)
+        who = plural(len(away), f"task voter {names} is", f"task voters {names} are")
+        yield Problem(f"{who} down", f"start {names}, or correct --task-voters")
     why = pending or (decider.votes and decider.running and decider.not_ready)
     if why:
         yield Problem(f"tasks cannot run on {host}: {why}", here=True)

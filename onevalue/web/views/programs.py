@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import Final
 
+from onevalue.common.wording import and_more
 from onevalue.health.hosts import Hosts
 from onevalue.health.program_count import SAMPLED, ProgramCount
 from onevalue.programs.tally import Tally
@@ -49,6 +50,4 @@ def _text(tally: Tally, gaps: Sequence[str]) -> str:
 def _missing(tally: Tally) -> str:
     if not tally.unseen:  # the response had no room for a name
         return f"{tally.missing} missing"
-    if tally.missing == 1:
-        return tally.unseen
-    return f"{tally.unseen}; {tally.missing - 1} more missing"
+    return tally.unseen + and_more(tally.missing - 1, "; {} more missing")
