@@ -18,6 +18,7 @@ from pathlib import Path as FilePath
 from typing import TextIO, TypeVar
 
 from onevalue.client.failover import TAG
+from onevalue.common.durations import duration_as_option
 from onevalue.common.escaping import escape_controls
 from onevalue.common.limits import ACK_WORDS, ACKS_MAX
 from onevalue.common.option_text import SECONDS, in_units
@@ -197,17 +198,12 @@ def within(kind: Callable[[str], _Number], low: float, high: float) -> Callable[
         except ValueError:
             raise ArgumentTypeError(f"{text!r} is not an integer") from None
         if not low <= number <= high:
-            bounds = (low, high) if isinstance(number, int) else map(_duration_text, (low, high))
+            bounds = (low, high) if isinstance(number, int) else map(duration_as_option, (low, high))
             raise ArgumentTypeError(f"must be from {' to '.join(map(str, bounds))}, not {text}")
         return number
 
     within_bounds.__name__ = kind.__name__  # argparse uses it: "invalid seconds value"
     return within_bounds
-
-
-def _duration_text(duration_s: float) -> str:
-    unit = next((letter for letter in "dhm" if duration_s and duration_s % SECONDS[letter] == 0), "s")
-    return f"{duration_s / SECONDS[unit]:g}{unit}"
 
 
 def tag(text: str) -> str:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple
 
+from onevalue.common.durations import coarse_duration
 from onevalue.common.members import HAS_LEFT, NOT_FOUND, NOT_JOINED, OTHER_CLUSTER
 from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.common.wording import abridged, counted, plural
@@ -14,8 +15,6 @@ from onevalue.health.hosts import Hosts
 RESTART_TIME_MAX_S = 60.0
 """A host that left less than this long ago may just be restarting. After that it counts as missing."""
 
-_UNITS = (("days", 86400, 2 * 86400), ("h", 3600, 3600), ("min", 60, 60), ("s", 1, 10))
-"""Each unit's name, its length in seconds, and the shortest duration that uses it."""
 
 _ABSENT = {HAS_LEFT, NOT_JOINED, NOT_FOUND}
 """The reasons that mean a host is simply absent. Any other reason is a mismatch of key, label or cluster name."""
@@ -312,20 +311,6 @@ def _is_down(name: str, for_s: float | None) -> str:
 def _has_left(name: str, for_s: float | None) -> str:
     span = coarse_duration(for_s)
     return f"{name} left {span} ago" if span else f"{name} has left"
-
-
-def coarse_duration(seconds: float | None) -> str:
-    """Format a duration, such as "5 min"; "" if it is short.
-
-    The result is coarse, because every change of the text is pushed to all open web pages.
-    """
-    for unit, length, least in _UNITS:
-        if seconds is not None and seconds >= least:
-            whole = int(seconds / length)
-            if unit == "s":
-                whole -= whole % 10
-            return f"{whole} {unit}"
-    return ""
 
 
 def _sentence(clause: str, names: Sequence[str]) -> str:

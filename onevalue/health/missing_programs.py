@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from onevalue.common.durations import coarse_duration
 from onevalue.common.problems import Problem
 from onevalue.common.wording import and_more
-from onevalue.health.checks import coarse_duration
 from onevalue.health.node_status import SharedLosses
 from onevalue.programs.dismissals import dismiss_command
 from onevalue.programs.streams import Ending, Stream

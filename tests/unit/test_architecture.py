@@ -45,6 +45,7 @@ PURE = (
         for name in ("errors", "types", "voters", "backoff", "caching", "deadlines", "signals", "limits")
     ),
     *(f"common.{name}" for name in ("metrics", "members", "key_text", "text_files", "escaping")),
+    "common.durations",
     "common.option_text",
     "common.wording",
     "document",

@@ -9,8 +9,9 @@ from typing import Any, TextIO
 from onevalue.cli.apply.cluster import Live, SetBy
 from onevalue.cli.apply.plan import Action, Step, result_of
 from onevalue.cli.output.changes import VALUE_SHOWN_MAX, brief
-from onevalue.cli.output.terminal import Style, ago, styled, time_left
+from onevalue.cli.output.terminal import Style, styled
 from onevalue.cli.subcommand import json_text, printable
+from onevalue.common.durations import ago, time_left
 from onevalue.document.diffs import differences, within_lists
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import is_same, type_name

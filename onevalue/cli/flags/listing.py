@@ -5,10 +5,11 @@ from contextlib import suppress
 from math import inf
 from typing import NamedTuple, TextIO
 
-from onevalue.cli.output.terminal import ago, write_json
+from onevalue.cli.output.terminal import write_json
 from onevalue.cli.subcommand import cell, printable, table, utc
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
+from onevalue.common.durations import ago
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.escaping import ellipsized
 from onevalue.common.wording import abridged, first_few

@@ -12,12 +12,13 @@ from typing import TextIO
 
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.once.task_runner import ROUTE, TaskRunner, why_refused
-from onevalue.cli.output.terminal import json_for, span
+from onevalue.cli.output.terminal import json_for
 from onevalue.cli.processes.exec_errors import why_missing
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, age, cell, table, utc, within
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.client.task_attempt import BUSY, FAILED, SILENCE_MAX_S, TaskAttempt
+from onevalue.common.durations import span
 from onevalue.common.errors import ClientError
 from onevalue.common.voters import TASK_KEEP_MAX_S
 

@@ -40,24 +40,3 @@ def indented(value: object, *, sort: bool = False) -> str:
 
 def write_json(value: object, out: TextIO) -> None:
     out.write(json_for(value, out))
-
-
-_UNITS = (("days", 86400, 2 * 86400), ("h", 3600, 2 * 3600), ("min", 60, 120), ("s", 1, 0))
-"""For each unit of time: its name, its length in seconds, and the shortest duration that is shown in it."""
-
-
-def span(seconds: object) -> str:
-    """Format a duration, such as "5 min" or "3 days", or a dash if it is not a number."""
-    if not isinstance(seconds, int | float):
-        return "-"
-    return next((f"{int(seconds / length)} {unit}" for unit, length, least in _UNITS if seconds >= least), "0 s")
-
-
-def time_left(seconds: float) -> str:
-    """Format the time until a deadline. Unlike `span` it rounds, so that 4 h do not become "3 h" after a second."""
-    return next((f"{round(seconds / length)} {unit}" for unit, length, least in _UNITS if seconds >= least), "0 s")
-
-
-def ago(seconds: float) -> str:
-    """Format an age, such as "5 min ago". Clock skew can make it "in the future"."""
-    return f"{span(seconds)} ago" if seconds > -1 else "in the future"

@@ -13,11 +13,12 @@ from shutil import get_terminal_size
 from typing import TextIO
 
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.output.terminal import Style, ago, span, styled, time_left, write_json
+from onevalue.cli.output.terminal import Style, styled, write_json
 from onevalue.cli.status.fleet import NAMED_MAX, PIPED_NOUN, SETTLE_TIME_S, FleetReport, fleet_of
 from onevalue.cli.subcommand import CELL_SHOWN_MAX, Exit, Subcommand, cell, json_text, pairs, utc
 from onevalue.cli.writes.ttl import override_lines
 from onevalue.client.responses import Document, document_of
+from onevalue.common.durations import ago, span, time_left
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.escaping import ellipsized
 from onevalue.common.wording import abridged, and_more

@@ -3,9 +3,9 @@
 import argparse
 from collections.abc import Sequence
 
-from onevalue.cli.output.terminal import span, time_left
 from onevalue.cli.subcommand import cell, json_text, seconds, utc, within
 from onevalue.client.responses import Document
+from onevalue.common.durations import span, time_left
 from onevalue.common.limits import FOR_MAX_S, FOR_MIN_S
 
 KEYS_NAMED_MAX = 3

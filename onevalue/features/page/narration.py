@@ -9,6 +9,7 @@ import json
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
+from onevalue.common.durations import duration_in_words
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.escaping import ellipsized
 from onevalue.common.limits import FOR_MAX_S
@@ -36,7 +37,6 @@ _AUDIENCES = (ENABLED_FOR, DISABLED_FOR)
 _LABELS = ("description", "owner")
 _FLAGD_SWITCH = ("state", "defaultVariant", "targeting")
 _TIMER_EVENTS = {"extend": "{} renewed for {}", "permanent": "{} made permanent", "expire": "{} ended"}
-_UNITS = (("day", 86400), ("hour", 3600), ("minute", 60))
 
 
 class Change(NamedTuple):
@@ -159,9 +159,9 @@ def _phrases(changes: list[Change], current: Value) -> Iterator[str]:
     for (event, for_s), group in by_event.items():
         if event in _TIMER_EVENTS:
             subjects = dict.fromkeys(override_subject(change.path, _temporary_value(change)) for change in group)
-            yield from (_TIMER_EVENTS[event].format(subject, span(for_s)) for subject in subjects)
+            yield from (_TIMER_EVENTS[event].format(subject, duration_in_words(for_s)) for subject in subjects)
         elif event != "unchanged":
-            suffix = f" for {span(for_s)}" if for_s else ""
+            suffix = f" for {duration_in_words(for_s)}" if for_s else ""
             phrases = list(_differences(*_partial_flags(group), current))
             if not phrases and any(map(_is_conversion, group)):
                 phrases = ["changed the form, but not who gets it"]
@@ -281,10 +281,3 @@ def override_subject(inner: Path, temporary_value: Any) -> str:
         case () | ("enabled",) if isinstance(temporary_value, bool):
             return "the temporary switch-on" if temporary_value else "the temporary switch-off"
     return "the temporary change"
-
-
-def span(seconds: float) -> str:
-    """Format a duration in its largest exact unit, as it was probably typed: "14 days", "90 minutes"."""
-    unit, length = next(((unit, length) for unit, length in _UNITS if seconds % length == 0), ("second", 1))
-    count = seconds // length
-    return f"1 {unit}" if count == 1 else f"{count:.0f} {unit}s"

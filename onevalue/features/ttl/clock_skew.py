@@ -7,6 +7,7 @@ hosts, both report the difference.
 
 from collections.abc import Callable, Collection, Iterator
 
+from onevalue.common.durations import skew_text
 from onevalue.common.problems import Problem
 
 SKEW_MAX_S = 300.0  # the largest difference between wall clocks that is not reported
@@ -45,8 +46,7 @@ class ClockSkew:
         peers = sorted(skews.keys() & others, key=lambda peer: (skews[peer], peer))
         if 2 * len(peers) > min(len(others), SAMPLES_MAX):
             median = peers[len(peers) // 2]
-            minutes = round(abs(skews[median]) / 60)
-            amount = f"{minutes} min" if minutes < 60 else f"{round(minutes / 60, 1):g} h"
+            amount = skew_text(skews[median])
             direction = "ahead of" if skews[median] > 0 else "behind"
             reference = f"that of {median}" if len(others) == 1 else "the other nodes"
             remedy = "synchronize the clocks (NTP): they decide which of two concurrent writes wins"

@@ -4,7 +4,8 @@ import json
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.features.page.narration import CHANGES_MAX, span
+from onevalue.common.durations import duration_in_words
+from onevalue.features.page.narration import CHANGES_MAX
 from tests.support.features.page_node import ON_OFF, RULES, PageNode
 
 DOCUMENT = {
@@ -89,7 +90,7 @@ class NarrationTests(SynchronousTestCase):
             assert self.node.preview("narrate", ".", text).status == 400
 
     def test_a_duration_has_its_largest_exact_unit(self):
-        assert [*map(span, (1, 90, 5400, 86400, 129600))] == [
+        assert [*map(duration_in_words, (1, 90, 5400, 86400, 129600))] == [
             "1 second",
             "90 seconds",
             "90 minutes",
