@@ -8,7 +8,6 @@ import json
 import logging
 import os
 import stat
-import tempfile
 import time
 from collections.abc import Sequence
 from contextlib import suppress
@@ -18,6 +17,11 @@ from typing import NamedTuple
 from onevalue.client.held_state import Held
 from onevalue.client.patching import whole_reading
 from onevalue.client.responses import decode
+from onevalue.common.atomic_files import (
+    creating,
+    replacing,
+    unique_temporary,
+)
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.values import canonical, object_text, tag_of
 from onevalue.store.crdt.registers import patch_from_json, patch_to_json
@@ -166,19 +170,12 @@ class CacheFile:
 
     def _write(self, data: bytes, current_at: float | None) -> None:
         _require_no_takeover(self.path)
-        directory = self.path.parent
-        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        descriptor, temporary = tempfile.mkstemp(".tmp", f".{self.path.name}.", directory)
-        try:
-            with os.fdopen(descriptor, "wb") as file:
+        self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with replacing(self.path, unique_temporary(self.path)) as temporary:
+            with creating(temporary) as file:
                 file.write(data)
-                file.flush()
-                os.fsync(descriptor)
             if current_at is not None:
                 os.utime(temporary, (current_at, current_at))
-            Path(temporary).replace(self.path)
-        finally:
-            Path(temporary).unlink(missing_ok=True)
         if self._saved is None:
             self._remove_abandoned_files()
 

@@ -5,6 +5,9 @@ import stat
 from contextlib import suppress
 from pathlib import Path
 
+from onevalue.common.atomic_files import (
+    sync_directory,
+)
 from onevalue.common.errors import JournalError
 from onevalue.common.logs import reason
 
@@ -23,15 +26,6 @@ def make_directory(directory: Path) -> None:
     for path in new:
         with suppress(PermissionError):  # a writable directory may be unreadable
             sync_directory(path.parent)
-
-
-def sync_directory(directory: Path) -> None:
-    """Fsync a directory. Raise OSError if that fails."""
-    descriptor = os.open(directory, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def lock_directory(directory: Path) -> int:

@@ -13,7 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Generic, TypeVar
 
-from onevalue.common.data_directory import FILE_MODE, make_directory, unusable
+from onevalue.common.atomic_files import (
+    creating,
+    replacing,
+)
+from onevalue.common.data_directory import make_directory, unusable
 from onevalue.common.errors import ConfigError, LocalProtocolError, OptionError
 from onevalue.common.key_text import KEY_SIZES, KEYS_MAX, decode_key, encode_key, fingerprint
 from onevalue.common.logs import reason
@@ -146,21 +150,9 @@ class KeyringFile:
         if not 0 < len(keys) <= KEYS_MAX or any(len(key) not in KEY_SIZES for key in keys):
             raise LocalProtocolError(f"a keyring has 1 to {KEYS_MAX} keys, each of 16, 24 or 32 bytes")
         make_directory(self._path.parent)
-        new = self._path.with_name(f"{self._path.name}.new")
-        directory = os.open(self._path.parent, os.O_RDONLY)
-        try:
-            new.unlink(missing_ok=True)  # left by a crash
-            # O_EXCL: do not write through a link, nor into a file with other permissions.
-            with os.fdopen(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE), "w") as file:
-                json.dump([encode_key(key) for key in keys], file, indent=2)
-                file.flush()
-                os.fsync(file.fileno())
-            new.replace(self._path)
-            os.fsync(directory)
-        finally:
-            with suppress(OSError):  # fails after the rename; after an error, report that one
-                new.unlink()
-            os.close(directory)
+        text = json.dumps([encode_key(key) for key in keys], indent=2)
+        with replacing(self._path, must_sync=True) as temporary, creating(temporary) as file:
+            file.write(text.encode())
 
 
 def choose_keys(given: tuple[bytes, ...], kept: tuple[bytes, ...] | None) -> tuple[tuple[bytes, ...], str | None]:

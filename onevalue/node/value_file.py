@@ -20,6 +20,10 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from onevalue.common.atomic_files import (
+    creating,
+    replacing,
+)
 from onevalue.common.backoff import Backoff
 from onevalue.common.deferreds import Waiters
 from onevalue.common.logs import reason
@@ -275,26 +279,18 @@ class ValueFile(Service):
 def replace_text(path: Path, text: bytes) -> None:
     """Atomically replace the file at `path` with `text` and a newline, following symlinks and keeping permissions.
 
-    The temporary file has a fixed name, so repeated crashes leave at most one. It is synced before the rename:
-    otherwise a power failure could persist the rename without the content, and leave an empty file. If the rename
-    itself is lost, the old file remains until the node restarts.
-
     Raises:
         OSError: I/O failed. The old file is unchanged.
     """
     old = status_of(path)  # first, so that the kernel can reject another user's symlink in /tmp or the like
     target = resolve_link(path)
-    new = target.with_name(f".{target.name}.new")
     try:
-        new.unlink(missing_ok=True)
-        write_synced(new, text + b"\n", old)
-        if old is not None:
-            _advance_mtime(new, old)
-        new.replace(target)
-    except BaseException as error:
-        with suppress(OSError):  # report the first error, not this one
-            new.unlink()
-        if isinstance(error, OSError) and error.errno == errno.EBUSY:
+        with replacing(target, target.with_name(f".{target.name}.new")) as temporary:
+            write_synced(temporary, text + b"\n", old)
+            if old is not None:
+                _advance_mtime(temporary, old)
+    except OSError as error:
+        if error.errno == errno.EBUSY:
             what = "the file is a mount point, so it cannot be replaced. Mount its directory instead"
             raise InTheWayError(errno.EBUSY, what) from None
         raise
@@ -343,14 +339,11 @@ def write_synced(path: Path, data: bytes, old: os.stat_result | None) -> None:
     Raises:
         InTheWayError: the old file is not world-readable, and this user cannot preserve its owner.
     """
-    # O_EXCL: never write through a symlink that another user has planted.
-    with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+    with creating(path) as file:
         if old is not None:
             _keep_owner(file.fileno(), old)
         os.fchmod(file.fileno(), MODE if old is None else old.st_mode & 0o777)
         file.write(data)
-        file.flush()
-        os.fsync(file.fileno())
 
 
 def _keep_owner(descriptor: int, old: os.stat_result) -> None:

@@ -206,7 +206,7 @@ class ImportTests(SynchronousTestCase):
 
     def test_the_command_starts_without_twisted(self) -> None:
         trees = modules()
-        admitted = ("__version__", "common.installation", *COMMANDS, *PURE)
+        admitted = ("__version__", "common.atomic_files", "common.installation", *COMMANDS, *PURE)
         for name, tree in trees.items():
             if is_within(name, COMMANDS) and not is_within(name, WITH_EXTRAS):
                 top = [each for node in when_imported(tree) for each in _imported_by(node)]

@@ -11,6 +11,11 @@ from pathlib import Path
 from typing import Self, TextIO
 
 from onevalue.cli.subcommand import UsageError
+from onevalue.common.atomic_files import (
+    UMASK_MODE,
+    fixed_temporary,
+    replace_file,
+)
 
 FILE_SIZE_MAX = 16 * 1024 * 1024  # Bytes of the file to read. A longer file is something else.
 
@@ -34,7 +39,7 @@ class CursorFile:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._new = path.with_name(f"{path.name}.new")
+        self._new = fixed_temporary(path)
         self.positions, self.logs = _read(path)
 
     def __enter__(self) -> Self:
@@ -61,11 +66,8 @@ class CursorFile:
         with suppress(OSError):  # a pipe or terminal cannot be synced
             os.fsync(out.fileno())
         self.positions |= dict(map(split_id, ids))
-        with self._new.open("w", encoding="utf-8") as file:
-            json.dump({"audit": self.positions, "logs": self.logs}, file)
-            file.flush()
-            os.fsync(file.fileno())
-        self._new.replace(self._path)
+        text = json.dumps({"audit": self.positions, "logs": self.logs})
+        replace_file(self._path, text.encode(), UMASK_MODE)
 
 
 def _read(path: Path) -> tuple[dict[str, int], dict[str, str]]:

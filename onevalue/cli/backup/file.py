@@ -5,7 +5,6 @@ SHA-256 of all those lines. The checksum ignores blank lines and line endings, s
 """
 
 import json
-import os
 import re
 from codecs import BOM_UTF8
 from collections.abc import Callable, Iterable, Iterator
@@ -13,11 +12,15 @@ from contextlib import contextmanager, suppress
 from hashlib import sha256
 from itertools import chain
 from pathlib import Path
-from tempfile import mkstemp
 from typing import BinaryIO
 
 from onevalue.cli.subcommand import CommandError
 from onevalue.client.responses import RESPONSE_SIZE_MAX, Document
+from onevalue.common.atomic_files import (
+    creating,
+    replacing,
+    unique_temporary,
+)
 
 VERSION = 1
 
@@ -49,19 +52,8 @@ def write_backup(path: Path, export: Document, records: Iterable[Document]) -> N
     if path.exists() and not (path.is_file() and (not path.stat().st_size or _is_backup(path))):
         raise CommandError(f"{path} exists and is not a backup. Choose another name, or remove it")
     path = path.resolve()
-    descriptor, temporary = mkstemp(prefix=f".{path.name}.", dir=path.parent)
-    try:
-        with open(descriptor, "w", encoding="ascii", newline="") as file:  # noqa: PTH123  # not a path
-            file.writelines(backup_lines(export, records))
-            file.flush()
-            os.fsync(descriptor)
-        Path(temporary).replace(path)
-    finally:
-        Path(temporary).unlink(missing_ok=True)
-    with suppress(OSError):  # not every system can sync a directory
-        directory = os.open(path.parent, os.O_RDONLY)
-        os.fsync(directory)
-        os.close(directory)
+    with replacing(path, unique_temporary(path)) as temporary, creating(temporary) as file:
+        file.writelines(line.encode("ascii") for line in backup_lines(export, records))
 
 
 def read_backup(path: Path, receive: Callable[[bytes], object] = len) -> tuple[Document, list[Document]]:

@@ -5,7 +5,6 @@ coordination. `OwnWrites` finds new writes, and `Cursor` saves the last write ha
 """
 
 import json
-import os
 import secrets
 import signal
 import time
@@ -29,6 +28,10 @@ from onevalue.client.event_stream import StateFollower
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of
 from onevalue.client.subscription import Disconnected, Received, Subscription
+from onevalue.common.atomic_files import (
+    UMASK_MODE,
+    replace_file,
+)
 from onevalue.common.caching import cached_property
 from onevalue.common.errors import ClientError
 from onevalue.common.escaping import ellipsized
@@ -108,12 +111,8 @@ class Cursor:
 
     def save(self, key: Key) -> None:
         """Replace the file atomically and durably. Raise OSError on failure."""
-        new = self._path.with_name(f"{self._path.name}.new")
-        with new.open("w") as file:
-            json.dump({"tag": key[0], "time": key[1]}, file)
-            file.flush()
-            os.fsync(file.fileno())
-        new.replace(self._path)
+        text = json.dumps({"tag": key[0], "time": key[1]})
+        replace_file(self._path, text.encode(), UMASK_MODE)
 
 
 def _key_in(path: Path) -> Key | None:

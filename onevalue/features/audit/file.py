@@ -17,6 +17,10 @@ from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
+from onevalue.common.atomic_files import (
+    UMASK_MODE,
+    replace_file,
+)
 from onevalue.common.errors import JournalError
 from onevalue.common.logs import LimitedLog, reason
 from onevalue.common.problems import Problem
@@ -221,10 +225,8 @@ def _append_durably(path: Path, lines: bytes) -> os.stat_result:
 
 
 def _save_position(path: Path, position: int) -> None:
-    temporary = path.with_suffix(".new")
     try:
-        temporary.write_text(str(position), encoding="ascii")
-        temporary.replace(path)
+        replace_file(path, str(position).encode(), UMASK_MODE)
     except OSError as error:
         raise OSError(f"its position cannot be saved in {path}: {error.strerror}") from None
 

@@ -18,7 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from onevalue.common.data_directory import sync_directory
+from onevalue.common.atomic_files import sync_directory
 from onevalue.document.sharing import Incremental
 from onevalue.document.values import Value, bare_text
 from onevalue.node.value_file import (
@@ -168,6 +168,7 @@ def _make_dated(directory: Path, files: Mapping[str, bytes], present: Mapping[st
 
 
 def _move_data(directory: Path, dated: str) -> None:
+    # Not `replacing`: its sync would delay the links of new keys, while readers already reload.
     new = directory / f"{DATA}_tmp"
     new.unlink(missing_ok=True)
     new.symlink_to(dated)

@@ -16,6 +16,9 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from onevalue.common.atomic_files import (
+    replace_file,
+)
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.logs import LimitedLog
 from onevalue.common.services import RepeatingService
@@ -142,7 +145,7 @@ class Saving(RepeatingService):
             self._threads.start()
         self._writes_pending += 1
         writing = deferToThreadPool(
-            self._reactor, self._threads, _replace if is_replacing else _append, self._path, text
+            self._reactor, self._threads, replace_file if is_replacing else _append, self._path, text
         )
         return writing.addBoth(self._written)
 
@@ -170,12 +173,3 @@ def _append(path: Path, text: bytes) -> None:
     # Without O_CREAT: if the file was removed, these lines alone would be useless.
     with os.fdopen(os.open(path, os.O_WRONLY | os.O_APPEND), "wb") as file:
         file.write(text)
-
-
-def _replace(path: Path, text: bytes) -> None:
-    temporary = path.with_suffix(".new")
-    with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE), "wb") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
-    temporary.replace(path)

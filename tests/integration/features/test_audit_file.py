@@ -96,7 +96,7 @@ class AuditFileTests(TestCase):
         assert [*map(json.loads, lines)] == self.node.get("/v1/audit").json["entries"][::-1]
 
     async def test_a_position_that_cannot_be_saved_repeats_nothing(self):
-        (self.directory / "position.new").symlink_to("/dev/full")
+        (self.directory / "position.new").mkdir()
         self.write(1, 2)
         await self.tick()
         await self.tick()

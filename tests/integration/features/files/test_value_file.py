@@ -73,8 +73,10 @@ class ReplaceTests(DirectoryTestCase):
         synced: list[bytes] = []
 
         def fsync(descriptor: int) -> None:
-            synced.append(Path(f"/proc/self/fd/{descriptor}").read_bytes())
-            assert self.path.read_text() == "1\n"
+            opened = Path(f"/proc/self/fd/{descriptor}")
+            if opened.is_file():
+                synced.append(opened.read_bytes())
+                assert self.path.read_text() == "1\n"
 
         with mock.patch("os.fsync", fsync):
             replace_text(self.path, canonical(22))
@@ -100,7 +102,8 @@ class ReplaceTests(DirectoryTestCase):
         with mock.patch("os.fsync", lambda descriptor: seen.append(os.fstat(descriptor))):
             seen: list[os.stat_result] = []
             replace_text(self.path, canonical(2))
-        for after in (*seen, self.path.stat()):
+        temporary, _directory = seen
+        for after in (temporary, self.path.stat()):
             assert (after.st_mode, after.st_uid, after.st_gid) == (before.st_mode, before.st_uid, before.st_gid)
         assert self.path.read_text() == "2\n"
 

@@ -1,0 +1,67 @@
+"""Replace a file so that readers see the old content or the new, even after a power failure.
+
+Write a temporary file, sync it, rename it, and sync the directory. That blocks, so a running node does it in a thread.
+"""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import BinaryIO
+
+PRIVATE_MODE = 0o600
+UMASK_MODE = 0o666  # leaves the permissions to the umask
+
+
+def replace_file(path: Path, data: bytes, mode: int = PRIVATE_MODE) -> None:
+    with replacing(path) as temporary, creating(temporary, mode) as file:
+        file.write(data)
+
+
+@contextmanager
+def replacing(path: Path, temporary: Path | None = None, *, must_sync: bool = False) -> Iterator[Path]:
+    """Yield a path at which to create a file, and then rename it to `path`. An error until then leaves the old file.
+
+    Not every system can sync a directory, so a failure of that last step is raised only with `must_sync`.
+    """
+    temporary = temporary or fixed_temporary(path)
+    try:
+        temporary.unlink(missing_ok=True)  # left by a crash
+        yield temporary
+        temporary.replace(path)
+    except BaseException:
+        with suppress(OSError):  # report the first error, not this one
+            temporary.unlink()
+        raise
+    try:
+        sync_directory(path.parent)
+    except OSError:
+        if must_sync:
+            raise
+
+
+@contextmanager
+def creating(path: Path, mode: int = PRIVATE_MODE) -> Iterator[BinaryIO]:
+    """Yield a new file, and then sync it. Fail if the name exists, which may be a symlink of another user."""
+    with open(path, "xb", opener=lambda _, flags: os.open(path, flags, mode)) as file:
+        yield file
+        file.flush()
+        os.fsync(file.fileno())
+
+
+def fixed_temporary(path: Path) -> Path:
+    """Name the temporary file of a single writer. Repeated crashes leave at most one."""
+    return path.with_name(f"{path.name}.new")
+
+
+def unique_temporary(path: Path) -> Path:
+    """Name a temporary file that concurrent writers do not share."""
+    return path.with_name(f".{path.name}.{os.urandom(6).hex()}.tmp")
+
+
+def sync_directory(directory: Path) -> None:
+    descriptor = os.open(directory, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
