@@ -12,7 +12,9 @@ if [ $# -lt 2 ]; then
     echo "usage: $0 VERSION CANARY [HOST...]" >&2
     exit 2
 fi
-version=$1
+# The package 0.7.0~dev1 contains the node 0.7.0.dev1. Accept either spelling.
+version=$(echo "$1" | sed 's/~dev/.dev/')
+package_version=$(echo "$1" | sed 's/[.]dev/~dev/')
 shift
 host_count=$#
 
@@ -69,7 +71,7 @@ for host in "$@"; do
     on_host apt-get update --quiet || stop "apt-get update failed on $host"
     is_healthy || stop "$problem. $host was not upgraded"
     echo "upgrading $host"
-    on_host apt-get install --yes --quiet "onevalue=$version" || stop "the installation failed on $host"
+    on_host apt-get install --yes --quiet "onevalue=$package_version" || stop "the installation failed on $host"
     wait_until_healthy
     on_host onevalue status --json | grep -qF "\"version\": \"$version\"" || stop "the node on $host does not run $version"
     observe "$observe_s"

@@ -131,6 +131,11 @@ def add_documents(root: Path) -> None:
     (root / "usr/share/doc/onevalue/changelog.gz").write_bytes(changelog)
 
 
+def debian_version(version: str) -> str:
+    """Return the package's version. dpkg would sort 0.7.0.dev1 after 0.7.0, and sorts 0.7.0~dev1 before it."""
+    return version.replace(".dev", "~dev")
+
+
 def build_package(wheel: Path, directory: Path, commit_time: int) -> Path:
     """Build the package from OneValue's wheel, and return its path in `directory`."""
     python = output(PYTHON, "--version").strip()
@@ -148,7 +153,7 @@ def build_package(wheel: Path, directory: Path, commit_time: int) -> Path:
         (root / "usr/bin").mkdir()
         (root / "usr/bin/onevalue").symlink_to(f"/{HOME}/bin/onevalue")
 
-        version = wheel.name.split("-")[1]
+        version = debian_version(wheel.name.split("-")[1])
         architecture = output("dpkg", "--print-architecture").strip()
         control = CONTROL.format(version=version, architecture=architecture, size_kib=_size_kib(root))
         put(root, "DEBIAN/control", control)

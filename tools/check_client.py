@@ -13,13 +13,15 @@ from zipfile import ZipFile
 
 from check_package import CLONE, run, running_node
 
+from tests.lab.releases import commit_of
+
 PYTHON = Path(sys.executable)
 GIT_URL = f"git+file://localhost{CLONE}#subdirectory=client"  # pip 23 requires a host
 PROGRAM = Path(__file__).with_name("client_program.py")
 LIST_PACKAGES = "import importlib.metadata as m; print(*sorted(package.name for package in m.distributions()))"
 
-RELEASE_WITHOUT_CHECK = "28f46c71"
-"""Release 0.4, which cannot detect `onevalue-client` by itself."""
+RELEASE_WITHOUT_CHECK = commit_of("0.4")
+"""A release that cannot detect `onevalue-client` by itself."""
 
 
 def new_environment(directory: Path) -> Path:

@@ -16,7 +16,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from build_debian import CLONE, output, put
+from build_debian import CLONE, debian_version, output, put
+
+from tests.lab.releases import DEBIAN_RELEASES, commit_of
 
 BUILD = CLONE / "build" / "debian"
 BARE = BUILD / "bare"
@@ -24,11 +26,8 @@ BARE = BUILD / "bare"
 
 SPAWN = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--private-network"]
 WAIT_TIME_MAX_S = 60.0
-PREVIOUS_UNIT = "992de76:dist/onevalue.service"
+PREVIOUS_UNIT = f"{commit_of('0.1')}:dist/onevalue.service"
 """The unit that manual installations use."""
-
-RELEASES = ("acaf664", "e43d51b3", "28f46c71", "ba329d04")
-"""The releases that have a package."""
 
 MAIN_PID = ("systemctl", "show", "--property=MainPID", "onevalue")
 DROP_IN = """\
@@ -98,7 +97,7 @@ class Host:
     def expect_version(self, package: Path) -> None:
         """Wait until the node is ready, and check that it runs the version of `package`."""
         until(lambda: self.run("sh", "-c", "systemctl is-active onevalue || true") == "active\n", "the service starts")
-        expect(self.status()["version"], version_of(package), "version of the node")
+        expect(debian_version(self.status()["version"]), version_of(package), "version of the node")
 
     def status(self) -> dict[str, Any]:
         return json.loads(self.run("onevalue", "status", "--json"))
@@ -358,7 +357,7 @@ def build_release(release: str) -> Path:
 
 def main() -> None:
     current = CLONE / output(sys.executable, "tools/build_debian.py").strip()
-    released = [build_release(release) for release in RELEASES]
+    released = [build_release(release) for release in DEBIAN_RELEASES]
     before = released[-1]
     check_settings(released, current)
     check_new_host(before, current)

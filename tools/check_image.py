@@ -15,6 +15,8 @@ import tempfile
 from io import BytesIO
 from pathlib import Path
 
+from onevalue.common.version import UNDATED_VERSION
+
 CLONE = Path(__file__).parents[1]
 COMMANDS = ("debootstrap", "buildah", "ip", "unshare")
 PIP = (sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet")
@@ -121,7 +123,7 @@ def main() -> None:
             version = check_node(build(workspace, buildah), buildah).split()[-1]
         finally:
             run(*buildah, "rm", "--all")  # containers have mounts in the directory
-    if ".post" not in version:
+    if version == UNDATED_VERSION:
         sys.exit(f"the image's version does not identify its commit: {version}")
     print(f"deploy/Dockerfile builds a working image of {version}")
 

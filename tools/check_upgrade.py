@@ -14,10 +14,12 @@ from pathlib import Path
 from urllib.request import urlopen
 from zipfile import ZipFile
 
+from build_debian import output
 from check_debian import documented_blocks
 from loopback import reserve_address
 
-PREVIOUS_RELEASE = "ba329d04"
+from tests.lab.releases import PREVIOUS
+
 CLONE = Path(__file__).parents[1]
 START_TIME_MAX_S = 60.0
 
@@ -63,16 +65,20 @@ def with_node(python: Path, directory: Path, *args: str) -> tuple[str, str]:
         node.wait()
 
 
+def check_out(release: str, directory: Path) -> None:
+    """Check out a release with the commands of the upgrade guide."""
+    [block] = documented_blocks("operations/upgrading.md", "Installing an earlier release")
+    placeholders = {"COMMIT": release, "DIRECTORY": directory}
+    for command in block.splitlines():
+        output(*(placeholders.get(word, word) for word in command.split()))
+
+
 def main() -> None:
     """Install the previous release, write a value, upgrade, and read it back."""
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         source = directory / "before"
-        source.mkdir()
-        archive = subprocess.run(
-            ["git", "archive", PREVIOUS_RELEASE], cwd=CLONE, capture_output=True, check=True
-        ).stdout
-        subprocess.run(["tar", "x"], cwd=source, input=archive, check=True)
+        check_out(PREVIOUS, source)
         venv.create(directory / "env", with_pip=True)
         python = directory / "env" / "bin" / "python"
         leftover = CLONE / "build/lib/onevalue/deleted_module.py"  # as if left by a build of another commit

@@ -1,8 +1,8 @@
-"""The version of this code. Each commit has its own: `RELEASE.postN`, where N is the commit time in UTC.
+"""The version of this code. A release is `RELEASE`. Each commit before it is `RELEASE.devN`, with its UTC time as N.
 
 So versions grow from commit to commit, also in a shallow clone and without tags. A rebase gives several commits the
 same time; the second and later ones get the suffix `+1`, `+2` and so on, which pip and dpkg both sort numerically.
-The suffix needs the history, so `git archive` omits it. A plain copy of the source has the version RELEASE.
+The suffix needs the history, so `git archive` omits it. A plain copy of the source has the version `RELEASE.dev0`.
 
 `setup.py` runs this file by itself, so this file must not import anything from the package.
 """
@@ -13,12 +13,16 @@ from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 
-RELEASE = "0.6.0"
-"""The newest release in CHANGELOG.md. Its `.postN` builds sort after it, so the next release needs a higher number."""
+RELEASE = "0.7.0"
+"""The version in the first heading of CHANGELOG.md."""
+
+IS_RELEASED = False
+"""True only in the one commit that is published as `RELEASE`."""
 
 SAME_TIME_COMMITS_MAX = 1000
 """How many recent commits are searched for commits with the same time, which need a `+N` suffix."""
 
+UNDATED_VERSION = f"{RELEASE}.dev0"
 ARCHIVED_AT = "$Format:%ct$"  # the commit's Unix time, which `git archive` fills in (.gitattributes)
 RECORD = "VERSION"  # the file that holds the version in an installed package
 
@@ -37,6 +41,8 @@ def version_of(source: Path) -> str:
     if (source / "PKG-INFO").exists():  # an sdist
         lines = (source / "PKG-INFO").read_text(encoding="utf-8").splitlines()
         return next(line.partition(": ")[2] for line in lines if line.startswith("Version: "))
+    if IS_RELEASED:
+        return RELEASE
     if not (source / ".git").exists():  # git would otherwise search the parent directories
         return _version_at(ARCHIVED_AT)
     # With sudo, the installing user does not own the clone, and git would refuse to read it.
@@ -46,7 +52,7 @@ def version_of(source: Path) -> str:
     try:
         output = subprocess.run(command, cwd=source, env=clone, capture_output=True, check=True, text=True).stdout  # noqa: S603
     except (OSError, subprocess.CalledProcessError):  # no git, or no commit yet
-        return RELEASE
+        return UNDATED_VERSION
     commit_time, *earlier = output.split()
     ties = earlier.count(commit_time)
     return _version_at(commit_time) + (f"+{ties}" if ties else "")
@@ -54,5 +60,5 @@ def version_of(source: Path) -> str:
 
 def _version_at(commit_time: str) -> str:
     if not commit_time.isdecimal():
-        return RELEASE
-    return f"{RELEASE}.post{datetime.fromtimestamp(int(commit_time), UTC):%Y%m%d%H%M%S}"
+        return UNDATED_VERSION
+    return f"{RELEASE}.dev{datetime.fromtimestamp(int(commit_time), UTC):%Y%m%d%H%M%S}"

@@ -6,23 +6,20 @@ The packages hold only scripts and settings. `make packages` checks complete one
 import os
 import re
 import shutil
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
 
-from tests.lab.releases import NO_HISTORY, PREVIOUS, commit_of
+from onevalue.common.version import RELEASE
+from tests.lab.releases import DEBIAN_RELEASES, PREVIOUS, VERSIONS, file_of
 from tests.support.skips import skip_if_missing
-from tools.build_debian import CLONE, add_scripts, output, put
+from tools.build_debian import CLONE, add_scripts, debian_version, output, put
 
 SETTINGS = "etc/default/onevalue"
-RELEASED = {
-    "0.2.0": f"{commit_of('0.2')}:dist/debian",
-    "0.3.0": f"{commit_of('0.3')}:deploy/debian",
-    "0.4.0": f"{commit_of('0.4')}:deploy/debian",
-    "0.5.0": f"{PREVIOUS}:deploy/debian",
-}
+RELEASED = {VERSIONS[commit]: commit for commit in DEBIAN_RELEASES}
 WITH_CONFFILE = ("0.2.0", "0.3.0")
-CURRENT = "0.6.0"
+CURRENT = RELEASE
 EDITED = "ONEVALUE_JOIN=10.0.0.1\n"
 
 
@@ -53,17 +50,15 @@ def install(root: Path, version: str) -> None:
     if version == CURRENT:
         add_scripts(tree)
     else:
-        try:
-            settings = output("git", "show", f"{RELEASED[version]}/default")
-        except SystemExit:
-            pytest.skip(NO_HISTORY)
+        source = "dist/debian" if version == "0.2.0" else "deploy/debian"
+        settings = file_of(RELEASED[version], f"{source}/default")
         if version in WITH_CONFFILE:
             put(tree, SETTINGS, settings)
             put(tree, "DEBIAN/conffiles", f"/{SETTINGS}\n")
         else:
             put(tree, "usr/share/onevalue/default", settings)
         for script in ("preinst", "postinst", "prerm", "postrm"):
-            put(tree, f"DEBIAN/{script}", output("git", "show", f"{RELEASED[version]}/{script}"), 0o755)
+            put(tree, f"DEBIAN/{script}", file_of(RELEASED[version], f"{source}/{script}"), 0o755)
     output("dpkg-deb", "--build", tree, f"{tree}.deb")
     dpkg(root, "--install", f"{tree}.deb")
 
@@ -72,7 +67,10 @@ def install(root: Path, version: str) -> None:
 def test_edited_settings_survive_upgrades_and_rollbacks_without_a_prompt(root: Path, first: str) -> None:
     install(root, first)
     (root / SETTINGS).write_text(EDITED)
-    for version in (CURRENT, "0.5.0", CURRENT, "0.4.0", CURRENT, "0.3.0", CURRENT, "0.2.0", CURRENT):
+    versions = [CURRENT]
+    for earlier in reversed(RELEASED):
+        versions += [earlier, CURRENT]
+    for version in versions:
         install(root, version)
         assert {path.name: path.read_text() for path in (root / SETTINGS).parent.iterdir()} == {"onevalue": EDITED}
 
@@ -96,3 +94,9 @@ def test_dpkg_does_prompt_between_the_releases_with_a_conffile(root: Path) -> No
     (root / SETTINGS).write_text(EDITED)
     with pytest.raises(SystemExit, match="conffile prompt"):
         install(root, "0.3.0")
+
+
+def test_dpkg_sorts_unfinished_work_between_the_releases(root: Path) -> None:
+    unfinished = [f"{RELEASE}.dev{number}" for number in ("0", "20261230000000", "20261230000000+1", "20261230000001")]
+    for older, newer in pairwise([f"{VERSIONS[PREVIOUS]}.post20991231235959", *unfinished, RELEASE]):
+        dpkg(root, "--compare-versions", debian_version(older), "lt", debian_version(newer))

@@ -3,9 +3,9 @@
 import pytest
 
 from tests.lab.harness import Sandbox
-from tests.lab.releases import LATEST_IN_CI
 from tests.support.browser.actions import NEEDS_BROWSER
 from tests.support.browser.chromium import Browser
+from tests.support.skips import LATEST_IN_CI
 from tests.support.waiting import ensure_deferred, eventually
 
 pytestmark = NEEDS_BROWSER

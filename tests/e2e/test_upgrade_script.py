@@ -58,8 +58,8 @@ class Fleet:
         path.write_text(f"{text}\n")
         return path
 
-    def upgrade(self, **environ):
-        command = [self.script, "0.6", *HOSTS]
+    def upgrade(self, version="0.6", **environ):
+        command = [self.script, version, *HOSTS]
         environ = {**self.environ, **environ}
         return subprocess.run(
             command, cwd=self.directory, env=environ, capture_output=True, text=True, timeout=120, check=False
@@ -84,6 +84,14 @@ def checks(*statuses):
 def test_all_hosts_are_upgraded_in_order(fleet):
     assert fleet.upgrade().returncode == 0
     assert fleet.upgraded == list(HOSTS)
+
+
+@pytest.mark.parametrize("version", ["0.7.0.dev1", "0.7.0~dev1"])
+def test_apt_and_the_node_spell_an_unfinished_version_differently(fleet, version):
+    for host in HOSTS:
+        fleet.put(f"{host}/effect", 'echo "$@" > arguments; echo 0.7.0.dev1 > version')
+    assert fleet.upgrade(version).returncode == 0
+    assert "onevalue=0.7.0~dev1" in (fleet.directory / "n1/arguments").read_text().split()
 
 
 def test_an_upgraded_host_has_time_to_start(fleet):

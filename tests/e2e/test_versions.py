@@ -5,7 +5,8 @@ import json
 import pytest
 
 from tests.lab.harness import Node, Sandbox, free_address
-from tests.lab.releases import LATEST_IN_CI, RELEASES
+from tests.lab.releases import RELEASES
+from tests.support.skips import LATEST_IN_CI
 from tests.support.waiting import ensure_deferred, eventually
 
 

@@ -1,6 +1,10 @@
-"""The code of earlier releases, for mixed-version clusters."""
+"""The earlier releases that CHANGELOG.md lists, and their code.
+
+A test is skipped if git lacks a release, but fails in CI. Tools use this module too, so it does not import pytest.
+"""
 
 import atexit
+import os
 import re
 import shutil
 import subprocess
@@ -11,8 +15,7 @@ from functools import cache
 from importlib import import_module
 from pathlib import Path
 from typing import Any
-
-import pytest
+from unittest import SkipTest
 
 ROOT = Path(__file__).parents[2]
 
@@ -33,7 +36,10 @@ RELEASES = tuple(VERSIONS)
 PREVIOUS = RELEASES[-1]
 """The release that a cluster is upgraded from and rolled back to."""
 
-NO_HISTORY = "this is no clone with the whole history, or there is no git"
+DEBIAN_RELEASES = tuple(commit for commit in RELEASES if not VERSIONS[commit].startswith("0.1."))
+"""The releases that have a Debian package."""
+
+NO_HISTORY = "earlier releases need git, and a clone with the whole history: git fetch --unshallow"
 
 _RENAMED = re.compile(r'(?<=from )onevalue\b(?!\.gossip\.wire|\.common\.errors)|(?<=import_module\(f")onevalue\b')
 """Imports that get the new package name. The simulated network and the checkers need one set of classes for gossip
@@ -54,7 +60,7 @@ def code_of(release: str) -> str:
     if not directory.exists():
         with tempfile.TemporaryDirectory(dir=directory.parent) as staging:
             if not _extract(release, Path(staging, release)):
-                pytest.skip(NO_HISTORY)
+                raise SkipTest(NO_HISTORY)
             with suppress(OSError):  # another worker was faster
                 Path(staging, release).rename(directory)
     return str(directory)
@@ -63,7 +69,7 @@ def code_of(release: str) -> str:
 def module_of(release: str, name: str) -> Any:
     """Import a module of a release, such as `store.state`, beside today's. Skip the test if git does not have it."""
     if not is_importable(release):
-        pytest.skip(NO_HISTORY)
+        raise SkipTest(NO_HISTORY)
     return import_module(f"onevalue_{release}.{name}")
 
 
@@ -83,15 +89,27 @@ def is_importable(release: str) -> bool:
     return True
 
 
-def _extract(release: str, directory: Path) -> bool:
-    command = ["git", "archive", release, "onevalue", "twisted"]
+def file_of(release: str, path: str) -> str:
+    """Return the content of a file in a release."""
+    if not _is_in_history(release):
+        raise SkipTest(NO_HISTORY)
+    return subprocess.check_output(["git", "show", f"{release}:{path}"], cwd=ROOT, text=True)
+
+
+def _is_in_history(release: str) -> bool:
     try:
-        archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True)
-    except (OSError, subprocess.CalledProcessError):
+        subprocess.run(["git", "cat-file", "-e", release], cwd=ROOT, capture_output=True, check=True)
+    except (OSError, subprocess.CalledProcessError) as error:
+        if os.environ.get("CI"):
+            raise LookupError(f"cannot find the commit {release}; {NO_HISTORY}") from error
         return False
-    directory.mkdir()
-    subprocess.run(["tar", "x"], cwd=directory, input=archive.stdout, check=True)
     return True
 
 
-LATEST_IN_CI = [*(pytest.param(release, marks=pytest.mark.extended) for release in RELEASES[:-2]), *RELEASES[-2:]]
+def _extract(release: str, directory: Path) -> bool:
+    if not _is_in_history(release):
+        return False
+    archive = subprocess.check_output(["git", "archive", release, "onevalue", "twisted"], cwd=ROOT)
+    directory.mkdir()
+    subprocess.run(["tar", "x"], cwd=directory, input=archive, check=True)
+    return True

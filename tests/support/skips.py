@@ -6,6 +6,11 @@ from typing import Any, TypeVar
 
 import pytest
 
+from tests.lab.releases import RELEASES
+
+LATEST_IN_CI = [*(pytest.param(release, marks=pytest.mark.extended) for release in RELEASES[:-2]), *RELEASES[-2:]]
+"""All releases as parameters of a test. CI runs only the last two."""
+
 _Test = TypeVar("_Test", bound=Callable[..., Any])
 
 

@@ -19,11 +19,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from onevalue.flags.export import export
+from tests.lab.releases import PREVIOUS, ROOT, code_of
 from tools.bench import peers
 from tools.bench.documents import TEAM_COUNT, described_flags
 from tools.bench.flag_delivery import FLAGD_PORT, arrivals_s, install_node_packages
 from tools.bench.latency import WRITE_INTERVAL_S
-from tools.bench.overhead import PREVIOUS_RELEASE, ROOT, extract
 from tools.bench.processes import Server, cluster, reporting_program
 from tools.bench.sync_peer import flagd_with_file
 from tools.bench.tables import table
@@ -164,7 +164,7 @@ def _provider(host: str, port: int, selector: str) -> list[str]:
 def capacity(directory: Path, *, quick: bool) -> str:
     """One changed boolean among 50, 500 and 5,000 described flags, against the previous release, Consul and flagd."""
     has_node = install_node_packages(directory)
-    previous_code = extract(PREVIOUS_RELEASE, directory / "code")
+    previous_code = Path(code_of(PREVIOUS))
     positions = [False, True] * (4 if quick else 20)
     with ExitStack() as stack:
         setups = [

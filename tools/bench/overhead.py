@@ -7,21 +7,19 @@ and get each write together.
 import multiprocessing
 import os
 import statistics
-import subprocess
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from multiprocessing.synchronize import Event
 from pathlib import Path
 
+from tests.lab.releases import PREVIOUS, ROOT, code_of
 from tools.bench.documents import SMALL
 from tools.bench.flag_delivery import FLAGD_PORT
 from tools.bench.processes import TIMEOUT_S, Server, cluster
 from tools.bench.sync_clients import read_for, sync_request, sync_streams
 from tools.bench.tables import table
 
-PREVIOUS_RELEASE = "ba329d04"
-ROOT = Path(__file__).parents[2]
 STREAMS = 10_000
 HEADER = ("10,000 streams on 1 of 3 nodes", "This release", "The previous release", "Ratio")
 
@@ -33,20 +31,13 @@ SHARING_TIME_S = 2.0  # members share and save the receipts within a second
 
 def overhead(directory: Path, *, quick: bool) -> str:
     """CPU time of a write to 10,000 sync streams, in this release and the previous one."""
-    older_code = extract(PREVIOUS_RELEASE, directory / "code")
+    older_code = Path(code_of(PREVIOUS))
     with ExitStack() as stack:
         clusters = [stack.enter_context(_serving(directory, code)) for code in (ROOT, older_code)]
         rounds_ms = [_write_cpu_ms(clusters, value) for value in range(2 if quick else 12)]
     this_ms, previous_ms = (statistics.median(column) for column in zip(*rounds_ms, strict=True))
     ratio = statistics.median(newer_ms / older_ms for newer_ms, older_ms in rounds_ms)
     return table(HEADER, [("CPU per write, ms", this_ms, previous_ms, ratio)])
-
-
-def extract(commit: str, directory: Path) -> Path:
-    archive = subprocess.check_output(["git", "archive", commit, "onevalue", "twisted"], cwd=ROOT)
-    directory.mkdir()
-    subprocess.run(["tar", "x"], cwd=directory, input=archive, check=True)
-    return directory
 
 
 @contextmanager

@@ -1,6 +1,7 @@
 """Each commit has its own version, which its archives and sdists keep."""
 
 import os
+import re
 import runpy
 import shutil
 import subprocess
@@ -10,7 +11,10 @@ from pathlib import Path
 from packaging.version import Version
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.version import RELEASE, version_of
+from onevalue.common import version
+from onevalue.common.members import is_at_least
+from onevalue.common.version import IS_RELEASED, RELEASE, version_of
+from tests.lab.releases import PREVIOUS, VERSIONS
 
 ROOT = Path(__file__).parents[3]
 VERSION_FILE = "onevalue/common/version.py"
@@ -27,36 +31,37 @@ class VersionTests(SynchronousTestCase):
     """Of a clone, a copy and an sdist."""
 
     def setUp(self) -> None:
+        self.patch(version, "IS_RELEASED", False)
         directory = tempfile.TemporaryDirectory()
         self.addCleanup(directory.cleanup)
         self.clone = Path(directory.name)
         subprocess.run(["git", "init", str(self.clone)], check=True, capture_output=True)
 
     def test_the_version_is_the_commit_time_in_utc(self) -> None:
-        assert version_of(self.clone) == RELEASE
+        assert version_of(self.clone) == f"{RELEASE}.dev0"
         commit(self.clone, "2026-12-24T01:30:05+02:00")
-        assert version_of(self.clone) == f"{RELEASE}.post20261223233005"
+        assert version_of(self.clone) == f"{RELEASE}.dev20261223233005"
 
     def test_commits_of_the_same_second_have_increasing_versions(self) -> None:
         """A rebase creates them. All sort after the builds of the previous release."""
-        versions = [Version("0.2.0.post20991231235959")]
+        versions = [Version(f"{VERSIONS[PREVIOUS]}.post20991231235959")]
         for when in (*["2026-12-24T00:00:00Z"] * 3, "2026-12-24T00:00:01Z"):
             commit(self.clone, when)
             versions.append(Version(version_of(self.clone)))
         assert versions == sorted(set(versions))
-        assert str(versions[-1]) == f"{RELEASE}.post20261224000001"
+        assert str(versions[-1]) == f"{RELEASE}.dev20261224000001"
 
     def test_a_copy_within_another_clone_is_not_that_clone(self) -> None:
         """Git would search the parent directories."""
         commit(self.clone, "2026-12-24T00:00:00Z")
         (self.clone / "copy").mkdir()
-        assert version_of(self.clone / "copy") == RELEASE
+        assert version_of(self.clone / "copy") == f"{RELEASE}.dev0"
 
     def test_git_variables_in_the_environment_are_ignored(self) -> None:
         """Hooks of git run with variables that name another one."""
         commit(self.clone, "2026-12-24T00:00:00Z")
         self.patch(os, "environ", {**os.environ, "GIT_DIR": "/nowhere"})
-        assert version_of(self.clone) == f"{RELEASE}.post20261224000000"
+        assert version_of(self.clone) == f"{RELEASE}.dev20261224000000"
 
     def test_an_archive_has_the_version_of_its_commit(self) -> None:
         (self.clone / VERSION_FILE).parent.mkdir(parents=True)
@@ -68,8 +73,31 @@ class VersionTests(SynchronousTestCase):
         (self.clone / "copy").mkdir()
         subprocess.run(["tar", "x"], cwd=self.clone / "copy", input=archive, check=True)
         copied = runpy.run_path(str(self.clone / "copy" / VERSION_FILE))
-        assert copied["own_version"]() == f"{RELEASE}.post20261224000000"
+        expected = RELEASE if IS_RELEASED else f"{RELEASE}.dev20261224000000"
+        assert copied["own_version"]() == expected
+
+    def test_a_release_has_no_suffix_and_follows_its_commits(self) -> None:
+        commit(self.clone, "2026-12-24T00:00:00Z")
+        assert Version(version_of(self.clone)) < Version(RELEASE)
+        self.patch(version, "IS_RELEASED", True)
+        assert version_of(self.clone) == RELEASE
+
+    def test_other_nodes_count_unfinished_work_as_its_release(self) -> None:
+        major, minor, _ = Version(RELEASE).release
+        assert is_at_least(version_of(self.clone), (major, minor))
+        assert not is_at_least(version_of(self.clone), (major, minor + 1))
 
     def test_an_sdist_has_the_version_of_its_commit(self) -> None:
         (self.clone / "PKG-INFO").write_text("Metadata-Version: 2.1\nVersion: 0.2.0.post7\n", encoding="utf-8")
         assert version_of(self.clone) == "0.2.0.post7"
+
+
+class ChangelogTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.headings = re.findall(r"^## (.*)", (ROOT / "CHANGELOG.md").read_text("utf-8"), re.MULTILINE)
+
+    def test_the_first_heading_is_this_version(self) -> None:
+        assert self.headings[0] == (RELEASE if IS_RELEASED else f"{RELEASE} (unreleased)")
+
+    def test_every_other_heading_gives_a_commit(self) -> None:
+        assert {heading.split()[0] for heading in self.headings[1:]} == set(VERSIONS.values())
