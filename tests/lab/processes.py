@@ -12,7 +12,7 @@ from typing import Any
 from twisted.internet.protocol import ProcessProtocol
 from twisted.python.failure import Failure
 
-from tests.lab.prepared import ERRORS_SUFFIX, STATUS_SUFFIX, Forker
+from tests.lab.fork_server import ERRORS_SUFFIX, STATUS_SUFFIX, Forker
 from tests.support.waiting import POLL_S, HopelessError, eventually, reactor
 
 ENV = "/usr/bin/env"

@@ -50,7 +50,7 @@ class Forker:
         self._forked = 0
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
-            command = [sys.executable, "-m", "tests.lab.prepared", program, str(theirs.fileno())]
+            command = [sys.executable, "-m", "tests.lab.fork_server", program, str(theirs.fileno())]
             self._process = subprocess.Popen(command, pass_fds=[theirs.fileno()], cwd=Path(__file__).parents[2])
 
     def fork(
