@@ -12,8 +12,8 @@ from tests.conformance.document import FOLLOWED, PROGRAMS_TEAM, document
 from tests.conformance.network import POD_ADDRESSES, ROUTER, Host, create_router
 from tests.conformance.programs import GUIDE, OUR_CLIENTS, Program, command_of
 from tests.conformance.writers import Writer
-from tests.drills.http_client import request
 from tests.lab.every_option import every_option
+from tests.lab.http_client import request
 from tests.lab.releases import code_of
 from tests.support.project.manifests import STATEFUL_SET, object_in
 

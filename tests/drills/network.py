@@ -14,8 +14,8 @@ from functools import partial
 from pathlib import Path
 from threading import Thread
 
-from tests.drills.http_client import Place
 from tests.drills.waiting import DrillError
+from tests.lab.http_client import Place
 
 SBIN = "/usr/sbin:/sbin"
 _OWN = "/proc/thread-self/ns/net"

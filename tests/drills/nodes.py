@@ -11,8 +11,8 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
-from tests.drills.http_client import HERE, RESPONSE_TIME_MAX_S, Place, Response, request
 from tests.drills.waiting import DrillError
+from tests.lab.http_client import HERE, RESPONSE_TIME_MAX_S, Place, Response, request
 
 GOSSIP_PORT = 7946
 END_TIME_MAX_S = 20.0

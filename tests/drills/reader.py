@@ -6,9 +6,9 @@ from contextlib import closing
 from http.client import HTTPException
 from threading import Event, Thread
 
-from tests.drills.http_client import connect, request_on
 from tests.drills.nodes import Node
 from tests.drills.records import Reads
+from tests.lab.http_client import connect, request_on
 
 POLL_S = 0.05
 RECORDS_MAX = 100

@@ -16,7 +16,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.drills import program
 from tests.drills.catalogue import Drill
 from tests.drills.exercise import Exercise
-from tests.drills.http_client import HTTP_PORT
 from tests.drills.invariants import Evidence, Restart, faults
 from tests.drills.nodes import Node
 from tests.drills.reader import Reader
@@ -24,6 +23,7 @@ from tests.drills.records import Reads, Written
 from tests.drills.report import Report
 from tests.drills.waiting import DrillError, until
 from tests.drills.writer import Writes
+from tests.lab.http_client import HTTP_PORT
 from tools.loopback import reserve_address
 
 WITHIN_S = 60.0

@@ -15,9 +15,9 @@ from twisted.internet.threads import deferToThread
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.web.http_headers import Headers
 
-from tests.drills.http_client import request
 from tests.drills.network import inside
 from tests.lab.harness import NAMESPACE_OPTION, Node, Response
+from tests.lab.http_client import request
 from tests.lab.processes import Process
 from tests.support.waiting import eventually
 

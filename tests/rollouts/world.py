@@ -11,7 +11,7 @@ from tests.conformance import world as conformance
 from tests.conformance.network import ROUTER, create_router
 from tests.conformance.world import MEMBERS, ONEVALUE, SETUP_TIME_MAX_S, require
 from tests.conformance.writers import Writer
-from tests.drills.http_client import request
+from tests.lab.http_client import request
 from tests.rollouts.applications import CRON, FLAG, GOOD, RELEASE_0_5, Replica, tree
 from tests.rollouts.layouts import POD_ADDRESSES, PROXY_CONFIGURATIONS, Layout, NamedHost, set_nat
 

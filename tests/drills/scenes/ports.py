@@ -4,9 +4,9 @@ import socket
 from contextlib import ExitStack
 
 from tests.drills.exercise import Exercise
-from tests.drills.http_client import HTTP_PORT
 from tests.drills.nodes import GOSSIP_PORT, Node
 from tests.drills.report import Report
+from tests.lab.http_client import HTTP_PORT
 from tools.loopback import reserve_address
 
 TAKEN = (

@@ -7,10 +7,10 @@ import logging
 import time
 
 import onevalue
-from tests.drills.http_client import HTTP_PORT
 from tests.drills.soak.document import release_keys, values_of
 from tests.drills.soak.evidence import Program, Read
 from tests.drills.waiting import until
+from tests.lab.http_client import HTTP_PORT
 
 NODES_PER_LOCAL_PROGRAM = 3
 NODES_PER_REMOTE_PROGRAM = 10

@@ -4,10 +4,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.drills.http_client import HTTP_PORT
 from tests.drills.soak.document import FIRST_STEP, RELEASED, flag_of, ramp_keys, rollout_keys
 from tests.drills.soak.evidence import Release, ReleaseKind
 from tests.drills.waiting import DrillError
+from tests.lab.http_client import HTTP_PORT
 
 ONEVALUE = str(Path(sys.executable).with_name("onevalue"))
 PAUSE_S = 8.0

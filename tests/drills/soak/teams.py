@@ -6,9 +6,9 @@ from contextlib import closing, suppress
 from http.client import HTTPException
 from itertools import count
 
-from tests.drills.http_client import connect, request_on
 from tests.drills.soak.document import TEAMS, is_switch, nested
 from tests.drills.soak.evidence import Outcome, Receipt, Write
+from tests.lab.http_client import connect, request_on
 
 WRITE_INTERVAL_S = 9.0
 """For each team. A write costs every node and program some CPU time, and they all share two cores."""
