@@ -9,9 +9,9 @@ import pytest
 import pytest_twisted
 
 from tests.lab.every_option import OF_AGENTS
-from tests.lab.harness import SERF, Sandbox
 from tests.lab.namespaces import Network, why_not
 from tests.lab.releases import RELEASES, code_of
+from tests.lab.sandbox import SERF, Sandbox
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import started
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Generator
 import pytest
 import pytest_twisted
 
-from tests.lab.harness import free_address
+from tests.lab.sandbox import free_address
 from tests.support.gossip.engines import Watched, gossiping
 from tests.support.waiting import ensure_deferred, eventually
 

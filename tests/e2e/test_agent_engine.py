@@ -8,7 +8,7 @@ import pytest
 from onevalue import __version__
 from onevalue.common.members import CLUSTER_TAG, KEYS_TAG, VERSION_TAG
 from tests.lab.agent_sidecar import NodeWithAgent
-from tests.lab.harness import HTTP_PORT, Node, Sandbox
+from tests.lab.sandbox import HTTP_PORT, Node, Sandbox
 from tests.support.flags.company import company
 from tests.support.waiting import at_once, ensure_deferred, eventually
 

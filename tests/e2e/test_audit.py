@@ -8,9 +8,9 @@ import pytest
 from twisted.internet.defer import Deferred, gatherResults
 
 from tests.lab.command_process import printed, run
-from tests.lab.harness import Node, Sandbox, free_address, request
 from tests.lab.processes import Process
 from tests.lab.proxies import KINDS_OF_UPSTREAMS, NGINX
+from tests.lab.sandbox import Node, Sandbox, free_address, request
 from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually

@@ -23,8 +23,8 @@ from onevalue.client import http as wire
 from onevalue.client.failover import Lost, NotSent, Request
 from onevalue.client.responses import Response
 from tests.lab.command_process import COMMAND_TIME_MAX_S, NOBODY, ROOT, run
-from tests.lab.harness import Sandbox
 from tests.lab.processes import Process
+from tests.lab.sandbox import Sandbox
 from tests.support.client.scripted_node import (
     STREAM_HEAD,
     Script,

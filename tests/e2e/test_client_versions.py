@@ -8,9 +8,9 @@ import pytest
 
 from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical
 from tests.lab.command_process import ROOT, printed
-from tests.lab.harness import START_WITHIN_S, free_address
 from tests.lab.processes import Process
 from tests.lab.releases import PREVIOUS, code_of, commit_of
+from tests.lab.sandbox import START_WITHIN_S, free_address
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 BLOCKING = """

@@ -7,7 +7,7 @@ import pytest
 from twisted.internet.defer import gatherResults
 
 from tests.lab.convergence import wait_for_convergence
-from tests.lab.harness import Sandbox, free_address
+from tests.lab.sandbox import Sandbox, free_address
 from tests.support.waiting import at_once, ensure_deferred, eventually, started
 
 CONCURRENT_ROUNDS = 15

@@ -4,8 +4,8 @@ import pytest
 
 from tests.lab.agent_sidecar import NodeWithAgent
 from tests.lab.command_process import run
-from tests.lab.harness import Node, Sandbox, free_address
 from tests.lab.releases import code_of, commit_of
+from tests.lab.sandbox import Node, Sandbox, free_address
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 FAST = ("--broadcast-interval", "0.2", "--join-timeout", "1")

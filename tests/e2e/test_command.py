@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.harness import TWISTD, Node, Sandbox, free_address, run_twistd
 from tests.lab.processes import Process
+from tests.lab.sandbox import TWISTD, Node, Sandbox, free_address, run_twistd
 from tests.support.waiting import ensure_deferred, eventually
 
 

@@ -9,8 +9,8 @@ import pytest
 from onevalue.document.paths import value_at_path
 from tests.data.folders.make import abridged
 from tests.lab.command_process import printed
-from tests.lab.harness import Sandbox
 from tests.lab.releases import PREVIOUS, code_of
+from tests.lab.sandbox import Sandbox
 from tests.support.waiting import ensure_deferred
 
 DIRECTORIES = Path(__file__).parents[1] / "data" / "folders"

@@ -4,8 +4,8 @@ import pytest
 
 from onevalue.document.values import canonical
 from onevalue.simulation.key_change import flag_document
-from tests.lab.harness import Node, Sandbox
 from tests.lab.releases import code_of, commit_of
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.waiting import ensure_deferred, eventually
 
 EVENTS_ONLY = ("--members-to-notify", "0")

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from onevalue.common.key_text import fingerprint
-from tests.lab.harness import Node, Sandbox, SerfAgent, free_address, request
+from tests.lab.sandbox import Node, Sandbox, SerfAgent, free_address, request
 from tests.lab.secured_processes import key_file, new_key
 from tests.support.waiting import at_once, ensure_deferred, eventually
 

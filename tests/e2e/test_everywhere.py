@@ -13,9 +13,9 @@ import pytest
 
 from tests.lab.certificates import Authority
 from tests.lab.command_process import ROOT, run
-from tests.lab.harness import Node, Sandbox
 from tests.lab.npm import node_modules, require_package
 from tests.lab.processes import Process
+from tests.lab.sandbox import Node, Sandbox
 from tests.lab.secured_processes import tls_node, token_file
 from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing

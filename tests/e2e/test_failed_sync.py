@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.lab.command_process import run
-from tests.lab.harness import Node, Sandbox
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import at_once, ensure_deferred
 

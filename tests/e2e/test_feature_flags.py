@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 
 from tests.lab.command_process import run
-from tests.lab.harness import Node, Sandbox, free_address
 from tests.lab.npm import node_modules, require_package
 from tests.lab.processes import Process
+from tests.lab.sandbox import Node, Sandbox, free_address
 from tests.support.browser.chromium import CHROMEDRIVER, CHROMIUM, Browser
 from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing

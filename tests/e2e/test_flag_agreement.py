@@ -9,9 +9,9 @@ import pytest
 
 from onevalue.document.paths import patched
 from onevalue.flags.export import export
-from tests.lab.harness import SEEN_WITHIN_S
 from tests.lab.npm import node_modules
 from tests.lab.processes import Process
+from tests.lab.sandbox import SEEN_WITHIN_S
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 pytestmark = pytest.mark.clients

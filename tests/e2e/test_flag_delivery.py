@@ -10,9 +10,9 @@ import pytest
 
 from onevalue.node.config import FLAGD_PORT_DEFAULT
 from tests.lab.certificates import Authority
-from tests.lab.harness import SEEN_WITHIN_S, free_address
 from tests.lab.npm import node_modules
 from tests.lab.processes import Process
+from tests.lab.sandbox import SEEN_WITHIN_S, free_address
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 pytestmark = pytest.mark.clients

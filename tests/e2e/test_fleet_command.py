@@ -4,8 +4,8 @@ import os
 import sys
 
 from tests.lab.command_process import COMMAND_TIME_MAX_S, ROOT, run
-from tests.lab.harness import Node, Sandbox
 from tests.lab.processes import Process
+from tests.lab.sandbox import Node, Sandbox
 from tests.lab.secured_processes import READ, WRITE, token_file
 from tests.support.manual.blocks import blocks_of
 from tests.support.waiting import ensure_deferred, eventually

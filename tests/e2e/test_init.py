@@ -6,7 +6,7 @@ import shlex
 import pytest
 
 from tests.lab.command_process import NOBODY, run
-from tests.lab.harness import Sandbox, free_address
+from tests.lab.sandbox import Sandbox, free_address
 from tests.support.waiting import ensure_deferred, eventually
 
 

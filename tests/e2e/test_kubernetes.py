@@ -9,9 +9,9 @@ import pytest
 
 from onevalue.node.config import OPTIONS
 from tests.lab.command_process import NOBODY, printed
-from tests.lab.harness import NAMESPACE_OPTION, SEEN_WITHIN_S, START_WITHIN_S, Node, free_address
 from tests.lab.namespaces import HostNode
 from tests.lab.processes import Process
+from tests.lab.sandbox import NAMESPACE_OPTION, SEEN_WITHIN_S, START_WITHIN_S, Node, free_address
 from tests.support.project.manifests import (
     DAEMON_SET,
     STATEFUL_SET,

@@ -8,8 +8,8 @@ import shutil
 import pytest
 
 from tests.lab.certificates import Authority
-from tests.lab.harness import free_address
 from tests.lab.processes import Process
+from tests.lab.sandbox import free_address
 from tests.support.project.manifests import DAEMON_SET, STATEFUL_SET, object_in
 from tests.support.waiting import ensure_deferred, eventually
 

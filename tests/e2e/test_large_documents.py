@@ -8,9 +8,9 @@ import pytest
 
 from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical
 from tests.lab.command_process import printed
-from tests.lab.harness import SEEN_WITHIN_S
 from tests.lab.namespaces import HostNode
 from tests.lab.processes import Process
+from tests.lab.sandbox import SEEN_WITHIN_S
 from tests.lab.secured_processes import ADMIN, token_file
 from tests.support.flags.company import CUSTOMERS, OUTSIDER, company, yaml_of
 from tests.support.waiting import at_once, ensure_deferred, eventually

@@ -8,10 +8,10 @@ import pytest
 
 from onevalue.document.values import SMALL_SIZE_MAX, canonical
 from tests.lab.command_process import COMMAND_TIME_MAX_S, printed, run
-from tests.lab.harness import SEEN_WITHIN_S
 from tests.lab.namespaces import HostNode
 from tests.lab.processes import Process
 from tests.lab.releases import PREVIOUS, code_of
+from tests.lab.sandbox import SEEN_WITHIN_S
 from tests.support.flags.company import company, described_flags
 from tests.support.waiting import at_once, ensure_deferred, eventually
 

@@ -14,8 +14,8 @@ from onevalue.common.errors import LocalProtocolError
 from onevalue.common.key_text import fingerprint
 from onevalue.common.members import KEYS_TAG, VERSION_TAG, QueryRequest, Status
 from onevalue.common.membership import IMembership
-from tests.lab.harness import RPC_PORT, SERF, Sandbox, SerfAgent
 from tests.lab.processes import Process
+from tests.lab.sandbox import RPC_PORT, SERF, Sandbox, SerfAgent
 from tests.support.gossip.engines import ENGINES, Watched
 from tests.support.waiting import ensure_deferred, eventually
 

@@ -8,8 +8,8 @@ import pytest
 from twisted.internet.threads import deferToThread
 
 from tests.lab.command_process import printed
-from tests.lab.harness import Sandbox
 from tests.lab.namespaces import Host, HostNode, Network
+from tests.lab.sandbox import Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 FIRST = {"checkout": True, "percent": 10, "release": "v1.4"}

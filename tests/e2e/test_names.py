@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.lab.harness import GOSSIP_PORT, Node, Sandbox, SerfAgent
+from tests.lab.sandbox import GOSSIP_PORT, Node, Sandbox, SerfAgent
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 PROMPTLY_S = 20.0

@@ -14,9 +14,9 @@ from random import Random
 import pytest
 
 from onevalue.client.task_attempt import BUSY, FAILED
-from tests.lab.harness import Sandbox, free_address
 from tests.lab.namespaces import Host, HostNode, Network
 from tests.lab.processes import Process
+from tests.lab.sandbox import Sandbox, free_address
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause, started
 
 ROUNDS = int(os.environ.get("ONCE_ROUNDS", "3"))

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 import pytest
 
-from tests.lab.harness import GOSSIP_PORT, HTTP_PORT, START_WITHIN_S, Sandbox
 from tests.lab.namespaces import HostNode, Network, run
+from tests.lab.sandbox import GOSSIP_PORT, HTTP_PORT, START_WITHIN_S, Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 NAMES = ("n1", "n2", "n3")

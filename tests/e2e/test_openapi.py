@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.harness import Node, Sandbox
 from tests.lab.processes import Process
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.waiting import ensure_deferred, eventually
 
 ROOT = Path(__file__).parents[2]

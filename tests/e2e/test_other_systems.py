@@ -7,8 +7,8 @@ from collections.abc import Sequence
 import pytest
 
 from tests.lab.command_process import ROOT
-from tests.lab.harness import Node, Sandbox
 from tests.lab.processes import Process
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.environment.other_systems import as_on
 from tests.support.waiting import ensure_deferred, eventually
 

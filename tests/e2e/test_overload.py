@@ -12,7 +12,7 @@ from twisted.internet.defer import gatherResults
 
 from onevalue.gossip.settings import ReplicationSettings
 from tests.drills.disks import fill, small_disk, small_disk_skip_reason
-from tests.lab.harness import TWISTD, Node, Response, Sandbox, free_address
+from tests.lab.sandbox import TWISTD, Node, Response, Sandbox, free_address
 from tests.support.load.raw import connect
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import PATIENCE, ensure_deferred, eventually, pause, started

@@ -3,9 +3,9 @@
 import pytest
 
 from onevalue.node.config import REDIS_PORT_DEFAULT
-from tests.lab.harness import HTTP_PORT, RPC_PORT, Sandbox, SerfAgent
 from tests.lab.namespaces import Host, HostNode, Network
 from tests.lab.releases import RELEASES, code_of
+from tests.lab.sandbox import HTTP_PORT, RPC_PORT, Sandbox, SerfAgent
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 FOLLOWED_WITHIN_S = 10.0

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.lab.command_process import Command
-from tests.lab.harness import Node, Sandbox
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.manual.blocks import blocks_of
 from tests.support.waiting import at_once, ensure_deferred, eventually
 

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.lab.harness import Node, Sandbox
 from tests.lab.processes import Program
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.browser.actions import (
     CONNECTIONS_PER_HOST,
     NEEDS_BROWSER,

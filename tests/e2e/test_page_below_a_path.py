@@ -6,9 +6,9 @@ from contextlib import asynccontextmanager
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.lab.harness import Node, Sandbox, free_address, request
 from tests.lab.processes import Process
 from tests.lab.proxies import KINDS_OF_UPSTREAMS, NGINX
+from tests.lab.sandbox import Node, Sandbox, free_address, request
 from tests.support.browser.actions import NEEDS_BROWSER, enter_value, hosts_are, write
 from tests.support.browser.chromium import Browser
 from tests.support.manual.blocks import blocks_of

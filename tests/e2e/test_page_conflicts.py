@@ -10,7 +10,7 @@ from onevalue.common.types import Generation
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.state import State, with_context
-from tests.lab.harness import Sandbox
+from tests.lab.sandbox import Sandbox
 from tests.support.browser.actions import NEEDS_BROWSER, violations, write
 from tests.support.browser.chromium import JSON_VIEW, Browser
 from tests.support.waiting import ensure_deferred

@@ -5,7 +5,7 @@ import shutil
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.lab.harness import Sandbox, free_address
+from tests.lab.sandbox import Sandbox, free_address
 from tests.support.browser.actions import NEEDS_BROWSER, replace, write
 from tests.support.browser.chromium import JSON_VIEW, Browser
 from tests.support.waiting import ensure_deferred, eventually

@@ -7,7 +7,7 @@ from itertools import count
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.lab.harness import Sandbox
+from tests.lab.sandbox import Sandbox
 from tests.support.browser.actions import NEEDS_BROWSER, RECENTLY, patch, shop, value_of
 from tests.support.browser.chromium import Browser
 from tests.support.browser.switchboard import ON_OFF, RULES, SHOP, Switchboard, row, switch

@@ -4,7 +4,7 @@ import re
 
 from selenium.webdriver.common.keys import Keys
 
-from tests.lab.harness import Sandbox
+from tests.lab.sandbox import Sandbox
 from tests.support.browser.actions import NEEDS_BROWSER, enter_value, violations, write
 from tests.support.browser.chromium import JSON_VIEW, Browser
 from tests.support.waiting import ensure_deferred

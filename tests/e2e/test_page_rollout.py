@@ -5,7 +5,7 @@ import re
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.lab.harness import Node, Sandbox
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.browser.actions import NEEDS_BROWSER, RECENTLY, hosts_are, replace, violations, write
 from tests.support.browser.chromium import JSON_VIEW, Browser
 from tests.support.browser.switchboard import Switchboard

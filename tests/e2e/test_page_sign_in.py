@@ -1,6 +1,6 @@
 """Signing in to the page with each kind of token."""
 
-from tests.lab.harness import Sandbox
+from tests.lab.sandbox import Sandbox
 from tests.lab.secured_processes import ADMIN, AS_ADMIN, READER, issue, secured
 from tests.support.browser.actions import NEEDS_BROWSER, violations
 from tests.support.browser.chromium import Browser

@@ -6,8 +6,8 @@ from functools import partial
 
 import pytest
 
-from tests.lab.harness import Node, Sandbox
 from tests.lab.namespaces import run
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.browser.actions import NEEDS_BROWSER, violations
 from tests.support.browser.chromium import Browser
 from tests.support.waiting import ensure_deferred, eventually

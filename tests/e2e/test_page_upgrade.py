@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.lab.harness import Sandbox
+from tests.lab.sandbox import Sandbox
 from tests.support.browser.actions import NEEDS_BROWSER
 from tests.support.browser.chromium import Browser
 from tests.support.skips import LATEST_IN_CI

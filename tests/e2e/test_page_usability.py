@@ -7,7 +7,7 @@ import pytest
 from selenium.webdriver.common.keys import Keys
 
 from onevalue.document.paths import path_text
-from tests.lab.harness import Node, Sandbox, free_address
+from tests.lab.sandbox import Node, Sandbox, free_address
 from tests.support.browser.actions import NEEDS_BROWSER, SMALL_TARGETS, patch, shop, value_of, violations
 from tests.support.browser.chromium import Browser
 from tests.support.browser.switchboard import ON_OFF, SHOP, Switchboard, row, switch

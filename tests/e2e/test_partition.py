@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import pytest
 
-from tests.lab.harness import Sandbox
 from tests.lab.namespaces import Host, HostNode, Network
+from tests.lab.sandbox import Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 SHORT = {

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 from twisted.internet.threads import deferToThread
 
-from tests.lab.harness import Sandbox
+from tests.lab.sandbox import Sandbox
 from tests.support.manual.blocks import ROOT
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from tests.lab.command_process import Command, run
-from tests.lab.harness import Node, Sandbox
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.features.metrics_node import full_node
 from tests.support.project import promises
 from tests.support.waiting import ensure_deferred, eventually

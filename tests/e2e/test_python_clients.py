@@ -10,8 +10,8 @@ import pytest
 
 from onevalue.client.cache_file import CURRENT_FOR_S
 from tests.lab.command_process import ROOT
-from tests.lab.harness import Node, Sandbox
 from tests.lab.processes import Process
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred

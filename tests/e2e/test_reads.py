@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from tests.lab.harness import Node, Sandbox
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.load.raw import Raw, connect, resident_mb
 from tests.support.waiting import ensure_deferred, eventually
 

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.harness import HTTP_PORT, Sandbox
 from tests.lab.namespaces import ENVIRON, PYTHON, HostNode, Network, run
 from tests.lab.processes import Process
+from tests.lab.sandbox import HTTP_PORT, Sandbox
 from tests.support.browser.chromium import CHROMIUM, FLAGS
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually, started

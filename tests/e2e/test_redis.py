@@ -10,8 +10,8 @@ from importlib.util import find_spec
 import pytest
 from twisted.internet.utils import getProcessOutputAndValue
 
-from tests.lab.harness import Node, Sandbox
 from tests.lab.npm import node_modules
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred
 

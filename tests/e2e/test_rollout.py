@@ -8,8 +8,8 @@ from functools import partial
 import pytest
 
 from tests.lab.command_process import Command, run
-from tests.lab.harness import Node, Sandbox
 from tests.lab.namespaces import HostNode, Network
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.waiting import ensure_deferred, eventually
 
 APPLY = 'read -r value; echo "$(date +%s.%N) $0 $value" >> applied; case $value in *bad*) exit 1;; esac'

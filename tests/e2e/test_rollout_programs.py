@@ -8,9 +8,9 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import pytest
 
 from tests.lab.command_process import run
-from tests.lab.harness import SEEN_WITHIN_S
 from tests.lab.processes import Process
 from tests.lab.releases import code_of, commit_of
+from tests.lab.sandbox import SEEN_WITHIN_S
 from tests.lab.supervised import Supervised
 from tests.support.waiting import ensure_deferred, eventually
 

@@ -6,8 +6,8 @@ import sys
 import pytest
 
 from tests.lab.every_option import OF_AGENTS
-from tests.lab.harness import Sandbox, free_address, request
 from tests.lab.processes import Process
+from tests.lab.sandbox import Sandbox, free_address, request
 from tests.support.waiting import ensure_deferred, eventually
 
 LINE = re.compile(r"\d\d:\d\d:\d\d \S.*")

@@ -3,7 +3,7 @@
 import json
 
 from tests.lab.command_process import run
-from tests.lab.harness import Sandbox
+from tests.lab.sandbox import Sandbox
 from tests.support.waiting import ensure_deferred, eventually
 
 REFUSAL = "onevalue: 422 .percent must be at most {}, not 250 (schema). To write it anyway, add --force\n"

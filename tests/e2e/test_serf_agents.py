@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from tests.lab.harness import GOSSIP_PORT, HTTP_PORT, RPC_PORT, SERF, Node, Sandbox, SerfAgent
 from tests.lab.namespaces import HostNode, Network
 from tests.lab.processes import Process
+from tests.lab.sandbox import GOSSIP_PORT, HTTP_PORT, RPC_PORT, SERF, Node, Sandbox, SerfAgent
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause
 
 pytestmark = pytest.mark.interop

@@ -1,6 +1,6 @@
 """A node that has stalled declares no member failed because of the pause."""
 
-from tests.lab.harness import Node, Sandbox
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause
 
 TIMING = {

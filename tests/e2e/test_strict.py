@@ -12,8 +12,8 @@ import pytest
 
 from onevalue.document.values import Value
 from tests.lab.command_process import ROOT
-from tests.lab.harness import Node, Sandbox, free_address
 from tests.lab.processes import Process
+from tests.lab.sandbox import Node, Sandbox, free_address
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 REFUSED_S = 6.0

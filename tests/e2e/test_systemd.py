@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.harness import Node, Sandbox
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.waiting import ensure_deferred, eventually, pause
 from tools.loopback import refusing_port
 

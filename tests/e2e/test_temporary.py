@@ -7,8 +7,8 @@ import pytest
 
 from tests.drills.scenes.clock import clock_skip_reason, faked_clock
 from tests.lab.command_process import printed, run
-from tests.lab.harness import Node, Sandbox
 from tests.lab.releases import code_of, commit_of
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 

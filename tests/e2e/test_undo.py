@@ -8,8 +8,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
 from tests.lab.command_process import printed, run
-from tests.lab.harness import free_address
 from tests.lab.releases import PREVIOUS, code_of
+from tests.lab.sandbox import free_address
 from tests.support.waiting import ensure_deferred, eventually
 
 RULES = {

@@ -14,8 +14,8 @@ from onevalue.common.members import VERSION_TAG
 from onevalue.document.paths import Path, patched
 from onevalue.store.crdt.registers import value_at
 from tests.lab.command_process import run
-from tests.lab.harness import Node, Sandbox
 from tests.lab.releases import PREVIOUS, code_of, commit_of
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.waiting import POLL_S, at_once, ensure_deferred, eventually, pause, started
 
 DOCUMENT = {

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from tests.lab.command_process import ROOT, run
-from tests.lab.harness import Sandbox
 from tests.lab.processes import Process
+from tests.lab.sandbox import Sandbox
 from tests.support.waiting import ensure_deferred, eventually
 
 HOSTS = ("n1", "n2", "n3")

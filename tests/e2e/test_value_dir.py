@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.harness import Sandbox
 from tests.lab.processes import Process
+from tests.lab.sandbox import Sandbox
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
 

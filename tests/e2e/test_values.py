@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.lab.harness import SEEN_WITHIN_S, Node, Response, Sandbox
+from tests.lab.sandbox import SEEN_WITHIN_S, Node, Response, Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 LARGE = {"release": "v1.2", "notes": "ü" * 30_000}

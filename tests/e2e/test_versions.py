@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.lab.harness import Node, Sandbox, free_address
 from tests.lab.releases import RELEASES
+from tests.lab.sandbox import Node, Sandbox, free_address
 from tests.support.skips import LATEST_IN_CI
 from tests.support.waiting import ensure_deferred, eventually
 

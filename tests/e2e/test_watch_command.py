@@ -10,7 +10,7 @@ from functools import partial
 import pytest
 
 from tests.lab.command_process import COMMAND_TIME_MAX_S, NOBODY, ROOT, Command, run
-from tests.lab.harness import Sandbox
+from tests.lab.sandbox import Sandbox
 from tests.support.client.scripted_node import STREAM_HEAD, event, raw_response, scripted_node, state_json
 from tests.support.waiting import ensure_deferred, eventually, pause
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from tests.lab.every_option import BESIDE_AGENT, OF_AGENTS
-from tests.lab.harness import HTTP_PORT, Node, SerfAgent
+from tests.lab.sandbox import HTTP_PORT, Node, SerfAgent
 
 
 @dataclass

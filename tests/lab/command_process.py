@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import onevalue
-from tests.lab.harness import Node, Sandbox
 from tests.lab.processes import Forked, Process, forker
+from tests.lab.sandbox import Node, Sandbox
 from tools.loopback import refusing_port
 
 ROOT = Path(onevalue.__file__).parents[1]

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from tests.lab.harness import Node
+from tests.lab.sandbox import Node
 from tests.support.waiting import eventually
 
 

@@ -16,9 +16,9 @@ from twisted.internet.utils import getProcessOutputAndValue
 from twisted.web.http_headers import Headers
 
 from tests.drills.network import inside
-from tests.lab.harness import NAMESPACE_OPTION, Node, Response
 from tests.lab.http_client import request
 from tests.lab.processes import Process
+from tests.lab.sandbox import NAMESPACE_OPTION, Node, Response
 from tests.support.waiting import eventually
 
 ENVIRON = {"PATH": os.environ["PATH"] + ":/usr/sbin:/sbin"}

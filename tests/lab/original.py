@@ -18,7 +18,7 @@ from twisted.internet.task import LoopingCall
 from twisted.web.resource import Resource
 from twisted.web.server import Request, Site
 
-from tests.lab.harness import HTTP_PORT, SerfAgent, request
+from tests.lab.sandbox import HTTP_PORT, SerfAgent, request
 from tests.support.waiting import reactor, started
 
 NOTIFY_INTERVAL_S = 2.0

@@ -10,7 +10,7 @@ from twisted.internet.ssl import Certificate
 from twisted.web.client import Agent, BrowserLikePolicyForHTTPS, HTTPConnectionPool
 
 from tests.lab.certificates import Authority
-from tests.lab.harness import Node, Response, Sandbox, free_address
+from tests.lab.sandbox import Node, Response, Sandbox, free_address
 from tests.support.browser.switchboard import SHOP
 from tests.support.waiting import PATIENCE, reactor
 

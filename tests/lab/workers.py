@@ -9,8 +9,8 @@ from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
-from tests.lab.harness import START_WITHIN_S, free_address, request
 from tests.lab.processes import Process
+from tests.lab.sandbox import START_WITHIN_S, free_address, request
 from tests.support.waiting import POLL_S, at_once, eventually
 
 ROOT = Path(__file__).parents[2]

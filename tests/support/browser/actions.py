@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.lab.harness import Node, Sandbox
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.browser.chromium import CHROMEDRIVER, CHROMIUM, Browser
 from tests.support.browser.switchboard import SCHEMA, SHOP
 from tests.support.waiting import eventually
