@@ -9,8 +9,6 @@ import io
 import json
 import os
 import resource
-import signal
-import subprocess
 import sys
 import tempfile
 import time
@@ -26,7 +24,10 @@ from PIL import Image
 sys.path.insert(0, str(Path(__file__).parents[1]))
 from onevalue.cli.inputs.sources import value_from
 from onevalue.document.paths import patch_at, path_of
+from tests.lab.nodes import NodeProcess
+from tests.lab.processes import BaseProcess, Process, environment
 from tests.support.browser.chromium import Browser
+from tests.support.waiting import until
 from tools.example_flags import FLAG_PATCHES, flags_of_three_teams
 
 OUT = Path(tempfile.gettempdir()) / "onevalue-pictures"
@@ -34,6 +35,7 @@ FILM = Path(__file__).parents[1] / "docs" / "live-page.webp"
 FILM_SIZE = (1360, 820)
 HOLD_MS = 2500
 WAIT_MAX_S = 60.0
+SEEDS = ("127.3.0.1", "127.3.0.2", "127.3.0.3")
 SETTLE_S = 1.5
 LAYOUTS = {"light": (1280, False), "dark": (1280, True), "phone": (390, False), "phone-dark": (390, True)}
 WRITE, READ = "write-token-of-pictures", "read-token-of-pictures"
@@ -54,15 +56,7 @@ LARGE = {
 
 
 def wait_until(check: Callable[[], bool], what: str) -> None:
-    end = time.monotonic() + WAIT_MAX_S
-    while time.monotonic() < end:
-        try:
-            if check():
-                return
-        except OSError:
-            pass
-        time.sleep(0.1)
-    raise TimeoutError(what)
+    until(check, WAIT_MAX_S, what)
 
 
 class Cluster:
@@ -71,18 +65,17 @@ class Cluster:
     def __init__(self, directory: Path, *options: str) -> None:
         self.directory = directory
         self.options = options
-        self.nodes: dict[int, subprocess.Popen[bytes]] = {}
+        self.nodes: dict[int, BaseProcess] = {}
 
     def url(self, number: int) -> str:
         return f"http://127.3.0.{number}:8080/"
 
-    def start(self, *numbers: int, join: str = "127.3.0.1,127.3.0.2,127.3.0.3", ready: bool = True) -> None:
+    def start(self, *numbers: int, join: tuple[str, ...] = SEEDS, ready: bool = True) -> None:
         """Start these nodes, and wait until they are ready or, if `ready` is false, until they respond."""
         for number in numbers:
-            where = ["--advertise", f"127.3.0.{number}", "--data-dir", str(self.directory / f"web-{number}")]
-            command = [str(Path(sys.executable).with_name("onevalue")), "run", "--name", f"web-{number}", *where]
-            joined = ["--join", join] if join else []
-            self.nodes[number] = subprocess.Popen([*command, *joined, *self.options], stderr=subprocess.DEVNULL)
+            node = NodeProcess(f"web-{number}", f"127.3.0.{number}", self.directory, join, self.options)
+            node.has_log_file = False  # a scene limits the size of its files
+            self.nodes[number] = node.spawn()
         path = "readyz" if ready else "healthz"
         for number in numbers:
             wait_until(lambda n=number: urlopen(self.url(n) + path, timeout=1).status == 200, f"web-{number} is up")
@@ -107,8 +100,7 @@ class Cluster:
 
     def kill(self, *numbers: int) -> None:
         for number in numbers:
-            self.nodes[number].kill()
-            self.nodes.pop(number).wait()
+            self.nodes.pop(number).close()
 
 
 class Camera:
@@ -181,7 +173,7 @@ def healthy(cluster: Cluster, camera: Camera) -> None:
 
 def flags(cluster: Cluster, camera: Camera) -> None:
     """Four hundred flags of three teams: the list, the form for a new flag, and each kind of flag."""
-    cluster.start(1, join="")
+    cluster.start(1, join=())
     cluster.write(flags_of_three_teams(), "ci", "PR 402")
     for path, patch, author, message, for_s in FLAG_PATCHES:
         query = f"?for={for_s}" if for_s else ""
@@ -217,13 +209,13 @@ def suspect(cluster: Cluster, camera: Camera) -> None:
     cluster.open_shop()
     camera.browser.open(cluster.url(1))
     wait_until(camera.shows("3 of 3 nodes in sync."), "all is well")
-    cluster.nodes[3].send_signal(signal.SIGSTOP)
+    cluster.nodes[3].signal("STOP")
     wait_until(camera.shows("may be down"), "web-3 is suspected")
     camera.shoot_current("suspect")
     wait_until(camera.shows("web-3 is down"), "web-3 is down")
     time.sleep(12)
     camera.shoot("down", cluster.url(1), "web-3 has been down")
-    cluster.nodes[3].send_signal(signal.SIGCONT)
+    cluster.nodes[3].signal("CONT")
     wait_until(camera.shows("3 of 3 nodes in sync."), "web-3 is back")
     cluster.kill(1)
     cluster.start(1)
@@ -247,7 +239,7 @@ def learning(cluster: Cluster, camera: Camera) -> None:
 
 def single(cluster: Cluster, camera: Camera) -> None:
     """A single node, then with a full disk."""
-    cluster.start(1, join="")
+    cluster.start(1, join=())
     camera.shoot("single", cluster.url(1), "Single node")
     cluster.write(7, "anna", "before the disk was full")
     resource.prlimit(cluster.nodes[1].pid, resource.RLIMIT_FSIZE, (1, 1))
@@ -266,7 +258,7 @@ def tokens(cluster: Cluster, camera: Camera) -> None:
         path.touch(mode=0o600)
         path.write_text(text, encoding="ascii")
     cluster.options += ("--token-file", str(file), "--key-file", str(key), *SCHEMA)
-    cluster.start(1, join="")
+    cluster.start(1, join=())
     cluster.open_shop()
     scoped = json.loads(cluster.request("POST", "v1/tokens", {"name": "storefront", "write": [".shop"]}))["token"]
     camera.shoot("no-token", cluster.url(1), "requires a token")
@@ -276,7 +268,7 @@ def tokens(cluster: Cluster, camera: Camera) -> None:
 
 def large(cluster: Cluster, camera: Camera) -> None:
     """A value of 60 KiB, and a search in it."""
-    cluster.start(1, join="")
+    cluster.start(1, join=())
     cluster.write(LARGE, "tom", "all flags")
     cluster.write(LARGE | {"primary_db": "10.20.0.8:5432"}, "anna", "INC-413: the other database")
     camera.shoot("large", cluster.url(1), "feature_000")
@@ -317,7 +309,8 @@ def fourteen(cluster: Cluster, camera: Camera) -> None:
 
 def crowd(cluster: Cluster, camera: Camera) -> None:
     """Two hundred hosts: a real page with fake members."""
-    cluster.nodes[1] = subprocess.Popen([sys.executable, __file__, "--play", "127.3.0.1"])
+    command = [sys.executable, __file__, "--play", "127.3.0.1"]
+    cluster.nodes[1] = Process("crowd", command, environment(cluster.directory), cluster.directory)
     wait_until(lambda: urlopen(cluster.url(1), timeout=1).status == 200, "the page is served")
     camera.shoot("crowd", cluster.url(1), "200 in total")
 
@@ -424,5 +417,4 @@ if __name__ == "__main__":
     if sys.argv[1:2] == ["--play"]:
         serve_fake_crowd(sys.argv[2])
     else:
-        os.environ.setdefault("PYTHONPATH", str(Path(__file__).parents[1]))
         main()

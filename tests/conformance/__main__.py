@@ -20,7 +20,7 @@ from tests.conformance.programs import PROGRAMS, PROVIDERS, command_of, version_
 from tests.conformance.scenarios import SCENARIOS
 from tests.conformance.steps import Idle, Selects, Splits, Write
 from tests.conformance.world import COUNT, World
-from tests.drills.network import why_not
+from tests.lab.network import why_not
 
 TITLES = {
     "watch": "`watch()`",

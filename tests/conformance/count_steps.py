@@ -5,7 +5,8 @@ import time
 
 from tests.conformance.audit import sample_of
 from tests.conformance.steps import step
-from tests.conformance.world import COUNT, wait_until
+from tests.conformance.world import COUNT
+from tests.support.waiting import becomes_true
 
 COUNTED_WITHIN_S = 90
 """After a partition, members may need 30 s to find each other."""
@@ -38,7 +39,9 @@ class Exit:
         host = world.pod(self.pod)
         for name in self.programs:
             if name in world.program_names:
-                world.end(next(program for program in world.programs if (program.name, program.host) == (name, host)))
+                world.end(
+                    next(program for program in world.programs if (program.name, program.machine) == (name, host))
+                )
 
 
 @step
@@ -68,7 +71,7 @@ class JoinMinority:
 
     def run(self, world):
         for program in world.programs:
-            if self.pod is None or program.host is world.pod(self.pod):
+            if self.pod is None or program.machine is world.pod(self.pod):
                 program.joined_minority = time.monotonic()
 
 
@@ -119,7 +122,7 @@ class SentAway:
     pods: tuple
 
     def run(self, world):
-        log = world.members[self.member].host.log(self.member)
+        log = world.members[self.member].output
         refused = set(re.findall(r"refused the flagd client at ([\d.]+).*cannot reach most ", log))
         expected = {world.pod(name).address for name in self.pods if name in world.program_names}
         if refused != expected:
@@ -135,5 +138,5 @@ def _expect(world, members, is_right, what):
         return samples[member] is not None and is_right(samples[member])
 
     for member in members:
-        if not world.problems[COUNT] and not wait_until(lambda member=member: check(member), COUNTED_WITHIN_S):
+        if not world.problems[COUNT] and not becomes_true(lambda member=member: check(member), COUNTED_WITHIN_S):
             world.problems[COUNT].append(f"{what} with {len(world.programs)} programs: {samples[member]}")

@@ -26,6 +26,9 @@ import time
 from math import inf
 from pathlib import Path
 
+from tests.lab.namespaces import LOCAL
+from tests.lab.programs import Program
+
 DRIVERS = Path(__file__).parent / "drivers"
 GUIDE = Path(__file__).parents[2] / "docs/guides/providers.md"
 BUILD_TIME_MAX_S = 900
@@ -114,8 +117,8 @@ def command_of(name):
     return commands[name]
 
 
-class Program:
-    """A running driver.
+class Driver(Program):
+    """A driver that follows some flags.
 
     Attributes:
         history: each change of what it reads, as the monotonic time and the results by flag.
@@ -124,10 +127,8 @@ class Program:
         joined_minority: when it was sent to a member that had been partitioned, where the others cannot see it.
     """
 
-    def __init__(self, name, host, process, flags):
-        self.name = name
-        self.host = host
-        self.process = process
+    def __init__(self, name, flags, environ, directory, machine=LOCAL):
+        super().__init__(name, [*command_of(name), *flags], environ, directory, machine=machine)
         self.history = []
         self.variants = {}
         self.ended = inf
@@ -135,10 +136,9 @@ class Program:
         self._flags = flags
         self._results = None
         self._has_results = threading.Event()
-        threading.Thread(target=self._read_output, daemon=True).start()
 
     def __str__(self):
-        return f"{self.name} on {self.host.address}"
+        return f"{self.name} on {self.machine.address}"
 
     def readings_between(self, began, ended):
         """Return all that it read in this time; nothing unless it ran throughout."""
@@ -157,18 +157,17 @@ class Program:
         """Return one character for each question, or None if the driver does not respond."""
         self._has_results.clear()
         self._results = None
-        self.process.stdin.write(json.dumps(questions) + "\n")
-        self.process.stdin.flush()
+        self.process.write(json.dumps(questions).encode() + b"\n")
         self._has_results.wait(RESULTS_TIME_MAX_S)
         return self._results
 
-    def _read_output(self):
-        with self.process.stdout as lines:
-            for line in lines:
-                word, _, results = line.strip().partition(" ")
-                if word == "reads":
-                    self.history.append((time.monotonic(), dict(zip(self._flags, results, strict=True))))
-                elif word == "results":
-                    self._results = results
-                    self._has_results.set()
+    def on_line(self, line):
+        word, _, results = line.strip().partition(" ")
+        if word == "reads":
+            self.history.append((time.monotonic(), dict(zip(self._flags, results, strict=True))))
+        elif word == "results":
+            self._results = results
+            self._has_results.set()
+
+    def on_exit(self, _status):
         self._has_results.set()

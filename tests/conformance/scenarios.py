@@ -1,14 +1,13 @@
 """The scenarios. Each starts with all programs connected to n1, and all three switches on."""
 
 from dataclasses import dataclass, replace
-from signal import SIGKILL
 
 from tests.conformance import company_steps as company
 from tests.conformance import count_steps as count
 from tests.conformance import steps as do
 from tests.conformance import upgrade_steps as upgrading
+from tests.conformance.balancers import Haproxy, Nat
 from tests.conformance.document import BANNER, CHECKOUT, SEARCH, audience, trials
-from tests.conformance.network import Haproxy, Nat
 from tests.conformance.programs import OUR_CLIENTS, PROGRAMS, PROVIDERS
 from tests.lab.releases import PREVIOUS, commit_of
 from tests.support.flags.audience_cases import TEAM, generate
@@ -274,7 +273,7 @@ SINGLE_FAILURES = (
         ),
     ),
     Scenario(
-        "failure", "a node is killed", (*failover(do.Stop(("n1",), SIGKILL)), count.AllCounted(), do.Start(("n1",)))
+        "failure", "a node is killed", (*failover(do.Stop(("n1",), "KILL")), count.AllCounted(), do.Start(("n1",)))
     ),
     Scenario(
         "failure",
@@ -357,7 +356,7 @@ DIVERGED_MEMBERS = (
             *switch_off(CHECKOUT),
             do.InSync(),
             do.StartClock(),
-            do.Stop(("n1", "n3"), SIGKILL),
+            do.Stop(("n1", "n3"), "KILL"),
             do.Write({SEARCH: False}, at="n2"),
             do.NoticesIsolation("n2"),
             do.SendTo(("n2",)),
@@ -374,7 +373,7 @@ DIVERGED_MEMBERS = (
             *price_changes(9),
             *switch_off(CHECKOUT),
             do.SendTo(("n2",)),
-            do.Stop(("n1",), SIGKILL),
+            do.Stop(("n1",), "KILL"),
             *switch_off(SEARCH, "n2", FAILOVER_S, measured=True),
             *only_our_clients_keep(CHECKOUT),
         ),
@@ -389,7 +388,7 @@ DIVERGED_MEMBERS = (
             *price_changes(9),
             *switch_off(CHECKOUT),
             do.InSync(),
-            do.Stop(("n1",), SIGKILL),
+            do.Stop(("n1",), "KILL"),
             do.PutBackSnapshots(("n1",)),
             do.Start(("n1",)),
             *switch_off(SEARCH, "n1", FAILOVER_S, measured=True),
@@ -403,7 +402,7 @@ DIVERGED_MEMBERS = (
             do.TakeSnapshots(ALL_MEMBERS),
             *price_changes(9),
             *switch_off(CHECKOUT),
-            do.Stop(ALL_MEMBERS, SIGKILL),
+            do.Stop(ALL_MEMBERS, "KILL"),
             do.PutBackSnapshots(ALL_MEMBERS),
             do.Start(ALL_MEMBERS),
             *switch_off(SEARCH, "n1", FAILOVER_S, measured=True),
@@ -418,7 +417,7 @@ DIVERGED_MEMBERS = (
         (
             *switch_off(CHECKOUT),
             do.Command("backup FILE"),
-            do.Stop(ALL_MEMBERS, SIGKILL),
+            do.Stop(ALL_MEMBERS, "KILL"),
             do.LoseDisks(),
             do.Start(ALL_MEMBERS),
             do.Idle(5),  # programs reach the empty cluster
@@ -612,7 +611,7 @@ WHOLE_COMPANY = Scenario(
         do.InSync(),
         company.HoldCompany(),
         do.Command("backup FILE", at="n4"),
-        do.Stop((*ALL_MEMBERS, "n4"), SIGKILL),
+        do.Stop((*ALL_MEMBERS, "n4"), "KILL"),
         do.LoseDisks(),
         do.Start((*ALL_MEMBERS, "n4")),
         do.SendTo(("n4",)),

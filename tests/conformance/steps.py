@@ -5,15 +5,17 @@ for the others. One that cannot do its job raises AssertionError.
 """
 
 import shutil
-import signal
 import time
 from dataclasses import dataclass, field
 from operator import ne
 
 import onevalue
-from tests.conformance.network import POD_ADDRESSES
+from tests.conformance.balancers import POD_ADDRESSES
 from tests.conformance.programs import PROGRAMS, example_of
-from tests.conformance.world import MEMBERS, ONEVALUE, SETUP_TIME_MAX_S, TOKEN, require, settings_of, wait_until
+from tests.conformance.world import MEMBERS, SETUP_TIME_MAX_S, TOKEN, require, settings_of
+from tests.lab.nodes import ONEVALUE
+from tests.lab.processes import Process, environment
+from tests.support.waiting import becomes_true
 
 BUSY_MACHINE_S = 20
 """Added to every deadline, because other work may take most of the CPU. The table shows the real times."""
@@ -45,7 +47,7 @@ class Request:
     at: str = "n1"
 
     def run(self, world):
-        response = world.members[self.at].call(self.method, self.path, self.body)
+        response = world.members[self.at].request(self.method, self.path, self.body)
         assert response.status == 200, f"{self}: {response.text}"
 
 
@@ -72,7 +74,7 @@ class Command:
     at: str = "n1"
 
     def run(self, world):
-        host = world.members[self.at].host
+        host = world.members[self.at].machine
         arguments = self.line.replace("FILE", str(world.directory / "file")).split()
         host.run("env", f"ONEVALUE_TOKEN={TOKEN}", *ONEVALUE, *arguments, "--url", host.address)
 
@@ -114,11 +116,11 @@ class SendTo:
 @step
 class Stop:
     members: tuple
-    signal: int = signal.SIGTERM
+    signal: str = "TERM"
 
     def run(self, world):
         for name in self.members:
-            world.members[name].process.send_signal(self.signal)
+            world.members[name].process.signal(self.signal)
         for name in self.members:
             world.members[name].process.wait(SETUP_TIME_MAX_S)
 
@@ -138,7 +140,7 @@ class Freeze:
     member: str
 
     def run(self, world):
-        world.members[self.member].process.send_signal(signal.SIGSTOP)
+        world.members[self.member].process.signal("STOP")
         world.members[self.member].is_reachable = False
 
 
@@ -147,7 +149,7 @@ class Thaw:
     member: str
 
     def run(self, world):
-        world.members[self.member].process.send_signal(signal.SIGCONT)
+        world.members[self.member].process.signal("CONT")
         world.members[self.member].is_reachable = True
 
 
@@ -156,8 +158,8 @@ class LosePower:
     member: str
 
     def run(self, world):
-        world.members[self.member].host.drop_packets(["0.0.0.0/0"])
-        Stop((self.member,), signal.SIGKILL).run(world)
+        world.members[self.member].machine.drop_packets(["0.0.0.0/0"])
+        Stop((self.member,), "KILL").run(world)
 
 
 @step
@@ -168,7 +170,7 @@ class Partition:
 
     def run(self, world):
         others = [address for name, address in MEMBERS.items() if name != self.member]
-        world.members[self.member].host.drop_packets(others)
+        world.members[self.member].machine.drop_packets(others)
         world.members[self.member].is_reachable = False
 
 
@@ -179,7 +181,7 @@ class BlockPrograms:
     member: str
 
     def run(self, world):
-        world.members[self.member].host.drop_packets(POD_ADDRESSES)
+        world.members[self.member].machine.drop_packets(POD_ADDRESSES)
 
 
 @step
@@ -200,7 +202,7 @@ class Heal:
     member: str
 
     def run(self, world):
-        world.members[self.member].host.drop_packets([])
+        world.members[self.member].machine.drop_packets([])
         world.members[self.member].is_reachable = True
 
 
@@ -211,9 +213,9 @@ class TakeSnapshots:
     def run(self, world):
         for name in self.members:
             member = world.members[name]
-            member.process.send_signal(signal.SIGSTOP)  # a snapshot is atomic
-            shutil.copytree(member.volume, member.volume.with_suffix(".snapshot"))
-            member.process.send_signal(signal.SIGCONT)
+            member.process.signal("STOP")  # a snapshot is atomic
+            shutil.copytree(member.data_dir, member.data_dir.with_suffix(".snapshot"))
+            member.process.signal("CONT")
 
 
 @step
@@ -222,7 +224,7 @@ class PutBackSnapshots:
 
     def run(self, world):
         for name in self.members:
-            volume = world.members[name].volume
+            volume = world.members[name].data_dir
             shutil.rmtree(volume)
             volume.with_suffix(".snapshot").rename(volume)
 
@@ -231,7 +233,7 @@ class PutBackSnapshots:
 class LoseDisks:
     def run(self, world):
         for member in world.members.values():
-            shutil.rmtree(member.volume)
+            shutil.rmtree(member.data_dir)
 
 
 @step
@@ -257,7 +259,7 @@ class Reads:
 
     def _check(self, world, program, wanted):
         within_s = self.deadlines_s.get(program.name, self.within_s) + BUSY_MACHINE_S
-        wait_until(lambda: program.reads(wanted), world.began + within_s - time.monotonic())
+        becomes_true(lambda: program.reads(wanted), world.began + within_s - time.monotonic())
         changed, results = program.history[-1]
         seconds = max(0, changed - world.began)
         if not wanted.items() <= results.items():
@@ -308,7 +310,7 @@ class OfrepEvaluates:
     def run(self, world):
         for flag, user, attributes, expected in self.cases:
             request = {"context": {"targetingKey": user, **attributes}}
-            response = world.members["n1"].call("POST", f"/ofrep/v1/evaluate/flags/{flag}", request)
+            response = world.members["n1"].request("POST", f"/ofrep/v1/evaluate/flags/{flag}", request)
             assert response.json().get("value") is (expected == "1"), f"OFREP: {response.text} for {request}"
 
 
@@ -386,10 +388,11 @@ class ExamplePrints:
             return
         host = world.pod(self.provider)
         name = f"{self.provider}-example"
-        example = host.spawn(name, example_of(self.provider), settings_of(self.provider))
-        if not wait_until(lambda: self.line in host.log(name), SETUP_TIME_MAX_S):
-            world.problems[self.provider].append(f"the guide's example prints {host.log(name)!r}")
-        example.kill()
+        environ = environment(world.directory) | settings_of(self.provider)
+        example = Process(name, example_of(self.provider), environ, world.directory, machine=host)
+        if not becomes_true(lambda: self.line in example.output, SETUP_TIME_MAX_S):
+            world.problems[self.provider].append(f"the guide's example prints {example.output!r}")
+        example.close()
 
 
 def _results(program, questions):

@@ -4,7 +4,10 @@ import shlex
 
 from tests.conformance.document import PROGRAMS_TEAM
 from tests.conformance.steps import BUSY_MACHINE_S, step
-from tests.conformance.world import COUNT, MEMBERS, ONEVALUE, SETUP_TIME_MAX_S, require, tree, wait_until
+from tests.conformance.world import COUNT, MEMBERS, SETUP_TIME_MAX_S, require, tree
+from tests.lab.nodes import ONEVALUE
+from tests.lab.processes import Process, environment
+from tests.support.waiting import becomes_true
 
 DELIVERY_TIME_MAX_S = 5 + BUSY_MACHINE_S
 KEYS_SHOWN_MAX = 5
@@ -37,7 +40,7 @@ class ValuePassesCheck:
     def run(self, world):
         member = world.members["n1"]
         passes = _succeeds(member, "onevalue get | onevalue check -", is_upgraded=True)
-        assert passes, member.host.log("commands")
+        assert passes, (world.directory / "commands.log").read_text("utf-8")
 
 
 @step
@@ -99,15 +102,18 @@ class NoWriteIsLost:
             if isinstance(is_on, bool)
         }
         for program in world.programs:
-            if not wait_until(lambda program=program: not _misread(program, switches), DELIVERY_TIME_MAX_S):
+            if not becomes_true(lambda program=program: not _misread(program, switches), DELIVERY_TIME_MAX_S):
                 world.problems[program.name].append(f"misreads {_summary(_misread(program, switches))}")
 
 
 def _succeeds(member, line, *, is_upgraded):
     """Run a shell line on a member's host. Its output goes to commands.log."""
     script = f'onevalue() {{ {shlex.join(ONEVALUE)} "$@"; }}; {line}'
-    environ = tree(member.older_release, is_upgraded=is_upgraded) | {"ONEVALUE_URL": member.host.address}
-    shell = member.host.spawn("commands", ["bash", "-o", "pipefail", "-c", script], environ)
+    environ = environment(member.directory) | tree(member.older_release, is_upgraded=is_upgraded)
+    environ["ONEVALUE_URL"] = member.host
+    command = ["bash", "-o", "pipefail", "-c", script]
+    log = member.directory / "commands.log"
+    shell = Process(line, command, environ, member.directory, machine=member.machine, stdout=log)
     return shell.wait(SETUP_TIME_MAX_S) == 0
 
 

@@ -1,21 +1,21 @@
 """Three members behind one address, with programs in pods of their own that are all connected to the first."""
 
-import json
-import os
 import re
-import sys
 import time
 from collections import defaultdict
-from http.client import HTTPException
+from contextlib import closing
 
+from tests.conformance.balancers import POD_ADDRESSES
 from tests.conformance.document import FOLLOWED, PROGRAMS_TEAM, document
-from tests.conformance.network import POD_ADDRESSES, ROUTER, Host, create_router
-from tests.conformance.programs import GUIDE, OUR_CLIENTS, Program, command_of
+from tests.conformance.programs import GUIDE, OUR_CLIENTS, Driver
 from tests.conformance.writers import Writer
 from tests.lab.every_option import every_option
-from tests.lab.http_client import request
+from tests.lab.namespaces import TREE_UNDER_TEST
+from tests.lab.network import ROUTER, Network
+from tests.lab.nodes import ONEVALUE_RUN, NodeProcess, start_all
 from tests.lab.releases import code_of
 from tests.support.project.manifests import STATEFUL_SET, object_in
+from tests.support.waiting import becomes_true
 
 MEMBERS = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"}
 COUNT = "count"
@@ -23,23 +23,10 @@ TOKEN = "write-token-of-tests"
 """Requests and commands always send it. Only secured members require it."""
 
 SETUP_TIME_MAX_S = 120
-POLL_S = 0.1
-ONEVALUE = (sys.executable, "-m", "onevalue.cli.main")
-TREE_UNDER_TEST = {name: os.environ[name] for name in ["PYTHONPATH"] if name in os.environ}
-
-
-def wait_until(condition, within_s):
-    """Return whether the condition became true in time."""
-    deadline = time.monotonic() + within_s
-    while not condition():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(POLL_S)
-    return True
 
 
 def require(condition, what):
-    assert wait_until(condition, SETUP_TIME_MAX_S), f"not within {SETUP_TIME_MAX_S} s: {what}"
+    assert becomes_true(condition, SETUP_TIME_MAX_S), f"not within {SETUP_TIME_MAX_S} s: {what}"
 
 
 def settings_of(program):
@@ -68,54 +55,29 @@ def secured_options(directory, name):
     return every_option(directory, name, "127.0.0.1") | {"ONEVALUE_TOKEN_FILE": str(tokens)}
 
 
-class Member:
-    def __init__(self, name, host, volume, older_release, more_options=()):
-        self.name = name
-        self.host = host
-        self.volume = volume
+class Member(NodeProcess):
+    """A node that serves programs on other hosts. Until it is upgraded, it runs the older release."""
+
+    def __init__(self, name, machine, directory, older_release, **keywords):
+        join = list(MEMBERS.values())
+        super().__init__(
+            name, machine.address, directory, join, machine=machine, launcher=ONEVALUE_RUN, timeout_s=60, **keywords
+        )
         self.older_release = older_release
         self.is_upgraded = older_release is None
         self.is_reachable = True  # by the other members
-        self.process = None
-        self._more_options = dict(more_options)
 
-    def spawn(self):
-        options = {
-            **self._more_options,
-            "ONEVALUE_NAME": self.name,
-            "ONEVALUE_ADVERTISE": self.host.address,
-            "ONEVALUE_JOIN": ",".join(MEMBERS.values()),
-            "ONEVALUE_JOIN_TIMEOUT": "300",
-            "ONEVALUE_CLUSTER_SIZE": str(len(MEMBERS)),
-            "ONEVALUE_DATA_DIR": str(self.volume),
-            "ONEVALUE_FLAGD": "0.0.0.0:8015",
-            "ONEVALUE_FLAGD_ANONYMOUS": "yes",
-            "ONEVALUE_OFREP": "yes",
-        }
+    def variables(self):
+        options = {"ONEVALUE_JOIN_TIMEOUT": "300", "ONEVALUE_FLAGD": "0.0.0.0:8015", "ONEVALUE_FLAGD_ANONYMOUS": "yes"}
         if self.is_upgraded:
             options["ONEVALUE_FLAGD_PROXIED"] = "0.0.0.0:8016"
-        options |= tree(self.older_release, is_upgraded=self.is_upgraded)
-        self.process = self.host.spawn(self.name, [*ONEVALUE, "run"], options)
-
-    def call(self, method, path, value=None, timeout_s=60):
-        body = None if value is None else json.dumps(value).encode()
-        headers = {"Content-Type": "application/json", "Authorization": f"Bearer {TOKEN}"}
-        inside = self.host.namespace.inside
-        return request(self.host.address, path, method, body, place=inside, timeout_s=timeout_s, headers=headers)
-
-    def is_ready(self):
-        assert self.process.poll() is None, self.host.log(self.name)
-        try:
-            return self.call("GET", "/readyz").status == 200
-        except (OSError, HTTPException):
-            return False
+        return super().variables() | options | tree(self.older_release, is_upgraded=self.is_upgraded)
 
     def sees_alive(self):
-        members = self.call("GET", "/v1/members").json()["members"]
-        return {member["name"] for member in members if member["status"] == "alive"}
+        return {name for name, status in self.statuses().items() if status == "alive"}
 
     def value(self):
-        return self.call("GET", "/v1/value").json()["value"]
+        return self.state()["value"]
 
 
 class World:
@@ -142,20 +104,19 @@ class World:
         self.seconds = {}
         self._is_secured = is_secured
         self._cleanup = cleanup
-        self._router = None
+        self._network = cleanup.enter_context(closing(Network()))
         self._pods = {}
 
     def start(self, balancer_class, older_release=None):
         """Start the members and one program of each kind, in a pod of that name."""
-        self._router = create_router(self.directory, self._cleanup)
         for name, address in MEMBERS.items():
             self.add_member(name, address, older_release)
         self.start_members(MEMBERS)
-        response = self.members["n1"].call("PUT", "/v1/value", document())
+        response = self.members["n1"].request("PUT", "/v1/value", document())
         assert response.status == 200, response.text
         self.wait_until_in_sync()
 
-        self.balancer = balancer_class(self._router, list(self.members.values()))
+        self.balancer = balancer_class(self._network.router, list(self.members.values()))
         require(self.balancer.is_on_first_member, "the balancer uses only n1")
         for name in self.program_names:
             self.launch(name, name, older_release)
@@ -171,49 +132,41 @@ class World:
     def add_member(self, name, address, older_release=None):
         """Create a member's host, without starting it."""
         options = secured_options(self.directory, name) if self._is_secured else {}
-        self.members[name] = Member(name, self._attached_host(address), self.directory / name, older_release, options)
+        options |= {"ONEVALUE_CLUSTER_SIZE": str(len(MEMBERS)), "ONEVALUE_OFREP": "yes"}
+        host = self._network.host(address)
+        self.members[name] = Member(name, host, self.directory, older_release, environ=options, token=TOKEN)
 
     def pod(self, name):
         """Return the host of this name. The first call creates it."""
         if name not in self._pods:
-            self._pods[name] = self._attached_host(POD_ADDRESSES[len(self._pods)])
+            self._pods[name] = self._network.host(POD_ADDRESSES[len(self._pods)])
         return self._pods[name]
 
     def launch(self, name, pod, older_release=None):
-        host = self.pod(pod)
         environ = settings_of(name)
         if name in OUR_CLIENTS:
             environ |= tree(older_release, is_upgraded=older_release is None)
-        process = host.spawn(name, [*command_of(name), *FOLLOWED], environ, piped=True)
-        program = Program(name, host, process, FOLLOWED)
+        program = Driver(name, FOLLOWED, environ, self.directory, self.pod(pod))
+        program.start()
         self.programs.append(program)
         self.all_programs.append(program)
 
     def end(self, program):
         program.ended = time.monotonic()
-        program.process.terminate()
-        program.process.wait(SETUP_TIME_MAX_S)
+        program.process.terminate(SETUP_TIME_MAX_S)
         self.programs.remove(program)
 
     def wait_until_programs_read(self):
         for program in self.programs:
-            assert wait_until(program.has_flags, SETUP_TIME_MAX_S), program.host.log(program.name)
+            assert becomes_true(program.has_flags, SETUP_TIME_MAX_S), program.log.read_text("utf-8", "replace")
 
     def serving_members(self):
         """Return the members that run, and that the others can reach."""
-        return [member for member in self.members.values() if member.is_reachable and member.process.poll() is None]
+        return [member for member in self.members.values() if member.is_reachable and member.process.running]
 
     def start_members(self, names):
-        for name in names:
-            self.members[name].spawn()
-        for name in names:
-            require(self.members[name].is_ready, f"{name} is ready")
+        start_all([self.members[name] for name in names], SETUP_TIME_MAX_S)
 
     def wait_until_in_sync(self):
         first, *others = self.serving_members()
         require(lambda: all(member.value() == first.value() for member in others), "the members are in sync")
-
-    def _attached_host(self, address):
-        host = Host(address, self.directory, self._cleanup)
-        host.attach(self._router)
-        return host

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.drills import disks, network
+from tests.drills import disks
 from tests.drills.exercise import Exercise, Pace
 from tests.drills.report import Report
 from tests.drills.scenes.audit import audit
@@ -20,7 +20,8 @@ from tests.drills.scenes.power import power
 from tests.drills.scenes.readonly import readonly
 from tests.drills.scenes.restore import restore
 from tests.drills.scenes.stop import stop
-from tests.drills.waiting import DrillError
+from tests.lab import network
+from tests.lab.errors import LabError
 
 LOG_SHOWN = 15
 """The number of log lines shown per node when a check fails."""
@@ -71,7 +72,7 @@ def run(drill: Drill, pace: Pace, emit: Callable[[str], None]) -> list[str]:
         try:
             with exercise:
                 drill.scene(exercise)
-        except DrillError as error:
+        except LabError as error:
             report.fault(str(error))
         if report.faults:
             for node in exercise.nodes:

@@ -12,8 +12,8 @@ from contextlib import AbstractContextManager, closing, contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.drills.network import SBIN, run
-from tests.drills.waiting import DrillError
+from tests.lab.errors import LabError
+from tests.lab.namespaces import LOCAL, PATH
 
 FULL_DISK_SIZE = "2m"
 EXT4_SIZE = 16 * 1024 * 1024
@@ -21,14 +21,10 @@ _CORRECTED = 1
 """The exit status of `e2fsck` when it has corrected errors."""
 
 
-def _command(name: str) -> str | None:
-    return shutil.which(name, path=f"{os.environ.get('PATH', '')}:{SBIN}")
-
-
 def small_disk_skip_reason() -> str | None:
     if os.geteuid() != 0:
         return "mounting a small disk needs root"
-    if not _command("mount"):
+    if not shutil.which("mount", path=PATH):
         return "the command mount is missing"
     return _reason(lambda directory: small_disk(directory / "disk"))
 
@@ -37,7 +33,7 @@ def failing_disk_skip_reason() -> str | None:
     reason = small_disk_skip_reason()
     if reason is None and not Path("/dev/loop-control").exists():
         reason = "there are no loop devices (/dev/loop-control)"
-    missing = [each for each in ("mkfs.ext4", "e2fsck", "findmnt") if _command(each) is None]
+    missing = [each for each in ("mkfs.ext4", "e2fsck", "findmnt") if shutil.which(each, path=PATH) is None]
     if reason is None and missing:
         reason = f"the command {' and the command '.join(missing)} is missing (packages e2fsprogs, util-linux)"
     return reason or _reason(lambda directory: closing(FailingDisk(directory / "image", directory / "disk")))
@@ -48,7 +44,7 @@ def _reason(disk: Callable[[Path], AbstractContextManager[object]]) -> str | Non
     try:
         with TemporaryDirectory(prefix="onevalue-drill-") as directory, disk(Path(directory)):
             return None
-    except DrillError as error:
+    except LabError as error:
         return f"cannot mount a test disk here, even as root: {error}"
 
 
@@ -56,7 +52,7 @@ def _reason(disk: Callable[[Path], AbstractContextManager[object]]) -> str | Non
 def small_disk(directory: Path) -> Iterator[None]:
     """Mount a 2 MiB in-memory disk at the directory. It lasts until its writers have exited."""
     directory.mkdir()
-    run(["mount", "-t", "tmpfs", "-o", f"size={FULL_DISK_SIZE}", "tmpfs", str(directory)])
+    LOCAL.run("mount", "-t", "tmpfs", "-o", f"size={FULL_DISK_SIZE}", "tmpfs", str(directory))
     try:
         yield
     finally:
@@ -90,30 +86,30 @@ class FailingDisk:
         directory.mkdir()
         with image.open("wb") as file:
             file.truncate(EXT4_SIZE)
-        run([_command("mkfs.ext4") or "mkfs.ext4", "-q", "-F", str(image)])
+        LOCAL.run("mkfs.ext4", "-q", "-F", str(image))
         self.mount()
 
     def mount(self) -> None:
-        run(["mount", "-o", "loop,errors=remount-ro", str(self._image), str(self.directory)])
+        LOCAL.run("mount", "-o", "loop,errors=remount-ro", str(self._image), str(self.directory))
         found = subprocess.run(
             ["findmnt", "-no", "SOURCE", str(self.directory)], check=True, capture_output=True, text=True
         )
         self._trigger = Path("/sys/fs/ext4") / Path(found.stdout.strip()).name / "trigger_fs_error"
         if not self._trigger.exists():
             _unmount(self.directory)
-            raise DrillError(f"there is no {self._trigger}")
+            raise LabError(f"there is no {self._trigger}")
 
     def fail(self) -> None:
         """Inject a disk error, after which the kernel refuses writes."""
         try:
             self._trigger.write_text("1")
         except OSError as error:
-            raise DrillError(f"{self._trigger}: {error.strerror}") from None
+            raise LabError(f"{self._trigger}: {error.strerror}") from None
 
     def repair(self) -> None:
         """Unmount, check, repair and remount the disk. It must not be in use."""
-        run(["umount", str(self.directory)])
-        run([_command("e2fsck") or "e2fsck", "-fp", str(self._image)], admitted=(0, _CORRECTED))
+        LOCAL.run("umount", str(self.directory))
+        LOCAL.run("e2fsck", "-fp", str(self._image), admitted=(0, _CORRECTED))
         self.mount()
 
     def close(self) -> None:
@@ -123,4 +119,4 @@ class FailingDisk:
 
 def _unmount(directory: Path) -> None:
     """Unmount lazily: processes that use the disk keep it until they exit."""
-    run(["umount", "--lazy", str(directory)])
+    LOCAL.run("umount", "--lazy", str(directory))

@@ -8,19 +8,22 @@ import itertools
 import re
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from tests.drills.invariants import Evidence, Restart, faults
-from tests.drills.nodes import Node
 from tests.drills.reader import Reader
 from tests.drills.records import Written
 from tests.drills.report import Report
-from tests.drills.waiting import DrillError, until
 from tests.drills.writer import Writer, Writes
+from tests.lab.errors import LabError
+from tests.lab.network import Network
+from tests.lab.nodes import NodeProcess, start_all
+from tests.lab.programs import Program, python_program
+from tests.support.waiting import until
 from tools.loopback import reserve_address
 
 HISTORY_MAX = 10000
@@ -81,13 +84,13 @@ class Exercise:
         self.directory = directory
         self.report = report
         self.pace = pace
-        self.nodes: list[Node] = []
+        self.nodes: list[NodeProcess] = []
         self.at_end = ExitStack()  # what a scene has made, and is to be undone when the nodes are gone
-        self._readers: dict[Node, Reader] = {}
+        self._readers: dict[NodeProcess, Reader] = {}
         self._writers: list[Writer] = []
         self._writes = Writes()  # by the scene itself
         self._restarts: list[Restart] = []
-        self._lost: list[Node] = []
+        self._lost: list[NodeProcess] = []
         self._values = itertools.count(VALUES_BEGIN)
 
     def __enter__(self) -> Self:
@@ -97,23 +100,35 @@ class Exercise:
         """Stop processes and threads, then undo the scene's setup."""
         with self.at_end:
             for node in self.nodes:
-                node.kill()  # first: who waits for one of them waits no longer
+                node.close()  # first: who waits for one of them waits no longer
             self.end_writers()
             for reader in self._readers.values():
                 reader.end()
 
-    def new_nodes(self, count: int = 3) -> list[Node]:
+    def new_nodes(self, count: int = 3) -> list[NodeProcess]:
         hosts = [reserve_address() for _ in range(count)]
         options = ("--history-max", str(HISTORY_MAX), "--debug-interval", "0", *self.pace.options)
-        return [Node(f"n{i}", host, self.directory, hosts, options) for i, host in enumerate(hosts, start=1)]
+        return [NodeProcess(f"n{i}", host, self.directory, hosts, options) for i, host in enumerate(hosts, start=1)]
 
-    def open(self, nodes: Sequence[Node]) -> None:
+    def separate(self, nodes: Sequence[NodeProcess]) -> Network:
+        """Give each of these new nodes a host of its own."""
+        network = self.at_end.enter_context(closing(Network()))
+        for node in nodes:
+            node.machine = network.host()
+            node.host = node.machine.address
+        for node in nodes:
+            node.join = [peer.host for peer in nodes]
+        return network
+
+    def start_program(self, name: str, source: str, environ: dict[str, str], **keywords: Any) -> Program:
+        program = python_program(name, source, environ, self.directory, **keywords)
+        self.at_end.callback(program.stop)
+        return program
+
+    def open(self, nodes: Sequence[NodeProcess]) -> None:
         """Start the nodes, wait until they know each other, and start a reader for each."""
         self.nodes += nodes
-        for node in nodes:
-            node.start()
-        for node in nodes:
-            until(node.is_ready, START_WITHIN_S, f"{node.name} accepts writes")
+        start_all(nodes, START_WITHIN_S)
         self.all_alive()
         for node in nodes:
             reader = Reader(node)
@@ -124,23 +139,23 @@ class Exercise:
         """Wait until all nodes list each other as alive, and return the elapsed time."""
         wanted = {node.name: "alive" for node in self.nodes}
 
-        def holds(node: Node) -> bool:
+        def holds(node: NodeProcess) -> bool:
             return node.statuses() == wanted
 
         return sum(until(partial(holds, node), within_s, f"{node.name} sees all members alive") for node in self.nodes)
 
-    def sees(self, node: Node, other: Node, status: str, within_s: float = NOTICE_WITHIN_S) -> float:
+    def sees(self, node: NodeProcess, other: NodeProcess, status: str, within_s: float = NOTICE_WITHIN_S) -> float:
         what = f"{node.name} lists {other.name} as {status}"
         return until(lambda: node.statuses().get(other.name) == status, within_s, what)
 
-    def write_through(self, *nodes: Node) -> None:
+    def write_through(self, *nodes: NodeProcess) -> None:
         """Start writing through each of these nodes, about 15 times per second."""
         for node in nodes:
             writer = Writer(node, self._values)
             writer.start()
             self._writers.append(writer)
 
-    def open_written(self) -> list[Node]:
+    def open_written(self) -> list[NodeProcess]:
         """Start three nodes, with readers on all and writers on two."""
         nodes = self.new_nodes()
         self.open(nodes)
@@ -149,16 +164,18 @@ class Exercise:
         self.work()
         return nodes
 
-    def report_restart(self, node: Node, took_s: float) -> None:
+    def report_restart(self, node: NodeProcess, took_s: float) -> None:
         """Report what a restarted node logged, and how long it took to become ready."""
-        self.report.seen(f"{node.name}, log", node.first_line())
-        self.report.seen(f"{node.name}, /readyz", f"{node.request('/readyz').text}, {took_s:.1f} s after its start")
+        self.report.seen(f"{node.name}, log", node.first_line("at generation"))
+        self.report.seen(
+            f"{node.name}, /readyz", f"{node.request('GET', '/readyz').text.strip()}, {took_s:.1f} s after its start"
+        )
 
-    def write(self, node: Node) -> int:
-        """Write once and return the value. Raise DrillError unless it is acknowledged."""
+    def write(self, node: NodeProcess) -> int:
+        """Write once and return the value. Raise LabError unless it is acknowledged."""
         value = next(self._values)
         if not self._writes.write(node, value):
-            raise DrillError(f"{node.name} did not accept a write: {self._writes.refusal or 'no answer'}")
+            raise LabError(f"{node.name} did not accept a write: {self._writes.refusal or 'no answer'}")
         return value
 
     @contextmanager
@@ -177,7 +194,7 @@ class Exercise:
         """Wait while readers and writers continue."""
         time.sleep(self.pace.fault_s)
 
-    def work(self, *, without: Node | None = None) -> None:
+    def work(self, *, without: NodeProcess | None = None) -> None:
         """Wait until each writer has had a write acknowledged, except at a node that is down."""
         writers = [each for each in self._writers if each.node is not without]
         before = [len(each.writes.acknowledged) for each in writers]
@@ -189,19 +206,19 @@ class Exercise:
         )
 
     @contextmanager
-    def away(self, node: Node) -> Iterator[None]:
+    def away(self, node: NodeProcess) -> Iterator[None]:
         """Declare planned downtime for a node. Afterwards it must serve reads again."""
         self._readers[node].expect_downtime()
         yield
         self._readers[node].expect_responses()
 
-    def restart_with_disk(self, node: Node) -> float:
+    def restart_with_disk(self, node: NodeProcess) -> float:
         """Restart a node with its disk, and return how long it took to accept writes."""
         acknowledged = max(self.acknowledged_by(node), default=None)
         shown = self._readers[node].forget()
         begun = time.monotonic()
-        node.start()
-        until(node.is_ready, START_WITHIN_S, f"{node.name} accepts writes")
+        node.spawn()
+        until(node.accepts_writes, START_WITHIN_S, f"{node.name} accepts writes")
         took_s = time.monotonic() - begun
         held = self.loaded_at_start(node)
         if acknowledged is not None:
@@ -214,15 +231,15 @@ class Exercise:
             )
         return took_s
 
-    def loaded_at_start(self, node: Node) -> tuple[int, int]:
+    def loaded_at_start(self, node: NodeProcess) -> tuple[int, int]:
         """Return the generation and value that the node loaded, according to the first line of its log."""
         for line in node.lines("at generation"):
             found = _HELD.search(line)
             if found:
                 return int(found[2]), int(found[1])
-        raise DrillError(f"the log of {node.name} does not say what it holds")
+        raise LabError(f"the log of {node.name} does not say what it holds")
 
-    def disk_lost(self, node: Node) -> None:
+    def disk_lost(self, node: NodeProcess) -> None:
         self._lost.append(node)
         self._readers[node].forget()
 
@@ -230,10 +247,10 @@ class Exercise:
     def acknowledged(self) -> list[Written]:
         return [each for writes in self._all_writes for each in list(writes.acknowledged)]
 
-    def acknowledged_by(self, node: Node) -> list[Written]:
+    def acknowledged_by(self, node: NodeProcess) -> list[Written]:
         return [each for each in self.acknowledged if each.node == node.name]
 
-    def failed_lines(self, *admitted: Node) -> list[str]:
+    def failed_lines(self, *admitted: NodeProcess) -> list[str]:
         """Return the log lines about failed members, except the expected ones."""
         names = [node.name for node in admitted]
         return [
@@ -276,11 +293,11 @@ class Exercise:
         return len({node.state()["tag"] for node in self.nodes}) == 1
 
 
-def _written(node: Node) -> Written:
+def _written(node: NodeProcess) -> Written:
     state = node.state()
     return Written(state["generation"], state["value"], state["tag"], node.name)
 
 
-def _tags(node: Node) -> frozenset[str]:
-    entries = node.request(f"/v1/history?limit={HISTORY_MAX}").json()["history"]
+def _tags(node: NodeProcess) -> frozenset[str]:
+    entries = node.request("GET", f"/v1/history?limit={HISTORY_MAX}").json()["history"]
     return frozenset(entry["tag"] for entry in entries)

@@ -6,9 +6,9 @@ from contextlib import closing
 from http.client import HTTPException
 from threading import Event, Thread
 
-from tests.drills.nodes import Node
 from tests.drills.records import Reads
 from tests.lab.http_client import connect, request_on
+from tests.lab.nodes import NodeProcess
 
 POLL_S = 0.05
 RECORDS_MAX = 100
@@ -23,7 +23,7 @@ class Reader(Thread):
         clock: returns seconds, for timestamps.
     """
 
-    def __init__(self, node: Node, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, node: NodeProcess, clock: Callable[[], float] = time.monotonic) -> None:
         super().__init__(name=f"reader of {node.name}", daemon=True)
         self.node = node
         self.reads = Reads()
@@ -57,7 +57,7 @@ class Reader(Thread):
         return self.reads
 
     def run(self) -> None:
-        with self.node.place():  # once: to change the network takes long
+        with self.node.machine.inside():  # once: to change the network takes long
             while not self._ended.wait(POLL_S):
                 self._read()
                 self.tried += 1
@@ -66,8 +66,8 @@ class Reader(Thread):
         excused, life, begun = self._away, self._lives, self._clock()
         try:
             with closing(connect(self.node.host)) as connection:
-                int(request_on(connection, "/get").body)
-                document = request_on(connection, "/v1/value").json()
+                int(request_on(connection, "GET", "/get").body)
+                document = request_on(connection, "GET", "/v1/value").json()
             shown = (int(document["generation"]), int(document["value"]))  # a problem document has neither
         except (OSError, HTTPException, ValueError, KeyError) as error:
             if not (excused or self._away):

@@ -9,20 +9,18 @@ import argparse
 import json
 import random
 import shutil
-import signal
 import sys
 import time
-from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from http.client import HTTPException
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Event, Lock, Thread
 
 from tests.drills.disks import fill, small_disk
-from tests.drills.network import Network
-from tests.drills.nodes import Node
-from tests.drills.waiting import DrillError
+from tests.lab.network import Network
+from tests.lab.nodes import NodeProcess
+from tests.support.waiting import until
 
 VOTERS = ("n1", "n2", "n3")
 CLIENTS = 8
@@ -88,20 +86,22 @@ class Drill:
         self._rng = random.Random(seed)
         self._network = Network()
         stack.callback(self._network.close)
-        places = [self._network.host() for _ in range(5)]
-        hosts = [address for address, _ in places]
+        machines = [self._network.host() for _ in range(5)]
+        hosts = [machine.address for machine in machines]
         options = ["--voters", ",".join(VOTERS)]
         self.nodes = []
-        for number, (address, place) in enumerate(places, 1):
+        for number, machine in enumerate(machines, 1):
             disk = directory / f"disk{number}"
             stack.enter_context(small_disk(disk))
-            self.nodes.append(Node(f"n{number}", address, directory, hosts[:3], options, place, data_dir=disk / "data"))
+            node = NodeProcess(f"n{number}", machine.address, directory, hosts[:3], options, machine=machine)
+            node.disk = disk
+            self.nodes.append(node)
         for node in self.nodes:
-            stack.callback(node.kill)
-            node.start()
+            stack.callback(node.close)
+            node.spawn()
 
     def simulate(self, seconds: float) -> None:
-        self._wait(lambda: all(node.is_ready() for node in self.nodes), 40, "the voters decide")
+        until(lambda: all(node.accepts_writes() for node in self.nodes), 40, "the voters decide")
         clients = [Thread(target=self._client, args=(number,), daemon=True) for number in range(CLIENTS)]
         for client in clients:
             client.start()
@@ -132,10 +132,10 @@ class Drill:
                     state = node.state()
                     base, headers = state["generation"], {"If-Match": f'"{state["tag"]}"'}
                 if value is None:
-                    response = node.request("/v1/value?consistent=yes", timeout_s=RESPONSE_TIME_MAX_S)
+                    response = node.request("GET", "/v1/value?consistent=yes", timeout_s=RESPONSE_TIME_MAX_S)
                 else:
                     body = json.dumps(value).encode()
-                    response = node.request("/v1/value", "PUT", body, timeout_s=RESPONSE_TIME_MAX_S, headers=headers)
+                    response = node.request("PUT", "/v1/value", body, timeout_s=RESPONSE_TIME_MAX_S, headers=headers)
                 self.checker.verify(
                     response.status, response.json() if response.status == 200 else {}, value, floor, base
                 )
@@ -144,28 +144,28 @@ class Drill:
 
     # Faults -----------------------------------------------------------------------------------------------------------
 
-    def _any(self) -> Node:
+    def _any(self) -> NodeProcess:
         return self._rng.choice(self.nodes)
 
     def _kill(self) -> None:
         node = self._any()
-        node.kill()
+        node.close()
         time.sleep(self._rng.choice((0.0, 3.0)))
-        node.start()
+        node.spawn()
 
     def _stop(self) -> None:
         nodes = self._rng.sample(self.nodes, self._rng.randrange(1, 4))
         for node in nodes:
-            node.signal(signal.SIGSTOP)
+            node.process.signal("STOP")
         time.sleep(self._rng.uniform(0.5, 8))
         for node in nodes:
-            node.signal(signal.SIGCONT)
+            node.process.signal("CONT")
 
     def _partition(self) -> None:
-        addresses = [node.host for node in self._rng.sample(self.nodes, self._rng.randrange(1, 4))]
-        self._network.cut(addresses)
+        side = [node.machine for node in self._rng.sample(self.nodes, self._rng.randrange(1, 4))]
+        self._network.partition(side)
         time.sleep(self._rng.uniform(1, 12))
-        self._network.heal(addresses)
+        self._network.heal(side)
 
     def _fill(self) -> None:
         ballast = fill(self._any().data_dir)
@@ -176,31 +176,26 @@ class Drill:
         """Wipe a voter's disk while all voters are up, and wait until it votes again."""
         node = self._rng.choice(self.nodes[:3])
         other = next(each for each in self.nodes[:3] if each is not node)
-        self._wait(self._is_healthy, SETTLE_S, "all voters respond")
+        until(self._is_healthy, SETTLE_S, "all voters respond")
         epoch = self._epoch(other)
-        node.kill()
+        node.close()
         shutil.rmtree(node.data_dir)
         began = time.monotonic()
-        node.start()
-        self._wait(lambda: self._epoch(other) > epoch, SETTLE_S, f"the new disk of {node.name} votes")
-        self._wait(self._is_healthy, SETTLE_S, "all voters respond")
+        node.spawn()
+        until(lambda: self._epoch(other) > epoch, SETTLE_S, f"the new disk of {node.name} votes")
+        until(self._is_healthy, SETTLE_S, "all voters respond")
         print(f"the new disk of {node.name} votes after {time.monotonic() - began:.0f} s", flush=True)
 
-    def _epoch(self, node: Node) -> int:
-        return int(node.request("/v1/status").json()["strict"]["era"])
+    def _epoch(self, node: NodeProcess) -> int:
+        """Raise ValueError while the node has none."""
+        strict = node.request("GET", "/v1/status").json()["strict"]
+        if strict is None or strict["era"] is None:
+            raise ValueError(f"{node.name} has no epoch yet")
+        return int(strict["era"])
 
     def _is_healthy(self) -> bool:
         """Return whether all voters are in one epoch and a write succeeds."""
-        return len({self._epoch(node) for node in self.nodes[:3]}) == 1 and self.nodes[0].is_ready()
-
-    def _wait(self, check: Callable[[], bool], seconds: float, what: str) -> None:
-        end = time.monotonic() + seconds
-        while time.monotonic() < end:
-            with suppress(OSError, HTTPException, ValueError, KeyError, TypeError):
-                if check():
-                    return
-            time.sleep(0.2)
-        raise DrillError(f"not within {seconds:g} s: {what}")
+        return len({self._epoch(node) for node in self.nodes[:3]}) == 1 and self.nodes[0].accepts_writes()
 
 
 def main() -> int:

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from http.client import HTTPException
 from threading import Event, Lock, Thread
 
-from tests.drills.nodes import Node
 from tests.drills.records import Written
+from tests.lab.nodes import NodeProcess
 
 PAUSE_S = 0.05
 PAUSE_AFTER_ERROR_S = 0.2
@@ -30,10 +30,10 @@ class Writes:
     refusal: str = ""
     indeterminate: int = 0
 
-    def write(self, node: Node, value: int) -> bool:
+    def write(self, node: NodeProcess, value: int) -> bool:
         """Attempt and record one write. Return whether it was acknowledged."""
         try:
-            response = node.put(value)
+            response = node.request("PUT", "/v1/value", value)
             document = response.json()
         except (OSError, HTTPException, ValueError):
             self.indeterminate += 1
@@ -54,7 +54,7 @@ class Writer(Thread):
         values: numbers that no other writer uses.
     """
 
-    def __init__(self, node: Node, values: Iterator[int]) -> None:
+    def __init__(self, node: NodeProcess, values: Iterator[int]) -> None:
         super().__init__(name=f"writer at {node.name}", daemon=True)
         self.writes = Writes()
         self.node = node

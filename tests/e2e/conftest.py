@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Generator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -9,7 +10,7 @@ import pytest
 import pytest_twisted
 
 from tests.lab.every_option import OF_AGENTS
-from tests.lab.namespaces import Network, why_not
+from tests.lab.network import Network, why_not
 from tests.lab.releases import RELEASES, code_of
 from tests.lab.sandbox import SERF, Sandbox
 from tests.support.skips import skip_if_missing
@@ -57,18 +58,10 @@ def browser(chromium: Any) -> Generator[Any, None, None]:
 @pytest.fixture
 def network(sandbox: Sandbox) -> Generator[Network, None, None]:
     """Network namespaces. Skip if they are unavailable, except in CI as root."""
-    place, reason = Network(sandbox.directory), why_not()
-    try:
-        if reason is None:
-            pytest_twisted.blockon(started(place.open()))
-    except AssertionError as error:
-        reason = f"root can make no network namespaces here: {error}"
-    if reason is not None:
-        pytest_twisted.blockon(started(place.close()))
-        skip_if_missing(reason)
-    yield place
-    pytest_twisted.blockon(started(sandbox.close()))
-    pytest_twisted.blockon(started(place.close()))
+    skip_if_missing(why_not())
+    with closing(Network(has_ipv6=True)) as place:
+        yield place
+        pytest_twisted.blockon(started(sandbox.close()))
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

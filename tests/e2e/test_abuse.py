@@ -17,7 +17,9 @@ from onevalue.store.state import GENERATION_MAX, State
 from onevalue.web.server.connection import LINGER_TIME_MAX_S, REQUEST_TIME_MAX_S
 from onevalue.web.server.factory import SWEEP_INTERVAL_S
 from onevalue.web.server.request import BODY_SIZE_MAX
-from tests.lab.sandbox import GOSSIP_PORT, HTTP_PORT, Node, Sandbox
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.nodes import GOSSIP_PORT
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.load.raw import Raw, connect, exchange, processor_s, send_datagrams
 from tests.support.waiting import PATIENCE, ensure_deferred, eventually, pause, started
 

@@ -6,7 +6,8 @@ import pytest
 
 from onevalue import Nodes
 from tests.lab.certificates import Authority, Pair
-from tests.lab.sandbox import HTTP_PORT, Node, Sandbox, free_address, run_twistd
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.sandbox import Node, Sandbox, free_address, run_twistd
 from tests.lab.secured_processes import OTHER, READ, WRITE, key_file, new_key, tls_node, token_file
 from tests.support.load.raw import connect, exchange
 from tests.support.waiting import ensure_deferred, eventually

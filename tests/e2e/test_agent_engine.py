@@ -8,7 +8,8 @@ import pytest
 from onevalue import __version__
 from onevalue.common.members import CLUSTER_TAG, KEYS_TAG, VERSION_TAG
 from tests.lab.agent_sidecar import NodeWithAgent
-from tests.lab.sandbox import HTTP_PORT, Node, Sandbox
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.flags.company import company
 from tests.support.waiting import at_once, ensure_deferred, eventually
 

@@ -32,7 +32,9 @@ from onevalue.gossip.wire.serf_messages import (
     encode_serf,
 )
 from onevalue.gossip.wire.streams import encode_stream
-from tests.lab.sandbox import GOSSIP_PORT, HTTP_PORT, Node, Sandbox
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.nodes import GOSSIP_PORT
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.gossip.wire_vectors import vectors
 from tests.support.load.raw import connect, drawn, exchange, mutated, processor_s, resident_mb, send_datagrams
 from tests.support.waiting import ensure_deferred, eventually, pause

@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.lab.nodes import TWISTD
 from tests.lab.processes import Process
-from tests.lab.sandbox import TWISTD, Node, Sandbox, free_address, run_twistd
+from tests.lab.sandbox import Node, Sandbox, free_address, run_twistd
 from tests.support.waiting import ensure_deferred, eventually
 
 

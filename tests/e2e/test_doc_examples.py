@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab import namespaces
 from tests.lab.every_option import every_option_of_pages
+from tests.lab.namespaces import PATH
+from tests.lab.network import why_not
 from tests.lab.npm import node_modules
 from tests.support.manual import runner as page_runner
 from tests.support.manual.blocks import PAGES, ROOT, PageError, blocks, blocks_of, marks_of
@@ -38,8 +39,8 @@ TIME_MAX_S = 600
 
 @pytest.mark.parametrize("page", FOLLOWED)
 def test_documented_commands_produce_the_documented_output(page: str, tmp_path: Path) -> None:
-    skip_if_missing(namespaces.why_not())
-    missing = [each for each in NEEDED.get(page, ()) if shutil.which(each, path=namespaces.ENVIRON["PATH"]) is None]
+    skip_if_missing(why_not())
+    missing = [each for each in NEEDED.get(page, ()) if shutil.which(each, path=PATH) is None]
     skip_if_missing(f"install Debian's packages {' '.join(missing)}" if missing else None)
     clone(tmp_path)
     if "```js\nimport" in (ROOT / page).read_text(encoding="utf-8"):
@@ -57,7 +58,7 @@ HARMFUL = ["""onevalue set '{"checkout": true}'""", "curl -X PUT -d 43 http://12
 
 @pytest.mark.parametrize("command", HARMFUL)
 def test_an_example_that_erases_the_keys_of_other_teams_fails(command: str, tmp_path: Path) -> None:
-    skip_if_missing(namespaces.why_not())
+    skip_if_missing(why_not())
     clone(tmp_path)
     page = tmp_path / "harmful.md"
     page.write_text(f"    {command}\n")
@@ -75,7 +76,7 @@ def run_page(directory: Path, page: str) -> subprocess.CompletedProcess[str]:
         [*APART, "sh", "-c", 'ip link set lo up && exec "$0" "$@"', *runner],
         cwd=directory,
         env={
-            "PATH": f"{directory}/.venv/bin:{namespaces.ENVIRON['PATH']}",
+            "PATH": f"{directory}/.venv/bin:{PATH}",
             "HOME": str(directory),
             "GOCACHE": str(Path.home() / ".cache" / "go-build"),
             "XDG_RUNTIME_DIR": "/run/user/0",

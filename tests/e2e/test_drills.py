@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.drills import network
 from tests.drills.catalogue import DRILLS, run
 from tests.drills.exercise import QUICK
+from tests.lab import network
 from tests.support.skips import skip_if_missing
 
 pytestmark = pytest.mark.clients

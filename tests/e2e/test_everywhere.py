@@ -4,7 +4,6 @@ import json
 import os
 import re
 import shutil
-import signal
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -75,7 +74,7 @@ def program(sandbox: Sandbox, node: Node, name: str, command: Sequence[str], **e
     own = {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "PYTHONPATH": str(ROOT)}
     places = {"URL": node.url, "HOST": node.host, "FILE": f"{node.name}.value", "FOLDER": f"{node.name}.values"}
     filled = [re.sub("|".join(places), lambda found: places[found[0]], each) for each in command]
-    return Process(name, ["setsid", *filled], {**own, "ONEVALUE_URL": node.url, **environ}, sandbox.directory)
+    return Process(name, filled, {**own, "ONEVALUE_URL": node.url, **environ}, sandbox.directory)
 
 
 def shell(sandbox: Sandbox, node: Node, name: str, code: str, **environ: str) -> Process:
@@ -105,7 +104,7 @@ async def all_see_the_switch(sandbox: Sandbox, node: Node, programs: Sequence[Pr
         assert max(late_s.values()) < SEEN_WITHIN_S, late_s
     finally:
         for each in programs:
-            os.killpg(each.pid, signal.SIGKILL)
+            each.signal_group("KILL")
         await at_once(*(each.ended() for each in programs))
 
 

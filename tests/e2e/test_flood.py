@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.lab.http_client import HTTP_PORT
 from tests.lab.processes import Process
-from tests.lab.sandbox import HTTP_PORT, Sandbox
+from tests.lab.sandbox import Sandbox
 from tests.support.load.raw import exchange, resident_mb
 from tests.support.waiting import ensure_deferred
 

@@ -13,7 +13,8 @@ from onevalue.gossip.wire.memberlist_messages import Dead, NodeState, NodeStatus
 from onevalue.gossip.wire.packets import encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import encode_tags
 from onevalue.gossip.wire.streams import encode_stream
-from tests.lab.sandbox import GOSSIP_PORT, Node, Sandbox
+from tests.lab.nodes import GOSSIP_PORT
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.load.raw import exchange, send_datagrams
 from tests.support.waiting import at_once, ensure_deferred, eventually
 

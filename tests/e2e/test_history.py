@@ -15,7 +15,8 @@ from onevalue.replication.signing import Signer
 from onevalue.replication.sync_messages import SyncMessage, encode_sync_message
 from onevalue.store.state import State, state_from_json
 from tests.lab.convergence import wait_for_convergence
-from tests.lab.sandbox import Node, Response, Sandbox
+from tests.lab.http_client import Response
+from tests.lab.sandbox import Node, Sandbox
 from tests.lab.secured_processes import key_file, new_key
 from tests.support.waiting import at_once, ensure_deferred, eventually
 

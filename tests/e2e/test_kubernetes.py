@@ -9,9 +9,8 @@ import pytest
 
 from onevalue.node.config import OPTIONS
 from tests.lab.command_process import NOBODY, printed
-from tests.lab.namespaces import HostNode
 from tests.lab.processes import Process
-from tests.lab.sandbox import NAMESPACE_OPTION, SEEN_WITHIN_S, START_WITHIN_S, Node, free_address
+from tests.lab.sandbox import SEEN_WITHIN_S, START_WITHIN_S, Node, free_address
 from tests.support.project.manifests import (
     DAEMON_SET,
     STATEFUL_SET,
@@ -131,11 +130,7 @@ async def test_daemon_set_pods_find_each_other_and_keep_the_value(sandbox):
     await at_once(*(pod.sees(all_members) for pod in pods), *(pod.holds(7) for pod in pods))
 
 
-class Member(Pod, HostNode):
-    @property
-    def namespace(self):
-        return self.prefix[1].removeprefix(NAMESPACE_OPTION)
-
+class Member(Pod):
     async def has_a_program(self):
         return (await self.call("GET", "/v1/status")).json()["flagd"]["requests"] > 0
 
@@ -149,12 +144,13 @@ class StatefulSet:
         self.dns = NameServer(sandbox.directory)
         self.pods = [Member(f"onevalue-{i}", "", sandbox.directory) for i in range(self.manifest["spec"]["replicas"])]
         sandbox.nodes += self.pods
-        self.hosts, self.steps, self.program = {}, [], None
+        self.steps, self.program = [], None
 
     async def create(self, pod):
-        self.hosts[pod.name] = host = await self.network.host()
-        await host.ip(f"address add {SERVICE_ADDRESS}/32 dev lo")
-        pod.schedule(container_of(self.manifest), host.address, (*host.enter, *self.dns.prefix))
+        host = self.network.host()
+        host.ip(f"address add {SERVICE_ADDRESS}/32 dev lo")
+        pod.schedule(container_of(self.manifest), host.address, self.dns.prefix)
+        pod.machine = host
         pod.spawn()
 
     def publish(self, pods):
@@ -162,13 +158,13 @@ class StatefulSet:
         self.dns.publish([("onevalue", SERVICE_ADDRESS), *((f"{pod.name}.{domain}", pod.host) for pod in pods)])
 
     async def route_to(self, pod):
-        await self.network.route(SERVICE_ADDRESS, self.hosts[pod.name])
+        self.network.route(SERVICE_ADDRESS, pod.machine)
 
     async def start_program(self):
-        host, environ = await self.network.host(), object_in(STATEFUL_SET, "ConfigMap", "onevalue-client")["data"]
+        host, environ = self.network.host(), object_in(STATEFUL_SET, "ConfigMap", "onevalue-client")["data"]
         environ |= {"PATH": os.environ["PATH"], "GRPC_DNS_RESOLVER": "native", "FLAGD_DEADLINE_MS": "30000"}
-        command = [*host.enter, *self.dns.prefix, sys.executable, "-u", "-c", PROGRAM]
-        self.program = Process("program", command, environ, self.sandbox.directory)
+        command = [*self.dns.prefix, sys.executable, "-u", "-c", PROGRAM]
+        self.program = Process("program", command, environ, self.sandbox.directory, machine=host)
 
     async def write(self, pod, step):
         await printed(pod, self.sandbox, "set", f'.step="{step}"', "--ack=all", f"--token-file={self.token_file}")

@@ -8,9 +8,8 @@ import pytest
 
 from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical
 from tests.lab.command_process import printed
-from tests.lab.namespaces import HostNode
 from tests.lab.processes import Process
-from tests.lab.sandbox import SEEN_WITHIN_S
+from tests.lab.sandbox import SEEN_WITHIN_S, Node
 from tests.lab.secured_processes import ADMIN, token_file
 from tests.support.flags.company import CUSTOMERS, OUTSIDER, company, yaml_of
 from tests.support.waiting import at_once, ensure_deferred, eventually
@@ -41,10 +40,10 @@ class Company:
         self._admin.write_text(ADMIN)
 
     async def start(self, name, join=()):
-        self.hosts[name] = host = await self._network.host()
+        self.hosts[name] = host = self._network.host()
         addresses = [node.host for node in join]
         directory = self._sandbox.directory
-        node = HostNode(name, host.address, directory, join=addresses, options=self._options, prefix=host.enter)
+        node = Node(name, host.address, directory, join=addresses, options=self._options, machine=host)
         self._sandbox.nodes.append(node)
         return await node.start()
 
@@ -53,9 +52,9 @@ class Company:
 
     def program(self, node):
         """Start a program that prints its results for checkout, search, a customer and the outsider."""
-        command = [*node.prefix, sys.executable, "-c", PROGRAM, CUSTOMERS[-1], OUTSIDER]
+        command = [sys.executable, "-c", PROGRAM, CUSTOMERS[-1], OUTSIDER]
         environ = {"PATH": os.environ["PATH"], "ONEVALUE_URL": node.url}
-        return Process(f"program at {node.name}", command, environ, self._sandbox.directory)
+        return Process(f"program at {node.name}", command, environ, self._sandbox.directory, machine=node.machine)
 
 
 async def reads(program, results):
@@ -99,13 +98,13 @@ async def test_a_company_survives_a_rollout_a_partition_a_new_member_and_a_resto
     await fleet.command(one, "rollout", ".shop.search=true", "--stages", "n2,100%", "--every", "1s")
     await reads(program, "1110")
 
-    await network.drop(fleet.hosts["n1"], fleet.hosts["n2"])
+    network.partition([fleet.hosts["n1"]], [fleet.hosts["n2"]])
     await at_once(
         fleet.command(one, "set", ".shop.checkout=false"),
         fleet.command(two, "set", f'.segments.customers.users."{OUTSIDER}"=true'),
     )
     await reads(program, "1111")
-    await network.heal(fleet.hosts["n1"], fleet.hosts["n2"])
+    network.heal([fleet.hosts["n1"]], [fleet.hosts["n2"]])
     await reads(program, "0111")
     document["shop"] |= {"checkout": False, "search": True}
     document["segments"]["customers"]["users"][OUTSIDER] = True

@@ -8,10 +8,9 @@ import pytest
 
 from onevalue.document.values import SMALL_SIZE_MAX, canonical
 from tests.lab.command_process import COMMAND_TIME_MAX_S, printed, run
-from tests.lab.namespaces import HostNode
 from tests.lab.processes import Process
 from tests.lab.releases import PREVIOUS, code_of
-from tests.lab.sandbox import SEEN_WITHIN_S
+from tests.lab.sandbox import SEEN_WITHIN_S, Node
 from tests.support.flags.company import company, described_flags
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
@@ -93,10 +92,10 @@ async def test_a_member_of_0_5_blocks_a_large_value_until_it_is_upgraded(sandbox
 @ensure_deferred
 async def test_a_merge_stays_small_enough_for_a_member_of_0_5(sandbox, network):
     assert len(canonical(HUNDRED_KB)) + 2 * len(canonical(TWENTY_KB)) > SMALL_SIZE_MAX
-    hosts = [await network.host() for _ in range(3)]
+    hosts = [network.host() for _ in range(3)]
     environs = {"left": {}, "right": {}, "old": {"PYTHONPATH": code_of(PREVIOUS)}}
     left, right, old = nodes = [
-        HostNode(name, host.address, sandbox.directory, [hosts[0].address], environ=environ, prefix=host.enter)
+        Node(name, host.address, sandbox.directory, [hosts[0].address], environ=environ, machine=host)
         for host, (name, environ) in zip(hosts, environs.items(), strict=True)
     ]
     sandbox.nodes += nodes
@@ -106,12 +105,12 @@ async def test_a_merge_stays_small_enough_for_a_member_of_0_5(sandbox, network):
     await at_once(*(has(node, "checkout", expected=True) for node in nodes))
 
     for host in hosts[1:]:
-        await network.drop(hosts[0], host)
+        network.partition([hosts[0]], [host])
     addition = file_of(sandbox, TWENTY_KB)
     await at_once(*(printed(node, sandbox, "set", f".{node.name}={addition}") for node in (left, right)))
     await has(old, "right", TWENTY_KB)
     for host in hosts[1:]:
-        await network.heal(hosts[0], host)
+        network.heal([hosts[0]], [host])
 
     async def agree():
         return len({(await node.value())["tag"] for node in nodes}) == 1

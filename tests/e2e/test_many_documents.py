@@ -1,14 +1,11 @@
 """A client must keep updating for as long as it runs. A queue that nothing empties shows only after many documents."""
 
-import os
-import subprocess
-import time
 from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from tests.conformance.programs import PROGRAMS, Program, command_of
-from tests.support.waiting import ensure_deferred
+from tests.conformance.programs import PROGRAMS, Driver
+from tests.support.waiting import becomes_true, ensure_deferred
 
 DOCUMENTS = 3000
 DELIVERY_TIME_MAX_S = 60
@@ -20,27 +17,22 @@ UNPACED = [name for name in PROGRAMS if name != "java"]
 @contextmanager
 def running(name, node):
     environ = {
-        "PATH": os.environ["PATH"],
         "ONEVALUE_URL": node.url,
         "FLAGD_RESOLVER": "in-process",
         "FLAGD_HOST": node.host,
         "FLAGD_PORT": "8015",
     }
-    command = [*command_of(name), "shop.sale"]
-    with subprocess.Popen(command, env=environ, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
-        try:
-            yield Program(name, None, process, ["shop.sale"])
-        finally:
-            process.kill()
+    driver = Driver(name, ["shop.sale"], environ, node.directory)
+    driver.start()
+    try:
+        yield driver
+    finally:
+        driver.stop()
 
 
 def comes_to_read(program, is_on):
-    deadline_s = time.monotonic() + DELIVERY_TIME_MAX_S
-    while time.monotonic() < deadline_s:
-        if program.ask([{"flag": "shop.sale", "user": "", "attributes": {}}]) == str(int(is_on)):
-            return True
-        time.sleep(0.005)
-    return False
+    questions = [{"flag": "shop.sale", "user": "", "attributes": {}}]
+    return becomes_true(lambda: program.ask(questions) == str(int(is_on)), DELIVERY_TIME_MAX_S, poll_s=0.005)
 
 
 @pytest.mark.extended

@@ -1,15 +1,14 @@
 """Concurrent and partitioned writes merge, and every host reports the conflicts."""
 
 import json
-import subprocess
 import time
 
 import pytest
 from twisted.internet.threads import deferToThread
 
 from tests.lab.command_process import printed
-from tests.lab.namespaces import Host, HostNode, Network
-from tests.lab.sandbox import Sandbox
+from tests.lab.network import Host, Network
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 FIRST = {"checkout": True, "percent": 10, "release": "v1.4"}
@@ -21,13 +20,13 @@ class Fleet:
     def __init__(self, sandbox: Sandbox, network: Network) -> None:
         self.sandbox, self.network = sandbox, network
         self.hosts: list[Host] = []
-        self.nodes: list[HostNode] = []
+        self.nodes: list[Node] = []
 
     async def start(self, count: int, partitioned: int | None = None) -> None:
-        self.hosts = [await self.network.host() for _ in range(count)]
+        self.hosts = [self.network.host() for _ in range(count)]
         join = [host.address for host in self.hosts[:3]]
         self.nodes = [
-            HostNode(f"web-{number}", host.address, self.sandbox.directory, join=join, prefix=host.enter)
+            Node(f"web-{number}", host.address, self.sandbox.directory, join=join, machine=host)
             for number, host in enumerate(self.hosts, 1)
         ]
         self.sandbox.nodes += self.nodes
@@ -56,17 +55,13 @@ class Fleet:
             json.dumps(body),
             self.nodes[at - 1].url + path,
         ]
-        await deferToThread(subprocess.check_output, [*self.hosts[at - 1].enter, *curl], timeout=30)
+        await deferToThread(self.hosts[at - 1].run, *curl)
 
     async def cut(self, at: int) -> None:
-        for host in self.hosts:
-            if host is not self.hosts[at - 1]:
-                await self.network.drop(host, self.hosts[at - 1])
+        self.network.partition([self.hosts[at - 1]])
 
     async def heal(self, at: int) -> None:
-        for host in self.hosts:
-            if host is not self.hosts[at - 1]:
-                await self.network.heal(host, self.hosts[at - 1])
+        self.network.heal([self.hosts[at - 1]])
         await self.wait_for_members()
 
     async def hold(self, value: object) -> None:

@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from tests.lab.sandbox import GOSSIP_PORT, Node, Sandbox, SerfAgent
+from tests.lab.nodes import GOSSIP_PORT
+from tests.lab.sandbox import Node, Sandbox, SerfAgent
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 PROMPTLY_S = 20.0

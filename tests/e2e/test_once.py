@@ -14,9 +14,9 @@ from random import Random
 import pytest
 
 from onevalue.client.task_attempt import BUSY, FAILED
-from tests.lab.namespaces import Host, HostNode, Network
+from tests.lab.network import Host, Network
 from tests.lab.processes import Process
-from tests.lab.sandbox import Sandbox, free_address
+from tests.lab.sandbox import Node, Sandbox, free_address
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause, started
 
 ROUNDS = int(os.environ.get("ONCE_ROUNDS", "3"))
@@ -31,12 +31,12 @@ ENDED_WITHIN_S = 150.0
 
 @dataclass
 class Caller:
-    node: HostNode
+    node: Node
     directory: Path
 
     def once(self, *words: str) -> Process:
-        command = [*self.node.prefix, ONEVALUE, "once", "--url", self.node.host, *words]
-        return Process(f"once at {self.node.name}", command, ENVIRON, self.directory)
+        command = [ONEVALUE, "once", "--url", self.node.host, *words]
+        return Process(f"once at {self.node.name}", command, ENVIRON, self.directory, machine=self.node.machine)
 
     async def decides(self) -> bool:
         process = self.once("--list")
@@ -46,7 +46,7 @@ class Caller:
 async def fleet(sandbox: Sandbox, hosts: Sequence[Host]) -> list[Caller]:
     join = [host.address for host in hosts[:3]]
     nodes = [
-        HostNode(f"n{i}", host.address, sandbox.directory, join=join, options=VOTERS, prefix=host.enter)
+        Node(f"n{i}", host.address, sandbox.directory, join=join, options=VOTERS, machine=host)
         for i, host in enumerate(hosts, 1)
     ]
     sandbox.nodes += nodes
@@ -64,20 +64,17 @@ async def kill_node(callers: Sequence[Caller], rng: Random) -> None:
 
 
 async def cut(network: Network, hosts: Sequence[Host], rng: Random) -> None:
-    side = rng.sample(range(len(hosts)), rng.randrange(1, 3))
-    pairs = [(hosts[i], each) for i in side for j, each in enumerate(hosts) if j not in side]
-    for one, other in pairs:
-        await network.drop(one, other)
+    side = rng.sample(hosts, rng.randrange(1, 3))
+    network.partition(side)
     await pause(rng.uniform(0.5, 8))
-    for one, other in pairs:
-        await network.heal(one, other)
+    network.heal(side)
 
 
 @pytest.mark.long
 @ensure_deferred
 @pytest.mark.extended
 async def test_a_command_never_runs_twice(sandbox: Sandbox, network: Network) -> None:
-    hosts = [await network.host() for _ in range(5)]
+    hosts = [network.host() for _ in range(5)]
     callers, rng = await fleet(sandbox, hosts), Random(ROUNDS)
     for number in range(ROUNDS):
         name, runs = f"task-{number}", sandbox.directory / f"runs-{number}"
@@ -151,6 +148,6 @@ async def test_ctrl_c_reaches_the_command_once_and_ends_a_shell_loop(sandbox: Sa
         return log.exists()
 
     await eventually(has_started, BEGUN_WITHIN_S, "the first task runs")
-    shell.transport.write(b"\x03")
+    shell.write(b"\x03")
     assert await shell.ended() == -signal.SIGINT
     assert log.read_text().split() == ["started", "interrupted"]

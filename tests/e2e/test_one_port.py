@@ -5,9 +5,12 @@ import sys
 from collections.abc import Sequence
 
 import pytest
+from twisted.internet.threads import deferToThread
 
-from tests.lab.namespaces import HostNode, Network, run
-from tests.lab.sandbox import GOSSIP_PORT, HTTP_PORT, START_WITHIN_S, Sandbox
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.network import Network
+from tests.lab.nodes import GOSSIP_PORT
+from tests.lab.sandbox import START_WITHIN_S, Node, Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 NAMES = ("n1", "n2", "n3")
@@ -20,12 +23,12 @@ SIZES = (1, 600, 64_000)
 async def test_values_of_all_sizes_are_persisted_on_every_node(
     sandbox: Sandbox, network: Network, options: Sequence[str]
 ) -> None:
-    hosts = [await network.host() for _ in NAMES]
-    await network.admit_only(GOSSIP_PORT)
-    assert not await hosts[0].reaches(hosts[1].address, HTTP_PORT)
+    hosts = [network.host() for _ in NAMES]
+    network.admit_only(GOSSIP_PORT)
+    assert not hosts[0].reaches(hosts[1].address, HTTP_PORT)
     join = [host.address for host in hosts]
     nodes = [
-        HostNode(name, host.address, sandbox.directory, join=join, options=options, prefix=host.enter)
+        Node(name, host.address, sandbox.directory, join=join, options=options, machine=host)
         for name, host in zip(NAMES, hosts, strict=True)
     ]
     sandbox.nodes += nodes
@@ -36,6 +39,6 @@ async def test_values_of_all_sizes_are_persisted_on_every_node(
     for node, size in zip(nodes, SIZES, strict=True):
         value = "x" * size
         command = (sys.executable, "-m", "onevalue", "set", json.dumps(value), "--ack", "all", "--url", node.url)
-        await run(*node.prefix, *command)
+        await deferToThread(node.machine.run, *command)
         for each in nodes:
             assert (await each.value())["value"] == value, f"{size} bytes at {each.name}"

@@ -6,8 +6,9 @@ from collections.abc import Callable, Generator
 import pytest
 import pytest_twisted
 
+from tests.lab.http_client import HTTP_PORT
 from tests.lab.original import Original
-from tests.lab.sandbox import HTTP_PORT, Node, Sandbox, SerfAgent, request
+from tests.lab.sandbox import Node, Sandbox, SerfAgent, request
 from tests.support.waiting import at_once, ensure_deferred, eventually, started
 
 pytestmark = pytest.mark.interop

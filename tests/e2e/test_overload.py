@@ -12,7 +12,9 @@ from twisted.internet.defer import gatherResults
 
 from onevalue.gossip.settings import ReplicationSettings
 from tests.drills.disks import fill, small_disk, small_disk_skip_reason
-from tests.lab.sandbox import TWISTD, Node, Response, Sandbox, free_address
+from tests.lab.http_client import Response
+from tests.lab.nodes import TWISTD
+from tests.lab.sandbox import Node, Sandbox, free_address
 from tests.support.load.raw import connect
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import PATIENCE, ensure_deferred, eventually, pause, started

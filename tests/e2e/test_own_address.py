@@ -3,9 +3,10 @@
 import pytest
 
 from onevalue.node.config import REDIS_PORT_DEFAULT
-from tests.lab.namespaces import Host, HostNode, Network
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.network import Host, Network
 from tests.lab.releases import RELEASES, code_of
-from tests.lab.sandbox import HTTP_PORT, RPC_PORT, Sandbox, SerfAgent
+from tests.lab.sandbox import RPC_PORT, Node, Sandbox, SerfAgent
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 FOLLOWED_WITHIN_S = 10.0
@@ -13,29 +14,11 @@ STARTED_WITHIN_S = 15.0
 LOOPBACK = "127.0.0.1"
 
 
-class Finder(HostNode):
-    """A node that detects its own address. Its programs connect on loopback."""
-
-    def command(self) -> list[str]:
-        words = super().command()
-        at = words.index("--advertise")
-        return words[:at] + words[at + 2 :]
-
-
-async def unplug(host: Host) -> None:
-    """Leave a host only its loopback addresses, as before its network is up."""
-    await host.ip("link set eth0 down")
-    await host.ip("address flush dev eth0")
-
-
-async def plug(host: Host) -> None:
-    await host.ip("link set eth0 up")
-    await readdress(host, host.address)
-
-
-def finder(sandbox: Sandbox, host: Host, name: str, join: list[str], release: str | None = None) -> Finder:
+def finder(sandbox: Sandbox, host: Host, name: str, join: list[str], release: str | None = None) -> Node:
+    """Return a node that detects its own address. Its programs connect on loopback."""
     environ = {} if release is None else {"PYTHONPATH": code_of(release)}
-    node = Finder(name, LOOPBACK, sandbox.directory, join, environ=environ, prefix=host.enter, without=sandbox.without)
+    node = Node(name, LOOPBACK, sandbox.directory, join, environ=environ, machine=host, without=sandbox.without)
+    node.advertises = False
     sandbox.nodes.append(node)
     return node
 
@@ -46,26 +29,18 @@ class Names:
     def __init__(self, sandbox: Sandbox, host: Host) -> None:
         self.path = sandbox.directory / f"hosts-{host.address}"
         self.path.touch()
-        self._host = host
 
     @property
-    def enter(self) -> list[str]:
+    def prefix(self) -> list[str]:
         script = 'mount --bind "$0" /etc/hosts && exec "$@"'
-        return [*self._host.enter, "unshare", "--mount", "sh", "-c", script, str(self.path)]
+        return ["unshare", "--mount", "sh", "-c", script, str(self.path)]
 
     def add(self, name: str, *addresses: str) -> None:
         with self.path.open("a", encoding="ascii") as file:
             file.writelines(f"{address} {name}\n" for address in addresses)
 
 
-async def readdress(host: Host, address: str) -> None:
-    network, _, _ = host.address.rpartition(".")
-    await host.ip("-4 address flush dev eth0")
-    await host.ip(f"address add {address}/24 dev eth0")
-    await host.ip(f"route add default via {network}.1")
-
-
-async def lists(member: Finder | SerfAgent, name: str, address: str) -> None:
+async def lists(member: Node | SerfAgent, name: str, address: str) -> None:
     async def check() -> bool:
         seen = (await member.members()).get(name, {})
         assert seen.get("status") == "alive", seen
@@ -78,14 +53,14 @@ async def lists(member: Finder | SerfAgent, name: str, address: str) -> None:
 @pytest.mark.interop
 @ensure_deferred
 async def test_all_members_follow_a_host_that_gets_another_address(sandbox: Sandbox, network: Network) -> None:
-    hosts = [await network.host() for _ in range(3 + len(RELEASES))]
+    hosts = [network.host() for _ in range(3 + len(RELEASES))]
     moving, other, *olds, last = hosts
     join = [other.address]
     mover, today = finder(sandbox, moving, "mover", join), finder(sandbox, other, "today", join)
     before = [
         finder(sandbox, host, f"of-{release}", join, release) for host, release in zip(olds, RELEASES, strict=True)
     ]
-    agent = SerfAgent("agent", last.address, sandbox.directory, prefix=last.enter)
+    agent = SerfAgent("agent", last.address, sandbox.directory, machine=last)
     sandbox.agents.append(agent)
     await at_once(*(each.start() for each in (mover, today, *before, agent)))
     await agent.join(other.address)
@@ -94,7 +69,8 @@ async def test_all_members_follow_a_host_that_gets_another_address(sandbox: Sand
     await at_once(*(each.sees(names) for each in (mover, *others)))
 
     now_at = f"{moving.address}2"
-    await readdress(moving, now_at)
+    network.route(now_at, moving)
+    moving.plug(now_at)
     await at_once(*(lists(each, "mover", now_at) for each in others))
     assert (await mover.set(7)).status == 200
     await at_once(*(node.holds(7) for node in (today, *before)))
@@ -105,34 +81,34 @@ async def test_all_members_follow_a_host_that_gets_another_address(sandbox: Sand
 async def test_a_host_that_boots_without_network_serves_its_value_and_joins_later(
     sandbox: Sandbox, network: Network
 ) -> None:
-    hosts = [await network.host() for _ in range(2)]
+    hosts = [network.host() for _ in range(2)]
     here, there = (finder(sandbox, host, f"n{i + 1}", [each.address for each in hosts]) for i, host in enumerate(hosts))
     await at_once(here.start(), there.start())
     await here.sees({"n1": "alive", "n2": "alive"})
     assert (await here.set(7)).status == 200
     await there.holds(7)
     await there.stop()
-    await unplug(hosts[1])
+    hosts[1].unplug()
     assert (await here.set(8)).status == 200
     await there.start(ready=False)
     assert await there.get() == "7"
     assert (await there.value())["last_contact_s"] is None, "nobody was heard"
 
-    await plug(hosts[1])
+    hosts[1].plug(hosts[1].address)
     await there.holds(8, within_s=STARTED_WITHIN_S)
     await lists(here, "n2", hosts[1].address)
 
 
 @ensure_deferred
 async def test_a_port_waits_for_the_address_that_its_host_does_not_have_yet(sandbox: Sandbox, network: Network) -> None:
-    hosts = [await network.host() for _ in range(2)]
+    hosts = [network.host() for _ in range(2)]
     here, there = (finder(sandbox, host, f"n{i + 1}", [each.address for each in hosts]) for i, host in enumerate(hosts))
     there.options = ["--bind", hosts[1].address, "--http", f"{LOOPBACK}:{HTTP_PORT}"]
     await at_once(here.start(), there.start())
     assert (await here.set(7)).status == 200
     await there.holds(7)
     await there.stop()
-    await unplug(hosts[1])
+    hosts[1].unplug()
     assert (await here.set(8)).status == 200
     await there.start(ready=False)
     assert await there.get() == "7"
@@ -146,7 +122,7 @@ async def test_a_port_waits_for_the_address_that_its_host_does_not_have_yet(sand
 
     await eventually(is_reported, FOLLOWED_WITHIN_S, "it says what it lacks")
 
-    await plug(hosts[1])
+    hosts[1].plug(hosts[1].address)
     await there.holds(8, within_s=FOLLOWED_WITHIN_S)
     await lists(here, "n2", hosts[1].address)
     await eventually(is_cleared, FOLLOWED_WITHIN_S, "it lacks nothing")  # it looks every two seconds
@@ -154,11 +130,11 @@ async def test_a_port_waits_for_the_address_that_its_host_does_not_have_yet(sand
 
 @ensure_deferred
 async def test_all_other_ports_wait_for_their_address_too(sandbox: Sandbox, network: Network) -> None:
-    host = await network.host()
+    host = network.host()
     options = ["--http", f"{host.address}:{HTTP_PORT}"]
-    node = HostNode("n1", host.address, sandbox.directory, options=options, prefix=host.enter, without=sandbox.without)
+    node = Node("n1", host.address, sandbox.directory, options=options, machine=host, without=sandbox.without)
     sandbox.nodes.append(node)
-    await unplug(host)
+    host.unplug()
     process = node.spawn()
 
     async def waits() -> bool:
@@ -166,34 +142,35 @@ async def test_all_other_ports_wait_for_their_address_too(sandbox: Sandbox, netw
         return all(f"{host.address}:{port} yet" in node.output for port in (HTTP_PORT, REDIS_PORT_DEFAULT, RPC_PORT))
 
     await eventually(waits, STARTED_WITHIN_S, "the ports wait")
-    await plug(host)
+    host.plug(host.address)
     await eventually(node.is_ready, FOLLOWED_WITHIN_S, "the node responds")
 
 
 @ensure_deferred
 async def test_a_node_starts_before_its_name_resolves(sandbox: Sandbox, network: Network) -> None:
-    hosts = [await network.host() for _ in range(2)]
+    hosts = [network.host() for _ in range(2)]
     here, there = (finder(sandbox, host, f"n{i + 1}", [hosts[0].address]) for i, host in enumerate(hosts))
     names = Names(sandbox, hosts[1])
-    there.options, there.prefix = ["--advertise", "n2.example"], names.enter
+    there.options, there.prefix = ["--advertise", "n2.example"], names.prefix
     await at_once(here.start(), there.start())
     await lists(here, "n2", hosts[1].address)
 
     named = f"{hosts[1].address}2"
-    await hosts[1].ip(f"address add {named}/24 dev eth0")
+    hosts[1].ip(f"address add {named}/32 dev eth0")
+    network.route(named, hosts[1])
     names.add("n2.example", named)
     await lists(here, "n2", named)
 
 
 @ensure_deferred
 async def test_a_name_with_a_stale_ipv6_address_is_harmless(sandbox: Sandbox, network: Network) -> None:
-    hosts = [await network.host() for _ in range(2)]
+    hosts = [network.host() for _ in range(2)]
     here, there = finder(sandbox, hosts[0], "n1", []), finder(sandbox, hosts[1], "n2", ["all.example"])
     here.options = ["--advertise", hosts[0].address]
     names = Names(sandbox, hosts[1])
     names.add("all.example", hosts[0].address6, hosts[0].address)
-    there.prefix = names.enter
-    await hosts[0].ip("-6 address flush dev eth0")
+    there.prefix = names.prefix
+    hosts[0].ip("address flush dev eth0", version=6)
     await at_once(here.start(), there.start())
     await lists(here, "n2", hosts[1].address)
     assert "other nodes cannot reach" not in there.output

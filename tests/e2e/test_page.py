@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.lab.processes import Program
+from tests.lab.processes import BaseProcess
 from tests.lab.sandbox import Node, Sandbox
 from tests.support.browser.actions import (
     CONNECTIONS_PER_HOST,
@@ -189,7 +189,7 @@ async def test_an_impossible_undo_offers_earlier_states(sandbox: Sandbox, browse
     assert browser.console_errors() == []
 
 
-async def write_to_paused_node(sandbox: Sandbox, browser: Browser) -> tuple[Node, Program]:
+async def write_to_paused_node(sandbox: Sandbox, browser: Browser) -> tuple[Node, BaseProcess]:
     """Return a paused node whose page has just sent a write of 7."""
     node = await sandbox.node("n1").start()
     browser.open(node.url)

@@ -5,8 +5,9 @@ import time
 from functools import partial
 
 import pytest
+from twisted.internet.threads import deferToThread
 
-from tests.lab.namespaces import run
+from tests.lab.namespaces import LOCAL
 from tests.lab.sandbox import Node, Sandbox
 from tests.support.browser.actions import NEEDS_BROWSER, violations
 from tests.support.browser.chromium import Browser
@@ -45,7 +46,7 @@ async def test_a_stale_switch_is_listed(sandbox: Sandbox, browser: Browser) -> N
         assert pushed.status == 200, pushed.text
         # Of states that come while it writes, the journal would keep only the newest.
         await eventually(partial(is_durable, node, state["generation"]), 10, "the state is in the history")
-    output = await run(sys.executable, "-m", "onevalue", "status", "--url", node.url)
+    output = await deferToThread(LOCAL.run, sys.executable, "-m", "onevalue", "status", "--url", node.url)
     assert "(4 days ago) by ann on n2: INC-412. To turn it on: onevalue set .checkout=true\n" in output, output
     browser.open(node.url)
     await browser.wait_for_text("stale", "checkout was turned off 4 days ago by ann: INC-412.")

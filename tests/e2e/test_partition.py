@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import pytest
 
-from tests.lab.namespaces import Host, HostNode, Network
-from tests.lab.sandbox import Sandbox
+from tests.lab.network import Network
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 SHORT = {
@@ -28,7 +28,7 @@ FORGOTTEN_WITHIN_S = 20.0
 HEALED_WITHIN_S = 20.0
 
 
-async def forgets(node: HostNode, names: Sequence[str]) -> None:
+async def forgets(node: Node, names: Sequence[str]) -> None:
     async def check() -> bool:
         members = await node.members()
         assert not any(name in members for name in names), sorted(members)
@@ -37,26 +37,14 @@ async def forgets(node: HostNode, names: Sequence[str]) -> None:
     await eventually(check, FORGOTTEN_WITHIN_S, f"{node.name} has forgotten {names}")
 
 
-async def cut(network: Network, left: Sequence[Host], right: Sequence[Host]) -> None:
-    for one in left:
-        for other in right:
-            await network.drop(one, other)
-
-
-async def heal(network: Network, left: Sequence[Host], right: Sequence[Host]) -> None:
-    for one in left:
-        for other in right:
-            await network.heal(one, other)
-
-
 @pytest.mark.long
 @ensure_deferred
 async def test_a_partition_longer_than_every_timeout_heals_by_itself(sandbox: Sandbox, network: Network) -> None:
     """The only join address belongs to a node that is gone by then, so redialling it cannot heal the partition."""
-    hosts = [await network.host() for _ in range(5)]
+    hosts = [network.host() for _ in range(5)]
     seed, *rest = hosts
     nodes = [
-        HostNode(f"n{i}", host.address, sandbox.directory, join=[seed.address], options=OPTIONS, prefix=host.enter)
+        Node(f"n{i}", host.address, sandbox.directory, join=[seed.address], options=OPTIONS, machine=host)
         for i, host in enumerate(hosts)
     ]
     sandbox.nodes += nodes
@@ -70,7 +58,7 @@ async def test_a_partition_longer_than_every_timeout_heals_by_itself(sandbox: Sa
     await at_once(*(forgets(node, [first.name]) for node in others))
 
     left, right = others[:2], others[2:]
-    await cut(network, rest[:2], rest[2:])
+    network.partition(rest[:2], rest[2:])
     await at_once(*(forgets(node, [n.name for n in right]) for node in left))
     await at_once(*(forgets(node, [n.name for n in left]) for node in right))
     for value in (11, 12, 13):
@@ -82,7 +70,7 @@ async def test_a_partition_longer_than_every_timeout_heals_by_itself(sandbox: Sa
     await left[1].start()
     await left[1].sees({left[0].name: "alive"})
 
-    await heal(network, rest[:2], rest[2:])
+    network.heal(rest[:2], rest[2:])
     await at_once(*(node.sees(dict.fromkeys(names, "alive"), HEALED_WITHIN_S) for node in others))
     await at_once(*(node.holds(21) for node in others))
     assert (await right[1].set(99)).status == 200

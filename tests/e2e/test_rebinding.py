@@ -1,16 +1,19 @@
 """DNS rebinding in a real browser, on an address other than loopback."""
 
 import re
+import sys
 from pathlib import Path
 
 import pytest
+from twisted.internet.threads import deferToThread
 
-from tests.lab.namespaces import ENVIRON, PYTHON, HostNode, Network, run
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.network import Network
 from tests.lab.processes import Process
-from tests.lab.sandbox import HTTP_PORT, Sandbox
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.browser.chromium import CHROMIUM, FLAGS
 from tests.support.skips import skip_if_missing
-from tests.support.waiting import ensure_deferred, eventually, started
+from tests.support.waiting import ensure_deferred, eventually
 
 pytestmark = pytest.mark.clients
 
@@ -54,23 +57,22 @@ async def test_a_page_served_under_another_name_can_neither_read_nor_write(
     sandbox: Sandbox, network: Network, tmp_path: Path, name: str | None, expected: str, value: str
 ) -> None:
     skip_if_missing(None if CHROMIUM else "no browser on this machine: install Debian's package chromium")
-    host = await network.host()
-    server = Process(
-        "server", [*host.enter, *PYTHON, SERVE_ONCE, host.address, str(HTTP_PORT), PAGE], ENVIRON, tmp_path
-    )
+    host = network.host()
+    command = [sys.executable, "-I", "-S", "-c", SERVE_ONCE, host.address, str(HTTP_PORT), PAGE]
+    server = Process("server", command, {}, tmp_path, machine=host)
 
     async def listens() -> bool:
         return "listens" in server.output
 
     async def has_settled() -> bool:
-        return not (await run(*host.enter, "ip", "address", "show", "tentative")).strip()
+        return not host.run("ip", "address", "show", "tentative").strip()
 
     await eventually(listens, 10, "the server of the page")
     await eventually(has_settled, 10, "the addresses of the host")  # Chromium drops a page when the network changes
     flags = [*FLAGS, f"--user-data-dir={tmp_path}/chromium", f"--host-resolver-rules=MAP evil.example {host.address}"]
-    page = started(run(*host.enter, str(CHROMIUM), *flags, "--dump-dom", f"http://{name or host.address}:{HTTP_PORT}/"))
+    page = deferToThread(host.run, str(CHROMIUM), *flags, "--dump-dom", f"http://{name or host.address}:{HTTP_PORT}/")
     assert await server.ended() == 0
-    node = HostNode("n1", host.address, sandbox.directory, prefix=host.enter)
+    node = Node("n1", host.address, sandbox.directory, machine=host)
     sandbox.nodes.append(node)
     await node.start()
     shown = await page

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from tests.lab.command_process import Command, run
-from tests.lab.namespaces import HostNode, Network
+from tests.lab.network import Network
 from tests.lab.sandbox import Node, Sandbox
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -175,11 +175,9 @@ async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten
     sandbox: Sandbox, network: Network
 ) -> None:
     """The rollout writes nothing while hosts outside its stage are unreachable."""
-    hosts = [await network.host() for _ in range(3)]
+    hosts = [network.host() for _ in range(3)]
     seeds = [host.address for host in hosts]
-    nodes = [
-        HostNode(f"n{i + 1}", h.address, sandbox.directory, join=seeds, prefix=h.enter) for i, h in enumerate(hosts)
-    ]
+    nodes = [Node(f"n{i + 1}", h.address, sandbox.directory, join=seeds, machine=h) for i, h in enumerate(hosts)]
     sandbox.nodes += nodes
     for node in nodes:
         await node.start()
@@ -188,7 +186,7 @@ async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten
         await node.sees(dict.fromkeys(("n1", "n2", "n3"), "alive"))
 
     async def succeeds(node: Node, *arguments: str) -> None:
-        command = Command(node.url, sandbox.directory, *arguments, prefix=node.prefix)
+        command = Command(node.url, sandbox.directory, *arguments, machine=node.machine)
         assert await command.ended(20) == 0, command.errors
 
     async def read(value: str, *where: Node) -> bool:
@@ -198,15 +196,15 @@ async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten
     await succeeds(n1, "set", old)
     await eventually(partial(read, old, *nodes), 10, "all have the value")
     words = ("rollout", '.release="v2"', "--stages", "n1,100%", "--every", "2s", "--check", "true")
-    rollout = Command(n1.url, sandbox.directory, *words, prefix=n1.prefix)
+    rollout = Command(n1.url, sandbox.directory, *words, machine=n1.machine)
     await eventually(partial(read, '{"checkout":true,"release":"v2"}', n1), 10, "the first stage has begun")
     for host in hosts[:2]:
-        await network.drop(host, hosts[2])
+        network.partition([host], [hosts[2]])
     await succeeds(n3, "set", ".checkout=false")
     await eventually(partial(_has_printed, rollout, "Paused until these nodes"), 30, "it waits")
     assert await read('{"checkout":true,"release":"v2"}', n1)
     for host in hosts[:2]:
-        await network.heal(host, hosts[2])
+        network.heal([host], [hosts[2]])
     assert await rollout.ended(60) == 0, rollout.errors
     await eventually(partial(read, both, *nodes), 10, "all hosts have the kill switch and the release")
 

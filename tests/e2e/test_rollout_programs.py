@@ -9,9 +9,9 @@ import pytest
 
 from tests.lab.command_process import run
 from tests.lab.processes import Process
+from tests.lab.programs import FRAGILE, LIKE_SYSTEMD_S, python_program
 from tests.lab.releases import code_of, commit_of
 from tests.lab.sandbox import SEEN_WITHIN_S
-from tests.lab.supervised import Supervised
 from tests.support.waiting import ensure_deferred, eventually
 
 pytestmark = pytest.mark.clients
@@ -26,9 +26,14 @@ class Fleet:
         self._exits = exits
 
     async def serve(self, host, **environ):
-        program = Supervised("checkout-api", host, self._directory, **environ)
-        self._exits.push_async_callback(program.stop)
-        await program.reads("v1")
+        environ["ONEVALUE_URL"] = host
+        program = python_program("checkout-api", FRAGILE, environ, self._directory, pauses_s=LIKE_SYSTEMD_S)
+        self._exits.callback(program.stop)
+
+        async def has_read():
+            return program.process.running and program.lines[-1:] == ["v1"]
+
+        await eventually(has_read, 30, f"{program.name} reads v1")
 
     async def counts(self, count):
         async def are_counted():

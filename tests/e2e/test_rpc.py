@@ -17,8 +17,9 @@ from onevalue import __version__
 from onevalue.common.members import CALLS_TAG, CLUSTER_TAG, KEYS_TAG, VERSION_TAG
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.rpc import encode_request
+from tests.lab.http_client import HTTP_PORT
 from tests.lab.processes import Process
-from tests.lab.sandbox import HTTP_PORT, RPC_PORT, SERF, Node, Sandbox, SerfAgent, free_address, serf
+from tests.lab.sandbox import RPC_PORT, SERF, Node, Sandbox, SerfAgent, free_address, serf
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause
 
 pytestmark = pytest.mark.interop

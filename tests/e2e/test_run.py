@@ -58,7 +58,7 @@ async def test_a_closed_terminal_ends_a_node(sandbox: Sandbox) -> None:
     node = Process("n", command, {"HOME": str(sandbox.directory)}, sandbox.directory, terminal=True)
     try:
         await other.sees({"n": "alive"})
-        node.transport.loseConnection()
+        node.close_input()
         await node.ended()
         await other.sees({"n": "left"})
     finally:

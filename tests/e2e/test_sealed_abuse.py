@@ -20,7 +20,9 @@ from onevalue.gossip.wire.streams import STREAM_SIZE_MAX, StreamDecoder, encode_
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
 from onevalue.replication.sync_messages import SyncMessage, encode_response
 from onevalue.store.state import State
-from tests.lab.sandbox import GOSSIP_PORT, HTTP_PORT, Node, Sandbox, free_address
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.nodes import GOSSIP_PORT
+from tests.lab.sandbox import Node, Sandbox, free_address
 from tests.support.load.raw import exchange, send_datagrams
 from tests.support.waiting import ensure_deferred, eventually, reactor
 

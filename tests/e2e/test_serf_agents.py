@@ -6,9 +6,11 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from tests.lab.namespaces import HostNode, Network
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.network import Network
+from tests.lab.nodes import GOSSIP_PORT
 from tests.lab.processes import Process
-from tests.lab.sandbox import GOSSIP_PORT, HTTP_PORT, RPC_PORT, SERF, Node, Sandbox, SerfAgent
+from tests.lab.sandbox import RPC_PORT, SERF, Node, Sandbox, SerfAgent
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause
 
 pytestmark = pytest.mark.interop
@@ -162,22 +164,22 @@ async def test_a_node_that_knows_only_an_agent_is_ready_in_bounded_time(sandbox:
 @pytest.mark.parametrize("family", [pytest.param("IPv4", marks=pytest.mark.extended), "IPv6"])
 @ensure_deferred
 async def test_a_value_crosses_through_agents_alone(sandbox: Sandbox, network: Network, family: str) -> None:
-    hosts = [await network.host() for _ in range(4)]
+    hosts = [network.host() for _ in range(4)]
     addresses = [host.address if family == "IPv4" else f"[{host.address6}]" for host in hosts]
-    await network.drop(hosts[0], hosts[1])
-    a1, a2 = (SerfAgent(f"a{i - 1}", addresses[i], sandbox.directory, prefix=hosts[i].enter) for i in (2, 3))
+    network.partition([hosts[0]], [hosts[1]])
+    a1, a2 = (SerfAgent(f"a{i - 1}", addresses[i], sandbox.directory, machine=hosts[i]) for i in (2, 3))
     sandbox.agents += [a1, a2]
     await at_once(a1.start(), a2.start())
     await a2.join(a1.host)
     often = ["--broadcast-interval", "0.5"]
     n1, n2 = (
-        HostNode(
+        Node(
             f"n{i + 1}",
             addresses[i],
             sandbox.directory,
             join=[agent.host],
             options=often,
-            prefix=hosts[i].enter,
+            machine=hosts[i],
             without=sandbox.without,
         )
         for i, agent in enumerate((a1, a2))
@@ -188,8 +190,9 @@ async def test_a_value_crosses_through_agents_alone(sandbox: Sandbox, network: N
     await all_see(all_members, {each.name: "alive" for each in all_members})
     plain = [address.strip("[]") for address in addresses]
     for port in (HTTP_PORT, GOSSIP_PORT):
-        assert await at_once(hosts[0].reaches(plain[1], port), hosts[1].reaches(plain[0], port)) == [False, False]
-    assert await hosts[0].reaches(plain[3], GOSSIP_PORT)
+        assert not hosts[0].reaches(plain[1], port)
+        assert not hosts[1].reaches(plain[0], port)
+    assert hosts[0].reaches(plain[3], GOSSIP_PORT)
 
     for value, writer, reader in ((101, n1, n2), (102, n2, n1), (103, n1, n2), (104, n2, n1)):
         assert (await writer.set(value)).status == 200
@@ -206,5 +209,5 @@ async def test_a_value_crosses_through_agents_alone(sandbox: Sandbox, network: N
         return bool(compared > len(all_members) - 1)  # more than can be under way
 
     assert not await exchanged()
-    await network.heal(hosts[0], hosts[1])
+    network.heal([hosts[0]], [hosts[1]])
     await eventually(exchanged, 20, "once nothing is dropped any more, the two compare states")

@@ -47,8 +47,9 @@ from onevalue.gossip.wire.serf_messages import (
 from onevalue.gossip.wire.streams import PUSH_PULL_NODES_MAX, STREAM_SIZE_MAX, encode_stream
 from onevalue.replication.sync_messages import SyncMessage, encode_sync_message
 from onevalue.store.state import State
+from tests.lab.nodes import GOSSIP_PORT
 from tests.lab.processes import Process
-from tests.lab.sandbox import GOSSIP_PORT, Node, Sandbox
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.load.prober import HTTP, UDP, Sample, read_samples
 from tests.support.load.raw import connect, resident_mb, send_datagrams
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause

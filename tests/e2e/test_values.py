@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.lab.sandbox import SEEN_WITHIN_S, Node, Response, Sandbox
+from tests.lab.http_client import Response
+from tests.lab.sandbox import SEEN_WITHIN_S, Node, Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 LARGE = {"release": "v1.2", "notes": "ü" * 30_000}

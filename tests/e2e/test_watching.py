@@ -7,7 +7,8 @@ import time
 import pytest
 
 from onevalue.web.event_stream import BEHIND_TIME_MAX_S
-from tests.lab.sandbox import HTTP_PORT, Node, Sandbox
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.load.raw import Raw, connect, resident_mb
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause
 

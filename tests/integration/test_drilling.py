@@ -17,13 +17,14 @@ from tests.drills import program
 from tests.drills.catalogue import Drill
 from tests.drills.exercise import Exercise
 from tests.drills.invariants import Evidence, Restart, faults
-from tests.drills.nodes import Node
 from tests.drills.reader import Reader
 from tests.drills.records import Reads, Written
 from tests.drills.report import Report
-from tests.drills.waiting import DrillError, until
 from tests.drills.writer import Writes
+from tests.lab.errors import LabError
 from tests.lab.http_client import HTTP_PORT
+from tests.lab.nodes import NodeProcess
+from tests.support.waiting import until
 from tools.loopback import reserve_address
 
 WITHIN_S = 60.0
@@ -101,7 +102,7 @@ class ReaderTests(SynchronousTestCase):
         serving = Thread(target=server.serve_forever)
         serving.start()
         Scripted.generation = 1
-        reader = Reader(Node("n1", host, Path()))
+        reader = Reader(NodeProcess("n1", host, Path()))
         reader.start()
         try:
             yield reader
@@ -145,7 +146,7 @@ class ReaderTests(SynchronousTestCase):
 class WritesTests(SynchronousTestCase):
     def test_a_write_without_a_response_is_not_acknowledged(self) -> None:
         writes = Writes()
-        assert not writes.write(Node("n1", reserve_address(), Path()), 5)
+        assert not writes.write(NodeProcess("n1", reserve_address(), Path()), 5)
         assert (writes.acknowledged, writes.refused, writes.indeterminate) == ([], {}, 1)
 
 
@@ -192,7 +193,7 @@ class WaitingTests(SynchronousTestCase):
         def fails() -> bool:
             raise OSError("refused")
 
-        with pytest.raises(DrillError, match=r"not within 0 s: peace .*refused"):
+        with pytest.raises(LabError, match=r"not within 0 s: peace .*refused"):
             until(fails, 0.0, "peace")
 
     def test_an_excerpt_is_bounded_and_hides_paths(self) -> None:

@@ -1,12 +1,13 @@
 """Run the `onevalue` command as a subprocess."""
 
-import os
-import sys
 from collections.abc import Sequence
 from pathlib import Path
+from subprocess import PIPE
 
 import onevalue
-from tests.lab.processes import Forked, Process, forker
+from tests.lab.namespaces import LOCAL, Namespace
+from tests.lab.nodes import ONEVALUE
+from tests.lab.processes import Forked, Process, environment, forker
 from tests.lab.sandbox import Node, Sandbox
 from tools.loopback import refusing_port
 
@@ -17,22 +18,14 @@ NOBODY = f"http://127.0.0.1:{refusing_port()}"
 
 
 class Command(Process):
-    """A run of `onevalue`, with separate standard output and standard error. `prefix` can run it on another host."""
+    """A run of `onevalue`, with separate standard output and standard error."""
 
     def __init__(
-        self, url: str, directory: Path, *arguments: str, stdin: bytes = b"", prefix: Sequence[str] = ()
+        self, url: str, directory: Path, *arguments: str, prefix: Sequence[str] = (), machine: Namespace = LOCAL
     ) -> None:
-        environ = _environ(url, directory)
-        self.errors = ""
-        super().__init__(
-            "onevalue", [*prefix, sys.executable, "-m", "onevalue.cli.main", *arguments], environ, directory
-        )
-        if stdin:
-            self.transport.write(stdin)
-        self.transport.closeStdin()
-
-    def errReceived(self, data: bytes) -> None:
-        self.errors += data.decode("utf-8", "replace")
+        command = [*prefix, *ONEVALUE, *arguments]
+        super().__init__("onevalue", command, _environ(url, directory), directory, machine=machine, stderr=PIPE)
+        self.close_input()
 
     @property
     def lines(self) -> list[str]:
@@ -41,7 +34,7 @@ class Command(Process):
 
 async def run(node: Node | str, sandbox: Sandbox, *arguments: str, stdin: bytes = b"") -> tuple[int, str, str]:
     """Run the command at a node. Return exit status, standard output and standard error."""
-    url, namespace = (node, None) if isinstance(node, str) else (node.url, node.namespace)
+    url, namespace = (node, None) if isinstance(node, str) else (node.url, node.machine.path)
     started = forker("onevalue").fork(
         ["onevalue", *arguments], _environ(url, sandbox.directory), sandbox.directory, namespace, stdin
     )
@@ -58,4 +51,4 @@ async def printed(node: Node, sandbox: Sandbox, *arguments: str) -> str:
 
 
 def _environ(url: str, home: Path) -> dict[str, str]:
-    return {"PATH": os.environ["PATH"], "HOME": str(home), "PYTHONPATH": str(ROOT), "ONEVALUE_URL": url}
+    return environment(home) | {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": url}

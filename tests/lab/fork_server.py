@@ -25,7 +25,7 @@ from tempfile import TemporaryDirectory
 from types import ModuleType
 from typing import NoReturn
 
-from tests.drills.network import enter
+from tests.lab.namespaces import enter
 
 LINE_SIZE_MAX = 200_000
 STATUS_SUFFIX, INPUT_SUFFIX, ERRORS_SUFFIX = ".status", ".input", ".errors"

@@ -18,7 +18,8 @@ from twisted.internet.task import LoopingCall
 from twisted.web.resource import Resource
 from twisted.web.server import Request, Site
 
-from tests.lab.sandbox import HTTP_PORT, SerfAgent, request
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.sandbox import SerfAgent, request
 from tests.support.waiting import reactor, started
 
 NOTIFY_INTERVAL_S = 2.0

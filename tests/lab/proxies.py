@@ -1,7 +1,8 @@
 """The reverse proxies and upstreams that end-to-end tests use."""
 
-import os
 import shutil
 
-NGINX = shutil.which("nginx", path=f"{os.environ['PATH']}:/usr/sbin")
+from tests.lab.namespaces import PATH
+
+NGINX = shutil.which("nginx", path=PATH)
 KINDS_OF_UPSTREAMS = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")

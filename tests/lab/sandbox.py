@@ -5,58 +5,38 @@ of sleeping (`tests/support/waiting.py`). When a test fails, the output of its p
 """
 
 import json
-import os
 import shutil
-import sys
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import treq
+from twisted.internet.threads import deferToThread
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.web.client import Agent, HTTPConnectionPool
 
 from tests.lab.every_option import every_option
-from tests.lab.processes import OUTPUT_SHOWN, Forked, Process, Program, end_spawned, forker
+from tests.lab.http_client import Response
+from tests.lab.namespaces import LOCAL, PATH, Namespace
+from tests.lab.nodes import GOSSIP_PORT, TWISTD_ONEVALUE, NodeProcess
+from tests.lab.processes import OUTPUT_SHOWN, Forked, Process, end_spawned, environment, forker
 from tests.support.waiting import PATIENCE, eventually, reactor
 from tools.loopback import reserve_address
 
-HTTP_PORT = 8080
-GOSSIP_PORT = 7946
 RPC_PORT = 7373
 START_WITHIN_S = 20.0
 """A process starts within a second. Ten at once take longer."""
 SEEN_WITHIN_S = 45.0
 """Gossip spreads a change within a second. Once in a few hundred times it misses a node, which catches up at the next
 push/pull, after up to 30 s."""
-TWISTD = str(Path(sys.executable).with_name("twistd"))
+NAMESPACE_TIMEOUT_S = 30.0
 SERF = shutil.which("serf")
-NAMESPACE_OPTION = "--net="
-"""With `nsenter` before it and a path after it, the prefix that runs a command in a network namespace."""
 
 
 def free_address() -> str:
     """Return a loopback address that no other test uses."""
     return reserve_address()
-
-
-@dataclass
-class Response:
-    status: int
-    body: bytes
-    headers: Any
-
-    @property
-    def text(self) -> str:
-        return self.body.decode()
-
-    def json(self) -> Any:
-        return json.loads(self.body)
-
-    def header(self, name: str) -> str | None:
-        values = self.headers.getRawHeaders(name)
-        return values[0] if values else None
 
 
 async def request(method: str, url: str, *, timeout_s: float = 5.0, **keywords: Any) -> Response:
@@ -67,58 +47,20 @@ async def request(method: str, url: str, *, timeout_s: float = 5.0, **keywords: 
     return Response(response.code, await treq.content(response), response.headers)
 
 
-@dataclass
-class Node:
-    """A restartable OneValue node on its own address, with every option enabled.
+@dataclass(eq=False)
+class Node(NodeProcess):
+    """A node with every option enabled, and with calls that a test awaits.
 
     Attributes:
         without: the names of options to leave out (see `every_option`).
     """
 
-    name: str
-    host: str
-    directory: Path
-    join: Sequence[str] = ()
-    options: Sequence[str] = ()
-    environ: dict[str, str] = field(default_factory=dict)
     without: Sequence[str] = ()
-    keep: bool = True
-    prefix: Sequence[str] = ()
     forked: bool = True
-    process: Program | None = None
-    earlier_output: str = ""
+    has_log_file: bool = False  # its directory may be on a full disk
 
-    @property
-    def url(self) -> str:
-        return f"http://{self.host}:{HTTP_PORT}"
-
-    @property
-    def output(self) -> str:
-        return self.earlier_output + (self.process.output if self.process else "")
-
-    @property
-    def namespace(self) -> str | None:
-        """The path of its network namespace, if the prefix only enters one."""
-        is_nsenter = len(self.prefix) == 2 and self.prefix[1].startswith(NAMESPACE_OPTION)
-        return self.prefix[1].removeprefix(NAMESPACE_OPTION) if is_nsenter else None
-
-    def command(self) -> list[str]:
-        journal = ["--data-dir", str(self.directory / self.name)] if self.keep else ["--no-journal"]
-        join = ["--join", ",".join(self.join)] if self.join else []
-        node = ["onevalue", "--name", self.name, "--advertise", self.host, *journal, *join, *self.options]
-        return [*self.prefix, TWISTD, "--nodaemon", "--pidfile=", *node]
-
-    def spawn(self) -> Program:
-        self.earlier_output = self.output
-        tree = {name: os.environ[name] for name in ("PATH", "PYTHONPATH") if name in os.environ}  # the one under test
-        options = every_option(self.directory, self.name, self.host, self.without)
-        environ = {**tree, "HOME": str(self.directory), **options, **self.environ}
-        command = self.command()[2 if self.namespace else 0 :]
-        if self.forked and command[0] == TWISTD and not self.environ:
-            self.process = Forked(self.name, *forker("twistd").fork(command, environ, self.directory, self.namespace))
-        else:
-            self.process = Process(self.name, self.command(), environ, self.directory)
-        return self.process
+    def variables(self) -> dict[str, str]:
+        return every_option(self.directory, self.name, self.host, self.without) | super().variables()
 
     async def start(self, *, ready: bool = True) -> "Node":
         """Start the node and wait until it accepts writes or, with `ready` False, until it responds."""
@@ -146,6 +88,8 @@ class Node:
         return await self.process.ended(within_s)
 
     async def call(self, method: str, path: str, **keywords: Any) -> Response:
+        if self.machine is not LOCAL:  # the reactor cannot connect from there
+            return await deferToThread(self.request, method, path, timeout_s=NAMESPACE_TIMEOUT_S, **keywords)
         return await request(method, self.url + path, **keywords)
 
     async def get(self) -> str:
@@ -179,17 +123,18 @@ class Node:
 
 
 async def run_twistd(directory: Path, *arguments: str) -> tuple[int, str]:
-    command = [TWISTD, "--nodaemon", "--pidfile=", "onevalue", *arguments]
-    environ = {"PATH": os.environ["PATH"], "HOME": str(directory)}
-    process = Forked("twistd", *forker("twistd").fork(command, environ, directory))
+    command = [*TWISTD_ONEVALUE, *arguments]
+    process = Forked("twistd", *forker("twistd").fork(command, environment(directory), directory))
     return await process.ended(START_WITHIN_S), process.output
 
 
-async def serf(host: str, command: str, *arguments: str, prefix: Sequence[str] = ()) -> tuple[str, int]:
+async def serf(host: str, command: str, *arguments: str, machine: Namespace = LOCAL) -> tuple[str, int]:
     """Return output and exit status of `serf COMMAND` at the RPC of a host."""
     assert SERF is not None
-    words = [*prefix, SERF, command, f"-rpc-addr={host}:{RPC_PORT}", *arguments]
-    out, err, code = await getProcessOutputAndValue(words[0], words[1:], env={"PATH": os.environ["PATH"]})
+    words = [SERF, command, f"-rpc-addr={host}:{RPC_PORT}", *arguments]
+    with machine.inside():
+        finished = getProcessOutputAndValue(words[0], words[1:], env={"PATH": PATH})
+    out, err, code = await finished
     return (out + err).decode("utf-8", "replace"), code
 
 
@@ -199,7 +144,7 @@ class SerfAgent:
     host: str
     directory: Path
     options: Sequence[str] = ()
-    prefix: Sequence[str] = ()
+    machine: Namespace = LOCAL
     process: Process | None = None
     earlier_output: str = ""
     auth: str = ""
@@ -211,9 +156,9 @@ class SerfAgent:
     async def start(self) -> "SerfAgent":
         assert SERF is not None
         self.earlier_output = self.output
-        command = [*self.prefix, SERF, "agent", f"-node={self.name}", f"-bind={self.host}:{GOSSIP_PORT}"]
+        command = [SERF, "agent", f"-node={self.name}", f"-bind={self.host}:{GOSSIP_PORT}"]
         command += [f"-rpc-addr={self.host}:{RPC_PORT}", "-log-level=debug", *self.options]
-        self.process = Process(self.name, command, {"PATH": os.environ["PATH"]}, self.directory)
+        self.process = Process(self.name, command, {"PATH": PATH}, self.directory, machine=self.machine)
         await eventually(self._responds, START_WITHIN_S, f"agent {self.name} is up")
         return self
 
@@ -222,7 +167,7 @@ class SerfAgent:
 
     async def run(self, command: str, *arguments: str) -> tuple[str, int]:
         auth = [f"-rpc-auth={self.auth}"] if self.auth else []
-        return await serf(self.host, command, *auth, *arguments, prefix=self.prefix)
+        return await serf(self.host, command, *auth, *arguments, machine=self.machine)
 
     async def kill(self) -> None:
         assert self.process is not None

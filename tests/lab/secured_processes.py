@@ -10,7 +10,8 @@ from twisted.internet.ssl import Certificate
 from twisted.web.client import Agent, BrowserLikePolicyForHTTPS, HTTPConnectionPool
 
 from tests.lab.certificates import Authority
-from tests.lab.sandbox import Node, Response, Sandbox, free_address
+from tests.lab.http_client import Response
+from tests.lab.sandbox import Node, Sandbox, free_address
 from tests.support.browser.switchboard import SHOP
 from tests.support.waiting import PATIENCE, reactor
 

@@ -5,7 +5,6 @@ import signal
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
@@ -52,7 +51,7 @@ class Server(ABC):
         """Have any worker run `shop.work`, and return its result."""
 
     async def start(self) -> None:
-        self._masters.append(Process(self._words[0], ["setsid", *self._command()], self._environ, self._directory))
+        self._masters.append(Process(self._words[0], self._command(), self._environ, self._directory))
 
     async def stop(self) -> None:
         self._masters[-1].signal(self.stop_signal)
@@ -60,10 +59,8 @@ class Server(ABC):
 
     async def kill(self) -> None:
         for master in self._masters:
-            if master.running:  # it counts as running while a worker has its pipes
-                with suppress(ProcessLookupError):
-                    os.killpg(master.pid, signal.SIGKILL)
-                await master.kill()
+            master.signal_group("KILL")
+            await master.ended()
 
     async def recycle(self, workers: set[int]) -> None:
         """End these workers gracefully, so that the master starts new ones."""

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.drills.network import why_not
+from tests.lab.network import why_not
 from tests.rollouts.combinations import sample
 from tests.rollouts.endings import Promoted
 from tests.rollouts.histories import HISTORIES

@@ -5,19 +5,18 @@ programs of `programs/`, which fail by themselves. Providers run in the conforma
 as they print the new value.
 """
 
-import os
 import shutil
-import signal
 import sys
 import threading
 import time
-from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import chain, repeat
 from pathlib import Path
 
 from tests.conformance.programs import PROVIDERS, command_of
-from tests.conformance.world import ONEVALUE, TREE_UNDER_TEST, settings_of
+from tests.conformance.world import settings_of
+from tests.lab.namespaces import TREE_UNDER_TEST
+from tests.lab.nodes import ONEVALUE
+from tests.lab.programs import LIKE_SYSTEMD_S, Program
 from tests.lab.releases import code_of, commit_of
 
 FLAG = "shop.parser"
@@ -59,7 +58,7 @@ class Supervisor:
     renames: bool = False
 
 
-AT_ONCE = Supervisor("restarts at once", (0.1,))
+AT_ONCE = Supervisor("restarts at once", LIKE_SYSTEMD_S)
 BACKS_OFF = Supervisor("backs off", (0.1, 10, 20, 40, 80, 160, 300))  # as Kubernetes does
 GIVES_UP = Supervisor("gives up", ())
 REPLACES = Supervisor("returns under a new name", (0.5,), renames=True)
@@ -122,7 +121,7 @@ class Application:
         return environ
 
 
-class Replica:
+class Replica(Program):
     """One of an application's replicas, under its supervisor.
 
     Attributes:
@@ -133,98 +132,65 @@ class Replica:
     """
 
     def __init__(self, world, application, number, value):
+        environ = application.environ(world.address_for_programs)
+        environ |= {"EFFECT": value.effect, "DELAY_S": str(value.delay_s)}
+        command = [*IN_CONTAINER, *application.command()]
+        directory = world.directory / application.name
+        super().__init__(application.name, command, environ, directory, pauses_s=application.supervisor.pauses_s)
         self.application = application
         self.number = number
-        self.host = world.host_for(application, number)
         self.value = value
         self.reads_new = None
         self.readings = 0
         self.new_readings = []
         self._world = world
-        self._process = None
-        self._thread = None
-        self._spawning = threading.Lock()
-        self._is_stopping = threading.Event()
+        self._failure = None
+        self._take_host()
 
     def __str__(self):
-        return f"{self.application.name} on {self.host.name}"
-
-    @property
-    def is_supervised(self):
-        return self._thread.is_alive()
+        return f"{self.name} on {self.machine.hostname}"
 
     def has_started(self):
         return self.readings >= self.application.workers
 
     def start(self):
         self.readings = 0
-        self._is_stopping.clear()
-        self._thread = threading.Thread(target=self._supervise, daemon=True)
-        self._thread.start()
+        super().start()
 
     def stop(self, grace_s=GRACE_S):
-        with self._spawning:
-            self._is_stopping.set()
-        _signal(self._process, signal.SIGTERM)
-        self._thread.join(grace_s)
-        _signal(self._process, signal.SIGKILL)
-        self._thread.join()
+        super().stop(grace_s)
 
-    def _supervise(self):
-        supervisor = self.application.supervisor
-        self._run()
-        if not supervisor.pauses_s:
+    def on_line(self, line):
+        self._world.record(f"{self} {line}")
+        if line not in {"reads 0", "reads 1"}:
             return
-        for pause_s in chain(supervisor.pauses_s, repeat(supervisor.pauses_s[-1])):
-            if self._is_stopping.wait(pause_s):
-                return
-            if supervisor.renames:
-                self.host = self._world.host_for(self.application, self.number)
-            self._run()
+        if self._failure:
+            self._failure.cancel()
+        self.readings += 1
+        self.reads_new = line == "reads 1"
+        if self.reads_new:
+            self.new_readings.append(time.monotonic())
+            self._failure = self._schedule_failure()
 
-    def _run(self):
-        with self._spawning:
-            if self._is_stopping.is_set():
-                return
-            self._process = self._spawn()
-        failure = None
-        with self._process.stdout as lines:
-            for line in lines:
-                self._world.record(f"{self} {line.strip()}")
-                if line not in {"reads 0\n", "reads 1\n"}:
-                    continue
-                if failure:
-                    failure.cancel()
-                self.readings += 1
-                self.reads_new = line == "reads 1\n"
-                if self.reads_new:
-                    self.new_readings.append(time.monotonic())
-                    failure = self._schedule_failure()
+    def on_exit(self, status):
         self.reads_new = None
-        self._world.record(f"{self} has ended with {self._process.wait()}")
+        self._world.record(f"{self} has ended with {status}")
 
-    def _spawn(self):
-        application = self.application
-        directory = self._world.directory / application.name
-        volume = directory / self.host.name
+    def on_restart(self):
+        if self.application.supervisor.renames:
+            self._take_host()
+
+    def _take_host(self):
+        self.machine = self._world.host_for(self.application, self.number)
+        volume = self.directory / self.machine.hostname
         volume.mkdir(exist_ok=True)
-        environ = application.environ(self._world.address_for_programs)
-        environ |= {"HOME": str(volume), "ONEVALUE_CACHE_DIR": str(volume)}
-        environ |= {"EFFECT": self.value.effect, "DELAY_S": str(self.value.delay_s)}
-        command = [*IN_CONTAINER, "env", "--chdir", str(directory), *application.command()]
-        return self.host.spawn(application.name, command, environ, piped=True)
+        self.environ |= {"HOME": str(volume), "ONEVALUE_CACHE_DIR": str(volume)}
 
     def _schedule_failure(self):
         """Return the timer that crashes or freezes a provider's driver, if the value does that."""
         if self.application.kind not in PROVIDERS or self.value is GOOD:
             return None
-        signals = {"crash": signal.SIGKILL, "freeze": signal.SIGSTOP}
-        timer = threading.Timer(self.value.delay_s, _signal, [self._process, signals[self.value.effect]])
+        signals = {"crash": "KILL", "freeze": "STOP"}
+        timer = threading.Timer(self.value.delay_s, self.process.signal_group, [signals[self.value.effect]])
         timer.start()
         return timer
-
-
-def _signal(process, number):
-    if process is not None and process.poll() is None:
-        with suppress(ProcessLookupError):
-            os.killpg(process.pid, number)

@@ -9,8 +9,9 @@ from dataclasses import dataclass
 from math import inf
 
 from tests.conformance.steps import BUSY_MACHINE_S
-from tests.conformance.world import require, wait_until
+from tests.conformance.world import require
 from tests.rollouts.applications import CRASH_FROM_CACHE, FREEZE
+from tests.support.waiting import becomes_true
 
 ROLLOUT_TIME_MAX_S = 240
 ROLLBACK_MESSAGE = "rollout taken back"
@@ -25,11 +26,11 @@ class Promoted:
     def check(self, world):
         command = world.command
         _await_command(command)
-        assert command.process.returncode == 0, f"a good value ended with status {command.process.returncode}"
+        assert command.process.status == 0, f"a good value ended with status {command.process.status}"
         has_all_hosts = len(world.running_members()) == len(world.members)
         nodes = "hosts" if world.scenario.is_command_old else "nodes"
         confirmation = f"All {nodes} have the new value" if has_all_hosts else "Promoted on"
-        assert confirmation in command.output, "the command did not confirm the promotion"
+        assert confirmation in command.process.output, "the command did not confirm the promotion"
         if self.first_stage is not None:
             midway = command.stages[0] + world.scenario.every_s / 2
             early = [str(replica) for replica in world.canaries() if replica.new_readings[0] < midway]
@@ -82,26 +83,26 @@ def _runs_new_value(replica):
 
 
 def _await_command(command):
-    assert wait_until(lambda: command.ended, ROLLOUT_TIME_MAX_S), f"no verdict within {ROLLOUT_TIME_MAX_S} s"
+    assert becomes_true(lambda: command.ended, ROLLOUT_TIME_MAX_S), f"no verdict within {ROLLOUT_TIME_MAX_S} s"
 
 
 def _await_rollback(world):
     """Return the reason, and the monotonic time of the rollback."""
     command = world.command
     _await_command(command)
-    status = command.process.returncode
+    status = command.process.status
     if status == -signal.SIGKILL:
         require(lambda: _last_message(world).startswith(ROLLBACK_MESSAGE), "a node rolls back")
         return _last_message(world), time.monotonic()
     assert status == 1, f"a bad value ended with status {status}"
     # The rest of the line counts the hosts that have confirmed, which may lack one that is restarting.
-    _, announcement, reason = command.output.partition("Rolled back on ")
+    _, announcement, reason = command.process.output.partition("Rolled back on ")
     assert announcement, "the command did not confirm the rollback"
     return reason, command.ended
 
 
 def _last_message(world):
-    return world.running_members()[0].call("GET", "/v1/value").json()["message"]
+    return world.running_members()[0].request("GET", "/v1/value").json()["message"]
 
 
 def _check_members(world, *, has_new_value):
@@ -114,4 +115,4 @@ def _check_members(world, *, has_new_value):
 
     require(lambda: all(map(is_right, world.running_members())), "the members have the right value, and every write")
     for member in world.members.values():
-        assert "Traceback" not in member.host.log(member.name), f"{member.name} has logged a traceback"
+        assert "Traceback" not in member.output, f"{member.name} has logged a traceback"

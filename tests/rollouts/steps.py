@@ -3,7 +3,8 @@
 import time
 
 from tests.conformance.steps import step
-from tests.conformance.world import ONEVALUE, SETUP_TIME_MAX_S, require
+from tests.conformance.world import require
+from tests.lab.nodes import ONEVALUE
 from tests.rollouts.applications import FLAG, Application, tree
 
 EARLIER_RUNS = 4
@@ -112,7 +113,7 @@ class Retire:
     def run(self, world):
         member = world.members[self.name]
         for replica in world.replicas:
-            if replica.host is member.host:
+            if replica.machine is member.machine:
                 replica.stop()
         world.stop_member(member)
 
@@ -128,7 +129,7 @@ class EarlierAttempt:
 @step
 class KillCommand:
     def run(self, world):
-        world.command.process.kill()
+        world.command.process.signal("KILL")
 
 
 @step
@@ -145,9 +146,8 @@ class UseRolloutToken:
     """Create a token with the command of release 0.5, and give it to the operator."""
 
     def run(self, world):
-        environ = tree(is_old=True) | {"ONEVALUE_URL": world.members["n1"].host.address, "ONEVALUE_TOKEN": world.token}
+        environ = tree(is_old=True) | {"ONEVALUE_URL": world.members["n1"].host, "ONEVALUE_TOKEN": world.token}
         command = [*ONEVALUE, "token", "create", "ci-shop", "--rollout", f".{FLAG}"]
-        process = world.operator.spawn("command", command, environ, piped=True)
-        output, _ = process.communicate(timeout=SETUP_TIME_MAX_S)
-        assert process.returncode == 0, world.operator.log("command")
+        variables = [f"{name}={text}" for name, text in environ.items()]
+        output = world.operator.run("env", *variables, *command)
         world.token = output.strip()

@@ -1,54 +1,28 @@
 """The processes of one scenario: three members, the applications' replicas, and the operator's command."""
 
 import base64
-import json
 import re
-import threading
 import time
+from contextlib import closing
 from itertools import count
 
-from tests.conformance import world as conformance
-from tests.conformance.network import ROUTER, create_router
-from tests.conformance.world import MEMBERS, ONEVALUE, SETUP_TIME_MAX_S, require
+from tests.conformance.balancers import POD_ADDRESSES, set_nat, start_haproxy
+from tests.conformance.world import MEMBERS, SETUP_TIME_MAX_S, Member, require
 from tests.conformance.writers import Writer
-from tests.lab.http_client import request
+from tests.lab.network import ROUTER, Network
+from tests.lab.nodes import ONEVALUE, start_all
+from tests.lab.programs import Program
 from tests.rollouts.applications import CRON, FLAG, GOOD, RELEASE_0_5, Replica, tree
-from tests.rollouts.layouts import POD_ADDRESSES, PROXY_CONFIGURATIONS, Layout, NamedHost, set_nat
+from tests.rollouts.layouts import PROXY_CONFIGURATIONS, Layout
 
 OPERATOR = "10.0.0.10"
 ADMIN_TOKEN = "the-token-of-the-rollout-suite"
 DOCUMENT = {"shop": {"parser": False, "checkout": True}, "ads": {"slot": True}}
 STAGE_LINE = re.compile(r"\d+ of \d+ (nodes|hosts) read the new value")  # the command of release 0.5 says hosts
+MEMBER_OPTIONS = ("--key-file=key", "--token-file=tokens", "--http=0.0.0.0:8080")
 
 
-class Member(conformance.Member):
-    """A member with a key and tokens. Unless it is upgraded, it runs release 0.5."""
-
-    def spawn(self):
-        options = [
-            f"--advertise={self.host.address}",
-            f"--join={','.join(MEMBERS.values())}",
-            "--join-timeout=300",
-            f"--data-dir={self.volume}",
-            "--key-file=key",
-            "--token-file=tokens",
-            "--http=0.0.0.0:8080",
-            "--flagd=0.0.0.0:8015",
-            "--flagd-anonymous",
-        ]
-        if self.is_upgraded:
-            options.append("--flagd-proxied=0.0.0.0:8016")
-        environ = tree(is_old=not self.is_upgraded)
-        self.process = self.host.spawn(self.name, [*ONEVALUE, "run", *options], environ)
-
-    def call(self, method, path, value=None, timeout_s=60):
-        body = None if value is None else json.dumps(value).encode()
-        headers = {"Content-Type": "application/json", "Authorization": f"Bearer {ADMIN_TOKEN}"}
-        inside = self.host.namespace.inside
-        return request(self.host.address, path, method, body, place=inside, timeout_s=timeout_s, headers=headers)
-
-
-class Command:
+class Command(Program):
     """A run of `onevalue` on the operator's host.
 
     Attributes:
@@ -57,26 +31,23 @@ class Command:
     """
 
     def __init__(self, world, arguments, *, is_old):
-        self.output = ""
         self.stages = []
         self.began = time.monotonic()
         self.ended = None
         self._world = world
-        urls = ",".join(member.host.address for member in world.running_members())
+        urls = ",".join(member.host for member in world.running_members())
         environ = tree(is_old=is_old) | {"ONEVALUE_URL": urls, "ONEVALUE_TOKEN": world.token}
         words = ["sh", "-c", 'exec "$@" 2>&1', "sh", *ONEVALUE, *arguments]
         world.record(f"$ onevalue {' '.join(arguments)}")
-        self.process = world.operator.spawn("command", words, environ, piped=True)
-        threading.Thread(target=self._read_output, daemon=True).start()
+        super().__init__("command", words, environ, world.directory, machine=world.operator)
+        self.start()
 
-    def _read_output(self):
-        with self.process.stdout as lines:
-            for line in lines:
-                self._world.record(f"> {line.rstrip()}")
-                self.output += line
-                if STAGE_LINE.match(line):
-                    self.stages.append(time.monotonic())
-        self.process.wait()
+    def on_line(self, line):
+        self._world.record(f"> {line}")
+        if STAGE_LINE.match(line):
+            self.stages.append(time.monotonic())
+
+    def on_exit(self, _status):
         self.ended = time.monotonic()
 
 
@@ -94,7 +65,6 @@ class World:
     def __init__(self, scenario, directory, cleanup):
         self.scenario = scenario
         self.directory = directory
-        self._cleanup = cleanup
         self.replicas = []
         self.command = None
         self.token = ADMIN_TOKEN
@@ -102,23 +72,23 @@ class World:
         self.address_for_programs = "127.0.0.1" if scenario.layout is Layout.HOSTS else ROUTER
         self._began = time.monotonic()
         self._pod_numbers = count()
-        self._router = create_router(directory, cleanup)
-        self.operator = self._attached_host("laptop", OPERATOR)
+        self._network = cleanup.enter_context(closing(Network()))
+        self.operator = self._network.host(OPERATOR, "laptop")
         self.members = {}
         for name, address in MEMBERS.items():
-            host = self._attached_host(name, address)
+            host = self._network.host(address, name)
             older_release = RELEASE_0_5 if name in scenario.old_members else None
-            self.members[name] = Member(name, host, directory / name, older_release)
+            self.members[name] = Member(name, host, directory, older_release, options=MEMBER_OPTIONS, token=ADMIN_TOKEN)
         self.writer = Writer("ads", self.members.values())
 
     def start(self):
         self._write_secret("key", base64.b64encode(bytes(range(32))).decode())
         self._write_secret("tokens", f"write {ADMIN_TOKEN} ann")
         self.start_members(self.members.values())
-        response = self.members["n1"].call("PUT", "/v1/value?ack=all", DOCUMENT)
+        response = self.members["n1"].request("PUT", "/v1/value?ack=all", DOCUMENT)
         assert response.status == 200, response.text
         if configuration := PROXY_CONFIGURATIONS.get(self.scenario.layout):
-            self._router.spawn("haproxy", ["haproxy", "-db", "-f", str(configuration)])
+            start_haproxy(self._network.router, configuration, self.directory)
         self.send_to([self.members[name] for name in self.scenario.first_members])
         for application in (self.scenario.application, *self.scenario.others):
             self.launch(application)
@@ -133,13 +103,10 @@ class World:
         self.timeline.append(f"{time.monotonic() - self._began:6.1f} {text}")
 
     def running_members(self):
-        return [member for member in self.members.values() if member.process.poll() is None]
+        return [member for member in self.members.values() if member.process.running]
 
     def start_members(self, members):
-        for member in members:
-            member.spawn()
-        for member in members:
-            require(member.is_ready, f"{member.name} is ready")
+        start_all(members, SETUP_TIME_MAX_S)
         running = self.running_members()
         names = {member.name for member in running}
         require(lambda: all(member.sees_alive() == names for member in running), "the members see each other")
@@ -147,20 +114,19 @@ class World:
 
     def stop_member(self, member):
         self.send_to([other for other in self.running_members() if other is not member])
-        member.process.terminate()
-        member.process.wait(SETUP_TIME_MAX_S)
+        member.process.terminate(SETUP_TIME_MAX_S)
 
     def send_to(self, members):
         """Choose the members that get new connections through NAT. HAProxy has its own health checks."""
         if self.scenario.layout is Layout.NAT:
-            set_nat(self._router, members)
+            set_nat(self._network.router, members, is_staggered=True)
 
     def host_for(self, application, number):
         """Return a member's host if every host has a node, and otherwise a new pod."""
         if self.scenario.layout is Layout.HOSTS:
-            return list(self.members.values())[number % len(self.members)].host
+            return list(self.members.values())[number % len(self.members)].machine
         pod_number = next(self._pod_numbers)
-        return self._attached_host(f"{application.name}-{pod_number + 1}", POD_ADDRESSES[pod_number])
+        return self._network.host(POD_ADDRESSES[pod_number], f"{application.name}-{pod_number + 1}")
 
     def launch(self, application):
         application.install(self.directory / application.name)
@@ -195,7 +161,7 @@ class World:
         expected = sum(replica.application.workers for replica in self.services())
 
         def are_connected():
-            fleet = self.running_members()[0].call("GET", "/v1/fleet?within=0.5").json()
+            fleet = self.running_members()[0].request("GET", "/v1/fleet?within=0.5").json()
             return fleet["programs"]["connected"] >= expected
 
         require(are_connected, f"{expected} programs are connected")
@@ -220,8 +186,3 @@ class World:
         path = self.directory / name
         path.touch(mode=0o600)
         path.write_text(f"{line}\n", "utf-8")
-
-    def _attached_host(self, name, address):
-        host = NamedHost(name, address, self.directory, self._cleanup)
-        host.attach(self._router)
-        return host

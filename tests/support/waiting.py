@@ -1,19 +1,19 @@
-"""Waiting in asynchronous tests. Instead of sleeping, `eventually` polls until a timeout."""
+"""Poll for a condition instead of sleeping: `eventually` in asynchronous tests, and `until` in code that may block."""
 
 import time
 from collections.abc import Awaitable, Callable, Coroutine
+from http.client import HTTPException
 from typing import Any, TypeVar
 
-import pytest_twisted
 from twisted.internet import reactor as _reactor
 from twisted.internet.defer import Deferred, FirstError, gatherResults
 from twisted.internet.task import deferLater
 
+from tests.lab.errors import HopelessError, LabError
+
 reactor: Any = _reactor
 T = TypeVar("T")
 Test = TypeVar("Test", bound=Callable[..., Coroutine[Any, Any, None]])
-ensure_deferred: Callable[[Test], Test] = pytest_twisted.ensureDeferred
-"""The decorator of pytest-twisted for asynchronous tests, with a type."""
 POLL_S = 0.05
 POLL_MAX_S = 0.5
 """A long wait polls less often, at a fifth of the time waited so far: most checks cost both sides a request."""
@@ -22,8 +22,43 @@ PATIENCE = 5.0
 """Timeouts are multiplied by this, because other work may take most of the CPU. It costs a passing test nothing."""
 
 
-class HopelessError(AssertionError):
-    """The awaited condition can no longer become true."""
+def ensure_deferred(test: Test) -> Test:
+    """Mark an asynchronous test for pytest-twisted."""
+    import pytest_twisted  # noqa: PLC0415  # the drills use this module, and run without pytest
+
+    return pytest_twisted.ensureDeferred(test)
+
+
+def becomes_true(check: Callable[[], object], within_s: float, poll_s: float = 2 * POLL_S) -> bool:
+    """Block until `check` is true, and return whether that happened in time."""
+    deadline_s = time.monotonic() + within_s
+    while not check():
+        if time.monotonic() > deadline_s:
+            return False
+        time.sleep(poll_s)
+    return True
+
+
+def until(check: Callable[[], object], within_s: float, what: str, poll_s: float = POLL_S) -> float:
+    """Block until `check` is true, and return the seconds. Raise LabError on timeout.
+
+    A missing or unexpected response counts as false.
+    """
+    begun_s = time.monotonic()
+    last: object = None
+
+    def holds() -> object:
+        nonlocal last
+        try:
+            last = check()
+        except (OSError, HTTPException, ValueError, KeyError) as error:
+            last = error
+            return False
+        return last
+
+    if not becomes_true(holds, within_s, poll_s):
+        raise LabError(f"not within {within_s:g} s: {what} (last: {last!r})")
+    return time.monotonic() - begun_s
 
 
 async def pause(seconds: float) -> None:

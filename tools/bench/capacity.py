@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from onevalue.flags.export import export
-from tests.lab.releases import PREVIOUS, ROOT, code_of
+from tests.lab.releases import PREVIOUS, ROOT, VERSIONS, code_of
 from tools.bench import peers
 from tools.bench.documents import TEAM_COUNT, described_flags
 from tools.bench.flag_delivery import FLAGD_PORT, arrivals_s, install_node_packages
@@ -67,7 +67,7 @@ class Workload(NamedTuple):
     @property
     def label(self) -> str:
         groups = " in one group" if self.group_count == 1 else ""
-        release = ", release 0.5" if self.is_previous else ""
+        release = f", release {VERSIONS[PREVIOUS]}" if self.is_previous else ""
         return f"{self.flag_count:,} flags{groups}{release}"
 
     def document(self, *, is_on: bool = True) -> dict[str, dict[str, dict[str, object]]]:

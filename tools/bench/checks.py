@@ -9,7 +9,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import onevalue
-from tools.bench.processes import HTTP_PORT, addresses, cluster
+from tests.lab.http_client import HTTP_PORT
+from tools.bench.processes import addresses, cluster
 from tools.bench.tables import table
 
 PERCENT = 25

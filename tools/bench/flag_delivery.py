@@ -17,7 +17,7 @@ from pathlib import Path
 from onevalue.flags.export import export
 from tools.bench.documents import SMALL
 from tools.bench.latency import NODES, WRITE_INTERVAL_S, fan_out_ms, streams, watchers
-from tools.bench.processes import TIMEOUT_S, cluster
+from tools.bench.processes import TIMEOUT_S, cluster, piped
 from tools.bench.sync_clients import sync_request
 from tools.bench.tables import table
 
@@ -112,14 +112,10 @@ def install_node_packages(directory: Path) -> bool:
 @contextmanager
 def program(command: Sequence[str], host: str, port: int, directory: Path) -> Iterator[int]:
     """Run a program with its provider connected to a server, and yield the descriptor of its output."""
-    environ = {**os.environ, "FLAGD_RESOLVER": "in-process", "FLAGD_DEADLINE_MS": "30000"}
+    environ = {"FLAGD_RESOLVER": "in-process", "FLAGD_DEADLINE_MS": "30000"}
     environ |= {"FLAGD_HOST": host, "FLAGD_PORT": str(port)}
-    with subprocess.Popen(command, stdout=subprocess.PIPE, cwd=directory, env=environ) as process:
-        assert process.stdout is not None
-        try:
-            yield process.stdout.fileno()
-        finally:
-            process.kill()
+    with piped(command, environ, directory) as (_, output):
+        yield output
 
 
 def arrivals_s(selector: selectors.BaseSelector, value: int) -> dict[str, float]:

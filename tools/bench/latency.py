@@ -12,9 +12,10 @@ from contextlib import AbstractContextManager, ExitStack, closing, contextmanage
 from http.client import HTTPConnection
 from pathlib import Path
 
+from tests.lab.http_client import HTTP_PORT
 from tools.bench import peers
 from tools.bench.documents import LARGE, SMALL, describe
-from tools.bench.processes import HTTP_PORT, TIMEOUT_S, Server, cluster
+from tools.bench.processes import TIMEOUT_S, Server, cluster
 from tools.bench.tables import table
 
 NODES = 8

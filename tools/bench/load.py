@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from tools.bench.processes import HTTP_PORT, TIMEOUT_S, Server
+from tests.lab.http_client import HTTP_PORT
+from tools.bench.processes import TIMEOUT_S, Server
 
 CONNECTIONS = 32
 ROUNDS = 7

@@ -5,9 +5,10 @@ import statistics
 from contextlib import ExitStack, closing
 from pathlib import Path
 
+from tests.lab.http_client import HTTP_PORT
 from tests.support.browser.chromium import Browser
 from tools.bench.capacity import FLAG, GROUP, Workload, create_flags
-from tools.bench.processes import HTTP_PORT, Server, cluster
+from tools.bench.processes import Server, cluster
 from tools.bench.tables import table
 
 FLAG_COUNTS = (400, 5000)

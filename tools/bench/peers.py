@@ -10,7 +10,10 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from tools.bench.processes import HTTP_PORT, TIMEOUT_S, Server, addresses, node, running, until
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.nodes import NodeProcess
+from tests.support.waiting import until
+from tools.bench.processes import TIMEOUT_S, Server, addresses, running, serving
 
 KLEIN = """
 import sys
@@ -97,7 +100,7 @@ def consul(directory: Path, count: int = 1) -> Iterator[Server | None]:
             command += ["-hcl=disable_update_check = true", "-hcl=performance { raft_multiplier = 1 }"]
             servers[host] = stack.enter_context(running(command, host, directory))
         first = servers[hosts[0]]
-        until(lambda: first.request("PUT", "/v1/kv/ready", b"1"), "Consul to elect a leader")
+        until(lambda: first.request("PUT", "/v1/kv/ready", b"1"), TIMEOUT_S, "Consul to elect a leader")
         yield servers[json.loads(first.request("GET", "/v1/status/leader")).partition(":")[0]]
 
 
@@ -139,11 +142,12 @@ def cluster_with_serf_agents(count: int, directory: Path) -> Iterator[list[Serve
         for number, host in enumerate(hosts):
             agent = ["serf", "agent", f"-node=n{number}", f"-bind={host}:7946", f"-rpc-addr={host}:7373"]
             stack.enter_context(running([*agent, f"-join={hosts[0]}"] if nodes else agent, host, directory))
-            until(lambda host=host: socket.create_connection((host, 7373)).close() is None, "a Serf agent")
+            until(lambda host=host: socket.create_connection((host, 7373)).close() is None, TIMEOUT_S, "a Serf agent")
             options = ["--engine", "agent", "--agent", host, "--http", f"tcp:{HTTP_PORT}:interface={host}"]
-            nodes.append(stack.enter_context(running(node(host, f"n{number}", directory, *options), host, directory)))
+            node = NodeProcess(f"n{number}", host, directory, options=options, advertises=False)
+            nodes.append(stack.enter_context(serving(host, node.spawn())))
             nodes[-1].wait_for("/readyz")
-        until(lambda: all(_known_nodes(node) == count for node in nodes), "all nodes to know node other")
+        until(lambda: all(_known_nodes(node) == count for node in nodes), TIMEOUT_S, "all nodes know each other")
         yield nodes
 
 

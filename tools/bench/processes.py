@@ -2,27 +2,31 @@
 
 import mmap
 import os
-import random
 import selectors
-import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import NamedTuple
 
-HTTP_PORT = 8080
+from tests.lab.http_client import HTTP_PORT, request_on
+from tests.lab.nodes import NodeProcess
+from tests.lab.processes import BaseProcess, Process, environment
+from tests.lab.releases import ROOT
+from tests.support.waiting import until
+from tools.loopback import reserve_address
+
 TIMEOUT_S = 60.0
-TWISTD = str(Path(sys.executable).with_name("twistd"))
+POLL_S = 0.005  # some waits are measured
 
 
 class Server(NamedTuple):
     """A process that serves HTTP at `host`, on HTTP_PORT."""
 
     host: str
-    process: subprocess.Popen[bytes]
+    process: BaseProcess
 
     def connect(self) -> HTTPConnection:
         """Return a new keep-alive connection."""
@@ -31,16 +35,14 @@ class Server(NamedTuple):
     def request(self, method: str, path: str, body: bytes | None = None) -> bytes:
         """Return the body of the response. Raise ConnectionError unless the status is 200."""
         with closing(self.connect()) as connection:
-            connection.request(method, path, body)
-            response = connection.getresponse()
-            content = response.read()
+            response = request_on(connection, method, path, body)
         if response.status != 200:
-            raise ConnectionError(f"{method} {path} at {self.host} returned {response.status}: {content[:200]!r}")
-        return content
+            raise ConnectionError(f"{method} {path} at {self.host} returned {response.status}: {response.body[:200]!r}")
+        return response.body
 
     def wait_for(self, path: str, containing: bytes = b"") -> None:
         """Wait until `GET path` succeeds."""
-        until(lambda: containing in self.request("GET", path), f"GET {path} at {self.host}")
+        until(lambda: containing in self.request("GET", path), TIMEOUT_S, f"GET {path} at {self.host}", POLL_S)
 
     def cpu_s(self) -> float:
         """Return the CPU time of all threads. This reads Linux's clock of the process; /proc has 10 ms steps."""
@@ -52,83 +54,72 @@ class Server(NamedTuple):
 
 
 def addresses(count: int) -> list[str]:
-    """Return addresses in a random loopback subnet, so that all servers can use their default ports."""
-    subnet = f"127.{random.randrange(1, 250)}.{random.randrange(1, 250)}"
-    return [f"{subnet}.{number + 1}" for number in range(count)]
+    return [reserve_address() for _ in range(count)]
 
 
 @contextmanager
-def running(command: Sequence[str], host: str, directory: Path, code: Path | None = None) -> Iterator[Server]:
-    """Run a server that listens at `host`. If the benchmark fails, show the end of the server's output.
+def serving(host: str, process: BaseProcess) -> Iterator[Server]:
+    """Kill a server after the block. If the benchmark fails, show the end of the server's output."""
+    with closing(process):  # the data is discarded, and a graceful leave takes seconds
+        try:
+            yield Server(host, process)
+        except Exception as error:
+            error.add_note(f"{process.name} at {host}: {process.output[-500:]}")
+            raise
 
-    Args:
-        code: a directory from which the server imports OneValue, instead of the installed one.
-    """
-    environ = None if code is None else os.environ | {"PYTHONPATH": str(code)}
-    log = directory / f"{Path(command[0]).name}-{host}.log"
-    with log.open("wb") as output:
-        process = subprocess.Popen(command, stdout=output, stderr=output, cwd=directory, env=environ)
+
+def running(command: Sequence[str], host: str, directory: Path) -> AbstractContextManager[Server]:
+    """Run a server other than a node, which listens at `host`."""
+    name = Path(command[0]).name
+    log = directory / f"{name}-{host}.log"
+    return serving(host, Process(name, command, environment(directory), directory, stdout=log))
+
+
+@contextmanager
+def piped(command: Sequence[str], environ: Mapping[str, str], directory: Path) -> Iterator[tuple[Process, int]]:
+    """Run a program, and yield it with the descriptor of its output. A reading thread would add to the latency."""
+    ours, theirs = os.pipe()
+    environ = {**environment(directory), **environ}
+    process = Process("program", command, environ, directory, stdout=theirs, stderr=sys.stderr.fileno())
+    os.close(theirs)
     try:
-        yield Server(host, process)
-    except Exception as error:
-        error.add_note(f"{log.name}: {log.read_text(errors='replace')[-500:]}")
-        raise
+        yield process, ours
     finally:
-        process.kill()  # the data is discarded, and a graceful leave takes seconds
-        process.wait()
+        process.close()
+        os.close(ours)
 
 
 @contextmanager
 def reporting_program(
-    command: Sequence[str], directory: Path, outputs: selectors.BaseSelector, name: str, code: Path | None = None
+    command: Sequence[str], directory: Path, outputs: selectors.BaseSelector, name: str, code: Path = ROOT
 ) -> Iterator[Server]:
     """Run a program that prints a number per line, and register its output under a name."""
-    environ = None if code is None else os.environ | {"PYTHONPATH": str(code)}
-    with subprocess.Popen(command, stdout=subprocess.PIPE, cwd=directory, env=environ) as process:
-        assert process.stdout is not None
-        outputs.register(process.stdout.fileno(), selectors.EVENT_READ, (name, b"%d\n"))
-        try:
-            yield Server("", process)
-        finally:
-            process.kill()
-
-
-def node(host: str, name: str, directory: Path, *options: str) -> list[str]:
-    """Return the command line of a node."""
-    twistd = [TWISTD, "--nodaemon", "--pidfile=", "onevalue"]
-    return [*twistd, "--name", name, "--data-dir", str(directory / host), *options]
+    with piped(command, {"PYTHONPATH": str(code)}, directory) as (process, output):
+        outputs.register(output, selectors.EVENT_READ, (name, b"%d\n"))
+        yield Server("", process)
 
 
 @contextmanager
 def cluster(
-    count: int, directory: Path, *options: str, strict: bool = False, flagd_port: int = 0, code: Path | None = None
+    count: int, directory: Path, *options: str, strict: bool = False, flagd_port: int = 0, code: Path = ROOT
 ) -> Iterator[list[Server]]:
     """Run a cluster, and wait until all nodes are ready. With `strict`, all nodes are voters."""
     hosts, names = addresses(count), [f"n{number}" for number in range(count)]
     with ExitStack() as stack:
         nodes: list[Server] = []
         for host, name in zip(hosts, names, strict=True):
-            join = ["--join", hosts[0]] if nodes else []
+            node = NodeProcess(name, host, directory / host, options=options, environ={"PYTHONPATH": str(code)})
+            node.directory.mkdir()
             if strict:
-                join = ["--join", ",".join(hosts), "--voters", ",".join(names)]
-            command = node(host, name, directory, "--advertise", host, *join, *options)
-            command += ["--flagd", f"{host}:{flagd_port}"] if flagd_port else []
-            nodes.append(stack.enter_context(running(command, host, directory, code)))
+                node.join = hosts
+                node.options += ("--voters", ",".join(names))
+            elif nodes:
+                node.join = hosts[:1]
+            if flagd_port:
+                node.options += ("--flagd", f"{host}:{flagd_port}")
+            nodes.append(stack.enter_context(serving(host, node.spawn())))
             if not strict:  # a voter is not ready before a majority runs
                 nodes[-1].wait_for("/readyz")
         for server in nodes:
             server.wait_for("/readyz")
         yield nodes
-
-
-def until(condition: Callable[[], object], what: str) -> None:
-    """Poll until `condition` is true. An OSError counts as false: the server may not listen yet."""
-    deadline, cause = time.monotonic() + TIMEOUT_S, None
-    while time.monotonic() < deadline:
-        try:
-            if condition():
-                return
-        except OSError as error:
-            cause = error
-        time.sleep(0.005)
-    raise TimeoutError(f"waited {TIMEOUT_S:.0f} s for {what}") from cause

@@ -14,9 +14,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from onevalue.flags.export import export
+from tests.support.waiting import until
 from tools.bench.documents import SMALL
 from tools.bench.flag_delivery import FLAGD_PORT, PYTHON, arrivals_s, program
-from tools.bench.processes import Server, cluster, running, until
+from tools.bench.processes import TIMEOUT_S, Server, cluster, running
 from tools.bench.sync_clients import read_for, receive_document, sync_request, sync_streams
 from tools.bench.tables import table
 
@@ -75,7 +76,7 @@ def flagd_with_file(directory: Path, first: bytes) -> Iterator[tuple[Server, int
     ports = [f"{option}={port}" for option, port in PEER_PORTS.items()]
     with running(["flagd", "start", "--sources", json.dumps(sources), *ports], "127.0.0.1", directory) as server:
         port = PEER_PORTS["--sync-port"]
-        until(lambda: _is_listening(server.host, port), "flagd's port")
+        until(lambda: _is_listening(server.host, port), TIMEOUT_S, "flagd's port")
         yield server, port, replace_file
 
 

@@ -6,10 +6,11 @@ from base64 import b64encode
 from collections.abc import Iterator
 from pathlib import Path
 
+from tests.support.waiting import until
 from tools.bench import peers
 from tools.bench.documents import ALL_RULES, LARGE, SMALL, describe
 from tools.bench.load import COUNTER, Load, Result, measure
-from tools.bench.processes import Server, cluster, until
+from tools.bench.processes import TIMEOUT_S, Server, cluster
 from tools.bench.tables import cell, table
 
 FLAG = "checkout.new-payment-options.v000"
@@ -126,7 +127,7 @@ def _patch_load(node: Server) -> Load:
 
 def _write_each_flag(node: Server, document: bytes) -> None:
     """Store a document as a year of edits would, so that each flag has a stamp of its own."""
-    until(lambda: _is_unchanged(node), "the last writes of the previous load")
+    until(lambda: _is_unchanged(node), TIMEOUT_S, "the last writes of the previous load")
     node.request("PUT", "/v1/value?force=true", b'{"counter": 0}')
     for name, flag in json.loads(document)["flags"].items():
         node.request("PATCH", "/v1/value", json.dumps({"flags": {name: flag}}).encode())

@@ -5,7 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from tests.drills.exercise import START_WITHIN_S, Exercise
-from tests.drills.waiting import until
+from tests.support.waiting import until
 
 ROUNDS = 2
 
@@ -30,7 +30,7 @@ def audit(exercise: Exercise) -> None:
         report.done("it is rotated again, n1 is killed at once, and is restarted with its disk")
         _rotate(file, f"{number}b")
         with exercise.away(one):
-            one.kill()
+            one.close()
             exercise.restart_with_disk(one)
     exercise.all_alive()
     exercise.work()

@@ -4,8 +4,8 @@ import time
 from pathlib import Path
 
 from tests.drills.exercise import Exercise
-from tests.drills.nodes import Node
-from tests.drills.waiting import until
+from tests.lab.nodes import NodeProcess
+from tests.support.waiting import until
 
 JUMPS_H = (6, -6, 0)
 TOLERANCE_S = 120.0
@@ -68,12 +68,12 @@ def _word(hours: int) -> str:
     return "fast" if hours > 0 else "slow" if hours < 0 else "the right time"
 
 
-def _written_ahead_s(node: Node) -> float:
+def _written_ahead_s(node: NodeProcess) -> float:
     """Return how many seconds the timestamp of a write through this node is ahead of our clock."""
     times: list[float] = []
 
     def written() -> bool:
-        response = node.put(1)
+        response = node.request("PUT", "/v1/value", 1)
         if response.status == 200:
             times.append(float(response.json()["time"]))
         return bool(times)

@@ -9,7 +9,7 @@ def crash(exercise: Exercise) -> None:
     one, two, _ = exercise.open_written()
     report.done("kill -9 of n1")
     with exercise.away(one):
-        one.kill()
+        one.close()
         took_s = exercise.sees(two, one, "failed")
         report.seen("n2, log", two.last_line("member failed: n1"))
         report.seen("n2, /v1/members", f"n1 failed, {took_s:.1f} s after the kill")

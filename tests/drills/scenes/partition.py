@@ -3,9 +3,8 @@
 from functools import partial
 
 from tests.drills.exercise import Exercise
-from tests.drills.network import Network
-from tests.drills.nodes import Node
-from tests.drills.waiting import until
+from tests.lab.nodes import NodeProcess
+from tests.support.waiting import until
 
 WRITES_ALONE = 12
 WRITES_OF_TWO = 5
@@ -17,19 +16,14 @@ HEALED_WITHIN_S = 60.0
 def partition(exercise: Exercise) -> None:
     """Both sides keep serving reads and writes. The last write wins, although the other side made more writes."""
     report = exercise.report
-    network = Network()
-    exercise.at_end.callback(network.close)
     nodes = exercise.new_nodes()
-    for node in nodes:
-        node.host, node.place = network.host()
-    for node in nodes:
-        node.join = [each.host for each in nodes]
+    network = exercise.separate(nodes)
     alone, two, three = nodes
     exercise.open(nodes)
     exercise.write(two)
-    until(lambda: len({node.request("/get").text for node in nodes}) == 1, 10.0, "all hold the same value")
+    until(lambda: len({node.request("GET", "/get").text for node in nodes}) == 1, 10.0, "all hold the same value")
     report.done("the network is partitioned: n1 is separated from n2 and n3")
-    network.cut([alone.host])
+    network.partition([alone.machine])
     report.done(f"{WRITES_ALONE} writes through n1, then {WRITES_OF_TWO} through n2. The last write, on n2, should win")
     loser = [exercise.write(alone) for _ in range(WRITES_ALONE)][-1]
     winner = [exercise.write(two) for _ in range(WRITES_OF_TWO)][-1]
@@ -39,7 +33,7 @@ def partition(exercise: Exercise) -> None:
     until(lambda: alone.state()["last_contact_s"] > STALE_S, 20.0, "n1 says how old its value may be")
     _report_both_sides(exercise, alone, two)
     report.done("the partition heals")
-    network.heal([alone.host])
+    network.heal([alone.machine])
     took_s = max(until(partial(_holds, node, winner), HEALED_WITHIN_S, f"{node.name} holds {winner}") for node in nodes)
     back_s = exercise.all_alive(HEALED_WITHIN_S)
     report.seen("all, /get", f"{winner}, as predicted, {took_s:.1f} s after it healed")
@@ -48,9 +42,9 @@ def partition(exercise: Exercise) -> None:
     exercise.verify()
 
 
-def _report_both_sides(exercise: Exercise, alone: Node, two: Node) -> None:
+def _report_both_sides(exercise: Exercise, alone: NodeProcess, two: NodeProcess) -> None:
     report, state = exercise.report, alone.state()
-    refused = alone.request(f"/v1/value?max_stale={STALE_S:g}")
+    refused = alone.request("GET", f"/v1/value?max_stale={STALE_S:g}")
     report.seen("n1, /v1/value", f"value {state['value']}, last_contact_s {state['last_contact_s']:.1f}")
     report.seen(f"n1, /v1/value?max_stale={STALE_S:g}", f"{refused.status} {refused.json()['detail']}")
     report.require(refused.status == 503, f"max_stale was answered {refused.status}")
@@ -60,5 +54,5 @@ def _report_both_sides(exercise: Exercise, alone: Node, two: Node) -> None:
     report.require(other["last_contact_s"] < STALE_S, "n2 looks stale, although it is in contact with n3")
 
 
-def _holds(node: Node, value: int) -> bool:
-    return int(node.request("/get").body) == value
+def _holds(node: NodeProcess, value: int) -> bool:
+    return int(node.request("GET", "/get").body) == value

@@ -4,9 +4,9 @@ import socket
 from contextlib import ExitStack
 
 from tests.drills.exercise import Exercise
-from tests.drills.nodes import GOSSIP_PORT, Node
 from tests.drills.report import Report
 from tests.lab.http_client import HTTP_PORT
+from tests.lab.nodes import GOSSIP_PORT, NodeProcess
 from tools.loopback import reserve_address
 
 TAKEN = (
@@ -33,9 +33,11 @@ def ports(exercise: Exercise) -> None:
             other.bind((host, port))
             if kind == socket.SOCK_STREAM:
                 other.listen()
-            late.append(Node(name, host, exercise.directory, [node.host for node in nodes], exercise.pace.options))
-            stack.callback(late[-1].kill)
-            late[-1].start()
+            late.append(
+                NodeProcess(name, host, exercise.directory, [node.host for node in nodes], exercise.pace.options)
+            )
+            stack.callback(late[-1].close)
+            late[-1].spawn()
         for node in late:
             _ends(report, node)
     exercise.work()
@@ -47,8 +49,8 @@ def ports(exercise: Exercise) -> None:
     exercise.verify()
 
 
-def _ends(report: Report, node: Node) -> None:
-    status = node.ended()
+def _ends(report: Report, node: NodeProcess) -> None:
+    status = node.process.wait()
     lines = node.lines("cannot listen")
     report.seen(f"{node.name}, log, exit status {status}", node.last_line("cannot listen"))
     report.require(status == 1, f"{node.name} ended with status {status}")

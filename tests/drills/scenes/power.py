@@ -1,15 +1,12 @@
 """A member loses power just before a kill switch is turned off, and `status` names the programs that lack it."""
 
 import json
-import os
-import subprocess
-import sys
 import time
 from functools import partial
 
 from tests.drills.exercise import START_WITHIN_S
-from tests.drills.network import Network
-from tests.drills.waiting import until
+from tests.lab.nodes import start_all
+from tests.support.waiting import until
 
 SHARED_AFTER_S = 5.0
 """The other members know of a program after this long (docs/reference/receipt-reference.md)."""
@@ -30,43 +27,29 @@ class Scene:
 
     def __init__(self, exercise):
         self.exercise = exercise
-        self.network = Network()
-        exercise.at_end.callback(self.network.close)
         self.nodes = exercise.new_nodes()
-        for node in self.nodes:
-            node.host, node.place = self.network.host()
-        for node in self.nodes:
-            node.join = [member.host for member in self.nodes]
+        self.network = exercise.separate(self.nodes)
+        self.programs = {}
         exercise.nodes += self.nodes
 
     def start_nodes(self):
-        for node in self.nodes:
-            node.start()
-        for node in self.nodes:
-            until(node.is_ready, START_WITHIN_S, f"{node.name} accepts writes")
+        start_all(self.nodes, START_WITHIN_S)
         self.exercise.all_alive()
 
     def start_program(self, name, nodes):
-        directory = self.exercise.directory
-        environ = {variable: os.environ[variable] for variable in ("PATH", "PYTHONPATH") if variable in os.environ}
-        environ |= {"ONEVALUE_URL": ",".join(node.host for node in nodes), "ONEVALUE_PROGRAM": name}
-        _, place = self.network.host()
-        with (directory / name).open("w") as out, (directory / f"{name}.log").open("w") as log, place():
-            command = [sys.executable, "-uc", PROGRAM]
-            program = subprocess.Popen(command, cwd=directory, env=environ, stdout=out, stderr=log)
-        self.exercise.at_end.enter_context(program)
-        self.exercise.at_end.callback(program.kill)
+        environ = {"ONEVALUE_URL": ",".join(node.host for node in nodes)}
+        self.programs[name] = self.exercise.start_program(name, PROGRAM, environ, machine=self.network.host())
 
     def readings(self, name):
-        return (self.exercise.directory / name).read_text().split()
+        return self.programs[name].lines
 
     def write(self, checkout, query=""):
         body = json.dumps({"checkout": checkout}).encode()
-        response = self.nodes[1].request(f"/v1/value?{query}", "PUT", body)
+        response = self.nodes[1].request("PUT", f"/v1/value?{query}", body)
         self.exercise.report.require(response.status == 200, f"n2 refused the write: {response.text}")
 
     def fleet(self, index=1):
-        return self.nodes[index].request("/v1/fleet?programs=true&within=1").json()
+        return self.nodes[index].request("GET", "/v1/fleet?programs=true&within=1").json()
 
     def summary(self, index=1):
         return self.fleet(index)["programs"]["text"]
@@ -96,8 +79,8 @@ def power(exercise):
     report.seen("n2, status", scene.summary())
 
     report.done("n1 loses power, which closes no connection; the checkout is switched off through n2")
-    scene.network.cut([first.host])
-    first.kill()
+    scene.network.partition([first.machine])
+    first.close()
     scene.write(checkout=False)
     switched = time.monotonic()
     summary = scene.summary()
@@ -113,8 +96,8 @@ def power(exercise):
     report.require(scene.readings("billing") == ["on"], "billing got the switch without a member")
 
     report.done("the power returns")
-    scene.network.heal([first.host])
-    first.start()
+    scene.network.heal([first.machine])
+    first.spawn()
     for index in (1, 2, 0):
         until(partial(scene.says, "2 of 2", index), RETURN_WITHIN_S, "both programs have the switch")
     report.seen("n2, status", scene.summary())

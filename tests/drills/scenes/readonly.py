@@ -12,7 +12,7 @@ def readonly(exercise: Exercise) -> None:
     one, two, _ = nodes
     disk = FailingDisk(exercise.directory / "disk.image", exercise.directory / "disk")
     exercise.at_end.callback(disk.close)
-    one.data_dir = disk.directory / "n1"
+    one.disk = disk.directory
     exercise.open(nodes)
     report.done("n1 keeps its value on a disk of its own; clients write through n1 and n2")
     exercise.write_through(one, two)
@@ -24,9 +24,9 @@ def readonly(exercise: Exercise) -> None:
     check_serves_without_disk(exercise, one, two)
     with exercise.away(one):
         report.done("n1 is stopped, and started again on the same disk")
-        one.stop()
-        one.start()
-        status = one.ended()
+        one.process.terminate()
+        one.spawn()
+        status = one.process.wait()
         report.seen(f"n1, log, exit status {status}", one.last_line("onevalue: "))
         report.require(status == 1, f"the start on a read-only disk ended with {status}")
         report.done("the disk is unmounted, checked (e2fsck -p) and mounted again; n1 is started")

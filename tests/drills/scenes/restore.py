@@ -1,15 +1,18 @@
 """Every disk of a secured cluster is destroyed, and a backup is restored while programs keep running."""
 
-import json
 import os
 import secrets
 import shutil
 import subprocess
 import sys
 from base64 import b64encode
+from functools import partial
 
 from tests.drills.exercise import AGREE_WITHIN_S, START_WITHIN_S
-from tests.drills.waiting import DrillError, until
+from tests.lab.errors import LabError
+from tests.lab.nodes import start_all
+from tests.lab.processes import environment
+from tests.support.waiting import until
 
 TEAMS = ("shop", "search", "ads")
 KEYS = 400
@@ -45,7 +48,7 @@ class Scene:
     def __init__(self, exercise):
         self.exercise, self.directory, self.nodes = exercise, exercise.directory, exercise.new_nodes()
         self.admin, self.reader = secrets.token_hex(24), secrets.token_hex(24)
-        self.environ = {name: os.environ[name] for name in ("PATH", "PYTHONPATH") if name in os.environ}
+        self.programs = []
         files = {"key": b64encode(os.urandom(32)).decode(), "tokens": f"write {self.admin} ann\nread {self.reader}"}
         for name, text in files.items():
             (self.directory / name).touch(0o600)
@@ -57,28 +60,22 @@ class Scene:
         exercise.nodes += self.nodes
 
     def start_nodes(self):
-        for node in self.nodes:
-            node.start()
-        for node in self.nodes:
-            until(node.is_ready, START_WITHIN_S, f"{node.name} accepts writes")
+        start_all(self.nodes, START_WITHIN_S)
 
     def start_programs(self):
         host = self.nodes[2].host
-        environ = self.environ | {"ONEVALUE_URL": host, "ONEVALUE_TOKEN": self.reader, "FLAGD_HOST": host}
+        environ = {"ONEVALUE_URL": host, "ONEVALUE_TOKEN": self.reader, "FLAGD_HOST": host}
         environ |= {"FLAGD_RESOLVER": "in-process", "FLAGD_DEADLINE_MS": "30000"}
         environ |= {"FLAGD_RETRY_BACKOFF_MS": "100", "FLAGD_RETRY_BACKOFF_MAX_MS": "200"}
         for name, source in PROGRAMS.items():
-            with (self.directory / name).open("w") as out, (self.directory / f"{name}.log").open("w") as log:
-                program = subprocess.Popen([sys.executable, "-uc", source], env=environ, stdout=out, stderr=log)
-            self.exercise.at_end.enter_context(program)
-            self.exercise.at_end.callback(program.kill)
+            self.programs.append(self.exercise.start_program(name, source, environ))
 
     def programs_print(self, *lines):
         """Wait for the last of these lines, and check that they are the programs' whole output."""
-        for name in PROGRAMS:
-            read = (self.directory / name).read_text
-            until(lambda read=read: lines[-1] in read(), START_WITHIN_S, f"the {name} prints {lines[-1]}")
-            self.exercise.report.require(read().splitlines() == [*lines], f"the {name} printed {read()!r}")
+        for program in self.programs:
+            printed = program.lines
+            until(partial(printed.count, lines[-1]), START_WITHIN_S, f"the {program.name} prints {lines[-1]}")
+            self.exercise.report.require(printed == [*lines], f"the {program.name} printed {printed}")
 
     def programs_have_connected(self):
         status = self.call(2, "GET /v1/status").json()
@@ -87,16 +84,14 @@ class Scene:
     def call(self, index, route, body=None, token=None):
         method, path = route.split()
         headers = {"Authorization": f"Bearer {token or self.admin}", "Content-Type": "application/json"}
-        return self.nodes[index].request(
-            path, method, body and json.dumps(body).encode(), timeout_s=10, headers=headers
-        )
+        return self.nodes[index].request(method, path, body, timeout_s=10, headers=headers)
 
     def command(self, *words):
         line = [sys.executable, "-m", "onevalue", *words, "--url", self.nodes[0].host]
-        environ = self.environ | {"ONEVALUE_TOKEN": self.admin}
+        environ = environment(self.directory) | {"ONEVALUE_TOKEN": self.admin}
         done = subprocess.run(line, cwd=self.directory, env=environ, capture_output=True, text=True, check=False)
         if done.returncode:
-            raise DrillError(f"onevalue {words[0]} failed: {done.stderr}")
+            raise LabError(f"onevalue {words[0]} failed: {done.stderr}")
         self.exercise.report.seen(f"onevalue {' '.join(words)}", done.stderr + done.stdout)
 
     def contents(self, index):
@@ -128,7 +123,7 @@ def restore(exercise):
 
     report.done("all nodes are killed, lose their disks, and start empty")
     for node in scene.nodes:
-        node.kill()
+        node.close()
         shutil.rmtree(node.data_dir)
     scene.start_nodes()
     until(scene.programs_have_connected, START_WITHIN_S, "both programs have connected to the empty cluster")

@@ -1,12 +1,11 @@
 """A node stalls (SIGSTOP), as on a swapping host or during the migration of a virtual machine."""
 
-import signal
 import time
 from http.client import HTTPException
 
 from tests.drills.exercise import START_WITHIN_S, Exercise
-from tests.drills.nodes import Node
-from tests.drills.waiting import until
+from tests.lab.nodes import NodeProcess
+from tests.support.waiting import until
 
 IMPATIENT_S = 1.0
 CAUGHT_UP_WITHIN_S = 10.0
@@ -24,21 +23,21 @@ def stop(exercise: Exercise) -> None:
     report.done(f"n1 stalls for {stop_s:g} s (SIGSTOP)")
     begun = time.monotonic()
     with exercise.away(one):
-        one.signal(signal.SIGSTOP)
+        one.process.signal("STOP")
         try:
             report.seen("n1, /get", _read_status(one))
             for node in (two, three):
                 exercise.sees(node, one, "failed")
             report.seen("n2 and n3, /v1/members", f"n1 failed, {time.monotonic() - begun:.1f} s after it stopped")
-            report.seen("n2, /get", two.request("/get").text)
+            report.seen("n2, /get", two.request("GET", "/get").text)
             missed = exercise.write(three)
             time.sleep(max(0.0, begun + stop_s - time.monotonic()))
         finally:
             report.done("n1 resumes (SIGCONT)")
-            one.signal(signal.SIGCONT)
-        took_s = until(one.is_ready, START_WITHIN_S, "n1 responds again")
+            one.process.signal("CONT")
+        took_s = until(one.accepts_writes, START_WITHIN_S, "n1 responds again")
     caught_s = until(lambda: _value(one) >= missed, CAUGHT_UP_WITHIN_S, "n1 holds what it has missed")
-    report.seen("n1, /get", f"{one.request('/get').text}, {took_s + caught_s:.1f} s after it resumed")
+    report.seen("n1, /get", f"{one.request('GET', '/get').text}, {took_s + caught_s:.1f} s after it resumed")
     back_s = exercise.all_alive()
     report.seen("n2, log", two.last_line("member joined: n1"))
     report.seen("all, /v1/members", f"all alive, {took_s + caught_s + back_s:.1f} s after it resumed")
@@ -48,12 +47,12 @@ def stop(exercise: Exercise) -> None:
     exercise.verify()
 
 
-def _read_status(node: Node) -> str:
+def _read_status(node: NodeProcess) -> str:
     try:
-        return node.request("/get", timeout_s=IMPATIENT_S).text
+        return node.request("GET", "/get", timeout_s=IMPATIENT_S).text
     except (OSError, HTTPException) as error:
         return f"no answer ({error})"
 
 
-def _value(node: Node) -> int:
-    return int(node.request("/get").body)
+def _value(node: NodeProcess) -> int:
+    return int(node.request("GET", "/get").body)

@@ -10,12 +10,12 @@ import tempfile
 from functools import partial
 from pathlib import Path
 
-from tests.drills import network
 from tests.drills.soak import checker, prediction, report
 from tests.drills.soak.evidence import Evidence
-from tests.drills.soak.router import HOSTS_MAX
 from tests.drills.soak.run import soak
-from tests.drills.waiting import DrillError
+from tests.lab import network
+from tests.lab.errors import LabError
+from tests.lab.network import HOSTS_MAX
 
 NODES_MIN = 4  # two on each side of a partition
 NODES_MAX = HOSTS_MAX - 1  # the remote programs have a host too
@@ -63,7 +63,7 @@ def _run(options, directory):
     evidence = Evidence(options.nodes)
     try:
         measurements = soak(evidence, duration_s, options.seed, directory, say)
-    except DrillError as error:
+    except LabError as error:
         return [*evidence.failures, f"the drill could not continue: {error}"]
     finally:
         (directory / "evidence.txt").write_text(pprint.pformat(evidence, width=200), encoding="utf-8")

@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from threading import Event, Lock
 
-from tests.drills.nodes import Node
 from tests.drills.soak.evidence import FaultKind
-from tests.drills.soak.router import Host
-from tests.drills.waiting import DrillError
+from tests.lab.errors import LabError
+from tests.lab.network import Host
+from tests.lab.nodes import NodeProcess
 
 JOIN_COUNT = 3
 STARTING_MAX = 3  # a start takes a second of CPU, and more at once would starve the running nodes
@@ -31,7 +31,7 @@ OPTIONS = (
 class Member:
     """A node across its restarts. `run` counts its starts, and `written_s` is when this run last accepted a write."""
 
-    node: Node
+    node: NodeProcess
     host: Host
     run: int = 0
     is_up: bool = False
@@ -45,7 +45,7 @@ class Member:
         status = Path(f"/proc/{self.node.process.pid}/status").read_text(encoding="ascii")
         found = re.search(r"VmRSS:\s*(\d+) kB", status)
         if found is None:
-            raise DrillError(f"{self.name} has ended")
+            raise LabError(f"{self.name} has ended")
         return int(found[1]) / 1024
 
 
@@ -59,7 +59,7 @@ class Cluster:
         self._spawning = Lock()
         options = (*OPTIONS, "--cluster-size", str(len(hosts)))
         for number, host in enumerate(hosts, 1):
-            node = Node(f"n{number:03}", host.address, directory, options=options, place=host.namespace.inside)
+            node = NodeProcess(f"n{number:03}", host.address, directory, options=options, machine=host)
             self.members.append(Member(node, host))
 
     def up(self):
@@ -81,29 +81,29 @@ class Cluster:
         with self._spawning:
             if self._closed.is_set():
                 return
-            member.node.start()
+            member.node.spawn()
             os.setpriority(os.PRIO_PROCESS, member.node.process.pid, NICENESS)
         deadline_s = time.monotonic() + READY_TIME_MAX_S
         while not self._closed.wait(READY_POLL_S):
-            if member.node.is_ready():
+            if member.node.accepts_writes():
                 member.is_up = True
                 return
             if time.monotonic() > deadline_s:
-                raise DrillError(f"{member.name} was not ready {READY_TIME_MAX_S:g} s after its start")
+                raise LabError(f"{member.name} was not ready {READY_TIME_MAX_S:g} s after its start")
 
     def stop(self, member, kind):
-        if member.node.process.poll() is not None:
+        if not member.node.process.running:
             self._note_crash(member)
         elif kind is FaultKind.RESTART:
             self._stop_gracefully(member)
-        member.node.kill()
+        member.node.close()
         if kind is FaultKind.LOST_DISK:
             shutil.rmtree(member.node.data_dir)
 
     def _stop_gracefully(self, member):
         try:
-            status = member.node.stop()
-        except DrillError as error:
+            status = member.node.process.terminate()
+        except LabError as error:
             self._failures.append(f"after SIGTERM, {error}")
             return
         if status not in {0, -signal.SIGTERM} and not self._closed.is_set():
@@ -111,12 +111,12 @@ class Cluster:
 
     def note_crashes(self):
         for member in self.up():
-            if member.node.process.poll() is not None:
+            if not member.node.process.running:
                 member.is_up = False
                 self._note_crash(member)
 
     def _note_crash(self, member):
-        self._failures.append(f"{member.name} exited by itself, with status {member.node.process.returncode}")
+        self._failures.append(f"{member.name} exited by itself, with status {member.node.process.status}")
 
     def note_internal_errors(self):
         for member in self.members:
@@ -129,6 +129,6 @@ class Cluster:
             self._closed.set()
         for member in self.members:
             if member.node.process is not None:
-                member.node.process.kill()  # all first, so that none reacts to the end of the others
+                member.node.process.signal("KILL")  # all first, so that none reacts to the end of the others
         for member in self.members:
-            member.node.kill()
+            member.node.close()

@@ -78,7 +78,7 @@ def _record_documents(cluster, watchers, evidence):
 
 def _call(node, path, method="GET", body=None):
     encoded = None if body is None else json.dumps(body).encode()
-    response = node.request(path, method, encoded, RESPONSE_TIME_MAX_S)
+    response = node.request(method, path, encoded, RESPONSE_TIME_MAX_S)
     if response.status != 200:
         raise HTTPException(f"{method} {path}: {response.status} {response.text}")
     return response.json()

@@ -27,9 +27,9 @@ KINDS = (FaultKind.KILL, FaultKind.LOST_DISK, FaultKind.RESTART, FaultKind.KILL,
 class Faults:
     """`spawn` runs a function in a thread, and the drill waits for those threads."""
 
-    def __init__(self, cluster, router, evidence, rng, spawn, stopping):
+    def __init__(self, cluster, network, evidence, rng, spawn, stopping):
         self._cluster = cluster
-        self._router = router
+        self._network = network
         self._evidence = evidence
         self._rng = rng
         self._spawn = spawn
@@ -59,9 +59,9 @@ class Faults:
             return
         hosts = [member.host for member in minority]
         begun_s = time.monotonic()
-        self._router.partition(hosts)
+        self._network.partition(hosts)
         self._wait_until(until_s)
-        self._router.heal(hosts)
+        self._network.heal(hosts)
         names = frozenset(member.name for member in minority)
         self._evidence.faults.append(Fault(FaultKind.PARTITION, names, begun_s, time.monotonic()))
 

@@ -9,8 +9,8 @@ import time
 import onevalue
 from tests.drills.soak.document import release_keys, values_of
 from tests.drills.soak.evidence import Program, Read
-from tests.drills.waiting import until
 from tests.lab.http_client import HTTP_PORT
+from tests.support.waiting import until
 
 NODES_PER_LOCAL_PROGRAM = 3
 NODES_PER_REMOTE_PROGRAM = 10
@@ -27,7 +27,7 @@ class Watcher:
         self.program = program
         self._initial = initial
         self._keys = initial
-        with host.namespace.inside():
+        with host.inside():
             nodes = onevalue.Nodes([f"{address}:{HTTP_PORT}" for address in addresses])
             self._watch = nodes.watch(default={}, name=program.name if program.is_remote else LOCAL_APPLICATION)
             until(self.keys, CONNECT_TIME_MAX_S, f"{program.name} has the document")

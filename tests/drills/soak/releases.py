@@ -1,15 +1,12 @@
 """One more team runs `onevalue rollout` and ramps, one after the other. Every other one has a check that fails."""
 
-import subprocess
-import sys
-from pathlib import Path
+from contextlib import closing
 
 from tests.drills.soak.document import FIRST_STEP, RELEASED, flag_of, ramp_keys, rollout_keys
 from tests.drills.soak.evidence import Release, ReleaseKind
-from tests.drills.waiting import DrillError
-from tests.lab.http_client import HTTP_PORT
+from tests.lab.nodes import ONEVALUE
+from tests.lab.processes import Process, environment
 
-ONEVALUE = str(Path(sys.executable).with_name("onevalue"))
 PAUSE_S = 8.0
 EVERY = "2s"
 COMMAND_TIME_MAX_S = 300.0  # a partition pauses a release, and so does a series of restarts
@@ -43,22 +40,14 @@ class Releases:
 
     def _run_command(self, arguments):
         node = self._cluster.members[0].node
-        environ = {"PATH": "/usr/bin:/bin", "HOME": str(self._directory), "ONEVALUE_URL": f"{node.host}:{HTTP_PORT}"}
-        with (self._directory / "releases.log").open("a", encoding="utf-8") as log, node.place():
-            print("$ onevalue", *arguments, file=log, flush=True)
-            try:
-                done = subprocess.run(
-                    [ONEVALUE, *arguments],
-                    stdin=subprocess.DEVNULL,
-                    stdout=log,
-                    stderr=log,
-                    env=environ,
-                    timeout=COMMAND_TIME_MAX_S,
-                    check=False,
-                )
-            except subprocess.TimeoutExpired:
-                raise DrillError(f"onevalue {' '.join(arguments)} ran for over {COMMAND_TIME_MAX_S:g} s") from None
-        return done.returncode
+        environ = environment(self._directory) | {"ONEVALUE_URL": node.url}
+        line = f"onevalue {' '.join(arguments)}"
+        log = self._directory / "releases.log"
+        with log.open("a", encoding="utf-8") as file:
+            print("$", line, file=file)
+        command = Process(line, [*ONEVALUE, *arguments], environ, self._directory, machine=node.machine, stdout=log)
+        with closing(command):
+            return command.wait(COMMAND_TIME_MAX_S)
 
 
 def _schedule():

@@ -4,7 +4,7 @@ import json
 import os
 import time
 import traceback
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from math import ceil
 from random import Random
 from threading import Event, Thread
@@ -17,9 +17,11 @@ from tests.drills.soak.ending import record_ending
 from tests.drills.soak.faults import CALM_UNTIL, ROUND_MAX_S, Faults
 from tests.drills.soak.releases import Releases
 from tests.drills.soak.report import Measurements
-from tests.drills.soak.router import Router
 from tests.drills.soak.teams import RESPONSE_TIME_MAX_S, Team
-from tests.drills.waiting import DrillError, until
+from tests.lab.errors import LabError
+from tests.lab.network import Network
+from tests.lab.processes import close_all_on
+from tests.support.waiting import until
 
 PROGRESS_INTERVAL_S = 60.0
 JOIN_TIME_MAX_S = 120.0
@@ -46,11 +48,12 @@ class _Run:
         self._stopping = Event()
         self._measured = Measurements()
         programs.log_to(directory / "programs.log", cleanup)
-        self._router = Router(cleanup)
-        self._hosts = [self._router.add_host() for _ in range(evidence.node_count)]
-        self._remote_host = self._router.add_host()
+        self._network = cleanup.enter_context(closing(Network()))
+        self._hosts = [self._network.host() for _ in range(evidence.node_count)]
+        self._remote_host = self._network.host()
         self._cluster = Cluster(self._hosts, directory, evidence.failures)
         cleanup.callback(self._join_threads)
+        cleanup.callback(close_all_on, self._hosts)  # a thread may be waiting for a command
         cleanup.callback(self._cluster.close)
 
     def run(self, duration_s):
@@ -87,9 +90,9 @@ class _Run:
         self._cluster.start(first, [])
         self._evidence.initial = initial_keys()
         body = json.dumps(initial_document(), separators=(",", ":")).encode()
-        response = first.node.request("/v1/value", "PUT", body, RESPONSE_TIME_MAX_S)
+        response = first.node.request("PUT", "/v1/value", body, RESPONSE_TIME_MAX_S)
         if response.status != 200:
-            raise DrillError(f"{first.name} rejected the document: {response.text}")
+            raise LabError(f"{first.name} rejected the document: {response.text}")
         self._cluster.start_others()
 
         def have_all_joined():
@@ -98,7 +101,7 @@ class _Run:
         until(have_all_joined, JOIN_TIME_MAX_S, "all nodes have joined")
 
     def _run_rounds(self, duration_s):
-        faults = Faults(self._cluster, self._router, self._evidence, self._rng("faults"), self._spawn, self._stopping)
+        faults = Faults(self._cluster, self._network, self._evidence, self._rng("faults"), self._spawn, self._stopping)
         round_count = ceil(duration_s / ROUND_MAX_S)
         length_s = duration_s / round_count
         first_s = time.monotonic()
@@ -122,7 +125,7 @@ class _Run:
         self._measured.calm.add(self._bytes_sent() - before, time.monotonic() - begun_s)
 
     def _bytes_sent(self):
-        return self._router.bytes_sent(self._hosts, except_to=self._remote_host)
+        return self._network.bytes_sent(self._hosts, except_to=self._remote_host)
 
     def _report_progress(self):
         evidence = self._evidence
@@ -141,7 +144,7 @@ class _Run:
         def guarded():
             try:
                 function(*arguments)
-            except DrillError as error:
+            except LabError as error:
                 self._evidence.failures.append(str(error))
             except Exception:  # noqa: BLE001  # a thread that ends unnoticed would let the drill pass
                 self._evidence.failures.append(f"error in the drill: {traceback.format_exc()}")

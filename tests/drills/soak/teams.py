@@ -92,12 +92,12 @@ class Team:
         if wants_ack:
             path += "&ack=2"
         try:
-            connection = connect(node.host, node.place, RESPONSE_TIME_MAX_S)
+            connection = connect(node.host, node.machine, RESPONSE_TIME_MAX_S)
         except OSError:
             return Outcome.REJECTED
         try:
             with closing(connection):
-                response = request_on(connection, path, "PATCH", json.dumps(nested({key: value})).encode())
+                response = request_on(connection, "PATCH", path, json.dumps(nested({key: value})).encode())
         except (OSError, HTTPException):
             return Outcome.UNKNOWN
         if response.status == 200:
@@ -112,12 +112,12 @@ class Team:
 
     def _ask_for_receipts(self, member, write):
         node = member.node
-        fleet = node.request(f"/v1/fleet?programs=true&within={RECEIPT_WAIT_S}", timeout_s=RESPONSE_TIME_MAX_S)
+        fleet = node.request("GET", f"/v1/fleet?programs=true&within={RECEIPT_WAIT_S}", timeout_s=RESPONSE_TIME_MAX_S)
         now_s = time.monotonic()
         lagging = [watcher for watcher in self._watchers if watcher.keys().get(write.key, 0) < write.value]
         if fleet.status == 200 and member.run == write.run:
             names = frozenset(watcher.program.name for watcher in lagging)
             self._evidence.receipts.append(Receipt(write, now_s, fleet.json()["programs"], names))
-        status = node.request("/v1/status", timeout_s=RESPONSE_TIME_MAX_S)
+        status = node.request("GET", "/v1/status", timeout_s=RESPONSE_TIME_MAX_S)
         if status.status == 200:
             self._evidence.note_losses(status.json(), time.monotonic())

@@ -18,7 +18,8 @@ from onevalue.gossip.settings import LAN, SerfSettings
 from onevalue.gossip.swim.members import to_bytes
 from onevalue.gossip.transport import Sockets
 from onevalue.gossip.wire.encryption import Envelope, Keyring
-from tests.lab.sandbox import GOSSIP_PORT, RPC_PORT, Sandbox, SerfAgent, free_address
+from tests.lab.nodes import GOSSIP_PORT
+from tests.lab.sandbox import RPC_PORT, Sandbox, SerfAgent, free_address
 from tests.support.waiting import reactor
 
 HTTP = HttpAddress("tcp:8080", "http", "0.0.0.0", 8080)

@@ -19,7 +19,8 @@ from pathlib import Path
 from onevalue.common.types import SequenceNumber
 from onevalue.gossip.wire.memberlist_messages import Ack, Ping
 from onevalue.gossip.wire.packets import decode_packet, encode_message
-from tests.lab.sandbox import GOSSIP_PORT, HTTP_PORT
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.nodes import GOSSIP_PORT
 
 PING_PERIOD_S = 0.01
 GET_PERIOD_S = 0.02

@@ -19,7 +19,8 @@ from twisted.internet.endpoints import TCP4ClientEndpoint, connectProtocol
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
 
-from tests.lab.sandbox import GOSSIP_PORT, HTTP_PORT
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.nodes import GOSSIP_PORT
 from tests.support.waiting import PATIENCE, pause, reactor
 
 T = TypeVar("T")

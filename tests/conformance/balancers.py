@@ -1,0 +1,81 @@
+"""Two ways to put the members behind the router's address.
+
+The two differ when a member loses power. HAProxy closes its sessions, so programs notice at once. NAT closes nothing.
+"""
+
+from tests.lab.network import ROUTER
+from tests.lab.processes import Process, environment
+from tests.support.project.manifests import DEPLOY
+
+POD_ADDRESSES = tuple(f"10.0.0.{number}" for number in range(11, 100))
+
+
+def set_nat(router, members, *, is_staggered=False):
+    """Send each pod's new connections to these members in turn.
+
+    Each pod has its own rule, and so its own turn. All begin at the first member, unless the turns are staggered.
+    """
+    addresses = [member.host for member in members]
+    service = f"ip daddr {ROUTER} tcp dport {{ 8015, 8080 }}"
+    rules = []
+    for pod in POD_ADDRESSES:
+        turns = ", ".join(f"{turn} : {address}" for turn, address in enumerate(addresses))
+        rules.append(f"ip saddr {pod} {service} dnat to numgen inc mod {len(addresses)} map {{ {turns} }};")
+        if is_staggered:
+            addresses.append(addresses.pop(0))
+    router.set_rules(f"chain service {{ type nat hook prerouting priority -100; {' '.join(rules)} }}")
+
+
+def start_haproxy(router, configuration, directory):
+    command = ["haproxy", "-db", "-f", str(configuration)]
+    log = directory / "haproxy.log"
+    return Process("haproxy", command, environment(directory), directory, machine=router, stdout=log)
+
+
+class Nat:
+    """A Kubernetes Service: new connections go to the chosen members in turn, and old ones are left alone."""
+
+    def __init__(self, router, members):
+        self._router = router
+        self.send_to(members[:1])
+
+    def send_to(self, members):
+        set_nat(self._router, members)
+
+    def is_on_first_member(self):
+        return True
+
+    def admit_all(self):
+        pass
+
+    def has_admitted_all(self):
+        return True
+
+
+class Haproxy:
+    """HAProxy with deploy/haproxy.cfg. Until `admit_all`, it can reach only the first member."""
+
+    def __init__(self, router, members):
+        self._router = router
+        self._others = members[1:]
+        for member in self._others:
+            member.machine.drop_packets([ROUTER])
+        self._process = start_haproxy(router, DEPLOY / "haproxy.cfg", members[0].directory)
+
+    def send_to(self, members):
+        """Do nothing: the health checks decide."""
+
+    def is_on_first_member(self):
+        return self._others_are("DOWN")
+
+    def admit_all(self):
+        for member in self._others:
+            member.machine.drop_packets([])
+
+    def has_admitted_all(self):
+        return self._others_are("UP")
+
+    def _others_are(self, state):
+        self._process.assert_running()
+        log = self._process.output
+        return all(f"{proxy}/{member.name} is {state}" in log for proxy in ("flagd", "http") for member in self._others)
