@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 from onevalue.programs.replicas import by_application, replica_of, shared_addresses
 from onevalue.programs.streams import Application, Stream
 
-NOT_CONFIRMED: Final = "is connected, but has not confirmed the value"
+NOT_CONFIRMED: Final = "is connected, but has not confirmed the value"  # nodes exchange and compare it
 FROZEN: Final = "is frozen: it is connected, but does not respond"
 
 
@@ -35,6 +35,11 @@ class Lacking(NamedTuple):
     why: str
     host: str = ""
     pid: int = 0
+
+    @property
+    def has_fault(self) -> bool:
+        """Whether this is a single program that has a worse problem than a pending receipt."""
+        return bool(self.name) and self.why != NOT_CONFIRMED
 
 
 class Unshared(NamedTuple):

@@ -16,7 +16,6 @@ from onevalue.common.scheduler import cancel
 from onevalue.document.values import Value, canonical, tag_of
 from onevalue.features.rollouts.plan import (
     QUERY_PAUSE_S,
-    ROLLBACK_PREFIX,
     Begin,
     Finish,
     MemberResponses,
@@ -36,6 +35,7 @@ from onevalue.store.journal.journal import RETRY_MAX_S
 from onevalue.store.stage import ROLLOUT, Stage
 from onevalue.store.state import EPOCH_SIZE, State, generation_of
 from onevalue.store.store import Condition
+from onevalue.store.write_messages import ROLLBACK_PREFIX
 from onevalue.store.write_options import WriteOptions
 from tests.simulation.checker import Checker, Violation
 from tests.simulation.rollout_checker import FAILS_ON, RELEASE, RolloutChecker, fails_on

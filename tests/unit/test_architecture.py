@@ -86,6 +86,7 @@ PURE = (
     *(f"features.tokens.{name}" for name in ("grants", "ledger", "scopes", "flag_effects")),
     "store.authorization",
     "store.flag_guards",
+    "store.write_messages",
     "common.problems",
 )
 """Modules and packages that run in virtual time: no Twisted, clock, socket, log or global random source."""

@@ -12,7 +12,6 @@ from urllib.parse import urlencode
 
 from onevalue.cli.backup.file import backup_lines, earlier_export, read_backup, write_backup
 from onevalue.cli.backup.succession import why_not_successor
-from onevalue.cli.history.pages import RESTORED
 from onevalue.cli.inputs.prompts import confirm
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.output.changes import change_lines, diff
@@ -24,6 +23,7 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, Response, document_of, reading_of
 from onevalue.document.diffs import differences
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
+from onevalue.store.write_messages import RESTORE_MARK
 
 TOKENS_PER_REQUEST = 50
 STANDARD_OUTPUT = "-"
@@ -103,7 +103,7 @@ def restore(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     nodes = nodes_of(options, writes=True)
     export = read_backup(options.file)[0]
     name = f"the backup of {utc(export['time'])}"
-    message = f"{RESTORED} of {utc(export['time'])}"
+    message = f"{RESTORE_MARK} of {utc(export['time'])}"
     if options.message:
         room_size = MESSAGE_SIZE_MAX - len(message) - len(" ()")
         message = f"{shortened(options.message, room_size)} ({message})"

@@ -12,12 +12,11 @@ from onevalue.document.patches import apply_patch
 from onevalue.document.values import Value
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.transition import Transition
+from onevalue.store.write_messages import is_restore
 
 LIMIT_MAX = 10_000  # maximum number of entries that a node returns
 WANTED_DEFAULT = 100  # the recent entries are usually enough
 LOOKAHEAD = 3  # further entries, to find the predecessor of the last one
-
-RESTORED = "restored the backup"  # in the message of every restore
 
 _NO_KEYS = State(Generation(0), {})
 
@@ -61,7 +60,7 @@ class History:
     def _is_restore(self, oldest: Reading) -> bool:
         """Return whether the oldest entry filled an empty node, although it is not the cluster's first write."""
         is_first = not self.is_truncated and self.length < self.history_max
-        return is_first and RESTORED in oldest.state.message
+        return is_first and is_restore(oldest.state.message)
 
     def _pages(self) -> Iterator[list[Reading]]:
         limit = min(self._wanted + LOOKAHEAD, LIMIT_MAX)

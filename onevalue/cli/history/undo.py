@@ -51,8 +51,8 @@ from onevalue.document.values import Value, is_same
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within
 from onevalue.store.transition import Transition
+from onevalue.store.write_messages import UNDO_PREFIX, is_undo
 
-UNDO_OF = "undo of "  # prefix of an undo's message, here and on the live page
 NEIGHBOURS_KEPT = 4  # one more than the lines of context in a diff, so that distant changes stay apart
 
 
@@ -109,9 +109,9 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if path:
         what = f"{ellipsized(key_name(path), CELL_SHOWN_MAX)} in {what}"
     err.write(f"This reverts {what}, written {utc(undone.state.time)} by {credit(undone.state)}\n")
-    if not isinstance(options.tag, str) and undone.state.message.startswith(UNDO_OF):
+    if not isinstance(options.tag, str) and is_undo(undone.state.message):
         err.write("That write was an undo, so this reapplies the change. For older writes, see `onevalue history`.\n")
-    reason = options.message or f"{UNDO_OF}{what}"
+    reason = options.message or f"{UNDO_PREFIX}{what}"
     write = replacement(proposal["value"], current, reason, force=True)  # the schema must not block an undo
     _print_changes(write, current, proposal, err)
     review_effects(current.value, write.makes, nodes, err)

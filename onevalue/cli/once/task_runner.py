@@ -158,6 +158,4 @@ def die_of_sigint() -> None:
 def why_refused(error: Exception) -> str:
     if isinstance(error, ClientError) and error.status == 404:
         return "the node has no task voters: start all nodes with --task-voters (a single node may name itself)"
-    if isinstance(error, ClientError) and "unknown field 'keep'" in str(error):
-        return "the node is too old for --keep: upgrade it"
     return str(error)

@@ -32,7 +32,6 @@ from onevalue.common.errors import (
 from onevalue.document.diffs import differences
 from onevalue.features.rollouts.plan import (
     QUERY_PAUSE_S,
-    ROLLBACK_PREFIX,
     Begin,
     Finish,
     MemberResponses,
@@ -47,6 +46,7 @@ from onevalue.features.rollouts.selections import (
 )
 from onevalue.features.rollouts.wording import ignore_option
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
+from onevalue.store.write_messages import ROLLBACK_PREFIX, rollback_reason
 
 WATCH_INTERVAL_S = 1.0  # between looks at the programs while a stage runs
 PROOF_PAUSE_MAX_S = 2.0  # between queries while a stage waits for its programs
@@ -327,9 +327,9 @@ class RunningRollout(Runner):
     def _report_ending(self, error: ConditionFailedError) -> int:
         current = reading_of(error.document.get("current"))
         writes = self.writes
-        message = current.state.message
-        if message.startswith(ROLLBACK_PREFIX):
-            self._report_rollback(current, printable(message.removeprefix(ROLLBACK_PREFIX)))
+        why = rollback_reason(current.state.message)
+        if why is not None:
+            self._report_rollback(current, printable(why))
             return Exit.ERROR
         if writes.needs_rollback:
             if writes.has_new_value(current):

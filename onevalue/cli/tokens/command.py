@@ -12,7 +12,6 @@ from urllib.parse import quote
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.subcommand import (
-    CommandError,
     Exit,
     Subcommand,
     UsageError,
@@ -26,7 +25,7 @@ from onevalue.cli.subcommand import (
 )
 from onevalue.cli.writes.writing import add_message_option, author
 from onevalue.client.nodes import Nodes
-from onevalue.client.responses import Document, Response, document_of, problem_of
+from onevalue.client.responses import Document, document_of
 from onevalue.client.write_request import write_request
 from onevalue.document.paths import ABSENT, find, path_text
 from onevalue.document.values import Value, canonical
@@ -79,7 +78,7 @@ def token(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         return _create(nodes, options, out, err)
     if options.action == "revoke":
         return _revoke(nodes, options, out, err)
-    document = _document_of(nodes.read("/v1/tokens"))
+    document = document_of(nodes.read("/v1/tokens"))
     if options.json:
         write_json(document, out)
     else:
@@ -143,19 +142,7 @@ def _name_or_digest(name: str) -> str:
 
 def _send(nodes: Nodes, route: str, body: bytes, message: str | None, done: str) -> Document:
     request = write_request(route, body, author=author(), message=message)
-    return _document_of(nodes.write(request, more_s=PUSH_WAIT_S, fact=done))
-
-
-def _document_of(response: Response) -> Document:
-    detail = str(problem_of(response).get("detail")) if response.status == 404 else ""
-    if "or the name is wrong" in detail:  # release 0.3, whose response reads like a success
-        raise CommandError(
-            "nothing was revoked: no valid token has this name (see `onevalue token list`). This node is too old to"
-            " revoke a token by its text, or to tell whether it was revoked earlier. Use an upgraded node with --url"
-        )
-    if detail and "token" not in detail:
-        raise CommandError("this node is too old for `onevalue token`. Upgrade it, or use another with --url")
-    return document_of(response)
+    return document_of(nodes.write(request, more_s=PUSH_WAIT_S, fact=done))
 
 
 def _row(grant: Document) -> list[str]:

@@ -120,6 +120,7 @@ def _events() -> Part:
         },
         description="only during a rollout",
     )
+    faulty = listed(COUNT, description="indexes in `programs.lacking` of those with a known fault")
     step = {**TEXT, "description": "what the write did to a rollout, such as: on 2 hosts"}
     state: Part = {
         **shown(),
@@ -155,7 +156,7 @@ def _events() -> Part:
                 "rollout": rollout,
             },
         ),
-        "LiveHosts": record({**hosts(), "generation": COUNT}),
+        "LiveHosts": record({**hosts(), "generation": COUNT}, {"faulty_programs": faulty}),
         "LiveHistory": record(
             {"states": listed(record(state, {**credit(), "rollout": step})), "events": listed(event)}
         ),

@@ -199,7 +199,10 @@ class LiveTopics:
     async def hosts(self) -> dict[str, object]:
         """Return the health of the hosts, and the generation of the state with which they were compared."""
         generation = self._context.store.current.generation
-        return {**await serialize_hosts(self._context), "generation": generation}
+        hosts = await serialize_hosts(self._context)
+        lacking = self._context.program_count.lacking()
+        faulty = [index for index, program in enumerate(lacking) if program.has_fault]
+        return {**hosts, "generation": generation, "faulty_programs": faulty}
 
     async def history(self) -> dict[str, object]:
         while self._recent.compare_one():

@@ -15,9 +15,6 @@ from onevalue.features.rollouts.news import RESPONSE_AGE_MAX_S
 from onevalue.features.rollouts.selections import Selection
 from onevalue.health.node_status import HostStatus
 
-ROLLBACK_PREFIX = "rollout taken back: "
-"""Prefix of a rollback's message in the history. Other nodes and releases match on it."""
-
 FAILS = "does not work with the new value"
 """The text that follows a host's name in a message when a program on that host has reported a failure."""
 

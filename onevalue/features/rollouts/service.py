@@ -11,11 +11,11 @@ from twisted.python.failure import Failure
 from onevalue.common.errors import WriteRefusedError
 from onevalue.common.scheduler import cancel
 from onevalue.features.rollouts.node_judge import NodeJudge
-from onevalue.features.rollouts.plan import ROLLBACK_PREFIX
 from onevalue.features.rollouts.stages import NoRolloutError, end_rollout
 from onevalue.programs.applied import Applied
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
 from onevalue.store.store import Store
+from onevalue.store.write_messages import ROLLBACK_PREFIX
 from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 

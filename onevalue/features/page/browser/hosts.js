@@ -45,7 +45,7 @@ export class HostsView {
     if (page.hosts === this.rendered) return;
     this.rendered = page.hosts;
     const { members, name, count, programs } = this.rendered;
-    renderPrograms(programs, members);
+    renderPrograms(programs, members, this.rendered.faulty_programs);
     const rank = (host) => {
       const urgency = URGENT.indexOf(markOf(host));
       if (urgency >= 0) return urgency;

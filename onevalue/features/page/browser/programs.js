@@ -3,15 +3,13 @@
 import { byId, element, refresh, setText } from "./dom.js";
 import { counted } from "./words.js";
 
-const NOT_CONFIRMED = "is connected, but has not confirmed the value"; // the name of this condition in the API
-
 /** The programs in the count and those of them that have the value, including the ones that are missing. */
 export function totalsOf(programs) {
   const { connected = 0, have = 0, missing = 0, missing_have: missingHave = 0 } = programs ?? {};
   return { total: connected + missing, have: have + missingHave };
 }
 
-export function renderPrograms(programs, members) {
+export function renderPrograms(programs, members, faulty = []) {
   const isShown = Boolean(programs?.text);
   const isPending = isShown && awaitsReceipts(programs, members);
   setText("programs", isShown ? summaryOf(programs, isPending) : "");
@@ -22,7 +20,7 @@ export function renderPrograms(programs, members) {
   byId("applications").hidden = applications.length === 0;
 
   let lacking = isShown ? programs.lacking : [];
-  if (isPending) lacking = hasLateProgram(programs) ? lacking.filter(hasKnownFault) : [];
+  if (isPending) lacking = hasLateProgram(programs) ? lacking.filter((_, index) => faulty.includes(index)) : [];
   refresh(byId("programs-lacking"), lacking.map(itemFor));
   byId("programs-lacking").hidden = lacking.length === 0;
 }
@@ -44,9 +42,6 @@ function pendingSummaryOf({ connected, overdue, missing }) {
   if (missing > 0) clauses.push(`${missing} missing`);
   return `Programs: ${clauses.join(", ")}, checking receipts…`;
 }
-
-/** Whether a row names a program that lacks the value for another reason than that the write is on its way. */
-const hasKnownFault = ({ name, why }) => name !== "" && why !== NOT_CONFIRMED;
 
 const hasLateProgram = ({ overdue, missing, missing_have: missingHave }) => overdue > 0 || missing > missingHave;
 

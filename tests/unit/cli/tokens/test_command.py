@@ -17,7 +17,7 @@ from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.records import Row
 from onevalue.store.journal.sqlite_rows import read_feature_rows
 from onevalue.web.access import Access
-from tests.support.cli.command_in_memory import CommandTestCase, json_response
+from tests.support.cli.command_in_memory import CommandTestCase
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
 from tests.support.web import node as web_node
@@ -233,10 +233,6 @@ class CommandTests(TokenTestCase):
         ):
             assert self.node.call(ADMIN, "POST /v1/tokens", fields).status == status
         assert self.rows() == ()
-
-    def test_an_older_node(self):
-        self.script["GET /v1/tokens"] = [json_response(404, {"detail": "no such path"})]
-        check_wording(self.run_("token", "list")[2])
 
 
 class HealthTests(TokenTestCase):

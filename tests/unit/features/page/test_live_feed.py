@@ -1,7 +1,6 @@
 """GET /v1/live: the events that a page gets, how often, and that nothing is done while no page is open."""
 
 import json
-from importlib.resources import files
 from typing import Any
 
 import jsonschema_rs
@@ -16,7 +15,7 @@ from onevalue.features.page.live_feed import BEAT_INTERVAL_S, PAUSE_S, PREAMBLE,
 from onevalue.features.page.poll_schedule import ASK_PAUSE_S, ASK_SOON_S
 from onevalue.features.page.polled_hosts import REPORT_AGE_MAX_S
 from onevalue.features.page.topics import VALUE_SENT_SIZE_MAX
-from onevalue.health.applications import NOT_CONFIRMED
+from onevalue.health.applications import FROZEN, NOT_CONFIRMED
 from onevalue.programs.reports import Report
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
@@ -414,9 +413,15 @@ class InSyncTests(LiveTestCase):
         self.settle(PAUSE_S)
         assert {hosts["have"] for hosts in self.of_kind(wire, "hosts")} <= {3}
 
-    def test_the_page_knows_the_reason_of_a_pending_receipt(self) -> None:
-        script = files("onevalue.features.page") / "browser" / "programs.js"
-        assert f'NOT_CONFIRMED = "{NOT_CONFIRMED}"' in script.read_text(encoding="utf-8")
+    def test_a_pending_receipt_is_not_a_fault(self) -> None:
+        wire = self.busy_page()
+        programs = self.node.context.programs
+        programs.connect("stream", "api", "10.0.0.9")
+        programs.confirm("stream", programs.version)
+        self.write_slowly(20)
+        found = [hosts for hosts in self.of_kind(wire, "hosts") if hosts["programs"]["lacking"]]
+        faulty = {hosts["programs"]["lacking"][0]["why"]: hosts["faulty_programs"] for hosts in found}
+        assert faulty == {NOT_CONFIRMED: [], FROZEN: [0]}
 
     def test_a_poll_that_a_write_has_outdated_is_repeated_at_once(self) -> None:
         self.busy_page()

@@ -9,10 +9,10 @@ from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import QueryResult
 from onevalue.features.rollouts.news import QUERY_NAME
 from onevalue.features.rollouts.older_release import Question, decode_evidence, encode_question, missing_proof
-from onevalue.features.rollouts.plan import ROLLBACK_PREFIX
 from onevalue.programs.probes import FREEZE_TICKS, PROBES_PER_TICK
 from onevalue.programs.registry import Programs
 from onevalue.programs.streams import REMEMBERED_S, Ending, Traits
+from onevalue.store.write_messages import ROLLBACK_PREFIX
 from tests.support.features.rollout_node import NEXT, RolloutTestCase
 
 
