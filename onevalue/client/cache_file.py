@@ -17,11 +17,7 @@ from typing import NamedTuple
 from onevalue.client.held_state import Held
 from onevalue.client.patching import whole_reading
 from onevalue.client.responses import decode
-from onevalue.common.atomic_files import (
-    creating,
-    replacing,
-    unique_temporary,
-)
+from onevalue.common.atomic_files import creating, replacing, unique_temporary
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.values import canonical, object_text, tag_of
 from onevalue.store.crdt.registers import patch_from_json, patch_to_json

@@ -5,9 +5,7 @@ import stat
 from contextlib import suppress
 from pathlib import Path
 
-from onevalue.common.atomic_files import (
-    sync_directory,
-)
+from onevalue.common.atomic_files import sync_directory
 from onevalue.common.errors import JournalError
 from onevalue.common.logs import reason
 

@@ -13,10 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Generic, TypeVar
 
-from onevalue.common.atomic_files import (
-    creating,
-    replacing,
-)
+from onevalue.common.atomic_files import creating, replacing
 from onevalue.common.data_directory import make_directory, unusable
 from onevalue.common.errors import ConfigError, LocalProtocolError, OptionError
 from onevalue.common.key_text import KEY_SIZES, KEYS_MAX, decode_key, encode_key, fingerprint

@@ -20,10 +20,7 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from onevalue.common.atomic_files import (
-    creating,
-    replacing,
-)
+from onevalue.common.atomic_files import creating, replacing
 from onevalue.common.backoff import Backoff
 from onevalue.common.deferreds import Waiters
 from onevalue.common.logs import reason

@@ -28,10 +28,7 @@ from onevalue.client.event_stream import StateFollower
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of
 from onevalue.client.subscription import Disconnected, Received, Subscription
-from onevalue.common.atomic_files import (
-    UMASK_MODE,
-    replace_file,
-)
+from onevalue.common.atomic_files import UMASK_MODE, replace_file
 from onevalue.common.caching import cached_property
 from onevalue.common.errors import ClientError
 from onevalue.common.escaping import ellipsized

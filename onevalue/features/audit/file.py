@@ -17,10 +17,7 @@ from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
-from onevalue.common.atomic_files import (
-    UMASK_MODE,
-    replace_file,
-)
+from onevalue.common.atomic_files import UMASK_MODE, replace_file
 from onevalue.common.errors import JournalError
 from onevalue.common.logs import LimitedLog, reason
 from onevalue.common.problems import Problem

@@ -16,9 +16,7 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from onevalue.common.atomic_files import (
-    replace_file,
-)
+from onevalue.common.atomic_files import replace_file
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.logs import LimitedLog
 from onevalue.common.services import RepeatingService
