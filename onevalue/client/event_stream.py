@@ -132,7 +132,7 @@ class StateFollower:
     def requests(self, path: str = EVENTS) -> list[Request]:
         """Return the request for the next stream, and then the one to send if a node rejects that with status 4xx.
 
-        The second exists only for a long cursor, because release 0.4 does not accept a body.
+        The second exists only for a long cursor, because a proxy may allow readers nothing but GET.
         """
         headers = {"Accept": "text/event-stream", "Cache-Control": "no-cache"}
         if self._wrong_patches < WRONG_PATCHES_MAX:

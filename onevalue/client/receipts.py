@@ -50,8 +50,6 @@ class Receipts:
                 return RETRY_S
         self._failures += 1
         status = outcome.status if isinstance(outcome, Response) else 503
-        if status == 400 and b'"kept"' in (request.body or b""):
-            status = 409  # a member of release 0.4 knows neither that field nor the stream
         if status == 409 and self._failures < MISDIRECTED_MAX:
             return MISDIRECTED_RETRY_S
         return RETRY_S if status >= 500 or status in {409, 429} else REFUSED_RETRY_S

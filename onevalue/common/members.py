@@ -13,8 +13,8 @@ HTTP_TAG = "http"  # name of the Serf tag that says where a member serves HTTP: 
 VERSION_TAG = "ov"
 """Name of the Serf tag with a member's version of OneValue. A node omits it if the user's tags leave no room."""
 
-OLDEST_SUPPORTED_RELEASE: Final = (0, 5)  # for members; clients and stored data may be of any release
-LARGE_STATES_RELEASE: Final = (0, 6)
+OLDEST_SUPPORTED_RELEASE: Final = (0, 6)  # for members; clients and stored data may be of any release
+TOO_OLD_REMEDY: Final = "stop that node, or upgrade it one release at a time (docs/operations/upgrading.md)"
 
 CALLS_TAG = "ov-calls"
 """The Serf tag of members that accept HTTP calls on their gossip port. Nodes that use a Serf agent lack it."""
@@ -25,7 +25,7 @@ CALLS_AT_GOSSIP = (CALLS_TAG, "gossip")
 KEYS_TAG = "ov-keys"  # name of the Serf tag of members that merge concurrent writes key by key, at any nesting depth
 
 MERGES_BY_KEY = (KEYS_TAG, "1")
-"""Every node advertises this tag and value. Release 0.5 pushes no tokens to a member without it."""
+"""Every node advertises this tag and value. It distinguishes a node without room for VERSION_TAG from release 0.1."""
 
 CLUSTER_TAG = "ov-cluster"  # name of the Serf tag with a member's cluster name (replication/cluster_name.py)
 UNREACHABLE = "-"  # the value of HTTP_TAG if other members cannot reach the HTTP service
@@ -115,12 +115,6 @@ def is_at_least(version: str, release: tuple[int, int]) -> bool:
     return found is not None and (int(found[1]), int(found[2])) >= release
 
 
-def may_reject_large_states(member: Member) -> bool:
-    """Return whether a member is a node that is not known to accept more than release 0.5 (store/capacity.py)."""
-    is_node = HTTP_TAG in member.tags or VERSION_TAG in member.tags
-    return is_node and not runs_at_least(member, LARGE_STATES_RELEASE)
-
-
 def is_too_old(tags: Mapping[str, str]) -> bool:
     """Return whether a member runs an unsupported release. Serf agents and the original program never do."""
     if HTTP_TAG not in tags:
@@ -131,9 +125,9 @@ def is_too_old(tags: Mapping[str, str]) -> bool:
     return KEYS_TAG not in tags
 
 
-def release_text(release: tuple[int, int]) -> str:
-    major, minor = release
-    return f"{major}.{minor}"
+def too_old_text(names: str) -> str:
+    major, minor = OLDEST_SUPPORTED_RELEASE
+    return f"a release before {major}.{minor} runs on {names}, which is too old for this cluster"
 
 
 def count_by_status(members: Iterable[Member]) -> dict[Status, int]:

@@ -33,7 +33,7 @@ WHOLE_SIZE_MAX = 2 * VALUE_SIZE_MAX + 256 * 1024
 """The most bytes of a value with a rollout, which holds a second value and a list of hosts."""
 
 SMALL_SIZE_MAX = 128 * 1024
-"""What release 0.5 and strict clusters have instead of both VALUE_SIZE_MAX and WHOLE_SIZE_MAX (store/capacity.py)."""
+"""What strict clusters have instead of both VALUE_SIZE_MAX and WHOLE_SIZE_MAX (store/capacity.py)."""
 
 TEXT_SIZE_MAX = 4 * VALUE_SIZE_MAX
 """Maximum size of a client's JSON input, in bytes. It leaves room for indentation and six-byte escapes."""

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from onevalue.common.addresses import source_towards
 from onevalue.common.key_text import fingerprint
 from onevalue.common.logs import LimitedLog, shown
-from onevalue.common.members import EVENT_NAME, MemberEvent
+from onevalue.common.members import EVENT_NAME, TOO_OLD_REMEDY, MemberEvent, is_too_old, too_old_text
 from onevalue.common.membership import EngineFigures
 from onevalue.common.types import Address, host_port
 from onevalue.common.wording import first_few
@@ -76,6 +76,8 @@ def _lines(event: events.SerfEvent, local_name: str) -> Iterator[Line]:
             | events.MemberReap()
         ):
             yield _member_line(event)
+            if isinstance(event, events.MemberJoin) and is_too_old(event.member.tags):
+                yield f"{too_old_text('{name}')}: {TOO_OLD_REMEDY}", {"name": event.member.name}
         case MemberSuspected():
             yield "{name} is suspected by {by}", {"name": event.member.name, "by": event.by}
         case SuspicionEnded():

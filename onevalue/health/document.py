@@ -5,7 +5,12 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from onevalue.common.escaping import escape_controls
-from onevalue.common.members import OLDEST_SUPPORTED_RELEASE, Member, is_too_old, may_reject_large_states, release_text
+from onevalue.common.members import (
+    TOO_OLD_REMEDY,
+    Member,
+    is_too_old,
+    too_old_text,
+)
 from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.common.wording import first_few
 from onevalue.document.diffs import differences
@@ -49,9 +54,9 @@ def size_problems(state: State, capacity: Capacity) -> Iterator[Problem]:
     remedy = "remove keys that no program reads"
     if size_max < VALUE_SIZE_DEFAULT:
         remedy = f"remove keys, or raise --value-size-max, up to {VALUE_SIZE_DEFAULT}"
-    if size_max > SMALL_SIZE_MAX and capacity.why_small(state):
+    if size_max > SMALL_SIZE_MAX and state.is_strict:
         size_max = SMALL_SIZE_MAX
-        remedy = "remove keys" if state.is_strict else "remove keys, or upgrade all nodes to 0.6 for more room"
+        remedy = "remove keys"
     if len(text) >= FULL_SHARE * size_max:
         yield Problem(f"the document takes {len(text) * 100 // size_max}% of its limit of {size_max} bytes", remedy)
 
@@ -76,15 +81,9 @@ def flag_problems(state: State) -> Iterator[Problem]:
         yield Problem(text, "add the variant, or set defaultVariant to an existing one")
 
 
-def release_problems(members: Sequence[Member], state: State) -> Iterator[Problem]:
-    """Yield the problems with the releases of the other running members."""
-    if state.is_large and (names := [member.name for member in members if may_reject_large_states(member)]):
-        text = f"a release before 0.6 runs on {_listed(names)}, which misses changes when the document exceeds 128 KiB"
-        yield Problem(text, "upgrade or stop the node there")
+def release_problems(members: Sequence[Member]) -> Iterator[Problem]:
     if names := [member.name for member in members if is_too_old(member.tags)]:
-        oldest = release_text(OLDEST_SUPPORTED_RELEASE)
-        text = f"a release before {oldest} runs on {_listed(names)}, which is too old for this cluster"
-        yield Problem(text, "upgrade or stop the node there")
+        yield Problem(too_old_text(_listed(names)), TOO_OLD_REMEDY)
 
 
 class _BrokenFlags(NamedTuple):

@@ -26,7 +26,7 @@ def encode_changes(changes: Changes, now: float, **more: object) -> bytes:
         "behind": changes.behind,
         "last": changes.is_last,
     }
-    if changes.streams:  # a list of their own, because release 0.5 counts the fields of a stream
+    if changes.streams:  # a list of their own, because release 0.6 reads them there
         fields["details"] = [_encode_details(stream, now) for stream in changes.streams]
     return json.dumps(fields | more, separators=(",", ":")).encode()
 

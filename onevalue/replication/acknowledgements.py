@@ -12,7 +12,6 @@ from onevalue.common.errors import BusyError
 from onevalue.common.types import Generation, Rng
 from onevalue.replication.peers import Contact
 from onevalue.replication.sync_messages import SyncMessage
-from onevalue.store.crdt.causal import RULES
 from onevalue.store.crdt.merging import contains, is_intact
 from onevalue.store.state import State
 
@@ -106,12 +105,7 @@ class PendingAcks:
 
     def holds(self, name: str, message: SyncMessage, current: State) -> None:
         """Record that a member has stored the state from its sync message on disk. `current` is this node's state."""
-        # An earlier release's digest never equals ours, so its tag must do.
-        if message.rules == RULES:
-            is_same = message.digest == current.digest
-        else:
-            is_same = message.tag == current.tag
-        known = current if is_same else message.state
+        known = current if message.digest == current.digest else message.state
         for waiting in self._waiting:
             if waiting.counts(name) and waiting.is_in(message, known):
                 waiting.held[name] = None
@@ -175,7 +169,7 @@ class _Waiting:
         """
         if known is not None:
             return contains(known, self.state, self.writer)
-        # Older releases and strict clusters send no digest. For them, a higher generation counts.
+        # Strict clusters send no digest. For them, a higher generation counts.
         return message.tag == self.state.tag or (not message.digest and message.generation > self.state.generation)
 
     def update(self, current: State) -> None:

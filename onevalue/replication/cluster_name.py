@@ -4,7 +4,7 @@ Member tags, sync messages and value events carry a *token*, and a node refuses 
 own. Checking all three means that a Serf agent, which relays everything, cannot connect two clusters.
 
 - An unnamed node matches any name. It adopts the cluster name of its peers, so that it cannot bridge two clusters.
-- Release 0.2 did not check names, so an upgraded cluster may have several names. Such a cluster's nodes are *lenient*:
+- Release 0.2 did not check names, so a cluster that began then may still have several. Its nodes are *lenient*:
   their token ends in LENIENT, and two lenient tokens always match. A node enforces its name, permanently, once all
   known members have been upgraded and have had at most one name for SETTLE_S.
 """

@@ -142,7 +142,7 @@ class Dissemination:
         self._wake()
 
     def take_whole(self, state: State) -> None:
-        """Merge a state that has no causal context. The greater state wins as a whole, as in older releases."""
+        """Merge a state that has no causal context. The greater state wins as a whole, as the original's does."""
         if self._store.merge(state, Source.EVENT):
             self._on_whole(state)
 

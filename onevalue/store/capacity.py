@@ -1,18 +1,14 @@
-"""Keep the document within the limits of release 0.5, until no member needs that.
+"""Decide whether the document may exceed SMALL_SIZE_MAX.
 
-A member of that release rejects a state above SMALL_SIZE_MAX, and would then miss every kill switch. Refusing large
-writes is not enough, because two small ones can merge into a large state. So writes and merges keep to the old limit
-until a write sets a one-way mark in the causal context (`CausalContext.is_large`).
+Merges keep to that limit until a write sets a one-way mark in the causal context (`CausalContext.is_large`). The mark
+serves nodes of release 0.6, whose merges must give the same result as ours. It also starts the journal's patches.
 
-The voters of a strict cluster store whole states without a context, so it always has the old limit.
+The voters of a strict cluster store whole states without a context, so it always has the small limit.
 """
 
-from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from onevalue.common.errors import TooLargeError
-from onevalue.common.escaping import escape_controls
-from onevalue.common.wording import first_few
 from onevalue.document.encoding import document_text
 from onevalue.document.values import SMALL_SIZE_MAX, VALUE_SIZE_MAX, WHOLE_SIZE_MAX
 from onevalue.flags.room import largest_to_store
@@ -20,67 +16,43 @@ from onevalue.flags.switches import size_on
 from onevalue.store.crdt.overrides import Layers
 from onevalue.store.state import State, context_of
 
-MEMBERS_SHOWN_MAX = 10
-_STRICT = "a strict cluster holds no more. Remove keys"
-
 
 class Capacity:
     """Decides whether a write may use the room beyond SMALL_SIZE_MAX.
 
     Attributes:
         size_max: this node's `--value-size-max`.
-        older_members: returns the members that are not known to accept a large state, including those that are down.
     """
 
     def __init__(self, size_max: int) -> None:
         self.size_max = size_max
-        self.older_members: Callable[[], Sequence[str]] = tuple
-
-    def why_small(self, state: State) -> str:
-        """Return what keeps the state after this one within SMALL_SIZE_MAX, and the remedy; "" if nothing does."""
-        if state.is_strict:
-            return _STRICT
-        return "" if state.is_large else self._why_members_are_small()
-
-    def _why_members_are_small(self) -> str:
-        names = self.older_members()
-        if not names:
-            return ""
-        listed = escape_controls(first_few(names, MEMBERS_SHOWN_MAX))
-        return (
-            f"these nodes are not known to run release 0.6, and would miss all later changes: {listed}. Upgrade or"
-            " start them, or remove them with `onevalue force-leave --prune NAME`"
-        )
 
     def whole_size_max(self, base: State) -> int:
         """Return the most bytes of the state after `base`, with its rollout."""
-        return SMALL_SIZE_MAX if self.why_small(base) else WHOLE_SIZE_MAX
+        return SMALL_SIZE_MAX if base.is_strict else WHOLE_SIZE_MAX
 
     def check_strict(self, base: State, state: State, *, force: bool) -> None:
         if _outgrows_small_limit(base, state, force=force):
-            raise _too_large(_STRICT)
+            raise TooLargeError(
+                f"with its rollout and overrides, the document would exceed {SMALL_SIZE_MAX} bytes,"
+                " but a strict cluster holds no more. Remove keys"
+            )
 
     def marked(self, base: State, state: State, *, force: bool) -> State:
-        """Return a write's state, with the mark if it needs the room. Raise TooLargeError if it cannot have it.
+        """Return a write's state, with the mark if it needs the room.
 
         `base` is a state of this cluster. `state` may have taken the mark from a backup.
         """
         if context_of(base).is_large:
             return state
-        if state.is_large or _outgrows_small_limit(base, state, force=force):
-            if not base.is_large and (why := self._why_members_are_small()):
-                raise _too_large(why)
-        elif not self._could_merge_beyond_limit(state) or self.older_members():
+        needs_room = state.is_large or _outgrows_small_limit(base, state, force=force)
+        if not needs_room and not self._could_merge_beyond_limit(state):
             return state
         return state.changed(context=replace(context_of(state), is_large=True))
 
     def _could_merge_beyond_limit(self, state: State) -> bool:
         # A and B each add 40 KiB to 60 KiB during a partition. Without the mark, the merge would drop one side's keys.
         return self.size_max > SMALL_SIZE_MAX and len(state.without_stage.text) > SMALL_SIZE_MAX // 2
-
-
-def _too_large(why: str) -> TooLargeError:
-    return TooLargeError(f"with its rollout and overrides, the document would exceed {SMALL_SIZE_MAX} bytes, but {why}")
 
 
 def _outgrows_small_limit(base: State, state: State, *, force: bool) -> bool:

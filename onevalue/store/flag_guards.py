@@ -241,7 +241,7 @@ def _added_problems(before: FlagAudience, after: FlagAudience) -> list[str]:
 def flag_over_limit(base: State, state: State) -> str | None:
     """Return a refusal if a write adds a flag beyond the limits (limits.py), changes its rules or turns it on.
 
-    That includes a flag that is turned off, since a member of release 0.4 would pass its rules on to programs.
+    That includes a flag that is turned off, because its rules could never be turned on.
     """
     for old, new in served_values(base, state):
         old_rules = rules_of(old)

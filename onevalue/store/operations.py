@@ -74,7 +74,7 @@ class Operations:
         rollout stage. `size` is as for `derive`.
 
         Local writes are serialized, so none overwrites another. A concurrent state of another node is merged with the
-        write. Only if it replaces this node's state whole, as that of a release before 0.2 does, is the value
+        write. Only if it replaces this node's state whole, as one without a causal context does, is the value
         recomputed, up to CHANGE_ATTEMPTS_MAX times.
 
         Raises:

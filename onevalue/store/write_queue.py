@@ -199,7 +199,7 @@ class WriteQueue:
         return batch
 
     def _finish(self, waiting: WaitingWrite, outcome: State | Exception, failure: JournalError | None) -> None:
-        """Report a write's result, or retry the write if a node of an older release has overwritten the whole value."""
+        """Report a write's result, or retry the write if a state without a context has overwritten the whole value."""
         if isinstance(outcome, Exception):
             # After a failed commit, the state that the write was validated against never existed.
             self._fail(waiting, outcome if failure is None else NotDurableError(str(failure)))

@@ -49,7 +49,7 @@ def run(scenario, programs, quick):
         world = World(directory, cleanup, programs, is_secured=scenario.is_secured)
         try:
             with STARTING:
-                world.start(scenario.balancer, scenario.older_release)
+                world.start(scenario.balancer, scenario.older_release, scenario.client_release)
             if scenario.is_audited:
                 run_audited(scenario, world)
             else:

@@ -45,7 +45,8 @@ class Scenario:
         is_slow: whether `--quick` leaves it out.
         is_alone: whether it runs after all others, because it keeps the providers busy, or its times depend on that.
         is_secured: whether the members have a key, a token file, and all other options that go together.
-        older_release: the release on which the members and our clients start; None for today's code.
+        older_release: the release on which the members start; None for today's code.
+        client_release: likewise for our clients, which are never upgraded.
     """
 
     row: str
@@ -58,6 +59,7 @@ class Scenario:
     is_alone: bool = False
     is_secured: bool = False
     older_release: str | None = None
+    client_release: str | None = None
 
     @property
     def is_audited(self):
@@ -493,7 +495,7 @@ OPERATION = (
 
 def upgrade(member, successor, flag):
     return (
-        do.SendTo((successor,)),  # release 0.4 needs session affinity
+        do.SendTo((successor,)),
         do.Stop((member,)),
         upgrading.Upgrade(member),
         *switch_off(flag, successor, FAILOVER_S),
@@ -551,12 +553,10 @@ UPGRADE_AND_ROLLBACK = (
 UPGRADES = (
     Scenario(
         "upgrade",
-        "a rolling upgrade from 0.4, with 0.4 clients",
+        "a rolling upgrade, with 0.4 clients",
         (
             *upgrade("n1", "n2", CHECKOUT),
-            count.Says("n1", "there may be more, because n2, n3 run an older release"),
             *upgrade("n2", "n1", SEARCH),
-            count.Says("n2", "there may be more, because n3 runs an older release"),
             do.Stop(("n3",)),
             upgrading.Upgrade("n3"),
             do.Start(("n3",)),
@@ -568,15 +568,17 @@ UPGRADES = (
             *switch_off(BANNER),
             do.Idle(3.5 * EXEC_HEARTBEAT_S),
         ),
-        older_release=commit_of("0.4"),
+        older_release=PREVIOUS,
+        client_release=commit_of("0.4"),
     ),
     Scenario(
         "upgrade",
-        "an upgrade from 0.5 and a rollback, under writes",
+        "an upgrade from 0.6 and a rollback, under writes",
         UPGRADE_AND_ROLLBACK,
         is_slow=True,
         is_alone=True,
         older_release=PREVIOUS,
+        client_release=PREVIOUS,
     ),
 )
 

@@ -107,7 +107,7 @@ class World:
         self._network = cleanup.enter_context(closing(Network()))
         self._pods = {}
 
-    def start(self, balancer_class, older_release=None):
+    def start(self, balancer_class, older_release=None, client_release=None):
         """Start the members and one program of each kind, in a pod of that name."""
         for name, address in MEMBERS.items():
             self.add_member(name, address, older_release)
@@ -119,7 +119,7 @@ class World:
         self.balancer = balancer_class(self._network.router, list(self.members.values()))
         require(self.balancer.is_on_first_member, "the balancer uses only n1")
         for name in self.program_names:
-            self.launch(name, name, older_release)
+            self.launch(name, name, client_release)
         self.wait_until_programs_read()
         self.balancer.admit_all()
         require(self.balancer.has_admitted_all, "the balancer uses all members")

@@ -2,12 +2,11 @@
 
 import json
 
-import pytest
 from twisted.internet.defer import Deferred
 
 from onevalue.document.paths import patched
 from tests.lab.command_process import Command, printed, run
-from tests.lab.releases import PREVIOUS, code_of, commit_of
+from tests.lab.releases import PREVIOUS, code_of
 from tests.support.waiting import ensure_deferred, eventually
 
 
@@ -37,17 +36,9 @@ async def keeps_a_kill_switch(sandbox, node, other):
     assert (status, [each["path"] for each in json.loads(output)["changes"]]) == (7, [".payments.on"])
 
 
-@pytest.mark.parametrize(
-    "release",
-    [
-        PREVIOUS,
-        pytest.param(commit_of("0.4"), marks=pytest.mark.extended),
-        commit_of("0.3"),
-    ],
-)
 @ensure_deferred
-async def test_nodes_of_an_earlier_release(sandbox, release):
-    nodes = await sandbox.cluster(2, environ={"PYTHONPATH": code_of(release)})
+async def test_nodes_of_the_previous_release(sandbox):
+    nodes = await sandbox.cluster(2, environ={"PYTHONPATH": code_of(PREVIOUS)})
     await keeps_a_kill_switch(sandbox, *nodes)
 
 

@@ -90,13 +90,14 @@ async def have_sent_receipts(programs, node, sandbox):
     await eventually(check, 10, f"{node.name} has a receipt from each program")
 
 
-@pytest.mark.parametrize("older", [PREVIOUS, pytest.param(commit_of("0.4"), marks=pytest.mark.extended)])
-@pytest.mark.parametrize("first", ["older", "today"])
-@pytest.mark.parametrize("clients", ["older", "today"])
+OLDER_CLIENTS = [pytest.param(commit_of(version), marks=pytest.mark.extended) for version in ("0.4", "0.5")]
+
+
+@pytest.mark.parametrize("first", [PREVIOUS, "today"])
+@pytest.mark.parametrize("clients", [*OLDER_CLIENTS, PREVIOUS, "today"])
 @ensure_deferred
-async def test_clients_follow_nodes_of_both_releases_through_a_failover(sandbox, clients, first, older):
-    releases = (older, "today") if first == "older" else ("today", older)
-    clients = older if clients == "older" else "today"
+async def test_clients_follow_nodes_of_both_releases_through_a_failover(sandbox, clients, first):
+    releases = (PREVIOUS, "today") if first == PREVIOUS else ("today", PREVIOUS)
     hosts = [free_address(), free_address()]
     nodes = [
         sandbox.node(release, host=host, join=hosts, environ={"PYTHONPATH": source_of(release)})
@@ -132,7 +133,8 @@ async def test_clients_of_both_releases_follow_a_full_document_through_a_rollout
     value["rest"] = "x" * (VALUE_SIZE_DEFAULT - 2 - len(canonical(value)))  # `false` is longer than `true`
     await write(node, value)
     programs = [
-        start_program(release, release, [node], sandbox.directory, ["-c", CHECKING]) for release in (PREVIOUS, "today")
+        start_program(release, release, [node], sandbox.directory, ["-c", CHECKING])
+        for release in (commit_of("0.5"), PREVIOUS, "today")
     ]
     printed_values = [{"checkout": True, "search": True}]
     try:

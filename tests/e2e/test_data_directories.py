@@ -57,7 +57,7 @@ async def test_a_host_from_an_image_learns_the_value(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
-async def test_after_a_large_document_the_last_release_needs_a_backup(sandbox: Sandbox) -> None:
+async def test_the_previous_release_opens_a_large_directory_and_its_backup(sandbox: Sandbox) -> None:
     node = await sandbox.node("n1").start()
     for changes in ({"checkout": True}, {"padding": "x" * 200_000}, {"checkout": False}):
         assert (await node.call("PATCH", "/v1/value", json=changes)).status == 200
@@ -69,9 +69,9 @@ async def test_after_a_large_document_the_last_release_needs_a_backup(sandbox: S
     await node.stop()
 
     node.environ = {**node.environ, "PYTHONPATH": code_of(PREVIOUS)}
-    refusing = node.spawn()
-    assert await refusing.ended() == 1
-    assert "has schema version 3, but this release supports at most 2" in refusing.output
+    await node.start()
+    assert (await node.value())["value"] == {"checkout": False, "banner": True}
+    await node.stop()
 
     (sandbox.directory / "n1").rename(sandbox.directory / "aside")
     await node.start()

@@ -4,7 +4,7 @@ import pytest
 
 from onevalue.document.values import canonical
 from onevalue.simulation.key_change import flag_document
-from tests.lab.releases import code_of, commit_of
+from tests.lab.releases import PREVIOUS, code_of
 from tests.lab.sandbox import Node, Sandbox
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -40,10 +40,10 @@ async def test_only_old_nodes_fetch_the_document(sandbox: Sandbox) -> None:
     assert (await reader.value())["message"] == "INC-412"
     assert (await writer.call("GET", "/v1/value.json?pointer=/release")).text == '"v2"'
 
-    environ = {"PYTHONPATH": code_of(commit_of("0.2"))}
+    environ = {"PYTHONPATH": code_of(PREVIOUS)}
     old = await sandbox.node("old", join=[writer], options=EVENTS_ONLY, environ=environ).start()
     await writer.sees({"old": "alive"})
     assert (await writer.call("PATCH", "/v1/value", data=b'{"counter":3}')).status == 200
     for node in reader, old:
         await has_counter(node, 3)
-    assert (await fetches(reader), await fetches(old) > 0) == (before, True)
+    assert await fetches(reader) == before

@@ -11,6 +11,7 @@ from tests.lab.namespaces import LOCAL
 from tests.lab.sandbox import Node, Sandbox
 from tests.support.browser.actions import NEEDS_BROWSER, violations
 from tests.support.browser.chromium import Browser
+from tests.support.store.writes import EMPTY, push, write
 from tests.support.waiting import ensure_deferred, eventually
 
 pytestmark = NEEDS_BROWSER
@@ -28,24 +29,12 @@ async def is_durable(node: Node, generation: object) -> bool:
 async def test_a_stale_switch_is_listed(sandbox: Sandbox, browser: Browser) -> None:
     node = await sandbox.node("n1").start()
     begun = time.time() - 5.5 * DAY_S
-    past = {"cluster": begun, "seen": {"n2": 1}, "parts": [[begun, 1, "n2", "bob", [["checkout"], ["rate"], []]]]}
-    first = {"generation": 1, "value": {"checkout": True, "rate": 1}, "origin": "n2", "time": begun, "past": past}
-    when = begun + DAY_S
-    parts = [[begun, 1, "n2", "bob", [["rate"], []]], [when, 2, "n2", "ann", [["checkout"]]]]
-    second = {
-        "generation": 2,
-        "value": {"checkout": False, "rate": 1},
-        "origin": "n2",
-        "time": when,
-        "author": "ann",
-        "message": "INC-412",
-        "past": {**past, "seen": {"n2": 2}, "parts": parts},
-    }
+    first = write(EMPTY, {"checkout": True, "rate": 1}, "n2", begun, author="bob")
+    second = write(first, {"checkout": False}, "n2", begun + DAY_S, author="ann").changed(message="INC-412")
     for state in (first, second):
-        pushed = await node.call("POST", "/notify", json={"name": "n2", "learning": False, "state": state})
-        assert pushed.status == 200, pushed.text
+        await push(node, state)
         # Of states that come while it writes, the journal would keep only the newest.
-        await eventually(partial(is_durable, node, state["generation"]), 10, "the state is in the history")
+        await eventually(partial(is_durable, node, state.generation), 10, "the state is in the history")
     output = await deferToThread(LOCAL.run, sys.executable, "-m", "onevalue", "status", "--url", node.url)
     assert "(4 days ago) by ann on n2: INC-412. To turn it on: onevalue set .checkout=true\n" in output, output
     browser.open(node.url)

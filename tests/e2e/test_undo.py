@@ -60,8 +60,8 @@ async def test_a_member_undoes_writes_that_it_missed_during_a_restart(sandbox):
 
 @ensure_deferred
 @pytest.mark.extended
-@pytest.mark.parametrize(("older", "status", "release"), [("n1", 0, "v1"), ("n2", 1, "v2")])
-async def test_during_an_upgrade_the_status_says_whether_a_missed_write_was_undone(sandbox, older, status, release):
+@pytest.mark.parametrize("older", ["n1", "n2"])
+async def test_a_missed_write_is_undone_during_an_upgrade(sandbox, older):
     hosts = {"n1": free_address(), "n2": free_address()}
     settings = {older: {"environ": {"PYTHONPATH": code_of(PREVIOUS)}}}
     one, two = (
@@ -78,8 +78,8 @@ async def test_during_an_upgrade_the_status_says_whether_a_missed_write_was_undo
     await two.start()
     await two.sees({"n1": "alive", "n2": "alive"})
     await wait_for(two, last)
-    assert (await run(two, sandbox, "undo", ".release", "--yes"))[0] == status
-    assert await value_of(two) == {"release": release, "ads": False}
+    assert (await run(two, sandbox, "undo", ".release", "--yes"))[0] == 0
+    assert await value_of(two) == {"release": "v1", "ads": False}
 
 
 @ensure_deferred

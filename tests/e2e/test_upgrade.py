@@ -1,4 +1,4 @@
-"""A rolling upgrade of real nodes from earlier releases and the rollback, both under writes."""
+"""A rolling upgrade of real nodes from the previous release and the rollback, both under writes."""
 
 import json
 from collections.abc import AsyncIterator
@@ -28,8 +28,6 @@ DOCUMENT = {
     }
     for team in ("pay", "search", "mail")
 }
-
-DIGEST_FIELDS = {commit_of("0.3"): "context_digest", commit_of("0.4"): "rules_digest", PREVIOUS: "rules_digest"}
 
 
 class Writers:
@@ -102,13 +100,10 @@ async def overrides(node: Node) -> list[str]:
 
 
 @pytest.mark.without("key-file")  # the test exchanges states as a node does
-@pytest.mark.parametrize(
-    "release", [commit_of("0.3"), pytest.param(commit_of("0.4"), marks=pytest.mark.extended), PREVIOUS]
-)
 @ensure_deferred
-async def test_a_rolling_upgrade_and_a_rollback_lose_nothing(sandbox: Sandbox, release: str) -> None:
+async def test_a_rolling_upgrade_and_a_rollback_lose_nothing(sandbox: Sandbox) -> None:
     """An override and a rollout are pending throughout. The host `late` is down until the others are upgraded."""
-    old = {"PYTHONPATH": code_of(release)}
+    old = {"PYTHONPATH": code_of(PREVIOUS)}
     one, two, three, late = hosts = await sandbox.cluster(4, environ=old)
     nodes, writers = hosts[:3], Writers(one, three)
     assert (await one.call("PUT", "/v1/value?ack=all", json=DOCUMENT)).status == 200
@@ -139,7 +134,7 @@ async def test_a_rolling_upgrade_and_a_rollback_lose_nothing(sandbox: Sandbox, r
     # that all have merged into another of the same generation. A newer state ends that.
     await patch(one, {"pay": {"release": "v3"}})
     await agreed(hosts)
-    await check_no_loop(late, hosts, DIGEST_FIELDS[release])
+    await check_no_loop(late, hosts)
 
     async with writers.running():
         for node in nodes:
@@ -150,21 +145,27 @@ async def test_a_rolling_upgrade_and_a_rollback_lose_nothing(sandbox: Sandbox, r
     assert (mail["release"], mail["log"]) == ("v2", {"app": "debug", "db": "warn"})
 
 
+@pytest.mark.parametrize("version", ["0.2", "0.3", "0.5"])
 @ensure_deferred
-async def test_a_host_of_release_0_2_gets_the_value_and_fails_the_health_check(sandbox: Sandbox) -> None:
+async def test_a_forgotten_node_is_reported_and_does_no_harm(sandbox: Sandbox, version: str) -> None:
     new = await sandbox.node("new").start()
     assert (await new.call("PUT", "/v1/value", json=DOCUMENT)).status == 200
-    old = await sandbox.node("forgotten", join=[new], environ={"PYTHONPATH": code_of(commit_of("0.2"))}).start()
+    old = await sandbox.node("forgotten", join=[new], environ={"PYTHONPATH": code_of(commit_of(version))}).start()
     await new.sees({"forgotten": "alive"})
     await patch(new, {"pay": {"enabled": False}}, "&for=3600")
-    await patch(old, {"mail": {"release": "v2"}})
-    value = await agreed([new, old])
-    assert (value["pay"]["enabled"], value["mail"]["release"], await overrides(new)) == (False, "v2", [".pay.enabled"])
-    code, output, _ = await run(new, sandbox, "status", "--check")
-    assert (code, "a release before 0.5 runs on forgotten" in output) == (6, True), output
+    assert (await agreed([new, old]))["pay"]["enabled"] is False
+    assert (await run(new, sandbox, "status", "--check"))[0] == 6
+    _, output, _ = await run(new, sandbox, "status")
+    await old.call("PATCH", "/v1/value?ack=all&timeout=1", json={"mail": {"release": "v2"}})
+    assert (await old.value())["value"]["mail"]["release"] == "v2"
+    assert (await new.value())["value"]["pay"]["enabled"] is False
+    assert await overrides(new) == [".pay.enabled"]
+    for text in (output, new.output):
+        assert "a release before 0.6 runs on forgotten" in text
+        assert "upgrade it one release at a time" in text
 
 
-async def check_no_loop(old: Node, nodes: list[Node], digest_field: str) -> None:
+async def check_no_loop(old: Node, nodes: list[Node]) -> None:
     """Check that anti-entropy with an old node starts no fetch, and that neither side responds with the whole state."""
 
     async def counters(name: str) -> list[int]:
@@ -186,4 +187,4 @@ async def check_no_loop(old: Node, nodes: list[Node], digest_field: str) -> None
     for node in (old, nodes[0], old):  # a response is also a valid request
         message = (await node.call("POST", "/notify", json=message)).json()
         assert "state" not in message, node.name
-    assert digest_field in message
+    assert "rules_digest" in message

@@ -1,16 +1,14 @@
 """A node of an earlier release and a current node share a cluster, and open the same data directory."""
 
-import json
-
 import pytest
 
-from tests.lab.releases import RELEASES
+from tests.lab.releases import PREVIOUS
 from tests.lab.sandbox import Node, Sandbox, free_address
-from tests.support.skips import LATEST_IN_CI
+from tests.support.store.writes import EMPTY, push, write
 from tests.support.waiting import ensure_deferred, eventually
 
 
-@pytest.mark.parametrize("before", LATEST_IN_CI, indirect=True)
+@pytest.mark.parametrize("before", [PREVIOUS], indirect=True)
 @ensure_deferred
 async def test_nodes_of_both_versions_share_a_cluster(sandbox: Sandbox, before: str) -> None:
     hosts = [free_address(), free_address()]
@@ -34,7 +32,7 @@ async def test_nodes_of_both_versions_share_a_cluster(sandbox: Sandbox, before: 
     await shows(old, '{"a":1}')
     assert (await old.call("PUT", "/v1/value", data=b'{"a":1,"b":2}')).status == 200
     await shows(new, '{"a":1,"b":2}')
-    undo = (await new.call("GET", "/v1/undo")).json()  # the old node does not report the value before its write
+    undo = (await new.call("GET", "/v1/undo")).json()
     assert (undo["undoes"]["origin"], undo["value"]) == ("old", {"a": 1})
     assert (undo["before"]["author"], undo["before"]["message"]) == ("ann", "INC-412")
     assert (await new.call("PATCH", "/v1/value?author=ann", data=b'{"b":null}')).status == 200
@@ -46,28 +44,6 @@ async def test_nodes_of_both_versions_share_a_cluster(sandbox: Sandbox, before: 
 
     await eventually(has_exchanged_twice, 10, "the nodes have exchanged states")
     assert (await new.value())["author"] == "ann", "responses of the old node keep the author"
-
-
-@pytest.mark.parametrize("before", [RELEASES[0]], indirect=True)
-@ensure_deferred
-async def test_an_old_node_shows_the_old_value_and_its_writes_end_a_rollout(sandbox: Sandbox, before: str) -> None:
-    hosts = [free_address(), free_address()]
-    old = await sandbox.node("old", host=hosts[0], join=hosts, environ={"PYTHONPATH": before}).start()
-    new = await sandbox.node("new", host=hosts[1], join=hosts).start()
-    await new.sees({"old": "alive"})
-    assert (await new.call("PUT", "/v1/value", data=b'{"release":"v1"}')).status == 200
-    assert (await new.call("PUT", "/v1/rollout", data=b'{"on":["new"],"next":{"release":"v2"}}')).status == 200
-    await shows(new, '{"release":"v2"}')
-
-    async def arrived() -> bool:
-        return "$rollout" in (await old.value())["value"]
-
-    await eventually(arrived, 10, "the old node has the stage")
-    whole = (await old.value())["value"]
-    assert whole["release"] == "v1"
-    changed = json.dumps({**whole, "checkout": False}).encode()  # as an editor does
-    assert (await old.call("PUT", "/v1/value", data=changed)).status == 200
-    await shows(new, '{"checkout":false,"release":"v1"}')
 
 
 async def version(node: Node) -> str:
@@ -108,25 +84,14 @@ async def test_each_version_opens_the_data_directory_of_the_other(sandbox: Sandb
     assert [(each["value"], each.get("message")) for each in history] == [(9, None), (8, "INC-412"), (7, None)]
 
 
-@pytest.mark.parametrize("before", LATEST_IN_CI, indirect=True)
+@pytest.mark.parametrize("before", [PREVIOUS], indirect=True)
 @pytest.mark.without("key-file")  # the test speaks as another node does
 @ensure_deferred
 async def test_a_downgrade_keeps_a_merged_value(sandbox: Sandbox, before: str) -> None:
     node = await sandbox.node("n").start()
     await node.call("PUT", "/v1/value?author=ann", json={"limit": 100, "release": "v1.5"})
     written = (await node.value())["time"]
-    state = {
-        "generation": 1,
-        "value": {"limit": 200, "release": "v1.4"},
-        "origin": "n2",
-        "time": written + 1,
-        "past": {
-            "cluster": written + 1,
-            "seen": {"n2~x7k2": 1},
-            "parts": [[written + 1, 1, "n2~x7k2", "bob", [["limit"]]]],
-        },
-    }
-    assert (await node.call("POST", "/notify", json={"name": "n2", "learning": False, "state": state})).status == 200
+    await push(node, write(EMPTY, {"limit": 200}, "n2", written + 1))
     merged = await node.value()
     assert merged["value"] == {"limit": 200, "release": "v1.5"}
     await node.stop()

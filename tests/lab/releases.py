@@ -81,9 +81,7 @@ def is_importable(release: str) -> bool:
     if not _extract(release, directory / release):
         return False
     for path in (directory / release / "onevalue").rename(directory / f"onevalue_{release}").rglob("*.py"):
-        source = path.read_text(encoding="utf-8").replace(
-            ".demands_keys", ".requires_encryption"
-        )  # of today's Envelope
+        source = path.read_text(encoding="utf-8")
         path.write_text(_RENAMED.sub(f"onevalue_{release}", source), encoding="utf-8")
     sys.path.append(str(directory))
     return True

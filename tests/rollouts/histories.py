@@ -340,7 +340,7 @@ COMPATIBILITY = (
         is_command_old=True,
     ),
     Scenario(
-        "0.5's --rollout token with the new command",
+        "0.6's --rollout token with the new command",
         Layout.NAT,
         Application("script", replicas=6),
         GOOD,
@@ -368,7 +368,7 @@ COMPATIBILITY = (
         Promoted(),
     ),
     Scenario(
-        "0.5 on one member, behind NAT",
+        "0.6 on one member, behind NAT",
         Layout.NAT,
         Application("script"),
         GOOD,
@@ -376,7 +376,7 @@ COMPATIBILITY = (
         old_members=("n2",),
     ),
     Scenario(
-        "0.5 on two hosts, one of which the command uses",
+        "0.6 on two hosts, one of which the command uses",
         Layout.HOSTS,
         Application("node"),
         GOOD,
@@ -385,7 +385,7 @@ COMPATIBILITY = (
         is_extended=True,
     ),
     Scenario(
-        "0.5 is upgraded on a member during the rollout",
+        "0.6 is upgraded on a member during the rollout",
         Layout.HOSTS,
         Application("script", is_old=True),
         GOOD,

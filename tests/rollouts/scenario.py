@@ -21,7 +21,7 @@ class Scenario:
         meanwhile: the steps once the first stage has begun.
         options: more arguments for `onevalue rollout`.
         first_members: those to which NAT sends the programs, until a member stops.
-        old_members: those that run release 0.5 until they restart.
+        old_members: those that run the previous release until they restart.
         is_alone: it measures a promised time, so no other scenario runs meanwhile.
         is_extended: CI omits it.
     """

@@ -12,7 +12,8 @@ from tests.conformance.writers import Writer
 from tests.lab.network import ROUTER, Network
 from tests.lab.nodes import ONEVALUE, start_all
 from tests.lab.programs import Program
-from tests.rollouts.applications import CRON, FLAG, GOOD, RELEASE_0_5, Replica, tree
+from tests.lab.releases import PREVIOUS
+from tests.rollouts.applications import CRON, FLAG, GOOD, Replica, tree
 from tests.rollouts.layouts import PROXY_CONFIGURATIONS, Layout
 
 OPERATOR = "10.0.0.10"
@@ -77,7 +78,7 @@ class World:
         self.members = {}
         for name, address in MEMBERS.items():
             host = self._network.host(address, name)
-            older_release = RELEASE_0_5 if name in scenario.old_members else None
+            older_release = PREVIOUS if name in scenario.old_members else None
             self.members[name] = Member(name, host, directory, older_release, options=MEMBER_OPTIONS, token=ADMIN_TOKEN)
         self.writer = Writer("ads", self.members.values())
 

@@ -11,7 +11,7 @@ from typing import Any, TextIO
 from twisted.logger import formatEvent, globalLogBeginner
 
 from onevalue.simulation.command import quiet
-from tests.lab.releases import NO_HISTORY, commit_of, is_importable
+from tests.lab.releases import NO_HISTORY, PREVIOUS, is_importable
 from tests.simulation.run import Run, Verdict
 from tests.simulation.scenario import draw
 
@@ -95,8 +95,8 @@ def again(seed: int, out: TextIO, *, rollouts: bool = False) -> Verdict:
 
 
 def _note_missing_release(seeds: Sequence[int], out: TextIO) -> None:
-    if any(draw(seed).old for seed in seeds) and not is_importable(commit_of("0.3")):
-        print(f"note: hosts that should start on an old release run today's code: {NO_HISTORY}", file=out)
+    if any(draw(seed).old for seed in seeds) and not is_importable(PREVIOUS):
+        print(f"note: hosts that should start on the previous release run today's code: {NO_HISTORY}", file=out)
 
 
 def prepare() -> None:

@@ -26,7 +26,7 @@ from tests.simulation.faults import Faults
 from tests.simulation.parts import Parts
 from tests.simulation.rollouts import Rollouts
 from tests.simulation.scenario import Scenario
-from tests.simulation.upgrade import UpgradingCluster, is_old
+from tests.simulation.upgrade import UpgradingCluster
 
 SETTLE_S: Mapping[str, float] = {"local": 150.0, "lan": 150.0, "wan": 400.0}
 """Virtual seconds after the last fault within which all nodes must agree, by profile."""
@@ -246,13 +246,11 @@ class Run:
         acknowledged: Callable[[State], None],
     ) -> None:
         compute = partial(self._parts.changed, path=path, number=number)
-        writing = Deferred.fromCoroutine(
-            node.parts.writer.change(compute, condition if is_old(node) else WriteOptions(condition))
-        )
+        writing = Deferred.fromCoroutine(node.parts.writer.change(compute, WriteOptions(condition)))
         writing.addCallbacks(acknowledged, lambda failure: failure.trap(WriteRefusedError) and None)
 
     def _call(
         self, node: SimNode, value: Value, condition: Condition | None, acknowledged: Callable[[State], None]
     ) -> None:
-        writing = node.parts.writer.write(value, condition if is_old(node) else WriteOptions(condition))
+        writing = node.parts.writer.write(value, WriteOptions(condition))
         writing.addCallbacks(acknowledged, lambda failure: failure.trap(WriteRefusedError) and None)

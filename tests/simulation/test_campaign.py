@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.simulation.cluster import Cluster, Settings
 from onevalue.simulation.network import LATENCIES, Link
-from tests.lab.releases import NO_HISTORY, commit_of, is_importable
+from tests.lab.releases import NO_HISTORY, PREVIOUS, is_importable
 from tests.simulation.__main__ import main
 from tests.simulation.campaign import campaign, simulate
 from tests.simulation.run import Run
@@ -38,7 +38,7 @@ def test_no_invariant_is_violated(seed: int) -> None:
 
 @pytest.mark.parametrize(("seed", "is_finished"), [(93, True), (295, False)])
 def test_a_rolling_upgrade_loses_nothing(seed: int, *, is_finished: bool) -> None:
-    if not is_importable(commit_of("0.3")):
+    if not is_importable(PREVIOUS):
         pytest.skip(NO_HISTORY)
     run = Run(draw(seed))
     assert run.simulate().violation is None, f"python -m tests.simulation --seed {seed}"

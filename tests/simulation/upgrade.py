@@ -1,4 +1,4 @@
-"""A rolling upgrade during a run: some hosts start on the real code of release 0.3, and restart on today's.
+"""A rolling upgrade during a run: some hosts start on the previous release's code, and restart on today's.
 
 That release builds its own nodes and disks, on today's simulated clock and network. Their classes are not today's, so
 code that handles any node must rely on attributes, not on types.
@@ -13,18 +13,16 @@ from typing import Any
 
 from onevalue.simulation.cluster import Cluster, Host, SimNode
 from onevalue.simulation.disk import Disk
+from onevalue.store.crdt.causal import RULES
 from onevalue.store.journal.records import Contents, LamportClocks, Peer
 from onevalue.store.state import State, state_from_json, with_context
-from tests.lab.releases import commit_of, is_importable, module_of
+from tests.lab.releases import PREVIOUS, is_importable, module_of
 from tests.simulation.scenario import Scenario
 
 DOWNTIME_S = 2.0
 """The longest time between the stop of an old node and the start of the new one."""
 
-OLD_CLASSES = {"ReplicationSettings": "SpreadSettings"}
-NEW_FIELDS = {"spread": "replication"}
-
-old_module = partial(module_of, commit_of("0.3"))
+old_module = partial(module_of, PREVIOUS)
 
 
 def is_old(obj: object) -> bool:
@@ -33,8 +31,8 @@ def is_old(obj: object) -> bool:
 
 
 def converted(state: Any) -> State:
-    """Return a state of either release as today's code reads it from its JSON."""
-    return state_from_json(json.loads(state.json_with_context)) if is_old(state) else state
+    """Return a state of the previous release as today's code reads it from its JSON."""
+    return state_from_json(json.loads(state.json_for(RULES)))
 
 
 class UpgradingCluster(Cluster):
@@ -47,7 +45,7 @@ class UpgradingCluster(Cluster):
         super().__init__(scenario.seed, scenario.nodes, scenario.link, scenario.settings, on_start)
         rng = Random(f"{scenario.seed} upgrade")
         count = max(scenario.seeds, round(scenario.old * scenario.nodes))
-        self.has_upgrade = scenario.old > 0 and is_importable(commit_of("0.3"))
+        self.has_upgrade = scenario.old > 0 and is_importable(PREVIOUS)
         self._plan = [
             (host, rng.uniform(0, scenario.upgrade_s), rng.uniform(0, DOWNTIME_S))
             for host in self.hosts[:count]
@@ -107,9 +105,9 @@ def _old_settings(settings: Any) -> Any:
     if not is_dataclass(settings):
         return settings
     name = type(settings).__name__
-    kind = getattr(old_module(type(settings).__module__.removeprefix("onevalue.")), OLD_CLASSES.get(name, name))
+    kind = getattr(old_module(type(settings).__module__.removeprefix("onevalue.")), name)
     names = [field.name for field in fields(kind)]
-    return kind(**{name: _old_settings(getattr(settings, NEW_FIELDS.get(name, name))) for name in names})
+    return kind(**{name: _old_settings(getattr(settings, name)) for name in names})
 
 
 def _converted_contents(old: Any) -> Contents:
@@ -119,4 +117,6 @@ def _converted_contents(old: Any) -> Contents:
         clocks=old.clocks and LamportClocks(*astuple(old.clocks)),
         vote=old.vote,
         home=old.home,
+        countdown=old.countdown,
+        enforced=old.enforced,
     )

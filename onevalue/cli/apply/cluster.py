@@ -1,24 +1,22 @@
-"""Read what a plan needs from a cluster: its value, the held keys, who last set each, and the schema's verdict."""
+"""Read what a plan needs from a cluster: its value, the held keys, and who last set each."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from onevalue.cli.apply.plan import Step
 from onevalue.cli.history.pages import History
 from onevalue.cli.rollouts.hosts import QUERIES_MAX, members_of, query_hosts
 from onevalue.cli.status.fleet import QUICK_SETTLE_TIME_S, fleet_of
-from onevalue.cli.subcommand import CommandError, printable
+from onevalue.cli.subcommand import CommandError
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of, reading
 from onevalue.common.errors import ClientError, RemoteProtocolError
-from onevalue.document.paths import ABSENT, Path, path_of, path_text, take_path
-from onevalue.document.values import Value, canonical
+from onevalue.document.paths import Path, path_of
+from onevalue.document.values import Value
 from onevalue.store.crdt.rebasing import overlaps, owned_registers
-from onevalue.store.crdt.registers import json_at, value_at
+from onevalue.store.crdt.registers import json_at
 
-PREVIEWS_MAX = 100  # The most top-level keys to preview. For each, the node validates the whole document.
 STALE_MAX_S = 10
 """A node that has had no contact with a peer for this long, or cannot fetch a newer state, is out of contact."""
 
@@ -42,7 +40,6 @@ class Live:
     reading: Reading
     overrides: Mapping[Path, float]
     rolling_out: Collection[Path]
-    has_schema: bool = False
 
     @property
     def is_blank(self) -> bool:
@@ -69,7 +66,6 @@ def read_live(nodes: Nodes, earlier: Live | None = None) -> Live:
         state,
         {tuple(override["names"]): override["until"] for override in overrides},
         () if stage is None else owned_registers(stage, state.value),
-        has_schema=status.get("schema") is not None,
     )
 
 
@@ -147,21 +143,3 @@ def last_writes(nodes: Nodes, paths: Collection[Path]) -> dict[Path, SetBy]:
     for path, write in merged.items():
         found[path] = SetBy(found[path].author, found[path].time, messages.get(write, ""))
     return found
-
-
-def schema_refusal(nodes: Nodes, steps: Sequence[Step], new: Value) -> str | None:
-    """Return why the schema rejects `new`, the result of the steps, or None if the node finds no reason.
-
-    This is for nodes older than 0.4.0, which have no dry runs. The page's preview route validates the document with one
-    key replaced, so each top-level key is previewed separately.
-    """
-    keys = sorted({step.path[:1] for step in steps if step.writes})
-    for key in keys[:PREVIEWS_MAX]:
-        item = value_at(new, key)
-        change = {"action": "remove"} if item is ABSENT else {"action": "set", "text": canonical(item).decode()}
-        with suppress(ClientError, RemoteProtocolError):  # the preview cannot add a null
-            refusal = document_of(nodes.ask("/v1/page/preview", {"path": path_text(key), **change})).get("refusal")
-            # The rest of the plan may correct a violation in another key.
-            if refusal and (len(keys) == 1 or take_path(str(refusal))[0][:1] == key):
-                return printable(str(refusal))
-    return None

@@ -9,7 +9,7 @@ from typing import Any, TextIO
 
 from onevalue.cli.apply.advice import conflict_advice, overwriting
 from onevalue.cli.apply.arguments import FILE_HELP, add_at_option, read_file, require_subtree
-from onevalue.cli.apply.cluster import Live, last_writes, read_live, require_contact, schema_refusal, untouched
+from onevalue.cli.apply.cluster import Live, last_writes, read_live, require_contact, untouched
 from onevalue.cli.apply.plan import Action, Policy, Step, merge_patch_of, plan, result_of
 from onevalue.cli.apply.report import Report
 from onevalue.cli.apply.stale_base import Mark, stale_keys
@@ -235,17 +235,10 @@ class _Apply:
         """Validate a write if an option asks for that. Return the exit status, or None if the write may proceed."""
         if not (self.options.dry_run or self.options.warnings_as_errors):
             return None
-        response = refusal = None
         try:
             response = write.dry_run(self.nodes)
         except RefusedError as error:
-            refusal = str(error)
-        if response is None and refusal is None and self.options.dry_run:
-            self.err.write("onevalue: the node is older than 0.4.0, so it could not check the whole plan\n")
-            if report.live.has_schema and not write.force:
-                refusal = schema_refusal(self.nodes, report.steps, write.makes)
-        if refusal:
-            return self._finish(report, Exit.ERROR, f"the node would refuse this plan: {refusal}")
+            return self._finish(report, Exit.ERROR, f"the node would refuse this plan: {error}")
         old = report.live.value_for(self.file)
         warn_about_plan(
             old, write.makes, response, self.warnings, yes=self.options.yes, is_dry_run=self.options.dry_run

@@ -9,10 +9,7 @@ from onevalue.cli.subcommand import CommandError, Exit, Subcommand, path_in, pri
 from onevalue.cli.writes.flag_warnings import warn_about_flags
 from onevalue.cli.writes.write_warnings import Warnings
 from onevalue.common.errors import ConfigError, SchemaError
-from onevalue.document.formats.conversion import TOML_EXTENSIONS, YAML_EXTENSIONS
 from onevalue.document.values import VALUE_SIZE_DEFAULT, Value
-from onevalue.flags.export import export
-from onevalue.flags.upgrade import changed_since_0_4
 from onevalue.store.schema import Schema
 from onevalue.store.schema_files import SCHEMA_SIZE_MAX
 
@@ -31,7 +28,6 @@ Check that a node would accept the document in a file, for example in CI. No nod
 
 
 def check(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    notes = err
     err = warnings = Warnings(err)
     schema = None if options.schema is None else _schema(options.schema)
     err.writelines(f"onevalue: {printable(warning)}\n" for warning in (schema.warnings if schema else ()))
@@ -40,18 +36,10 @@ def check(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if refusal is not None:
         raise CommandError(SchemaError(refusal))  # as the node would say
     warn_about_flags(value, "valid", err)
-    if not options.file.lower().endswith(YAML_EXTENSIONS + TOML_EXTENSIONS):  # a cluster's live value is JSON
-        _note_upgrade(value, notes)
     if options.warnings_as_errors and warnings.getvalue():
         raise CommandError(Warnings.FAILURE)
     out.write(f"{options.file}: a node would take this value\n")
     return Exit.DONE
-
-
-def _note_upgrade(value: Value, notes: TextIO) -> None:
-    """List the flags whose result an upgrade changes. They are valid, so this is not a warning."""
-    lines = [f"an upgrade from 0.4 changes flag {name}: {how}" for name, how in changed_since_0_4(export(value))]
-    notes.writelines(f"onevalue: note: {printable(line)}\n" for line in lines)
 
 
 def _value(source: str, err: TextIO) -> Value:

@@ -7,7 +7,6 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from typing import TextIO
 
 from onevalue.cli.document.set import with_options
@@ -21,20 +20,17 @@ from onevalue.cli.writes.writing import ATTEMPTS_MAX, Write, confirm_rollout_end
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of
 from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError
-from onevalue.common.members import Status, is_at_least, reported_version
 from onevalue.document.paths import ABSENT, Path, find, patch_at, patched, similar_path
 from onevalue.document.values import Value, type_name
 from onevalue.flags import controls
-from onevalue.flags.audiences.conditions import AUDIENCES_RELEASE, Release
 from onevalue.flags.controls import Entry
 from onevalue.flags.edits import Edit, EditPlan, plan_edit
 from onevalue.flags.expiries import turning_on
 from onevalue.flags.export import export
 from onevalue.flags.findings import first_warnings
 from onevalue.flags.flagd.rules import PERCENT
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, SPLIT, is_audience_flag
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, SPLIT
 from onevalue.flags.slips.fields import slips_in_flag
-from onevalue.flags.upgrade import about_older_members, newly_misread
 
 
 def overrides_of(nodes: Nodes, path: Path) -> list[Document]:
@@ -63,8 +59,6 @@ def change(given: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO) ->
                 write.dry_run(nodes)
                 before, write = _prepare_override(options, before, plan, nodes)
             written = send_and_report(write, before, nodes, out, err, as_json=options.json)
-            if options.exclude or options.split:
-                _warn_of_older_members(before, written, nodes, err)
             _report(options, before.value, written.value, nodes, out, err)
             break
         except ConditionFailedError:
@@ -162,8 +156,6 @@ def _confirm(
 ) -> None:
     """Ask about the side effects of a write, or raise CommandError if it would disturb an override."""
     path = options.path
-    if options.to is not False and is_audience_flag(find(write.makes, path, None)):
-        _warn_of_node_without_audiences(nodes, err)
     if plan.creation:
         _confirm_creation(options, before, write, nodes, out, err)
     elif plan.conversion:
@@ -191,16 +183,6 @@ def _confirm_creation(
     confirm(f"{risk}.\nWrite?", err)
 
 
-def _warn_of_node_without_audiences(nodes: Nodes, err: TextIO) -> None:
-    with suppress(ClientError, RemoteProtocolError):  # the write reports what is wrong with the node
-        version = str(document_of(nodes.read("/v1/status")).get("version", ""))
-        if not is_at_least(version, AUDIENCES_RELEASE):
-            err.write(
-                f"onevalue: this node runs release {printable(version)}, which cannot evaluate an audience."
-                " Its programs get an object instead of true or false, until it is upgraded\n"
-            )
-
-
 def _protect_hidden_flag(nodes: Nodes, path: Path) -> None:
     with suppress(ClientError, RemoteProtocolError):  # a kill switch must not depend on this check
         if any(isinstance(override.get("back"), dict) for override in overrides_of(nodes, path)):
@@ -212,24 +194,6 @@ def _protect_overridden_lists(nodes: Nodes, path: Path, plan: EditPlan) -> None:
         overridden = tuple(override["names"])
         if find(plan.conversion, overridden[len(path) :]) is not ABSENT:
             raise CommandError(f"{key_name(overridden)} has an override, which this would make permanent. End it first")
-
-
-def _warn_of_older_members(before: Reading, written: Reading, nodes: Nodes, err: TextIO) -> None:
-    """Name the members that ignore an exclusion or a split, unless the node has. Only a new one with flags does."""
-    misread = newly_misread(export(written.value), before.value)
-    for warning in about_older_members(partial(_members_older_than, nodes), misread):
-        if warning not in written.document.get("warnings", ()):
-            err.write(f"onevalue: written, but {printable(warning)}\n")
-
-
-def _members_older_than(nodes: Nodes, release: Release) -> list[str]:
-    older = []
-    with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
-        for member in document_of(nodes.read("/v1/members")).get("members", ()):
-            version = reported_version(member["tags"])
-            if member["status"] == Status.ALIVE.value and version and not is_at_least(version, release):
-                older.append(member["name"])
-    return sorted(older)
 
 
 def _report(options: argparse.Namespace, old: Value, new: Value, nodes: Nodes, out: TextIO, err: TextIO) -> None:

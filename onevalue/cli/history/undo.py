@@ -291,11 +291,11 @@ def _key_proposal(nodes: Nodes, change: Reading, path: Path) -> Document:
 
 def _untouched(problem: Document) -> dict[Path, Value]:
     """Return the old value, or ABSENT, of each key that a refused undo could still revert."""
-    keys = {path_of(key): old for key, old in (problem.get("parts") or {}).items()}
-    if "before" not in problem:  # a node before release 0.6 sends null both for null and for a missing key
-        return {path: old for path, old in keys.items() if old is not None}
+    if "before" not in problem:
+        return {}
     before = reading_of(problem["before"]).value
-    return {path: find(before, path) for path in keys}
+    paths = map(path_of, problem.get("parts") or ())
+    return {path: find(before, path) for path in paths}
 
 
 def _partial_reverts(untouched: dict[Path, Value]) -> list[str]:

@@ -119,11 +119,8 @@ def _oversight(
         ignored=options.ignore or (),
         is_staged=False,
     )
-    hosts = set(statuses)
-    oversight = FleetOversight(nodes, "", judge, hosts, partial(say, err))
-    if unreported := oversight.survey():
-        hosts.difference_update(unreported)
-        say(err, printable(f"Not judged: the programs of {' '.join(unreported)}, which may run an older release"))
+    oversight = FleetOversight(nodes, "", judge, statuses, partial(say, err))
+    oversight.survey()
     if not options.check and all(status.report is None for status in statuses.values()):
         try:
             oversight.require_witnesses(Selection(tuple(statuses), share=1.0))

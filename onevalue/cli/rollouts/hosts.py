@@ -19,7 +19,7 @@ from onevalue.features.rollouts.news import (
     decode_news,
     parsed_payload,
 )
-from onevalue.features.rollouts.older_release import Evidence, Question, decode_evidence
+from onevalue.features.rollouts.older_release import decode_harm
 from onevalue.features.rollouts.plan import FAILS, QUERY_TIME_S
 from onevalue.health.node_status import HostStatus, decode_host_status
 from onevalue.programs.messages import parse_changes
@@ -55,11 +55,6 @@ def query_before_rollout(nodes: Nodes, names: Collection[str]) -> dict[str, Host
     return statuses
 
 
-def query_evidence(nodes: Nodes, question: Question) -> dict[str, Evidence]:
-    response = nodes.ask(_ROUTE, {"id": question.rollout_id or None, "every_s": question.every_s}, QUERY_TIME_S)
-    return _decoded(response, "programs", decode_evidence)
-
-
 def query_news(nodes: Nodes, query: NewsQuery) -> dict[str, News]:
     response = nodes.ask(_ROUTE, {"id": query.rollout_id or None, "within_s": query.within_s}, QUERY_TIME_S)
     return _decoded(response, "programs", decode_news)
@@ -90,7 +85,8 @@ def failure_of(nodes: Nodes, rollout_id: str) -> str:
         for name, status in sorted(query_hosts(nodes).items()):
             if status.rollout == rollout_id and status.works is False:
                 return f"{name} {FAILS}"
-        for evidence in query_evidence(nodes, Question(rollout_id, 0)).values():
-            if evidence.harm:
-                return evidence.harm
+        response = nodes.ask(_ROUTE, {"id": rollout_id or None, "every_s": 0}, QUERY_TIME_S)
+        for harm in _decoded(response, "programs", decode_harm).values():
+            if harm:
+                return harm
     return ""

@@ -2,18 +2,15 @@
 
 import time
 from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
-from typing import Final, Protocol
+from typing import Final
 
 from onevalue.cli.rollouts.fleet_judge import FleetJudge, Objection
-from onevalue.cli.rollouts.hosts import QUERIES_MAX, fetch_streams, query_evidence, query_news
+from onevalue.cli.rollouts.hosts import QUERIES_MAX, fetch_streams, query_news
 from onevalue.cli.rollouts.writes import RolloutWrites
 from onevalue.cli.subcommand import CommandError, UsageError, printable
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import ClientError, RefusedError, RemoteProtocolError
-from onevalue.features.rollouts import older_release
-from onevalue.features.rollouts.news import RESPONSE_AGE_MAX_S, NewsQuery, query_during_stage
-from onevalue.features.rollouts.older_release import Evidence, Question
+from onevalue.features.rollouts.news import NewsQuery, query_during_stage
 from onevalue.features.rollouts.selections import Selection
 from onevalue.features.rollouts.wording import ignore_option, stage_text
 from onevalue.programs.judge.exemptions import Exemption
@@ -21,34 +18,10 @@ from onevalue.programs.judge.exemptions import Exemption
 BASELINE_S: Final = 1.0  # time for the nodes to probe their programs before the first stage
 REFUSED_PAUSE_S: Final = 15.0  # before the command tries again to add canaries
 
-_ADD_CHECK: Final = "Add a health check: --check ./healthy.sh"
 _UNNOTICED: Final = (
     "a failure would go unnoticed: no program in the first stage receives the change and sends receipts, or reports"
-    f" its result (as `onevalue watch --exec` does). {_ADD_CHECK}"
+    " its result (as `onevalue watch --exec` does). Add a health check: --check ./healthy.sh"
 )
-
-
-class Oversight(Protocol):
-    def sizes(self) -> Collection[int]:
-        """Return the `sizes` of `stages_of`."""
-
-    def require_witnesses(self, first: Selection) -> None:
-        """Raise UsageError unless programs can prove the first stage."""
-
-    def start(self) -> None:
-        """Take the last look before the first stage."""
-
-    def begin(self, stage: Selection, message: str) -> None:
-        """Begin a stage, and write it if it is a rollout's."""
-
-    def watch(self) -> Objection | None:
-        """Look at the programs while a stage runs, and return any harm."""
-
-    def conclude(self, left: Collection[str], *, needs_witness: bool) -> tuple[Objection | None, Objection | None]:
-        """Look at the programs when a stage is due. Return any harm, and why the stage has not passed."""
-
-    def canary_words(self) -> Sequence[str]:
-        """Return the words of ONEVALUE_CANARIES."""
 
 
 class FleetOversight:
@@ -60,11 +33,17 @@ class FleetOversight:
         self._nodes = nodes
         self._rollout_id = rollout_id
         self._judge = judge
-        self._hosts = hosts
+        self._hosts = set(hosts)
         self._say = say
         self._finished: set[str] = set()
 
-    def survey(self) -> list[str]:
+    def survey(self) -> None:
+        """Take the first look. No stage waits for a node that sends no streams now. Raise as `_fetch_all` does."""
+        if unreported := self._fetch_all():
+            self._hosts.difference_update(unreported)
+            self._say(printable(f"Not judged: the programs of {' '.join(unreported)}, which sent no list of them"))
+
+    def _fetch_all(self) -> list[str]:
         """Fetch all streams, and return the hosts that have not sent theirs.
 
         Raises:
@@ -99,20 +78,23 @@ class FleetOversight:
         return True
 
     def sizes(self) -> Collection[int]:
+        """Return the `sizes` of `stages_of`."""
         return self._judge.sizes()
 
     def require_witnesses(self, first: Selection) -> None:
+        """Raise UsageError unless programs can prove the first stage."""
         if not self._judge.would_be_tried(first):
             raise UsageError(_UNNOTICED)
 
     def start(self) -> None:
+        """Take the last look before the first stage."""
         judge = self._judge
         names = {application.name for application in judge.verdicts}
         for name in sorted(set(judge.ignored) - names):
             self._say(f"onevalue: warning: --ignore: no program named {printable(name)} receives the change")
         if judge.verdicts:
             time.sleep(BASELINE_S)
-            self.survey()
+            self._fetch_all()
         for sentence in judge.blind_spots():
             self._say(sentence)
 
@@ -120,6 +102,7 @@ class FleetOversight:
         self._judge.begin(stage, time.monotonic())
 
     def watch(self) -> Objection | None:
+        """Look at the programs while a stage runs, and return any harm."""
         if not self._try_poll(query_during_stage(self._rollout_id, len(self._hosts))):
             return None
         return self._act()
@@ -134,6 +117,7 @@ class FleetOversight:
         return None
 
     def conclude(self, left: Collection[str], *, needs_witness: bool) -> tuple[Objection | None, Objection | None]:
+        """Look at the programs when a stage is due. Return any harm, and why the stage has not passed."""
         self._judge.left = left
         if not self._try_poll(NewsQuery(self._rollout_id)):
             return None, Objection("the node does not report on the programs")
@@ -184,78 +168,3 @@ class ReplicaOversight(FleetOversight):
         if harm is None and self._add_canaries():
             self._describe_stage()
         return harm
-
-
-class MemberOversight:
-    """Stages whole members, and leaves the search for harm to the nodes, as a cluster with release 0.5 needs.
-
-    Args:
-        why: the reason for that, as a clause.
-    """
-
-    def __init__(
-        self,
-        nodes: Nodes,
-        writes: RolloutWrites,
-        every_s: float,
-        hosts: Collection[str],
-        say: Callable[[str], None],
-        why: str,
-    ) -> None:
-        self._nodes = nodes
-        self._writes = writes
-        self._every_s = every_s
-        self._hosts = hosts
-        self._say = say
-        self._why = why
-        self._stages: list[Selection] = []
-        self._responses: dict[str, tuple[float, Evidence]] = {}
-
-    def sizes(self) -> Collection[int]:
-        return ()
-
-    def require_witnesses(self, first: Selection) -> None:
-        responses: dict[str, Evidence] = {}
-        for _ in range(QUERIES_MAX):
-            responses |= query_evidence(self._nodes, Question("", 0))
-            if not responses or responses.keys() >= set(self._hosts):
-                break
-        if all(set(first.on).isdisjoint(evidence.hosts) for evidence in responses.values()):
-            raise UsageError(_UNNOTICED)
-        for host in self._hosts:
-            if host not in responses:
-                raise UsageError(
-                    f"a failure could go unnoticed: {printable(host)} does not report on its programs. {_ADD_CHECK}"
-                )
-
-    def start(self) -> None:
-        if any(evidence.hosts for evidence in query_evidence(self._nodes, Question("", 0)).values()):
-            self._say(f"Stages select whole nodes, and each judges only its own programs: {self._why}")
-            time.sleep(BASELINE_S)
-
-    def begin(self, stage: Selection, message: str) -> None:
-        self._stages.append(stage)
-        self._writes.begin(stage.on, message)
-
-    def watch(self) -> Objection | None:
-        return None
-
-    def conclude(self, left: Collection[str], *, needs_witness: bool) -> tuple[Objection | None, Objection | None]:
-        with suppress(ClientError):
-            for name, evidence in query_evidence(self._nodes, Question(self._writes.rollout_id, self._every_s)).items():
-                self._responses[name] = time.monotonic(), evidence
-        current = {}
-        for name, (received_s, evidence) in self._responses.items():
-            if evidence.harm:
-                return Objection(evidence.harm), None
-            if time.monotonic() - received_s <= RESPONSE_AGE_MAX_S and evidence.stage_size >= len(self._stages[-1].on):
-                current[name] = evidence
-        if not needs_witness:  # counts cannot tell a deployment from a crash, so the checks and reports decide
-            return None, None
-        if unreported := set(self._hosts).difference(current, left):
-            return None, Objection(f"{min(unreported)} has not reported on its programs")
-        missing = older_release.missing_proof(current.values(), may_be_empty=len(self._stages) > 1)
-        return None, Objection(missing) if missing else None
-
-    def canary_words(self) -> Sequence[str]:
-        return ()

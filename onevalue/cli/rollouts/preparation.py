@@ -1,7 +1,7 @@
 """Prepare a rollout from the command line: check the cluster and compute the stages, without writing anything."""
 
 import argparse
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from difflib import get_close_matches
 from functools import partial
@@ -11,7 +11,7 @@ from onevalue.cli.rollouts.checks import Checks
 from onevalue.cli.rollouts.fleet_judge import FleetJudge
 from onevalue.cli.rollouts.hosts import members_of, query_before_rollout
 from onevalue.cli.rollouts.options import add_check_options
-from onevalue.cli.rollouts.oversight import MemberOversight, Oversight, ReplicaOversight
+from onevalue.cli.rollouts.oversight import ReplicaOversight
 from onevalue.cli.rollouts.runner import RunningRollout, say
 from onevalue.cli.rollouts.writes import RolloutWrites
 from onevalue.cli.status.fleet import QUICK_SETTLE_TIME_S, fleet_of
@@ -23,7 +23,11 @@ from onevalue.common.errors import (
     OneValueError,
 )
 from onevalue.common.limits import STAGE_TIME_MIN_S
-from onevalue.common.members import OLDEST_SUPPORTED_RELEASE, VERSION_TAG, is_at_least, is_too_old, release_text
+from onevalue.common.members import (
+    TOO_OLD_REMEDY,
+    is_too_old,
+    too_old_text,
+)
 from onevalue.common.problems import NAMED_MAX
 from onevalue.common.wording import and_more
 from onevalue.document.diffs import changed_paths
@@ -47,7 +51,6 @@ from onevalue.store.state import State
 STAGES_DEFAULT = "10%,50%,100%"
 EVERY_DEFAULT_S = 60.0
 
-REPLICAS_RELEASE = (0, 6)  # the first whose members know canaries
 CANARY_SIZE = 40  # bytes of room that a canary needs. Its id takes half, and the rest is left for other writes
 
 
@@ -95,9 +98,7 @@ def _require_healthy_fleet(nodes: Nodes, present: Sequence[Document], risk: str)
         )
     for member in up:
         if is_too_old(member["tags"]):
-            name = printable(member["name"])
-            oldest = release_text(OLDEST_SUPPORTED_RELEASE)
-            raise CommandError(f"{name} runs a release before {oldest}. Upgrade it before a rollout")
+            raise CommandError(printable(f"{too_old_text(member['name'])}: {TOO_OLD_REMEDY}"))
 
 
 def tags_of_healthy_fleet(nodes: Nodes, risk: str) -> dict[str, Mapping[str, str]]:
@@ -162,7 +163,8 @@ def prepare(
         is_paced=is_paced,
         canaries_max=min(CANARIES_MAX, room_size // CANARY_SIZE),
     )
-    oversight = _oversight(nodes, writes, judge, {**members, **hosts}, hosts, err)
+    oversight = ReplicaOversight(nodes, writes, judge, hosts, partial(say, err))
+    oversight.survey()
     stages = select(oversight.sizes())
     if is_paced:
         stages = with_small_start(stages, oversight.sizes())
@@ -191,25 +193,6 @@ def checks_of(options: argparse.Namespace) -> Checks:
     return checks
 
 
-def _oversight(
-    nodes: Nodes,
-    writes: RolloutWrites,
-    judge: FleetJudge,
-    members: Mapping[str, Mapping[str, str]],
-    hosts: Collection[str],
-    err: TextIO,
-) -> Oversight:
-    older = [name for name, tags in members.items() if not is_at_least(tags.get(VERSION_TAG, ""), REPLICAS_RELEASE)]
-    replicas = ReplicaOversight(nodes, writes, judge, hosts, partial(say, err))
-    if older:
-        why = f"{printable(older[0])} runs an older release"
-    elif unreported := replicas.survey():
-        why = f"{printable(unreported[0])} does not send its streams"
-    else:
-        return replicas
-    return MemberOversight(nodes, writes, judge.every_s, hosts, partial(say, err), why)
-
-
 def _is_paced(nodes: Nodes, writes: RolloutWrites, first_hosts: Sequence[str]) -> bool:
     """Return whether the token may change these keys only in stages."""
     response = None
@@ -231,6 +214,6 @@ def _keep_pace(options: argparse.Namespace, err: TextIO) -> None:
 
 
 def _room_beside(whole: Value) -> int:
-    """Return the bytes that are left for canaries. They must not be what needs the room that release 0.5 lacks."""
+    """Return the bytes that are left for canaries. They must not exceed the limit of a strict cluster."""
     size = len(canonical(whole))
     return (SMALL_SIZE_MAX if size <= SMALL_SIZE_MAX else WHOLE_SIZE_MAX) - size

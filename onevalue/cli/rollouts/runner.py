@@ -15,7 +15,7 @@ from onevalue.cli.processes.program_runner import handling
 from onevalue.cli.rollouts.checks import Checks
 from onevalue.cli.rollouts.fleet_judge import Objection
 from onevalue.cli.rollouts.hosts import failure_of, members_of, query_hosts
-from onevalue.cli.rollouts.oversight import Oversight
+from onevalue.cli.rollouts.oversight import FleetOversight
 from onevalue.cli.rollouts.writes import RolloutWrites
 from onevalue.cli.status.fleet import OTHER_HOSTS, shortfall
 from onevalue.cli.subcommand import CommandError, Exit, printable
@@ -78,7 +78,7 @@ class Runner(ABC):
     nodes: Nodes
     hosts: Collection[str]
     reporting: frozenset[str]
-    oversight: Oversight
+    oversight: FleetOversight
     checks: Checks
     options: argparse.Namespace
     err: TextIO

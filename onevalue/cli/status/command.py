@@ -299,10 +299,7 @@ def conflict_lines(conflicts: Sequence[Document], now: float) -> list[str]:
         if until := conflict.get("hidden_until"):
             outcome += f" in an override. The change takes effect when that ends, at {utc(until)}"
             restore = "To restore it now, which ends the override"
-        keys = {tuple(item["names"]): _json_of(item, "value") for item in conflict.get("restore") or ()}
-        command = conflict.get("command") or (
-            keys and command_for(keys, conflict.get("for_s", 0.0))
-        )  # 0.3 sends no command
+        command = conflict.get("command")
         history = f"To find it, on {cell(conflict.get('origin'))}: onevalue history {shlex.quote(key)}"
         lines.append(f"{key}: {cell(lost)} by {_who(conflict)} ({ago(now - when)}); {outcome}.")
         lines += [f"    {cell(line)}" for line in differences]

@@ -71,10 +71,7 @@ def _dismiss_program(options: argparse.Namespace, route: str, out: TextIO) -> in
     elif document.get("cleared"):
         out.write(f"dismissed the alarms about {name}\n")
     if silent := document.get("unconfirmed"):
-        raise CommandError(
-            f"no response from {cell(', '.join(silent))}, where an alarm may remain."
-            " Try again. Nodes need release 0.6 for this"
-        )
+        raise CommandError(f"no response from {cell(', '.join(silent))}, where an alarm may remain. Try again")
     if document.get("refused"):
         raise CommandError(f"other programs named {name} are outside this token's scope, so their alarms remain")
     if not document.get("cleared"):

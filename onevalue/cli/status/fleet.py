@@ -96,7 +96,7 @@ class FleetReport:
     def applications(self) -> list[str]:
         """A line for each application, such as "api (selects shop): 3 replicas, 5 of 6 programs have the value"."""
         programs = self.document.get("programs") or {}
-        if "applications" not in programs:  # before release 0.6
+        if "applications" not in programs:
             return []
         lines = []
         unlisted = programs["connected"] + programs["missing"]

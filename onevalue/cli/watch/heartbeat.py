@@ -74,11 +74,9 @@ class Heartbeat:
         watcher_id = addressed_id(self._token, target.member) if target.member else self._token
         node = replace(self._nodes, urls=[target.url])
         progress = {"id": watcher_id, "program": self.name, "state": state}
+        if self._reports_runs:
+            progress |= self._last_run
         try:
-            if self._reports_runs:
-                status = node.ask("/v1/heartbeat", progress | self._last_run).status
-                if status != 400:  # a node before release 0.6 refuses those fields
-                    return status
             return node.ask("/v1/heartbeat", progress).status
         except UnreachableError:
             return None

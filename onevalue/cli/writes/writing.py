@@ -130,14 +130,11 @@ class Write:
             for_s=self.for_s,
         )
 
-    def dry_run(self, nodes: Nodes) -> Document | None:
-        """Have the node validate the write, and raise as `send` does. Return None if the node is older than 0.4.0."""
+    def dry_run(self, nodes: Nodes) -> Document:
+        """Have the node validate the write, and raise as `send` does."""
         method, _, path = self.method.partition(" ")
         route = f"{path or '/v1/value'}/dry-run"
         response = nodes.write(replace(self, method=f"{method} {route}").request(), fact="the write is valid")
-        # An older node checks the token before the route, so only a GET shows that it lacks the route.
-        if response.status in {401, 403, 404} and nodes.read(route).status == 404:
-            return None
         return document_of(response)
 
     def send(self, nodes: Nodes) -> Reading:

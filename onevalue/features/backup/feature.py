@@ -15,7 +15,6 @@ from onevalue.node.world import World
 from onevalue.replication.admission import refuse_pulled
 from onevalue.replication.sync_messages import SYNC_MESSAGE_SIZE_MAX, load_json
 from onevalue.store.countdown import remainders_from_json, timer_id
-from onevalue.store.crdt.causal import RULES
 from onevalue.store.state import State, context_of, state_from_json
 from onevalue.store.store import Condition
 from onevalue.store.write_options import WriteOptions
@@ -51,7 +50,7 @@ class BackupRoutes:
             "cluster_name": parts.cluster_name,
             "time": parts.wall_clock(),
             "permanent": state.view.permanent,
-            "state": json.loads(state.json_for(RULES)),
+            "state": json.loads(state.json_with_context),
             "deadlines": {timer_id(timer): parts.countdown.until(timer) for timer in context_of(state).timers},
             "tokens": {digest: text for feature in parts.features for digest, text in feature.export_tokens().items()},
         }

@@ -29,7 +29,7 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
     watch = ProgramWatch(reactor=reactor, store=store, judge=judge, on_harm=rollback.check_soon)
     parts.membership.serve_query(QUERY_NAME, watch.serve_query)
     calls = MemberCalls(parts.replicator, partial(world.call_member, path=PATH))
-    fetcher = StreamFetcher(reactor, parts.name, judge.log, calls)
+    fetcher = StreamFetcher(reactor, parts.name, judge, calls)
     return Feature(
         services=[rollback, watch],
         routes=lambda context, http: routes(RolloutRoutes(context, http.writes, world.wall_clock, fetcher), http),

@@ -8,9 +8,10 @@ from twisted.internet.interfaces import IReactorTime
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.values import canonical
+from onevalue.features.rollouts.node_judge import NodeJudge
 from onevalue.features.rollouts.plan import QUERY_TIME_S
 from onevalue.programs.messages import encode_changes, parse_changes
-from onevalue.programs.stream_changes import ChangeLog, Changes
+from onevalue.programs.stream_changes import Changes
 from onevalue.replication.feature_calls import MemberCalls
 from onevalue.replication.sync_messages import load_json
 
@@ -18,16 +19,16 @@ PATH: Final = "/peer/programs"
 
 
 class StreamFetcher:
-    def __init__(self, reactor: IReactorTime, name: str, log: ChangeLog, calls: MemberCalls) -> None:
+    def __init__(self, reactor: IReactorTime, name: str, judge: NodeJudge, calls: MemberCalls) -> None:
         self._reactor = reactor
         self._name = name
-        self._log = log
+        self._judge = judge
         self._calls = calls
 
     async def serve(self, body: bytes) -> bytes:
         match load_json(body, "a request for streams"):
             case {"since": int(since)}:
-                return encode_changes(self._log.changes_since(since), self._reactor.seconds())
+                return encode_changes(self._judge.changes_since(since), self._reactor.seconds())
         raise RemoteProtocolError("a request for streams needs a revision in `since`")
 
     async def fetch(self, revisions: Mapping[str, int]) -> list[tuple[str, bytes]]:
@@ -39,6 +40,6 @@ class StreamFetcher:
 
     async def _fetch_one(self, name: str, since: int) -> Changes:
         if name == self._name:
-            return self._log.changes_since(since)
+            return self._judge.changes_since(since)
         body = await self._calls.call(name, canonical({"since": since})).addTimeout(QUERY_TIME_S, self._reactor)
         return parse_changes(load_json(body, "the changes to a table of streams"), self._reactor.seconds())

@@ -19,7 +19,7 @@ from onevalue.programs.probes import Prober
 from onevalue.programs.registry import Programs
 from onevalue.programs.replicas import by_application, shared_addresses
 from onevalue.programs.runs import has_failed, runs_of
-from onevalue.programs.stream_changes import ChangeLog
+from onevalue.programs.stream_changes import ChangeLog, Changes
 from onevalue.programs.streams import Application, Stream
 from onevalue.programs.trials import Trial
 from onevalue.store.stage import Stage
@@ -56,12 +56,11 @@ class NodeJudge:
     """The caller calls `tick` once per TICK_S while `needs_ticks` is true.
 
     Attributes:
-        log: the changes to this node's streams, which the command fetches.
         rejection: the last one. It outlasts its rollout, so that the command can still ask for it.
     """
 
     def __init__(self, seconds: Callable[[], float], store: Store, programs: Programs) -> None:
-        self.log = ChangeLog(store.host, programs, lambda _: True)
+        self._log = ChangeLog(store.host, programs, lambda _: True)
         self.rejection: Rejection | None = None
         self._seconds = seconds
         self._store = store
@@ -73,6 +72,8 @@ class NodeJudge:
         self._watched_id = ""
         self._watched_s = -inf
         self._news_s = -inf
+        self._announced_revision = 0
+        self._fetched_revision = 0
         self._next_review_s = -inf
         self._follow_stage()
         store.observe(self._state_changed)
@@ -174,21 +175,29 @@ class NodeJudge:
         now = self._seconds()
         self._queried_s = now
         rollout = self._running(query.rollout_id)
-        if rollout is self._rollout:
+        # A command that cannot fetch this node's streams does not watch its programs.
+        if rollout is self._rollout and self._fetched_revision >= self._announced_revision:
             self._watched_id = query.rollout_id
             self._watched_s = now
         if query.within_s and now - self._news_s > query.within_s:
             return None
-        self.log.drop_expired(now)
+        self._log.drop_expired(now)
+        self._announced_revision = self._log.revision
         return News(
             run=self._programs.run,
-            revision=self.log.revision,
+            revision=self._log.revision,
             responded_age_s=round(now - self._prober.responded_s(now), 3),
             stage_size=0 if rollout is None else rollout.stage.size,
         )
 
+    def changes_since(self, revision: int) -> Changes:
+        """Return the next batch of changes to this node's streams, for the command."""
+        changes = self._log.changes_since(revision)
+        self._fetched_revision = max(self._fetched_revision, changes.revision)
+        return changes
+
     def evidence(self, question: Question) -> Evidence:
-        """Respond in the way of release 0.5, which leaves the search for harm to the nodes."""
+        """Respond to the command of release 0.5, which leaves the search for harm to the nodes."""
         self._queried_s = self._seconds()
         if not question.rollout_id:
             return Evidence(hosts=hosts_followed(self._programs.open))

@@ -108,7 +108,7 @@ class FileStorage:
 
     def _disconnect(self) -> None:
         if self._connection is not None:
-            sqlite_file.close(self._connection)
+            self._connection.close()
 
     def _stop(self, result: T) -> T:
         self._pool.stop()

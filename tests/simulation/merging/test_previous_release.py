@@ -1,49 +1,49 @@
-"""Clusters that mix today's merge with the real code of release 0.3, and upgrade or roll back at random."""
+"""Clusters that mix today's merge with the real code of earlier releases."""
 
 import json
+from importlib import import_module
 from random import Random
 
 import pytest
 
 from onevalue.document.paths import patched
 from onevalue.store.crdt.causal import RULES
-from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.registers import leaves, value_at
 from onevalue.store.state import context_of, state_from_json, with_context
-from tests.lab.releases import commit_of, module_of
+from tests.lab.releases import PREVIOUS, commit_of, module_of
 from tests.support.store.writes import EMPTY, write
 
 FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 
 
-def old(name):
-    return module_of(commit_of("0.3"), f"store.{name}")
+FORGOTTEN = commit_of("0.3")  # the last release with other merge rules
 
 
-def is_old(state):
-    return not hasattr(state, "view")
+def release_of(state):
+    """Return "" for a state of today's code."""
+    return type(state).__module__.partition(".")[0].partition("_")[2]
 
 
-def to_old(state, rules=RULES):
-    return state if is_old(state) else old("state").state_from_json(json.loads(state.json_for(rules)))
+def store_module(release, name):
+    return module_of(release, f"store.{name}") if release else import_module(f"onevalue.store.{name}")
 
 
-def to_new(state):
-    return state_from_json(json.loads(state.json_with_context)) if is_old(state) else state
+def sent_to(release, state):
+    text = state.json_for(RULES) if release_of(state) == PREVIOUS else state.json_with_context
+    return store_module(release, "state").state_from_json(json.loads(text))
 
 
 def write_at(base, patch, host, time, for_s=0.0):
-    if not is_old(base):
-        return write(base, patch, host, time, for_s)
-    writes = old("crdt.local_writes")
-    state = old("state").State(base.generation + 1, patched(base.value, patch), host, time, host)
-    return writes.apply_write(
-        base, state, host, writes.Intent([path for path, _ in leaves(patch)], for_s, deepens=True)
-    )
+    release = release_of(base)
+    writes = store_module(release, "crdt.local_writes")
+    state = type(base)(base.generation + 1, patched(base.value, patch), host, time, host)
+    options = {"deepens": True} if release == FORGOTTEN else {}
+    return writes.apply_write(base, state, host, writes.Intent([path for path, _ in leaves(patch)], for_s, **options))
 
 
 def take(current, state):
-    return old("crdt.merging").merge(current, to_old(state, 0)) if is_old(current) else merge(current, to_new(state))
+    release = release_of(current)
+    return store_module(release, "crdt.merging").merge(current, sent_to(release, state))
 
 
 def settled(states):
@@ -51,19 +51,24 @@ def settled(states):
         for one in range(len(states)):
             for other in range(len(states)):
                 states[one] = take(states[one], states[other])
+    states = [state for state in states if release_of(state) != FORGOTTEN]
     assert len({state.tag for state in states}) == 1
-    assert len({state.digest for state in states if not is_old(state)}) <= 1
-    return with_context(to_new(states[0]))
+    assert len({state.digest for state in states}) == 1
+    return with_context(sent_to("", states[0]))
 
 
-@pytest.mark.parametrize("first", [0, 20])
-def test_writes_of_different_keys_all_survive(first):
-    """Each host writes, removes and overrides only its own keys and its own flag."""
-    for seed in range(first, first + 20):
+@pytest.mark.parametrize("release", [PREVIOUS, FORGOTTEN])
+def test_writes_of_different_keys_all_survive(release):
+    """Each host writes, removes and overrides only its own keys and its own flag.
+
+    Hosts of the previous release upgrade and roll back at random. A forgotten host stays as it is.
+    Its writes are ignored, and must not harm those of the others.
+    """
+    for seed in range(40):
         rng = Random(seed)
         expected = {}
-        start = write_at(to_old(EMPTY), {f"h{at}": {"flag": FLAG} for at in range(3)}, "first", 1.0)
-        states = [start] * 3
+        start = write_at(sent_to(release, EMPTY), {f"h{at}": {"flag": FLAG} for at in range(3)}, "first", 1.0)
+        states = [start, *[with_context(sent_to("", start))] * 2]
         starts = [0] * 3
         for step in range(60):
             at, other = rng.sample(range(3), 2)
@@ -72,31 +77,18 @@ def test_writes_of_different_keys_all_survive(first):
                 value, for_s = (step, 3600.0) if "ttl" in path else (rng.choice([step, step, None]), 0.0)
                 patch = {path[0]: {path[1]: value if len(path) == 2 else {path[2]: value}}}
                 states[at] = write_at(states[at], patch, f"h{at}~{starts[at]}", 2.0 + step, for_s)
-                expected[path] = value
+                if release_of(states[at]) != FORGOTTEN:
+                    expected[path] = value
             elif kind < 0.9:
                 states[at] = take(states[at], states[other])
-            else:
-                states[at] = with_context(to_new(states[at])) if is_old(states[at]) else to_old(states[at])
+            elif release == PREVIOUS:
+                states[at] = sent_to("" if release_of(states[at]) else release, states[at])
                 starts[at] += 1
         final = settled(states)
         found = {path: value_at(final.value, path) for path in expected}
         assert {path: value if isinstance(value, int) else None for path, value in found.items()} == expected, seed
-        assert {override.path for override in context_of(final).overrides} == {
-            path for path in expected if "ttl" in path
-        }, seed
-
-
-def test_a_switch_that_an_old_merge_has_dropped_is_restored():
-    """The old release keeps 512 stamps, so it forgets who turned the switch off."""
-    base = write(EMPTY, {"checkout": True, "ads": {}})
-    ours = write(write(base, {"checkout": False}, "new", 2.0), {"ads": dict.fromkeys(map(str, range(600)), 1)}, "new")
-    theirs = to_old(base)
-    for number in range(3):
-        theirs = write_at(theirs, {"ads": {f"{number}-{key}": 1 for key in range(300)}}, "old", 3.0 + number)
-    dropped = take(theirs, ours)
-    assert dropped.value["checkout"] is True
-    final = settled([dropped, take(ours, theirs)])
-    assert (final.value["checkout"], len(final.value["ads"])) == (False, 1500)
+        overridden = {override.path for override in context_of(final).overrides}
+        assert overridden & expected.keys() == {path for path in expected if "ttl" in path}, seed
 
 
 def test_the_ttls_of_release_0_2_become_overrides_of_single_keys():
@@ -108,3 +100,16 @@ def test_the_ttls_of_release_0_2_become_overrides_of_single_keys():
     second = merging.built(first, state.State(2, {"log": {"level": {"app": 1, "db": 0}}}, "a", 2.0), "a", for_s=60.0)
     upgraded = with_context(state_from_json(json.loads(second.json_with_past)))
     assert write(upgraded, {"log": {"level": {"db": 2}}}).view.permanent == {"log": {"level": {"app": 0, "db": 2}}}
+
+
+def test_old_data_gets_the_same_stamps_as_in_the_previous_release():
+    for seed in range(40):
+        rng = Random(seed)
+        state = write_at(sent_to(FORGOTTEN, EMPTY), {"a": {"flag": FLAG}}, "first", 1.0)
+        for step in range(20):
+            many = dict.fromkeys(map(str, range(600)), step)  # more stamps than that release keeps
+            [item] = rng.choices([None, step, FLAG, {"state": "DISABLED"}, {"x": None}, many], [9, 9, 9, 9, 9, 1])
+            patch = {rng.choice("ab"): {rng.choice(["flag", "key"]): item}}
+            state = write_at(state, patch, rng.choice("xy"), 2.0 + step, rng.choice([0.0, 0.0, 60.0]))
+        previous = store_module(PREVIOUS, "state").with_context(sent_to(PREVIOUS, state))
+        assert with_context(sent_to("", state)).digest == previous.digest, seed

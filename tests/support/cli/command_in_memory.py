@@ -17,6 +17,7 @@ from onevalue.client.failover import Lost, NotSent, Outcome, Request
 from onevalue.client.responses import Response
 from onevalue.common.members import QueryResult
 from onevalue.common.types import Generation
+from onevalue.features.rollouts.news import News, encode_news
 from onevalue.store.state import State
 from tests.support.fakes import make_member
 from tests.support.web.node import WebNode, unchunked
@@ -25,6 +26,12 @@ URL = "http://127.0.0.1:8080"
 
 RESPONSE_TIME_MAX_S = 30.0
 """Seconds of the node's clock within which it must respond."""
+
+
+def news_of(names, stage_size=0):
+    """Return the field `programs` of POST /v1/rollout/hosts, for nodes without programs."""
+    news = News(run="1", revision=0, responded_age_s=0.0, stage_size=stage_size)
+    return [{"from": name, "payload": encode_news(news).decode()} for name in names]
 
 
 def json_response(status: int, obj: object) -> Response:

@@ -42,7 +42,6 @@ class RampTestCase(CommandTestCase):
 
     def start_cluster(self, seed=1):
         self.cluster = ProgramCluster(seed=seed)
-        self.cluster.releases = dict.fromkeys(range(3), "0.6.0")
         self.cluster.hosts[0].disk.history = history = MemoryStorage(HISTORY_MAX_DEFAULT)
         self.addCleanup(history.close)
         self.cluster.start_all()
@@ -61,7 +60,7 @@ class RampTestCase(CommandTestCase):
         self.cluster.run_for(duration_s)
 
     def _run_check(self, _command, env, **_):
-        self.checked.append((self.cluster.clock.now, env["ONEVALUE_PERCENT"]))
+        self.checked.append((self.cluster.clock.now, env.get("ONEVALUE_PERCENT")))
         return SimpleNamespace(returncode=self.check(env), wait=lambda *_: None)
 
     def exchange(self, _url, request, timeout_s, _ca_file):

@@ -4,7 +4,6 @@ from dataclasses import dataclass, replace
 
 from twisted.internet.defer import Deferred
 
-from onevalue.common.members import VERSION_TAG
 from onevalue.health.minority import MinorityGate
 from onevalue.programs.streams import NO_TRAITS, Ending, Traits
 from onevalue.simulation.cluster import Cluster, Settings
@@ -28,13 +27,11 @@ class Program:
 class ProgramCluster(Cluster):
     def __init__(self, size=3, seed=1):
         super().__init__(seed, size, Link(LATENCIES["lan"]), Settings())
-        self.releases = {}
         self.programs = []
 
     def _config(self, host, join):
         config = super()._config(host, join)
-        release = self.releases.get(host.index, "0.5.0")
-        return replace(config, tags=(*config.tags, (VERSION_TAG, release)), cluster_size=len(self.hosts))
+        return replace(config, cluster_size=len(self.hosts))
 
     def start_all(self):
         for index in range(len(self.hosts)):

@@ -38,13 +38,6 @@ class FlagWarningTests(CommandTestCase):
             assert self.run_("set", json.dumps(value))[2].count("tracing is not a flag") == 1
             assert self.run_("set", json.dumps({**value, "other": 1}))[2] == ""
 
-    def test_check_lists_the_flags_of_a_live_value_that_an_upgrade_changes(self) -> None:
-        audiences = {"a": {"plan": "pro"}, "b": {"percent": "100%"}, "same": {"percent": 5, "users": []}}
-        value = {name: {"enabled": name != "b", "enabled_for": entries} for name, entries in audiences.items()}
-        status, _, err = self.run_("check", json.dumps(value), "--warnings-as-errors")
-        assert (status, len(err.splitlines())) == (0, 2)
-        check_wording(err)
-
     def test_a_correct_conversion_passes_a_pipeline_and_a_near_miss_needs_force(self) -> None:
         flag = "shop: {nav: {enabled: true, description: Kill switch%s}}"
         for more, option, status in ((", enabled_for: {percent: 100%}", "--warnings-as-errors", 0), ("", "--yes", 1)):

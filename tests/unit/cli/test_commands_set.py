@@ -225,9 +225,3 @@ class InitialValueTests(CommandTestCase):
         for initial, status in ((42, 200), (False, 409)):
             node = WebNode(state=State(Generation(0), initial))
             assert node.request("PATCH", "/v1/value", b'{"maintenance": false}').status == status
-
-    def test_flag_warns_before_it_gives_an_audience_to_a_node_of_0_3(self) -> None:
-        for version, warns in (("0.3.0.post1", True), ("0.4.0", False)):
-            self.node = WebNode(state=State(Generation(0), 42))
-            self.script = {"GET /v1/status": [json_response(200, {"version": version})] * 3}
-            assert ("cannot evaluate an audience" in self.run_("flag", ".nav", "10%")[2]) == warns

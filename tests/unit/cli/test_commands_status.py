@@ -62,7 +62,8 @@ class StatusTests(CommandTestCase):
             {"path": ".long", "names": ["long"], "removed": False},
             {"path": ".old", "names": ["old"], "removed": True, "time": 1.0},
         ]
-        conflicts = [{**change, **each, "by": by, "restore": [each] * (each["path"] != ".long")} for each in lost]
+        commands = {".release": "onevalue set '.release=\"v1.5\"'", ".notice": "onevalue set .notice=null"}
+        conflicts = [{**change, **each, "by": by, "command": commands.get(each["path"])} for each in lost]
         self.script = {
             "GET /v1/status": [json_response(200, STATUS | {"lost": conflicts})],
             "GET /v1/fleet": [json_response(200, FLEET)],

@@ -6,7 +6,6 @@ from onevalue.common.types import Generation
 from onevalue.document.paths import patched
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.crdt.merging import merge
-from onevalue.store.crdt.upgrade import older_conflicts
 from onevalue.store.state import State, context_of, with_context
 from tests.support.cli.command_in_memory import CommandTestCase
 from tests.support.golden import check_wording
@@ -110,4 +109,3 @@ class ConflictReportTests(CommandTestCase):
         self.conflict(dict.fromkeys("abc", 0), {"a": "x" * 70_000, "b": "x" * 80_000, "c": 1}, dict.fromkeys("abc", 2))
         assert [each["path"] for each in self.node.get("/v1/status").json["lost"] if "value" not in each] == [".b"]
         assert "on n2: onevalue history .b" in self.report()
-        assert [each[1] for each in older_conflicts(context_of(self.node.store.current))["lost"]] == [None, None, "1"]

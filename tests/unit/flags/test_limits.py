@@ -14,7 +14,6 @@ from onevalue.flags.controls import switch
 from onevalue.flags.export import export
 from onevalue.flags.flagd.limits import RULE_NESTING_MAX, TOO_COSTLY
 from onevalue.flags.flagd.parser_limits import KEY_SIZE_MAX, NESTING_MAX
-from onevalue.flags.upgrade import changed_since_0_4
 from tests.support.flags.prepared import ACCUMULATOR, DOUBLING, ENDLESS_COMPARISON, flags_of, slow_rule
 from tests.support.golden import check_wording
 
@@ -103,7 +102,6 @@ class CostTests(SynchronousTestCase):
             assert served(document) == {"sale": {**ON, "defaultVariant": "off"}}
             assert json.loads(flags_of(document)["sale"].evaluate(EvaluationContext())[1])["value"] is False
             assert FixedFlags(document).enabled("sale", default=True) is False
-            assert changed_since_0_4(export(document)) == []
 
     def test_the_rules_of_a_team_share_a_bound_on_loading(self):
         ads = {f"f{number}": {**ON, "targeting": slow_rule()} for number in range(40)}
@@ -131,7 +129,7 @@ class ParserTests(SynchronousTestCase):
             {"ads": {**ON, "variants": {"on": {LONG_KEY: 1}}}},
         ):
             assert served({**document, "shop": True}) == served({"shop": True})
-            assert len(flag_warnings(document)) == len(changed_since_0_4(export(document))) == 1
+            assert len(flag_warnings(document)) == 1
         labelled = {"flags": {"ads": {**ON, "metadata": {LONG_KEY: 1}}}, "metadata": {LONG_KEY: 1}}
         assert served(labelled)["ads"] == ON
         assert LONG_KEY.encode() not in export(labelled).flagd_json()
@@ -160,19 +158,6 @@ class ParserTests(SynchronousTestCase):
 
     def test_a_missing_default_variant_is_not_null_for_rust(self):
         assert served({"sale": {**ON, "defaultVariant": None}})["sale"]["defaultVariant"] == ""
-
-
-class UpgradeTests(SynchronousTestCase):
-    def test_the_check_before_an_upgrade_lists_what_programs_lose(self):
-        document = {
-            "costly": {**ON, "targeting": DOUBLING},
-            "deep": nested(62, lambda item: [item], 1),
-            "segments": {"staff": {"users": ["ann"]}},
-            "slow": {f"f{number}": {**ON, "targeting": slow_rule()} for number in range(6)},
-        }
-        changed = dict(changed_since_0_4(export(document)))
-        assert {name.partition(".")[0] for name in changed} == document.keys()
-        check_wording("\n".join(sorted(set(changed.values()))))
 
 
 class NameTests(SynchronousTestCase):

@@ -321,17 +321,17 @@ class HeartbeatTests(SynchronousTestCase):
             heartbeat.sign_off()
             assert sent.get(timeout=10) == "stopped"
 
-    def test_a_watcher_omits_its_last_run_for_a_node_that_refuses_it(self) -> None:
+    def test_a_watcher_reports_its_last_run(self) -> None:
         sent = SimpleQueue[str | None]()
 
         def exchange(_url: str, request: Request, *_: object) -> Response:
             etag = json.loads(request.body or b"").get("etag")
             sent.put(etag)
-            return Response(400 if etag else 200, None, b"{}")
+            return Response(200, None, b"{}")
 
         with patch.object(wire, "exchange", exchange):
             heartbeat = Heartbeat(Nodes(), "./apply.sh", self.progress, reports_runs=True)
             heartbeat.ended("0" * 16, None)
             heartbeat.connected("http://127.0.0.1:8080")
-            assert [sent.get(timeout=10) for _ in range(2)] == ["0" * 16, None]
+            assert sent.get(timeout=10) == "0" * 16
             heartbeat.sign_off()

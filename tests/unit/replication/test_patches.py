@@ -16,7 +16,6 @@ from onevalue.replication.fetching import REORDER_S, WAIT_MAX_S
 from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched
 from onevalue.replication.rumours import DIRECT_COPIES_BURST, Announced, decode_event, slices
 from onevalue.replication.sync_messages import SyncMessage
-from onevalue.store.crdt.causal import RULES
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import EPOCH_SIZE, MESSAGE_SIZE_MAX, State
@@ -72,7 +71,7 @@ def edited(event: UserEvent, **fields: Value) -> UserEvent:
 
 def assert_in_sync_without_fetch(writer: Node, reader: Node) -> None:
     reader.run(10.0)
-    assert reader.store.current.json_for(RULES) == writer.store.current.json_for(RULES)
+    assert reader.store.current.json_with_context == writer.store.current.json_with_context
     assert (reader.asked, reader.replicator.missed) == ([], None)
 
 

@@ -22,7 +22,6 @@ from tests.support.strategies import PROPERTY, states, strings, values
 GOOD = {
     "name": "b",
     "rules": 4,
-    "keys": True,
     "learning": False,
     "state": {"generation": 3, "value": 30, "origin": "b", "time": 5.0},
 }

@@ -1,16 +1,15 @@
-"""A large document fits, but only once no member of release 0.5 would be left behind."""
+"""A large document fits, except in a strict cluster."""
 
 import json
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.values import ITEMS_MAX, SMALL_SIZE_MAX, VALUE_SIZE_DEFAULT, canonical
-from onevalue.health.document import key_count_problems, release_problems, size_problems
+from onevalue.health.document import key_count_problems, size_problems
 from onevalue.replication.delta_bases import KnownBases, basis_fields, basis_from_json
 from onevalue.store.crdt.merging import merge
 from onevalue.store.store import Source
 from tests.support.consensus.local_voters import LocalVoters
-from tests.support.fakes import make_member
 from tests.support.store.writes import EMPTY, received, write
 from tests.support.web.secured_node import ADMIN, SecuredNode
 
@@ -18,10 +17,9 @@ KIB = 1024
 
 
 class Node(SecuredNode):
-    def __init__(self, *older_members, **options):
+    def __init__(self, **options):
         super().__init__(hosts=4, **options)
         self.capacity = self.context.writer.capacity
-        self.capacity.older_members = lambda: older_members
         assert self.call(ADMIN, "PUT /v1/value", {"on": True}).status == 200
 
     def change(self, patch, query=""):
@@ -39,29 +37,27 @@ class Node(SecuredNode):
         return self.store.current
 
 
-class OlderMemberTests(SynchronousTestCase):
-    def test_a_write_that_they_would_reject_is_refused_and_names_them(self):
-        node = Node("web-7")
-        assert node.add("a", 120 * KIB).status == 200
-        response = node.add("b", 20 * KIB)
-        assert response.status == 413
-        assert b"web-7" in response.body
-        assert not node.state.is_large
+def strict_node():
+    node = Node()
+    node.store.merge(node.state.in_next_strict_epoch(), Source.VOTE)
+    node.context.writer.voters = LocalVoters(node.store)
+    return node
 
-    def test_so_is_a_rollout_and_an_override(self):
-        node = Node("web-7")
+
+class SmallLimitTests(SynchronousTestCase):
+    def test_a_rollout_beyond_it_is_refused(self):
+        node = strict_node()
         node.add("a", 100 * KIB)
         assert node.roll_out(release=2).status == 413
-        assert node.change({"a": "y" * 50 * KIB}, "?for=60").status == 413
 
     def test_a_write_beside_a_rollout_ends_it_rather_than_fail(self):
-        node = Node("web-7")
+        node = strict_node()
         node.add("a", 60 * KIB)
         assert node.roll_out(release=2).status == 200
         assert node.add("b", 10 * KIB).status == 200
         assert node.state.stage is None
 
-    def test_a_merge_stays_within_their_limit_and_keeps_switches(self):
+    def test_a_merge_without_the_mark_stays_within_it_and_keeps_switches(self):
         base = write(EMPTY, {"a": "x" * 100 * KIB, "on": True})
         ours = write(base, {"b": "x" * 20 * KIB, "on": False}, "b")
         theirs = write(write(base, {"c": "x" * 20 * KIB}, "c"), {"d": 1}, "c")
@@ -69,19 +65,11 @@ class OlderMemberTests(SynchronousTestCase):
         assert len(merged.text) <= SMALL_SIZE_MAX
         assert merged.value["on"] is False
 
-    def test_the_alarm_uses_their_limit(self):
-        node = Node("web-7")
+    def test_the_alarm_uses_it(self):
+        node = strict_node()
         node.add("a", 120 * KIB)
         [problem] = size_problems(node.state, node.capacity)
         assert f"93% of its limit of {SMALL_SIZE_MAX} bytes" in problem.text
-
-    def test_one_that_arrives_after_the_mark_is_reported(self):
-        node = Node()
-        members = [make_member("web-7", http="http:8080", ov="0.5.0"), make_member("serf")]
-        assert not [*release_problems(members, node.state)]
-        node.add("a", 200 * KIB)
-        [problem] = release_problems(members, node.state)
-        assert "runs on web-7, which" in problem.text
 
 
 class MarkTests(SynchronousTestCase):
@@ -109,10 +97,10 @@ class MarkTests(SynchronousTestCase):
             assert merged.context.is_large
 
     def test_receivers_of_an_event_derive_it(self):
-        node = Node("web-7")
+        node = Node(value_size_max=SMALL_SIZE_MAX)
         node.add("a", 100 * KIB)
         bases = KnownBases(node.store.host, node.store.start, node.state)
-        node.capacity.older_members = tuple
+        node.capacity.size_max = VALUE_SIZE_DEFAULT
         node.change({"on": False})
         fields = {name: json.loads(text) for name, text in basis_fields(bases.basis_of(node.state)).items()}
         derived = bases.derived(node.state.changed(context=None), basis_from_json(fields))
@@ -149,9 +137,7 @@ class LimitTests(SynchronousTestCase):
         assert f"90% of its limit of {ITEMS_MAX} keys" in problem.text
 
     def test_a_strict_cluster_keeps_the_old_limit_and_says_so(self):
-        node = Node()
-        node.store.merge(node.state.in_next_strict_epoch(), Source.VOTE)
-        node.context.writer.voters = LocalVoters(node.store)
+        node = strict_node()
         assert node.add("a", 100 * KIB).status == 200
         response = node.add("b", 100 * KIB)
         assert response.status == 413

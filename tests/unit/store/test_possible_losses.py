@@ -19,8 +19,8 @@ from onevalue.store.crdt.causal import (
 from onevalue.store.crdt.causal_parser import context_from_json
 from onevalue.store.crdt.local_writes import Intent, after_expiry, apply_write
 from onevalue.store.crdt.merging import merge
-from onevalue.store.state import State, context_of, with_context
-from tests.lab.releases import commit_of, module_of
+from onevalue.store.state import State, context_of, state_from_json, with_context
+from tests.lab.releases import PREVIOUS, module_of
 from tests.support.store import writes
 
 
@@ -60,18 +60,18 @@ class SwitchTests(SynchronousTestCase):
         assert [conflict.text for conflict in conflicts if conflict.path == ("checkout",)] == [b"false"]
 
     def test_a_member_of_the_previous_release_converges(self):
-        older_merge = module_of(commit_of("0.4"), "store.crdt.merging").merge
-        older_parse = module_of(commit_of("0.4"), "store.state").state_from_json
+        older_merge = module_of(PREVIOUS, "store.crdt.merging").merge
+        older_parse = module_of(PREVIOUS, "store.state").state_from_json
 
         def for_older(state):
-            return older_parse(json.loads(state.json_for(RULES)))
+            return older_parse(json.loads(state.json_with_context))
 
         ours = merge(self.loser, self.winner)
         theirs = older_merge(for_older(self.winner), for_older(self.loser))
         for _ in range(2):
-            ours = merge(ours, writes.received(theirs))
+            ours = merge(ours, state_from_json(json.loads(theirs.json_for(RULES))))
             theirs = older_merge(theirs, for_older(ours))
-        assert ours.json_for(RULES) == theirs.json_for(RULES)
+        assert ours.digest == theirs.digest
         assert context_of(ours).possibly_lost
 
 

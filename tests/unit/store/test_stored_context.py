@@ -4,10 +4,12 @@ import json
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.store.crdt.merging import merge
 from onevalue.store.journal import sqlite_file
 from onevalue.store.journal.records import HistoryEntry, Transaction
-from onevalue.store.journal.stored_context import inline_stamps, with_stored_context
+from onevalue.store.journal.stored_context import with_stored_context
 from onevalue.store.store import Source
+from tests.lab.releases import PREVIOUS, module_of
 from tests.support.store.writes import EMPTY, received, write
 
 KEYS = 100
@@ -57,9 +59,13 @@ class StoredContextTests(SynchronousTestCase):
         assert (stored.context.overrides, stored.context.versions) == (self.state.context.overrides, {"ann": KEYS + 1})
         assert stored.view.stamp(("k1",))[1:3] == (KEYS + 1, "")
 
-    def test_closing_leaves_the_stamps_where_the_previous_release_reads_them(self):
-        inline_stamps(self.connection, self.state.changed(context=None))
-        assert len(json.loads(self.select("SELECT context FROM context"))["parts"]) == KEYS
-        assert self.stored().context == self.state.context
-        self.commit({"k1": 1})
-        assert self.stored().context == self.state.context
+    def test_a_damaged_log_keeps_the_conflicts(self):
+        self.state = merge(write(self.state, {"k1": 1}, "bob"), write(self.state, {"k1": 2}, "cy"))
+        self.commit({"k2": 1})
+        self.connection.execute("DELETE FROM stamp_log")
+        assert [conflict.path for conflict in self.stored().context.conflicts] == [("k1",)]
+
+    def test_the_previous_release_reads_it(self):
+        state = module_of(PREVIOUS, "store.state").state_from_json(json.loads(self.state.json))
+        stored = module_of(PREVIOUS, "store.journal.stored_context").with_stored_context(self.connection, state)
+        assert stored.digest == self.state.digest

@@ -20,7 +20,7 @@ from onevalue.health.node_status import encode_host_status
 from onevalue.programs.reports import Report
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.cli.command_in_memory import URL, CommandTestCase, json_response
+from tests.support.cli.command_in_memory import URL, CommandTestCase, json_response, news_of
 from tests.support.store.journals import SlowJournal
 from tests.support.web.node import WebNode
 
@@ -66,7 +66,9 @@ class WritesTests(CommandTestCase):
             holding = encode_host_status(
                 self.node.store.current, learning=False, held_s=0.0, rollout=applied.rollout_id, works=works
             )
-            return json_response(200, {"answers": [{"from": "n1", "payload": holding.decode()}]})
+            stage = self.node.store.current.stage
+            news = news_of(["n1"], stage.size if stage else 0)
+            return json_response(200, {"answers": [{"from": "n1", "payload": holding.decode()}], "programs": news})
         if request.path.startswith("/v1/history"):  # Wire cannot parse its chunked response
             return json_response(
                 200, {"history": [{**each.to_json(), "tag": each.tag} for each in reversed(self.history)]}

@@ -121,13 +121,6 @@ class SchemaTests(ApplyTestCase):
         assert self.apply({"a": 1, "b": 2}, "--dry-run")[::2] == (0, "")
         assert self.apply({"a": 1, "checkout": False}, "--dry-run")[0] == 1
 
-    def test_an_older_node_checks_single_keys_and_writes_nothing(self):
-        self.script["PUT /v1/value/dry-run"] = [json_response(403, {"detail": "this token is read-only"})] * 2
-        self.script["GET /v1/value/dry-run"] = [json_response(404, {})] * 2
-        status, _, err = self.apply({"checkout": False}, "--dry-run")
-        assert (status, "could not check" in err) == (0, True)
-        assert (self.apply(FASTER, "--dry-run")[0], self.value) == (1, BASE)
-
     def test_a_scope_rejection_is_not_mistaken_for_an_older_node(self):
         self.script["PUT /v1/value/dry-run"] = [json_response(403, {"detail": "the token ci may not change .checkout"})]
         status, _, err = self.apply({"checkout": False}, "--dry-run")

@@ -4,15 +4,12 @@ import json
 import shlex
 import subprocess
 import sys
-from dataclasses import replace
 
 from onevalue import FixedFlags
-from onevalue.common.members import HTTP_TAG, VERSION_TAG
 from onevalue.common.types import Generation
 from onevalue.flags.export import export
 from onevalue.store.state import EPOCH_SIZE, State
-from tests.support.cli.command_in_memory import CommandTestCase, json_response
-from tests.support.fakes import make_member
+from tests.support.cli.command_in_memory import CommandTestCase
 from tests.support.features.page_node import ON_OFF, RULES, PageNode
 from tests.support.flags.prepared import DOUBLING
 from tests.support.golden import check_wording
@@ -216,15 +213,6 @@ class EntryTests(FlagTestCase):
         self.flag(".shop.nav --exclude users=eve")
         self.node.clock.pump([0, 3601, 0])
         assert (self.value_for("acme"), self.value_for("eve")) == (True, False)
-
-    def test_an_exclusion_names_older_members_once_at_any_node(self):
-        older = replace(make_member("n2"), tags={HTTP_TAG: "http:8080", VERSION_TAG: "0.4.0"})
-        for options in ([], ["--ofrep"]):
-            self.node = WebNode(options=options)
-            self.node.context.membership.set_members(replace(make_member("n1"), tags={VERSION_TAG: "0.5.0"}), older)
-            self.node.put(json.dumps({"shop": {"nav": NAV}}).encode())
-            self.script = {"GET /v1/fleet": [json_response(404, {})]}  # n2 would never respond to the poll
-            assert self.flag(".shop.nav --exclude users=acme")[1].count("older release on n2 ignores") == 1
 
     def test_only_the_changed_name_of_a_list_expires(self):
         self.hold(
@@ -460,12 +448,3 @@ class SplitTests(FlagTestCase):
         assert self.flag(".shop.nav --user ann")[0] == "true: the user is listed\nvariant: dark\n"
         assert json.loads(self.flag(".shop.nav --user bob --json")[0])["variant"] == "off"
         assert self.flag(".shop.nav")[0] == "on: the user ann; variants: dark 100%\n"
-
-    def test_a_split_names_older_members_once_at_any_node(self):
-        older = replace(make_member("n2"), tags={HTTP_TAG: "http:8080", VERSION_TAG: "0.5.0"})
-        for options in ([], ["--ofrep"]):
-            self.node = WebNode(options=options)
-            self.node.context.membership.set_members(replace(make_member("n1"), tags={VERSION_TAG: "0.6.0"}), older)
-            self.node.put(json.dumps({"shop": {"nav": NAV}}).encode())
-            self.script = {"GET /v1/fleet": [json_response(404, {})]}  # n2 would never respond to the poll
-            assert self.flag(".shop.nav --split a=1")[1].count("older release on n2 ignores split") == 1

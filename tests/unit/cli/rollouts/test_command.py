@@ -4,17 +4,17 @@ import shlex
 from collections.abc import Mapping
 from typing import cast
 
+from onevalue.cli.rollouts.hosts import QUERIES_MAX
 from onevalue.cli.rollouts.runner import RunningRollout
 from onevalue.cli.subcommand import Exit
 from onevalue.client.failover import Lost
 from onevalue.client.responses import HostIdentity, reading_of
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
-from onevalue.features.rollouts.older_release import Evidence, encode_evidence
 from onevalue.store.stage import ROLLOUT, Stage, staged
 from onevalue.store.state import EPOCH_SIZE, State
 from onevalue.store.store import Source
-from tests.support.cli.command_in_memory import URL, CommandTestCase, json_response
+from tests.support.cli.command_in_memory import URL, CommandTestCase, json_response, news_of
 from tests.support.client.scripted_node import state_json
 from tests.support.golden import check_wording
 from tests.support.web.node import WebNode
@@ -55,8 +55,10 @@ class RolloutTests(CommandTestCase):
 
     def members_respond(self, *replies: Mapping[str, str]) -> None:
         responses = [[{"from": name, "payload": payload} for name, payload in each.items()] for each in replies]
+        news = news_of(name for reply in replies for name in reply)
         self.script["POST /v1/rollout/hosts"] = [
-            json_response(200, {"acks": [], "answers": each}) for each in [*responses, []]
+            json_response(200, {"acks": [], "answers": each, "programs": news})
+            for each in [*responses, *[[]] * QUERIES_MAX]
         ]
 
     def test_get_prints_the_value_for_the_host_of_the_node(self) -> None:
@@ -115,23 +117,6 @@ class RolloutTests(CommandTestCase):
         status, _, err = self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")
         assert (status, self.node.store.current.value) == (2, OLD)
         assert "--check" in err
-
-    def test_receipts_replace_a_check_if_all_hosts_report_them(self) -> None:
-        self.patch(RunningRollout, "run", lambda _: Exit.DONE)
-        statuses = [{"from": name, "payload": '{"tag": "5-0", "applied": null}'} for name in ("n1", "n2")]
-        for stage_hosts, expected in (
-            ({"n1": [], "n2": ["n1"]}, Exit.DONE),
-            ({"n1": [], "n2": ["n2"]}, Exit.USAGE),
-            ({"n1": ["n1"]}, Exit.USAGE),
-        ):
-            programs = [
-                {"from": name, "payload": encode_evidence(Evidence(hosts=hosts)).decode()}
-                for name, hosts in stage_hosts.items()
-            ]
-            self.script["POST /v1/rollout/hosts"] = [
-                json_response(200, {"answers": statuses, "programs": programs})
-            ] * 4
-            assert self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[0] == expected
 
     def test_nothing_is_written_if_there_is_no_such_check(self) -> None:
         for check in ("/nonexistent/healthy.sh", ""):
@@ -214,7 +199,7 @@ class RolloutTests(CommandTestCase):
         members = {"members": [{"name": "n1", "status": "alive", "tags": {"http": "8080"}}]}
         self.script["GET /v1/members"] = [json_response(200, members)]
         status, _, err = self.run_("rollout", '.release="v1.3"', "--check", "true")
-        assert (status, "n1 runs a release before 0.5" in err, self.node.store.current.generation) == (1, True, 5)
+        assert (status, "before 0.6 runs on n1" in err, self.node.store.current.generation) == (1, True, 5)
 
     def test_a_possible_minority_partition_starts_no_rollout(self) -> None:
         """The rollout could overwrite a kill switch on the other side. Hosts that were never seen count too."""

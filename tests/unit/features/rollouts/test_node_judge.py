@@ -8,11 +8,12 @@ from twisted.internet.defer import fail, succeed
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import QueryResult
 from onevalue.features.rollouts.news import QUERY_NAME
-from onevalue.features.rollouts.older_release import Question, decode_evidence, encode_question, missing_proof
+from onevalue.features.rollouts.older_release import Question, encode_question
 from onevalue.programs.probes import FREEZE_TICKS, PROBES_PER_TICK
 from onevalue.programs.registry import Programs
 from onevalue.programs.streams import REMEMBERED_S, Ending, Traits
 from onevalue.store.write_messages import ROLLBACK_PREFIX
+from tests.support.cli.older_command import decode_evidence, missing_proof
 from tests.support.features.rollout_node import NEXT, RolloutTestCase
 
 

@@ -1,16 +1,18 @@
 """The responses to the query about a stage's programs."""
 
+from dataclasses import replace
+
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.rollouts.older_release import (
     Evidence,
     GroupCount,
-    decode_evidence,
+    decode_harm,
     decode_question,
     encode_evidence,
-    missing_proof,
 )
 from onevalue.health.node_status import RESPONSE_SIZE_MAX
+from tests.support.cli.older_command import decode_evidence, missing_proof
 
 
 def groups(count, proven):
@@ -31,10 +33,9 @@ class EvidenceTests(SynchronousTestCase):
 
     def test_groups_that_do_not_fit_hold_the_stage_up(self):
         crowded = decode_evidence(encode_evidence(Evidence(1, groups=groups(50, 0))))
-        elsewhere = Evidence(1, groups=[count._replace(proven=1) for count in crowded.groups])
+        elsewhere = replace(crowded, is_complete=True, groups=[count._replace(proven=1) for count in crowded.groups])
         assert "too many" in missing_proof([crowded, elsewhere], may_be_empty=False)
 
     def test_malformed_messages_are_ignored(self):
-        bad_group = b'{"stage": 1, "harm": "", "complete": true, "groups": [["id"]], "hosts": []}'
-        for payload in (b"", b"\xff", b"[]", b"[" * 5000, bad_group, b'{"id": "", "every_s": NaN}'):
-            assert (decode_evidence(payload), decode_question(payload)) == (None, None)
+        for payload in (b"", b"\xff", b"[]", b"[" * 5000, b'{"harm": 1}', b'{"id": "", "every_s": NaN}'):
+            assert (decode_harm(payload), decode_question(payload)) == (None, None)

@@ -16,7 +16,6 @@ from onevalue.features.flags.feature import FlagsFile
 from onevalue.flags.controls import switch
 from onevalue.flags.export import export
 from onevalue.flags.flagd.parser_limits import KEY_SIZE_MAX, NESTING_MAX
-from onevalue.store.crdt.causal import RULES
 from onevalue.store.state import State, state_from_json
 from onevalue.store.store import Source
 from tests.support.flags.ofrep import FLAGS, ON
@@ -268,7 +267,9 @@ class Cluster:
 
     def sync(self):
         for sender, receiver in (self.nodes, self.nodes[::-1]):
-            receiver.store.merge(state_from_json(json.loads(sender.store.current.json_for(RULES))), Source.ANTI_ENTROPY)
+            receiver.store.merge(
+                state_from_json(json.loads(sender.store.current.json_with_context)), Source.ANTI_ENTROPY
+            )
 
     def advance(self, seconds):
         for node in self.nodes:

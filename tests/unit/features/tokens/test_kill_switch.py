@@ -10,7 +10,6 @@ from onevalue.common.errors import NotDurableError
 from onevalue.document.paths import patched
 from onevalue.document.values import SMALL_SIZE_MAX, canonical
 from onevalue.features.ttl.schedule import GRACE_S
-from onevalue.store.crdt.causal import RULES
 from onevalue.store.crdt.overrides import TIMERS_MAX, TIMERS_RESERVED
 from onevalue.store.schema import Schema
 from onevalue.store.state import context_of, state_from_json
@@ -145,7 +144,7 @@ class Fleet:
 
     def sync(self):
         for sender, receiver in [(each, self.node) for each in self.nodes] + [(self.node, each) for each in self.nodes]:
-            state = state_from_json(json.loads(sender.store.current.json_for(RULES)))
+            state = state_from_json(json.loads(sender.store.current.json_with_context))
             receiver.store.merge(state, Source.ANTI_ENTROPY)
 
     def advance(self, seconds):

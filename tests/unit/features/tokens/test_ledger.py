@@ -89,9 +89,6 @@ class SyncTests(SynchronousTestCase):
         assert b"digests" not in encode_sync_message(self.one.replicator.sync_message())
         assert [each() for each in self.one.health.digests] == [{}]
 
-    def test_a_sync_message_has_the_field_without_which_release_0_5_does_not_reconcile(self):
-        assert b'"keys":true' in encode_sync_message(self.one.replicator.sync_message())
-
     def test_a_failed_reconciliation_is_tried_again(self):
         self.other.registry.merge(grants([1]))
         peers, self.one.peers = self.one.peers, {}
