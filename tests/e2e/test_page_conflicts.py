@@ -13,7 +13,7 @@ from onevalue.store.state import State, with_context
 from tests.lab.sandbox import Sandbox
 from tests.support.browser.actions import NEEDS_BROWSER, violations, write
 from tests.support.browser.chromium import JSON_VIEW, Browser
-from tests.support.store.writes import EMPTY, push, write
+from tests.support.store import writes
 from tests.support.waiting import ensure_deferred
 
 pytestmark = NEEDS_BROWSER
@@ -26,7 +26,9 @@ async def test_an_overwritten_change_can_be_restored(sandbox: Sandbox, browser: 
     await node.call("PUT", "/v1/value?author=ann", json={"retries": 3})
     await node.call("PATCH", "/v1/value?author=ann&for=3600", json={"release": "v1.5"})
     written = (await node.value())["time"]
-    await push(node, write(EMPTY, {"release": "v1.4", "retries": 3}, "n2", written + 1, author="bob"))
+    await writes.push(
+        node, writes.write(writes.EMPTY, {"release": "v1.4", "retries": 3}, "n2", written + 1, author="bob")
+    )
     browser.open(node.url + JSON_VIEW)
     await browser.wait_for_text("conflicts", 'release was set to "v1.5" by ann')
     assert 'Concurrently, bob changed it to "v1.4".' in browser.text("conflicts")
