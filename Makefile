@@ -57,14 +57,16 @@ unit: TESTS = tests.unit tests.integration
 unit: $(VENV)/installed-test ## run the unit and integration tests with trial
 	$(BIN)/python -m twisted.trial --temp-directory=_trial_temp $(TESTS)
 
-lint: $(VENV)/installed-lint $(VENV)/installed-test ## style, types
+lint: $(VENV)/installed-lint $(VENV)/installed-test $(VENV)/javascript/installed ## style, types; needs npm
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
+	$(BIN)/python tools/lint_javascript.py
 
-format: $(VENV)/installed-lint
+format: $(VENV)/installed-lint $(VENV)/javascript/installed
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
+	$(BIN)/python tools/lint_javascript.py --format
 
 promises: $(VENV)/installed-test ## record the current public interface as promised (docs/reference/promises.md)
 	RECORD=yes $(BIN)/python -m pytest tests/e2e/test_promises.py
@@ -104,9 +106,15 @@ packages: $(VENV)/installed-lint ## build and test the Debian package and the im
 	$(BIN)/python tools/check_debian.py
 	$(BIN)/python tools/check_image.py
 
-lock: $(VENV)/installed-release ## update the versions and hashes that the Debian package and the image install
+# The tools' lock omits OneValue's own libraries, so that tests can run with their newest and their lowest versions.
+lock: $(VENV)/installed ## update the locked versions: the libraries of the Debian package and the image, and all tools
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check uv
 	$(BIN)/uv pip compile setup.py --quiet --upgrade --generate-hashes --no-header --python-version 3.11 \
 		--python-platform linux --output-file deploy/requirements.lock
+	$(BIN)/uv pip compile setup.py --quiet --upgrade --all-extras --no-header --no-annotate --python-version 3.11 \
+		--universal $$(sed -nE 's/^([a-z0-9-]+)==.*/--no-emit-package \1/p' deploy/requirements.lock) \
+		--output-file tools/constraints.lock
+	cd tools/javascript && npm update --package-lock-only --omit-lockfile-registry-resolved --no-audit --no-fund
 
 release: $(VENV)/installed-release ## build the files of a release in build/release; needs Debian 12
 	$(BIN)/python tools/build_release.py
@@ -130,6 +138,13 @@ $(VENV)/installed: setup.py
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable .
 	touch $@
 
-$(VENV)/installed-%: $(VENV)/installed
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[$*]'
+$(VENV)/installed-%: $(VENV)/installed tools/constraints.lock
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check --constraint tools/constraints.lock --editable '.[$*]'
+	touch $@
+
+$(VENV)/javascript/installed: $(addprefix tools/javascript/,package.json package-lock.json eslint.config.mjs) | $(VENV)/installed
+	@command -v npm >/dev/null || { echo "The JavaScript linters need Node.js and npm: apt install npm" >&2; exit 1; }
+	mkdir -p $(@D)
+	cp $^ $(@D)
+	cd $(@D) && npm ci --loglevel=error --ignore-scripts --no-audit --no-fund
 	touch $@

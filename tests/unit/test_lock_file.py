@@ -1,4 +1,4 @@
-"""The lock file of the Debian package and the image. `make lock` updates it."""
+"""The lock files of the Debian package and the image, and of the tools. `make lock` updates them."""
 
 import re
 from pathlib import Path
@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 ROOT = Path(__file__).parents[2]
 LOCK = (ROOT / "deploy" / "requirements.lock").read_text("utf-8")
+TOOLS_LOCK = (ROOT / "tools" / "constraints.lock").read_text("utf-8")
 
 
 class LockFileTests(SynchronousTestCase):
@@ -22,3 +23,19 @@ class LockFileTests(SynchronousTestCase):
     def test_it_has_only_pinned_versions_with_hashes(self):
         without_comments = re.sub(r"(?m)^ *#.*\n", "", LOCK)
         assert re.fullmatch(r"([\w-]+==[\w.]+( \\\n +--hash=sha256:[0-9a-f]{64})+\n)+", without_comments)
+
+
+class ToolLockTests(SynchronousTestCase):
+    def test_it_satisfies_every_extra(self):
+        block = re.search(r"extras_require=\{(.*?)\n    \},", (ROOT / "setup.py").read_text("utf-8"), re.DOTALL)[1]
+        requirements = [Requirement(text) for text in re.findall(r'"(\w[^" ]*)"[,\]]', block)]
+        assert len(requirements) > 30
+        for requirement in requirements:
+            versions = re.findall(rf"(?m)^{requirement.name}==(\S+)", TOOLS_LOCK + LOCK)
+            assert versions, f"{requirement.name} is not locked: run `make lock`"
+            for version in versions:
+                assert version in requirement.specifier, requirement
+
+    def test_no_lock_names_a_registry(self):
+        assert "://" not in TOOLS_LOCK
+        assert '"resolved"' not in (ROOT / "tools/javascript/package-lock.json").read_text("utf-8")

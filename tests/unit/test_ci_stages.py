@@ -1,0 +1,29 @@
+"""No stage of .ci/run is left out of the whole run, of the workflow, or of CONTRIBUTING.md."""
+
+import re
+from pathlib import Path
+
+import yaml
+from twisted.trial.unittest import SynchronousTestCase
+
+ROOT = Path(__file__).parents[2]
+
+
+class StageTests(SynchronousTestCase):
+    def setUp(self):
+        self.script = (ROOT / ".ci/run").read_text("utf-8")
+        self.stages = set(re.search(r"STAGES=\((.+)\)", self.script)[1].split())
+
+    def test_the_usage_lists_every_stage(self):
+        assert set(re.findall(r"(?m)^stage_(\w+)\(\)", self.script)) == self.stages
+
+    def test_the_whole_run_waits_for_every_stage(self):
+        assert set(re.findall(r"step (?:wait_for )?stage_(\w+)", self.script)) == self.stages
+
+    def test_the_workflow_runs_every_stage(self):
+        workflow = yaml.safe_load((ROOT / ".github/workflows/ci.yml").read_text("utf-8"))
+        assert set(workflow["jobs"]["stage"]["strategy"]["matrix"]["stage"]) == self.stages
+
+    def test_every_stage_is_described(self):
+        section = (ROOT / "CONTRIBUTING.md").read_text("utf-8").partition("| Stage |")[2].partition("\n\n")[0]
+        assert set(re.findall(r"(?m)^\| `(\w+)`", section)) == self.stages

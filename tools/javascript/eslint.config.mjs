@@ -1,0 +1,10 @@
+import js from "@eslint/js";
+import globals from "globals";
+
+export default [
+  js.configs.recommended,
+  { rules: { eqeqeq: "error", "no-var": "error", "prefer-const": "error" } },
+  // Tests run scripts both in the browser and in Node.js.
+  { files: ["onevalue/**", "tests/**"], languageOptions: { globals: globals.browser } },
+  { ignores: ["onevalue/**"], languageOptions: { globals: globals.node } },
+];
