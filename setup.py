@@ -92,7 +92,10 @@ setup(
         "workers": ["celery>=5.4", "gevent>=24.11", "gunicorn>=23", "pyuwsgi>=2.0.28"],  # only for the slow tests
         "release": ["build", "cyclonedx-bom>=7", "uv"],
         "docs": ["mkdocs>=1.6,<2"],
-        "fuzz": ["atheris>=3.0"],
+        "fuzz": [
+            "atheris>=3.1; python_version >= '3.12'",
+            "atheris>=3.0,<3.1; python_version < '3.12'",  # 3.1 has no wheel for Python 3.11
+        ],
         "plot": ["matplotlib>=3.8"],  # plots of `onevalue simulate`
     },
     classifiers=[
