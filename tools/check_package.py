@@ -20,15 +20,11 @@ from urllib.request import Request, urlopen
 
 from loopback import reserve_address
 
+from tools.used_files import used_files
+
 CLONE = Path(__file__).parents[1]
 START_TIME_MAX_S = 20.0
 PROGRAM = "import onevalue, onevalue.aio; print(onevalue.watch().value)"
-
-SDIST_FILES = (
-    *("LICENSE", "Makefile", "tools/demo.py", "docs/operations/systemd.md"),
-    *("deploy/Dockerfile", "deploy/kubernetes.yaml", "deploy/onevalue.service", "deploy/onevalue.socket"),
-)
-"""Files that are not installed but that users need."""
 
 
 def run(python: Path, *args: str, cwd: Path = CLONE, environ: dict[str, str] | None = None) -> str:
@@ -42,14 +38,14 @@ def run(python: Path, *args: str, cwd: Path = CLONE, environ: dict[str, str] | N
 
 
 def check_files(wheel: Path, sdist: Path) -> None:
-    """Check that both archives contain the live page, and that the sdist contains its extra files."""
+    """Check that both archives contain the live page, and that the sdist contains all that the pages use."""
     page = [path.relative_to(CLONE).as_posix() for path in sorted((CLONE / "onevalue/features/page/browser").iterdir())]
     with zipfile.ZipFile(wheel) as packed, tarfile.open(sdist) as source:
         contents = [packed.namelist(), [name.partition("/")[2] for name in source.getnames()]]
     missing = [file for file in page if any(file not in names for names in contents)]
-    missing += [file for file in SDIST_FILES if file not in contents[1]]
+    missing += sorted(used_files(CLONE) - set(contents[1]))
     if missing or not page:
-        sys.exit(f"missing from the wheel or sdist: {', '.join(missing)}")
+        sys.exit(f"missing from the wheel or sdist: {', '.join(missing)}. Add them to MANIFEST.in")
 
 
 @contextmanager
