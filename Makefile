@@ -13,7 +13,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # Sets iterate in the same order in every run. `make test-extended` tries other orders.
 test test-all unit: export PYTHONHASHSEED = 0
 
-.PHONY: run demo drills soak test test-all test-extended conformance rollouts unit lint format promises bench figures picture pictures simulate fuzz package deb packages lock release release-check docs clean
+.PHONY: run demo drills soak test test-all test-extended conformance rollouts unit lint format promises bench deadlines figures picture pictures simulate fuzz package deb packages lock release release-check docs clean
 
 # Keep the data in this clone, so that an experiment cannot become the initial value of a real fleet.
 run: export XDG_STATE_HOME = $(CURDIR)/demo
@@ -36,7 +36,7 @@ test: $(VENV)/installed-test ## the quick unit, integration and smoke tests; ARG
 
 # These tests mostly wait, so they get more workers. Tests that need a missing program, such as a browser, are skipped.
 test-all: WORKERS = 6
-test-all: $(VENV)/installed-test $(VENV)/installed-workers ## the slow tests: simulations, failures, browsers, and finally timing measurements
+test-all: $(VENV)/installed-test $(VENV)/installed-workers ## the slow tests: simulations, failures, browsers, and finally floods
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "slow and not alone and not extended" $(ARGS)
 	$(BIN)/python -m pytest -m "alone and not extended" tests/e2e $(ARGS)
 
@@ -76,6 +76,9 @@ figures: $(VENV)/installed-plot ## the experiments of docs/internals/simulation.
 
 bench: $(VENV)/installed-test ## the tables of docs/reference/benchmarks.md; needs wrk
 	$(BIN)/python -m tools.bench $(ARGS)
+
+deadlines: $(VENV)/installed-test ## check the upper bounds on wall time; needs an idle machine
+	$(BIN)/python -m tools.bench.deadlines $(ARGS)
 
 simulate: $(VENV)/installed-test ## a campaign of SEEDS fresh seeds, then injected bugs that must be detected
 	$(BIN)/python -m tests.simulation --seeds $(SEEDS) $(ARGS)
@@ -121,7 +124,7 @@ release: $(VENV)/installed-release ## build the files of a release in build/rele
 
 release-check: $(VENV)/installed-release ## the gate before a release: all that CI omits; needs root, and about an hour
 	$(BIN)/python tools/build_release.py --twice
-	CI=true $(MAKE) package packages conformance rollouts test-extended
+	CI=true $(MAKE) package packages conformance rollouts test-extended deadlines
 
 docs: $(VENV)/installed-docs ## the manual as a site with search, in build/site; fails on a broken link
 	rm -rf build/manual

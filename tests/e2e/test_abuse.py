@@ -246,7 +246,7 @@ async def drip(raw: Raw, data: bytes) -> None:
 
 
 @ensure_deferred
-@pytest.mark.alone
+@pytest.mark.long
 async def test_incomplete_requests_time_out_while_others_are_served(sandbox: Sandbox) -> None:
     node = await sandbox.node("n").start()
     halves = [

@@ -14,6 +14,7 @@ from tests.lab.sandbox import Node, Sandbox, free_address, request
 from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
+from tools.bench.deadlines import Deadline
 
 WRITES = 1000
 CLIENTS = 25
@@ -32,7 +33,8 @@ async def write(nodes: list[Node], numbers: range) -> None:
 
 
 @ensure_deferred
-@pytest.mark.alone
+@pytest.mark.long
+@pytest.mark.timed
 async def test_every_host_lists_every_write_once(sandbox: Sandbox) -> None:
     nodes = first, second, third = await sandbox.cluster(3)
     export = ("audit", "--json", "--cursor-file", str(sandbox.directory / "cursor"))
@@ -58,7 +60,7 @@ async def test_every_host_lists_every_write_once(sandbox: Sandbox) -> None:
         times_s.append(time.monotonic() - began_s)
         assert (status, errors) == (0, "")
         outputs.append(output)
-    assert min(times_s) < 1  # the fastest, because the machine may be busy
+    Deadline.AUDIT.record(min(times_s))
     assert outputs == [outputs[0]] * 3
     entries = [json.loads(line) for line in outputs[0].splitlines()[:-1]]  # the oldest is the empty document
     assert sorted(entry["new"] for entry in entries) == [*range(WRITES)]

@@ -38,12 +38,12 @@ from tests.lab.sandbox import Node, Sandbox
 from tests.support.gossip.wire_vectors import vectors
 from tests.support.load.raw import connect, drawn, exchange, mutated, processor_s, resident_mb, send_datagrams
 from tests.support.waiting import ensure_deferred, eventually, pause
+from tools.bench.deadlines import Deadline
 
 DATAGRAMS = 2000
 STREAMS = 150
 REQUESTS = 200
 FLOOD = 20_000
-RESPONSE_WITHIN_S = 2.0
 WORK_MAX_S = 1.0
 """CPU time between a request and its response."""
 
@@ -235,7 +235,8 @@ def flood(rng: random.Random) -> list[bytes]:
     return [kinds[i % len(kinds)](i) for i in range(FLOOD)]
 
 
-@pytest.mark.alone
+@pytest.mark.alone  # on a busy machine, the kernel would drop most of the packets
+@pytest.mark.timed
 @ensure_deferred
 async def test_node_stays_responsive_during_a_packet_flood(sandbox: Sandbox) -> None:
     node = await watched(sandbox, members=2)
@@ -249,7 +250,7 @@ async def test_node_stays_responsive_during_a_packet_flood(sandbox: Sandbox) -> 
         begun = time.monotonic()
         assert await node.node.get() == "41"
         slowest = max(slowest, time.monotonic() - begun)
-    assert slowest < RESPONSE_WITHIN_S, slowest
+    Deadline.PACKET_FLOOD.record(slowest)
     await node.is_unharmed()
     assert (await node.counters())["packets_in"] > FLOOD / 4  # the system drops what no buffer holds
     assert resident_mb(process.pid) - before < GROWTH_MAX_MB

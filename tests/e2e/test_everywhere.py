@@ -1,4 +1,4 @@
-"""A switch that is changed on one host reaches every kind of program on the others within a second."""
+"""A switch that is changed on one host reaches every kind of program on the others."""
 
 import json
 import os
@@ -19,10 +19,10 @@ from tests.lab.secured_processes import tls_node, token_file
 from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import at_once, ensure_deferred, eventually
+from tools.bench.deadlines import Deadline
 
-pytestmark = [pytest.mark.alone, pytest.mark.clients]
+pytestmark = [pytest.mark.timed, pytest.mark.clients]
 
-SEEN_WITHIN_S = 1.0
 STARTED_WITHIN_S = 30.0
 TOKEN = "a-token-to-write-of-tests"
 
@@ -100,8 +100,8 @@ async def all_see_the_switch(sandbox: Sandbox, node: Node, programs: Sequence[Pr
         switch = program(sandbox, node, "onevalue set", command, **environ)
         assert await switch.ended() == 0, switch.output
         written_s = json.loads(switch.output)["time"]
-        late_s = {each.name: await sees(each, "false") - written_s for each in programs}
-        assert max(late_s.values()) < SEEN_WITHIN_S, late_s
+        for each in programs:
+            Deadline.SWITCH.record(await sees(each, "false") - written_s)
     finally:
         for each in programs:
             each.signal_group("KILL")

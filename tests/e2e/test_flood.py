@@ -12,13 +12,12 @@ from tests.lab.processes import Process
 from tests.lab.sandbox import Sandbox
 from tests.support.load.raw import exchange, resident_mb
 from tests.support.waiting import ensure_deferred
+from tools.bench.deadlines import Deadline
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.alone, pytest.mark.timed]  # the flood takes two cores
 
 CONNECTIONS = 300
 HEALTH = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
-HEALTH_MEDIAN_MAX_S = 0.5
-HEALTH_WORST_MAX_S = 2.0
 GROWTH_MAX_MB = 100.0
 """Each of 300 connections buffers up to 64 KiB of unanswered requests."""
 
@@ -39,9 +38,8 @@ async def test_unauthenticated_pipelined_requests_do_not_stall_a_node(sandbox: S
         times.append(time.monotonic() - begun)
     growth_mb = resident_mb(node.process.pid) - before_mb
     assert await flood.ended() == 0
-    print(f"/healthz: median {statistics.median(times):.3f} s, worst {max(times):.3f} s; {growth_mb:.0f} MB more")  # noqa: T201
-    assert statistics.median(times) < HEALTH_MEDIAN_MAX_S
-    assert max(times) < HEALTH_WORST_MAX_S
+    Deadline.REQUEST_FLOOD_MEDIAN.record(statistics.median(times))
+    Deadline.REQUEST_FLOOD_WORST.record(max(times))
     assert growth_mb < GROWTH_MAX_MB
     assert "suspected" not in other.output
     assert "failed" not in other.output

@@ -17,14 +17,13 @@ from tests.lab.nodes import TWISTD
 from tests.lab.sandbox import Node, Sandbox, free_address
 from tests.support.load.raw import connect
 from tests.support.skips import skip_if_missing
-from tests.support.waiting import PATIENCE, ensure_deferred, eventually, pause, started
+from tests.support.waiting import ensure_deferred, eventually, pause, started
+from tools.bench.deadlines import Deadline
 
 WRITES = 1000
 CONNECTIONS = 20
 OTHER_EVENTS = 20
 KILLS = 4
-STOP_WITHIN_S = 7.0 + 2 * PATIENCE
-"""3 s for the intent, 3 s for the leave, 1 s to propagate, and some for the ports and the journal."""
 
 
 async def write_many(host: str, values: Sequence[int]) -> float:
@@ -204,8 +203,8 @@ async def test_no_acknowledged_write_is_lost_when_a_node_is_killed(sandbox: Sand
 
 
 @ensure_deferred
-@pytest.mark.alone
-async def test_a_node_stops_in_time_while_a_peer_hangs(sandbox: Sandbox) -> None:
+@pytest.mark.timed
+async def test_a_node_stops_while_a_peer_hangs(sandbox: Sandbox) -> None:
     one, two, hung = await sandbox.cluster(3)
     assert hung.process is not None
     hung.process.signal("STOP")
@@ -213,8 +212,7 @@ async def test_a_node_stops_in_time_while_a_peer_hangs(sandbox: Sandbox) -> None
     await pause(2.5)  # so that exchanges with the peer that hangs are under way
     begun = time.monotonic()
     await one.stop(within_s=30)
-    took_s = time.monotonic() - begun
-    assert took_s < STOP_WITHIN_S, took_s
+    Deadline.STOP.record(time.monotonic() - begun)
     await two.sees({"n1": "left"})
     assert "Traceback" not in one.output
 

@@ -12,6 +12,7 @@ from tests.support.browser.actions import NEEDS_BROWSER, SMALL_TARGETS, patch, s
 from tests.support.browser.chromium import Browser
 from tests.support.browser.switchboard import ON_OFF, SHOP, Switchboard, row, switch
 from tests.support.waiting import ensure_deferred
+from tools.bench.deadlines import Deadline
 
 pytestmark = NEEDS_BROWSER
 
@@ -186,21 +187,21 @@ async def test_a_change_touches_only_its_row(sandbox: Sandbox, browser: Browser)
     assert browser.console_errors() == []
 
 
-@pytest.mark.alone
+@pytest.mark.timed
+@pytest.mark.extended  # the test above shows the same keys
 @pytest.mark.without("value-dir")  # as above
 @ensure_deferred
-async def test_2000_keys_are_usable_within_a_second(sandbox: Sandbox, browser: Browser) -> None:
+async def test_2000_keys_are_shown_on_each_load(sandbox: Sandbox, browser: Browser) -> None:
     """From the start of the navigation to the first frame with rows, each time after a write. The best of six."""
     node, page = await with_2000_keys(sandbox), Switchboard(browser)
     script = browser.driver.execute_cdp_cmd("Page.addScriptToEvaluateOnNewDocument", {"source": TIME_TO_ROWS})
     times_ms: list[float] = []
     try:
-        while len(times_ms) < 6 and min(times_ms, default=1000) >= 1000:
-            await patch(node, {"load": len(times_ms)})
+        for load in range(6):
+            await patch(node, {"load": load})
             browser.open(node.url)
             await page.until("window.usableMs")
             times_ms.append(browser.script("return usableMs"))
     finally:
         browser.driver.execute_cdp_cmd("Page.removeScriptToEvaluateOnNewDocument", script)
-    print(f"2,000 keys are usable after {times_ms} ms")  # noqa: T201  # the figure, with -s
-    assert min(times_ms) < 1000
+    Deadline.PAGE.record(min(times_ms) / 1000)

@@ -11,12 +11,10 @@ from tests.lab.command_process import Command, run
 from tests.lab.network import Network
 from tests.lab.sandbox import Node, Sandbox
 from tests.support.waiting import ensure_deferred, eventually
+from tools.bench.deadlines import Deadline
 
 APPLY = 'read -r value; echo "$(date +%s.%N) $0 $value" >> applied; case $value in *bad*) exit 1;; esac'
 """The program of a host. It does not work with the release "bad"."""
-
-BACK_TIME_MAX_S = 1.0
-"""Seconds from the first failure until the old value is back on all nodes."""
 
 
 class Fleet:
@@ -67,7 +65,7 @@ async def fleet(sandbox: Sandbox, nodes: Sequence[Node]) -> AsyncIterator[Fleet]
             await command.ended()
 
 
-@pytest.mark.alone
+@pytest.mark.timed
 @ensure_deferred
 async def test_a_release_that_fails_everywhere_reaches_two_of_twelve_hosts(sandbox: Sandbox) -> None:
     async with fleet(sandbox, await sandbox.cluster(12)) as found:
@@ -87,7 +85,7 @@ async def test_a_release_that_fails_everywhere_reaches_two_of_twelve_hosts(sandb
             await eventually(is_back, 20, "the program of the first host has the old release")
             (failed_at, host, _), (back_at, *_) = found.runs()[before:]
             assert host == "n1"
-            assert back_at - failed_at < BACK_TIME_MAX_S
+            Deadline.ROLLBACK.record(back_at - failed_at)
             await found.reads("v1", *(node for node in found.nodes if node.process and node.process.running))
             if not killed:
                 assert await command.ended() == 1

@@ -4,8 +4,8 @@ A separate prober process queries the node and an idle control node simultaneous
 each latency is reduced by the control's latency or by the node's run queue wait, whichever is larger. `-s` prints the
 figures.
 
-The speed of a virtual machine can halve within a second, so each step also times a fixed computation. The bound is for
-a machine that needs REFERENCE_S for it, and scales with the slowest of those times.
+The speed of a virtual machine can halve within a second, so each step also times a fixed computation. The stall that
+`make deadlines` checks is scaled from the slowest of those times to a machine that needs REFERENCE_S.
 """
 
 import sys
@@ -53,13 +53,14 @@ from tests.lab.sandbox import Node, Sandbox
 from tests.support.load.prober import HTTP, UDP, Sample, read_samples
 from tests.support.load.raw import connect, resident_mb, send_datagrams
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause
+from tools.bench.deadlines import Deadline
 
 pytestmark = [
-    pytest.mark.alone,
+    pytest.mark.alone,  # on a busy machine, the streams would time out before the node has decoded them
+    pytest.mark.timed,
     pytest.mark.without("key-file", "label"),  # the test sends plain packets and unsigned states
 ]
 
-STALL_MAX_S = 0.1
 REFERENCE_S = 0.015
 """Time of `fixed_work` on a machine on which a node merges 16,000 members in 2 s."""
 
@@ -262,9 +263,9 @@ class Watch:
         print(figures)  # noqa: T201  # shown with -s
         self.figures.append(figures)
 
-    async def assert_no_stalls(self) -> None:
-        stall_max_s = STALL_MAX_S * max(each.slowness for each in self.figures)
-        assert [each for each in self.figures if each.over_s > stall_max_s] == []
+    async def assert_unharmed(self) -> None:
+        slowness = max(each.slowness for each in self.figures)
+        Deadline.STALL.record(max(each.over_s for each in self.figures) / slowness)
         assert [each for each in self.figures if each.resident_mb > RESIDENT_MAX_MB] == []
         assert await self.node.get() == "42"
         assert (await self.node.set(43)).status == 200
@@ -315,7 +316,7 @@ async def test_false_claims_and_bombs_on_streams(sandbox: Sandbox) -> None:
         counters = await watch.counters()
         assert counters["malformed"] >= 2 + HALF_STREAMS + 6
         assert (counters["undecipherable"], counters["streams_refused"], counters["push_pulls"]) == (1, 5, 0)
-        await watch.assert_no_stalls()
+        await watch.assert_unharmed()
 
 
 @ensure_deferred
@@ -326,7 +327,7 @@ async def test_forged_members_and_a_long_state(sandbox: Sandbox) -> None:
         await watch.during("GET /v1/members", watch.node.call("GET", "/v1/members", timeout_s=20))
         await watch.during("a long state", watch.send(push_pull((), large_states()["both"])))
         assert (await watch.counters())["push_pulls"] >= 2
-        await watch.assert_no_stalls()
+        await watch.assert_unharmed()
 
 
 @pytest.mark.extended
@@ -348,7 +349,7 @@ async def test_forged_members_and_long_states(sandbox: Sandbox) -> None:
         counters = await watch.counters()
         assert counters["members_refused"] > PUSH_PULL_NODES_MAX
         assert counters["push_pulls_refused"] > 0
-        await watch.assert_no_stalls()
+        await watch.assert_unharmed()
 
 
 @ensure_deferred
@@ -365,7 +366,7 @@ async def test_expensive_packets_do_not_stall_http(sandbox: Sandbox) -> None:
         counters = await watch.counters()
         assert counters["pings_refused"] > 0
         assert counters["serf_queries_unread"] > 0
-        await watch.assert_no_stalls()
+        await watch.assert_unharmed()
 
 
 @ensure_deferred
@@ -396,7 +397,7 @@ async def test_large_values(sandbox: Sandbox) -> None:
         small = [deep] * (SMALL_SIZE_MAX // (4 * VALUE_DEPTH_MAX) - 100)
         await watch.during("60 writes", at_once(*(write(small) for _ in range(60))))
         assert (await node.set(42)).status == 200
-        await watch.assert_no_stalls()
+        await watch.assert_unharmed()
 
 
 async def send_datagrams_slowly(host: str, datagrams: Sequence[bytes]) -> None:

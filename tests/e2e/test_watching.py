@@ -82,7 +82,6 @@ async def test_a_write_on_one_node_reaches_a_watcher_of_another(sandbox: Sandbox
 
 
 @ensure_deferred
-@pytest.mark.alone
 async def test_a_long_poll_sees_a_write_on_another_node(sandbox: Sandbox) -> None:
     one, two = await sandbox.cluster(2)
     tag = (await two.call("GET", "/v1/value")).header("ETag")
@@ -95,12 +94,10 @@ async def test_a_long_poll_sees_a_write_on_another_node(sandbox: Sandbox) -> Non
         await pause(0.3)
         assert (await one.set(50)).status == 200
 
-    begun = time.monotonic()
     changed, _ = await at_once(
         two.call("GET", f"/v1/value?wait={WAIT_S}", headers={"If-None-Match": tag}, timeout_s=WAIT_S), write_later()
     )
     assert (changed.status, changed.json()["value"]) == (200, 50)
-    assert time.monotonic() - begun < WAIT_S
     for value in range(60, 80):
         written = (await one.call("PUT", "/v1/value", data=str(value).encode())).json()
         read = await two.call("GET", f"/v1/value?min_generation={written['generation']}&wait={WAIT_S}&max_stale=60")
@@ -147,7 +144,6 @@ async def test_stalled_readers_use_bounded_memory(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
-@pytest.mark.alone
 async def test_shutdown_ends_streams_and_long_polls(sandbox: Sandbox) -> None:
     node = await sandbox.node("n1").start()
     streams = [await watch(node.host) for _ in range(3)]
@@ -164,7 +160,7 @@ async def test_shutdown_ends_streams_and_long_polls(sandbox: Sandbox) -> None:
     await eventually(all_wait, 5, "all wait")
     begun = time.monotonic()
     assert await node.stop() == -15
-    assert time.monotonic() - begun < BEHIND_TIME_MAX_S
+    assert time.monotonic() - begun < BEHIND_TIME_MAX_S  # it has not waited for the stalled client to time out
     for raw in streams:
         await raw.closed(1)
         assert raw.received.endswith(b"0\r\n\r\n")

@@ -13,7 +13,8 @@ from contextlib import ExitStack, contextmanager
 from multiprocessing.synchronize import Event
 from pathlib import Path
 
-from tests.lab.releases import PREVIOUS, ROOT, code_of
+from onevalue.common.version import RELEASE
+from tests.lab.releases import PREVIOUS, ROOT, VERSIONS, code_of
 from tools.bench.documents import SMALL
 from tools.bench.flag_delivery import FLAGD_PORT
 from tools.bench.processes import TIMEOUT_S, Server, cluster
@@ -21,7 +22,7 @@ from tools.bench.sync_clients import read_for, sync_request, sync_streams
 from tools.bench.tables import table
 
 STREAMS = 10_000
-HEADER = ("10,000 streams on 1 of 3 nodes", "This release", "The previous release", "Ratio")
+HEADER = ("10,000 streams on 1 of 3 nodes", f"Release {RELEASE}", f"Release {VERSIONS[PREVIOUS]}", "Ratio")
 
 IDLE_SHARE_MAX = 0.05
 """A node that uses less of a core than this has finished sending a write."""
