@@ -1,0 +1,58 @@
+"""Guarantees of the lab whose loss no other test would notice."""
+
+import socket
+import sys
+from pathlib import Path
+
+from tests.lab.processes import Process, environment
+from tests.lab.releases import ROOT
+from tests.support.waiting import becomes_true
+
+WITHIN_S = 120
+PORT = 9000
+
+KILLED_CALLER = """
+import os, pathlib, signal
+from tests.lab.processes import Process
+from tests.support.waiting import until
+
+child = Process("child", ["sh", "-c", "echo started; exec sleep 600"], os.environ, pathlib.Path())
+until(lambda: child.output, 60, "the child runs")
+print(child.pid, flush=True)
+os.kill(os.getpid(), signal.SIGKILL)
+"""
+
+WITHOUT_PYTEST = """
+import sys
+sys.modules.update(pytest=None, pytest_twisted=None, hypothesis=None)
+import tests.drills.program, tests.drills.strict, tests.drills.soak.__main__
+"""
+
+
+def run_python(source, home):
+    process = Process("python", [sys.executable, "-c", source], environment(home), ROOT)
+    process.wait(WITHIN_S)
+    return process
+
+
+def test_a_process_ends_when_its_caller_is_killed(tmp_path):
+    pid = int(run_python(KILLED_CALLER, tmp_path).output)
+    executable = Path(f"/proc/{pid}/exe")  # a zombie has none
+    assert becomes_true(lambda: not executable.exists(), WITHIN_S)
+
+
+def test_the_drills_do_not_import_pytest(tmp_path):
+    process = run_python(WITHOUT_PYTEST, tmp_path)
+    assert process.status == 0, process.output
+
+
+def test_two_hosts_stay_apart_until_all_partitions_between_them_heal(network):
+    client = network.host()
+    server = network.host()
+    with server.inside(), socket.create_server((server.address, PORT)):
+        network.partition([client])
+        network.partition([server])
+        network.heal([client])
+        assert not client.reaches(server.address, PORT)
+        network.heal([server])
+        assert client.reaches(server.address, PORT)
