@@ -14,6 +14,7 @@ from onevalue.document.diffs import Difference, differences, within_lists
 from onevalue.document.json_patch import is_json_patch
 from onevalue.document.paths import ABSENT, Path, find, is_in_other_group, similar_path
 from onevalue.document.values import Value, type_name
+from onevalue.flags.changes import changed_keys
 from onevalue.flags.shapes import is_audience_flag, is_flag, is_switch, merges_as_flag
 from onevalue.store.crdt.registers import leaves
 
@@ -105,6 +106,7 @@ def warn_of_types(old: Value, new: Value, done: str, err: TextIO, notes: TextIO 
     """Warn about keys whose type changes. Typed clients, such as OpenFeature's, then return their default.
 
     A switch that gets an audience is still a boolean flag. That is reported to `notes`, which does not fail a pipeline.
+    Nor does a fraction in place of an integer, because programs may well read that key as a float.
     """
     changes = [*within_lists(differences(old, new))]
     err.writelines(f"onevalue: {done}, and {change}\n" for change in islice(_type_changes(changes), TYPE_WARNINGS_MAX))
@@ -112,6 +114,15 @@ def warn_of_types(old: Value, new: Value, done: str, err: TextIO, notes: TextIO 
     for path in converted[:TYPE_WARNINGS_MAX]:
         risk = "programs that read raw JSON take that object for true"
         (notes or err).write(f"onevalue: {done}, and the switch {key_name(path)} has an audience; {risk}\n")
+    for path in islice(_new_fractions(old, new), TYPE_WARNINGS_MAX):
+        risk = "programs that read it as an integer get their default"
+        Warnings.uncounted(err).write(f"onevalue: {done}, and {key_name(path)} is not a whole number; {risk}\n")
+
+
+def _new_fractions(old: Value, new: Value) -> Iterator[Path]:
+    for path, before, after in changed_keys(old, new):
+        if type(before) is int and isinstance(after, float) and not after.is_integer():
+            yield path
 
 
 def _is_conversion(old: Value, new: Value) -> bool:

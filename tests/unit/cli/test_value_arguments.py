@@ -139,6 +139,19 @@ class ValueTests(InputTestCase):
             assert (status, self.holds(BEFORE | keys)) == (0, True), words
             check_wording(err)
 
+    def test_a_fraction_in_place_of_an_integer_gets_a_note_that_fails_no_script(self) -> None:
+        for words in (".rps=0.5", ".rps=0.5 --warnings-as-errors"):
+            status, err = self.set_(words, {"rps": 5})
+            assert status == 0
+            assert self.holds({"rps": 0.5})
+            assert "written, and .rps is not a whole number" in err
+
+    def test_numbers_that_programs_can_still_read_get_no_note(self) -> None:
+        stored: Value = {"rps": 5, "ratio": 0.1, "nav": {"enabled": True, "enabled_for": {"percent": 5}}}
+        status, err = self.set_(".rps=6.0 .ratio=0.5 .nav.enabled_for.percent=5.5", stored)
+        assert status == 0
+        assert "whole number" not in err
+
     def test_refused_input_writes_nothing(self) -> None:
         for words in REFUSED.strip().split("\n"):
             status, err = self.set_(words)
