@@ -24,9 +24,9 @@ from onevalue.flags.flagd.definitions import labels
 from onevalue.flags.flagd.parser_limits import LONG_KEY, is_long_key
 from onevalue.flags.flagd_document import FlagdDocument
 from onevalue.flags.key_tree import KeyTree, is_version_of, replaced_keys
+from onevalue.flags.selectors import Selection, listed_selections, selection_of, selections
 from onevalue.flags.shapes import VARIANT, is_entry, segment_path
 
-FLAG_SET_PREFIX = "flagSetId="
 REMEMBERED_NAMES_MIN = 10  # a smaller export takes as long to make as to look up
 
 FlagTest: TypeAlias = Callable[[str, ExportedFlag], object]
@@ -219,31 +219,36 @@ class Export:
 
     def is_selected(self, name: str, selector: str) -> bool:
         """Return whether a selector matches one of `flags`. Unlike `selected`, this serializes no flag."""
-        flag_set = selector.removeprefix(FLAG_SET_PREFIX)
-        root = flag_set.removeprefix(".")
-        if not root or name == root or name.startswith(f"{root}."):
-            return True
-        own_flag_set = self.flags[name].flag_set  # as in flagd, it overrides the document's
-        if own_flag_set is None:
-            own_flag_set = self.metadata.get("flagSetId")
-        return selector.startswith(FLAG_SET_PREFIX) and own_flag_set == flag_set
+        flag_set = self.flags[name].flag_set  # as in flagd, it overrides the document's
+        if flag_set is None:
+            flag_set = self.metadata.get("flagSetId")
+        for selection in selections(selector):
+            if selection.covers(name) or (flag_set is not None and selection.flag_set == flag_set):
+                return True
+        return False
+
+    def unmatched(self, selector: str) -> list[str]:
+        """Return the items of a selector that match no name."""
+        if self._names_in(selection_of(selector)):
+            return []
+        return [item.text for item in listed_selections(selector) if item.root and not self._names_in(item)]
 
     def flagd_document(self, selector: str = "") -> FlagdDocument:
-        """Return the document for the providers that have this selector.
+        """Return the document for the providers that have this selector."""
+        names: list[str] = []
+        for selection in selections(selector):
+            if not selection.root:
+                return self._whole_document
+            names += self._names_in(selection)
+        return self._document_of(sorted(names))
 
-        The selector `shop` matches that name and those below it. `flagSetId=shop` also matches that metadata.
-        """
-        flag_set = selector.removeprefix(FLAG_SET_PREFIX)
-        root = flag_set.removeprefix(".")
-        if not root:
-            return self._whole_document
-        names = self._index.subtree(root)
-        if selector.startswith(FLAG_SET_PREFIX):
-            names += self._index.flag_sets.get(flag_set, ())
-            if self.metadata.get("flagSetId") == flag_set:
+    def _names_in(self, selection: Selection) -> list[str]:
+        names = [*self._index.subtree(selection.root)]
+        if selection.flag_set is not None:
+            names += self._index.flag_sets.get(selection.flag_set, ())
+            if self.metadata.get("flagSetId") == selection.flag_set:
                 names += self._index.flag_sets.get(None, ())
-            names.sort()
-        return self._document_of(names)
+        return names
 
     def _document_of(self, names: list[str]) -> FlagdDocument:
         flags = dict(zip(names, map(self.named.__getitem__, names), strict=True))

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple
 
 from onevalue.document.values import canonical
-from onevalue.flags.export import FLAG_SET_PREFIX
+from onevalue.flags.selectors import Selection, listed_selections
 from onevalue.programs.streams import Application
 
 QUERY_NAME: Final = "onevalue-dismiss"
@@ -45,10 +45,13 @@ class Dismissal(NamedTuple):
     def _permits(self, selector: str | None) -> bool:
         if self.scopes is None:
             return True
-        if not selector or selector.startswith(FLAG_SET_PREFIX):
-            return False  # it may be any team's program
-        selected = selector.removeprefix(".")
-        return any(selected == scope or selected.startswith(f"{scope}.") for scope in self.scopes)
+        return all(_is_within(selection, self.scopes) for selection in listed_selections(selector or ""))
+
+
+def _is_within(selection: Selection, scopes: Sequence[str]) -> bool:
+    if not selection.root or selection.flag_set is not None:
+        return False  # it may be any team's program
+    return any(f"{selection.root}.".startswith(f"{scope}.") for scope in scopes)
 
 
 def dismiss_command(name: str) -> str:

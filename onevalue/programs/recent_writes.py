@@ -9,7 +9,7 @@ from onevalue.common.escaping import ellipsized, escape_controls
 from onevalue.common.wording import and_more
 from onevalue.document.diffs import Difference
 from onevalue.document.paths import path_text
-from onevalue.flags.export import FLAG_SET_PREFIX
+from onevalue.flags.selectors import selections
 from onevalue.flags.shapes import name_of
 from onevalue.programs.runs import Run
 from onevalue.store.store import Change
@@ -42,10 +42,13 @@ class SeenWrite(NamedTuple):
 
     def may_reach(self, selector: str | None) -> bool:
         # `Trial.reaches` is exact, but would keep two documents for each write.
-        if self.roots is None or not selector or selector.startswith(FLAG_SET_PREFIX):
+        if self.roots is None or not selector:
             return True
-        root = selector.removeprefix(".").partition(".")[0]
-        return root in self.roots or root in {"", "flags"}
+        for selection in selections(selector):
+            root = selection.root.partition(".")[0]
+            if selection.flag_set is not None or root in self.roots or root in {"", "flags"}:
+                return True
+        return False
 
 
 class WriteLog:

@@ -10,7 +10,8 @@ from onevalue.common.caching import cached_property
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import text_at
 from onevalue.document.values import Value, canonical, tag_of
-from onevalue.flags.export import FLAG_SET_PREFIX, Export, export
+from onevalue.flags.export import Export, export
+from onevalue.flags.selectors import selections
 from onevalue.flags.shapes import name_of
 from onevalue.programs.streams import Stream
 from onevalue.store.stage import Stage
@@ -50,9 +51,9 @@ class Trial:
         """Return whether programs with this selector receive the change."""
         if selector is None:
             return True
-        root = selector.removeprefix(FLAG_SET_PREFIX).removeprefix(".") + "."
-        if any(f"{name_of(path)}.".startswith(root) for path in self._paths):
-            return True
+        for selection in selections(selector):
+            if selection.root and any(selection.covers(name_of(path)) for path in self._paths):
+                return True
         old, new = self._exports  # a flag also changes with its segments
         old_document = old.flagd_document(selector)
         new_document = new.flagd_document(selector)

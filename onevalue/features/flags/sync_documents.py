@@ -19,7 +19,7 @@ RECENT_WRITES_MAX: Final = 16
 
 class Document(NamedTuple):
     message: bytes
-    is_unmatched: bool = False  # there is a selector, and it matches no flag
+    unmatched: tuple[str, ...] = ()  # the selector if it matches no flag, or else those of its items that match none
 
 
 class _Cached(NamedTuple):
@@ -47,8 +47,8 @@ class Documents:
         flags = export.flagd_document(selector)
         cached = self._previous.pop(selector, None)
         if cached is None or not cached.flags.is_same(flags):
-            is_unmatched = bool(selector) and not flags.names
-            cached = _Cached(flags, Document(encode_response(flags.text), is_unmatched))
+            unmatched = [selector] if selector and not flags.names else export.unmatched(selector)
+            cached = _Cached(flags, Document(encode_response(flags.text), tuple(unmatched)))
         self._by_selector[selector] = cached
         self._size += len(cached.document.message) + len(selector) + _ENTRY_SIZE
         return cached.document

@@ -80,7 +80,7 @@ class Call:
         listing: None until a `SyncFlags` call gets its first document.
         pacer: None if the client needs no pacing.
         is_held: whether the pacer holds back a newer document.
-        is_unmatched: whether the selector matches no flag.
+        unmatched: the items of the selector that match no flag.
         hostname: the host in the provider's id.
         is_relayed: whether it comes through an HTTP/2 proxy.
         renewable_s: the time from which a reset may be a renewal.
@@ -102,7 +102,7 @@ class Call:
     listing: Listing | None = None
     pacer: Pacer | None = None
     is_held: bool = False
-    is_unmatched: bool = False
+    unmatched: tuple[str, ...] = ()
     hostname: str = ""
     is_relayed: bool = False
     renewable_s: float = inf
@@ -352,7 +352,7 @@ class SyncConnection:
         if call.is_held:
             return
         call.version = programs.version
-        call.is_unmatched = document.is_unmatched
+        call.unmatched = document.unmatched
         call.document = document.message  # even if equal, so that all streams share one copy
         if is_new:
             self._queue(call, document.message, now)

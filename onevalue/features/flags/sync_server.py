@@ -99,7 +99,7 @@ class SyncService(ClientsService):
     def _unmatched_selectors(self) -> Iterator[Problem]:
         """Report programs that get no flags. They confirm each write, so the receipts would look complete."""
         unmatched = Counter(
-            call.selector for sync in self.connections for call in sync.calls.values() if call.is_unmatched
+            item for sync in self.connections for call in sync.calls.values() for item in call.unmatched
         )
         remedy = "correct FLAGD_SOURCE_SELECTOR, or create the flags"
         for selector, count in unmatched.most_common(NAMED_MAX):

@@ -203,6 +203,11 @@ class DocumentTests(SyncTestCase):
         self.write({**VALUE, "shpo": True})
         assert self.problems() == []
 
+    def test_a_selector_may_have_several_groups_and_each_must_match(self):
+        self.write({"a": 1, "b": 2, "c": 3})
+        assert self.stream(flagd_selector="c,a,shpo").documents() == [{"a": 1, "c": 3}]
+        assert self.problems() == ["the flagd selector shpo matches no flag, so 1 program reads its defaults"]
+
     def test_an_idle_stream_needs_no_timer(self):
         client = self.stream(flagd_selector="shop")
         client.receive()

@@ -1,0 +1,44 @@
+"""A selector says which flags a program uses: `shop`, `flagSetId=shop`, or several of those, separated by commas.
+
+Clients and nodes pass it on as it was written. It is part of a replica's id, on which all releases must agree.
+"""
+
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+FLAG_SET_PREFIX: Final = "flagSetId="
+SELECTIONS_MAX: Final = 128  # further commas are part of the last name
+PARSED_CACHED_MAX: Final = 256
+
+
+class Selection(NamedTuple):
+    """One item of a selector.
+
+    Attributes:
+        root: it matches this name and those below it; "" matches all.
+        flag_set: it also matches the flags with this `flagSetId`, unless it is None.
+    """
+
+    text: str
+    root: str
+    flag_set: str | None
+
+    def covers(self, name: str) -> bool:
+        return not self.root or name == self.root or name.startswith(f"{self.root}.")
+
+
+def selection_of(text: str) -> Selection:
+    name = text.removeprefix(FLAG_SET_PREFIX)
+    return Selection(text, name.removeprefix("."), None if name == text else name)
+
+
+def listed_selections(selector: str) -> list[Selection]:
+    """Return the distinct items between the commas; at least one."""
+    items = dict.fromkeys(filter(None, map(str.strip, selector.split(",", SELECTIONS_MAX - 1))))
+    return [selection_of(item) for item in items or [selector]]
+
+
+@lru_cache(PARSED_CACHED_MAX)
+def selections(selector: str) -> frozenset[Selection]:
+    """Return all that a selector may mean: its items, and the whole, because a key's name may contain a comma."""
+    return frozenset({selection_of(selector), *listed_selections(selector)})
