@@ -1,20 +1,28 @@
 """Evaluate feature flags and read settings in the program, from a document in memory (docs/guides/feature-flags.md)."""
 
-import json
 import logging
+import marshal
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Mapping, Sized
+from collections.abc import Callable, Iterable, Mapping, Sized
 from copy import deepcopy
 from enum import Enum
-from typing import TYPE_CHECKING, Any, TypeGuard, overload
+from typing import TYPE_CHECKING, Any, TypeGuard, TypeVar, overload
 
-from onevalue.document.values import Value, canonical, type_name
+from onevalue.client.lookup import (
+    NoDocumentError,
+    UnusableFlagError,
+    check_of,
+    constant_of,
+    converted,
+    exported_name,
+    flag_of,
+    json_type_of,
+)
+from onevalue.document.values import Value
 from onevalue.flags.audiences.flag_audience import FlagAudience
 from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag
-from onevalue.flags.near_misses import near_misses
-from onevalue.flags.shapes import FLAGD, GROUP, VARIANT
 
 NAMES_MAX = 10_000  # maximum number of flag names that are cached, and for which a warning is logged
 _LOG = logging.getLogger("onevalue")
@@ -22,15 +30,9 @@ _ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+>")  # as in <shop.User object at 0x7f
 _FIELD = re.compile(r"([\w.<>]+\()?\w+=[^=]")
 _JSON_SCALARS = {str, int, float, bool, type(None)}
 
+_Result = TypeVar("_Result")
 _Check = bool | FlagAudience | None  # None selects the caller's default
 _Prepared = tuple[Value, Export, dict[str, _Check]]
-
-
-class _UnusableError(Exception):
-    """The message completes "using the default of flag NAME, which "."""
-
-
-_NO_DOCUMENT = "is unknown, because no node has sent a value"
 
 
 class FlagReader(ABC):
@@ -73,7 +75,7 @@ class FlagReader(ABC):
         try:
             check = checks[name]
         except KeyError:
-            check = self._prepare(name, flags, has_document=current is not None)
+            check = self._prepare(name, None if current is None else flags)
             if len(checks) < NAMES_MAX:
                 checks[name] = check
         if check is None:
@@ -126,22 +128,32 @@ class FlagReader(ABC):
         Raises:
             TypeError: `default` has no JSON type.
         """
-        wanted = _json_type_of(default)
-        flags = self._export()
-        if flags is None:
-            self._warn_of_default(name, _NO_DOCUMENT)
-            return default
-        self._warn_if_unselected(name, flags)
+        wanted = json_type_of(default)
         try:
-            return _converted(_constant_of(_flag_of(name, flags)), wanted)
-        except _UnusableError as error:
-            self._warn_of_default(name, str(error))
+            return self._look_up(name, self._export(), lambda flag: converted(constant_of(flag), wanted))
+        except UnusableFlagError:
             return default
+
+    def _look_up(self, name: str, flags: Export | None, evaluate: Callable[[ExportedFlag], _Result]) -> _Result:
+        """Evaluate the flag with this name. If the caller must use its default, log why and raise UnusableFlagError."""
+        try:
+            return evaluate(self._flag(name, flags))
+        except UnusableFlagError as error:
+            self._warn_of_default(name, error)
+            raise
+
+    def _flag(self, name: str, flags: Export | None) -> ExportedFlag:
+        if flags is None:
+            raise NoDocumentError
+        self._warn_if_unselected(name, flags)
+        return flag_of(name, flags)
 
     def _export(self) -> Export | None:
         """Return the flags of the current document; None if there is none yet."""
+        return self._export_of(self._document())
+
+    def _export_of(self, current: Value) -> Export | None:
         document, flags, _ = self._prepared
-        current = self._document()
         if current is not document:
             _, flags, _ = self._prepare_document(current)
         return None if current is None else flags
@@ -199,42 +211,47 @@ class FlagReader(ABC):
                 "flag %r is outside select=%r, so its rollouts do not watch this program", name, self._selector
             )
 
-    def _prepare(self, name: str, flags: Export, *, has_document: bool) -> _Check:
-        if not has_document:
-            self._warn_of_default(name, _NO_DOCUMENT)
-            return None
-        self._warn_if_unselected(name, flags)
+    def _prepare(self, name: str, flags: Export | None) -> _Check:
         try:
-            return _check_of(_flag_of(name, flags))
-        except _UnusableError as error:
-            self._warn_of_default(name, str(error))
+            return self._look_up(name, flags, check_of)
+        except UnusableFlagError:
             return None
 
-    def _warn_of_default(self, name: str, problem: str) -> None:
+    def _warn_of_default(self, name: str, error: UnusableFlagError) -> None:
+        problem = str(error)
         if not self._is_first_warning(name, problem):
             return
-        if problem is _NO_DOCUMENT and (reason := self._why_no_document()):
+        if isinstance(error, NoDocumentError) and (reason := self._why_no_document()):
             problem += f": {reason}"
         _LOG.warning("using the default of flag %r, which %s", name, problem)
 
 
 class FixedFlags(FlagReader):
-    """A stand-in for `onevalue.watch()` in tests. Assign `value` to change the flags."""
+    """A stand-in for `onevalue.watch()` in tests. Assign or modify `value` to change the flags."""
 
     value: Any = None
 
     def __init__(self, value: Any) -> None:
         super().__init__()
         self.value = value
-        self._copied: tuple[Value, Value] = None, None
+        self._copied: tuple[bytes, Value] = b"", None
 
     def _document(self) -> Value:
-        given, copied = self._copied
-        if given is not self.value:  # a test may have modified the objects that it shares with the last value
-            given = self.value
-            copied = deepcopy(given)
-            self._copied = given, copied
+        last_fingerprint, copied = self._copied
+        value = self.value
+        fingerprint = _fingerprint(value)
+        if fingerprint != last_fingerprint:
+            copied = deepcopy(value)  # an export takes an object that it has seen before to be unchanged
+            self._copied = fingerprint, copied
         return copied
+
+
+def _fingerprint(value: Any) -> bytes:
+    """Return bytes that change with the value. Unlike `==`, they distinguish 1 from True."""
+    try:
+        return marshal.dumps(value, 2)  # later versions depend on reference counts
+    except ValueError:  # it has a subclass, such as OrderedDict
+        return ascii(value).encode()
 
 
 def _is_collection(given: object) -> TypeGuard[Iterable[object]]:
@@ -254,79 +271,3 @@ def _unwrapped(element: object) -> object:
 def _is_record(given: object) -> bool:
     """Return whether an object prints its fields, as in `User(id=7, visits=3)` or pydantic's `id=7 visits=3`."""
     return isinstance(given, Mapping) or _FIELD.match(str(given)) is not None
-
-
-def exported_name(name: str, flags: Export) -> str:
-    if name.removeprefix(".") in flags.named:  # it wins over a key whose own name starts with a dot
-        return name.removeprefix(".")
-    return name
-
-
-def _flag_of(name: str, flags: Export) -> ExportedFlag:
-    name = exported_name(name, flags)
-    if name in flags.invalid:
-        raise _UnusableError(f"is invalid: {flags.invalid[name]}")
-    if name not in flags.flags:
-        raise _UnusableError("does not exist")
-    return flags.flags[name]
-
-
-def _check_of(flag: ExportedFlag) -> bool | FlagAudience:
-    """Return a flag's value for all users, or its audience."""
-    if flag.audience is not None:
-        return flag.audience if flag.enabled else False
-    if flag.kind is GROUP and (mistakes := near_misses(flag.source, flag.path)):
-        raise _UnusableError(f"is not a flag: {mistakes[0]}")
-    value = None if flag.kind is VARIANT else _constant_of(flag)
-    if not isinstance(value, bool):
-        raise _UnusableError("is not a boolean")
-    return value
-
-
-def _constant_of(flag: ExportedFlag) -> Value:
-    """Return the value that a flag has for all users."""
-    definition: Any = flag.definition
-    match definition.get("targeting"):
-        case _ if definition["state"] != "ENABLED":
-            raise _UnusableError("is null or DISABLED")
-        case None:
-            variant = definition["defaultVariant"]
-        case _ if flag.kind is not FLAGD:
-            raise _UnusableError("depends on the user; call `enabled` or `variant`")
-        case {"if": [True, str(variant), *_]}:  # as `onevalue flag NAME off` writes it
-            pass
-        case _:
-            raise _UnusableError("has rules in flagd's format; those need an OpenFeature provider")
-    value: Value = definition["variants"].get(variant)
-    if value is None:
-        raise _UnusableError("has no default variant")
-    return value
-
-
-def _json_type_of(default: object) -> type | None:
-    if default is None:
-        return None
-    for json_type in (bool, int, float, str, list, dict):
-        if isinstance(default, json_type):
-            return json_type
-    raise TypeError(f"default must be a bool, int, float, str, list, dict or None, not {type(default).__name__}")
-
-
-def own_copy(value: Any) -> Any:
-    """Return a value that the caller may modify. Its keys are sorted, whatever the order of the writes was."""
-    if isinstance(value, dict | list):
-        return json.loads(canonical(value))
-    return value
-
-
-def _converted(value: Value, wanted: type | None) -> object:
-    """Return a value of the wanted type, which the caller may modify. JSON's 5 and 5.0 are the same number."""
-    if wanted is None or type(value) is wanted:
-        return own_copy(value)
-    if wanted is float and type(value) is int:
-        return float(value)
-    if wanted is int and isinstance(value, float):
-        if not value.is_integer():
-            raise _UnusableError("is not a whole number")
-        return int(value)
-    raise _UnusableError(f"is {type_name(value)}, not {type_name(wanted())}")

@@ -2,6 +2,7 @@
 
 import atexit
 import copy
+import encodings.idna  # noqa: F401  # or else a thread would import it, and a fork then would leave its lock held
 import math
 import os
 import socket
@@ -18,8 +19,8 @@ from onevalue.client.replica import Replica
 from onevalue.client.responses import Reading
 from onevalue.client.subscription import Streams
 from onevalue.client.threads import wait_for_threads
-from onevalue.client.updater import Copy, Setup, Updater
-from onevalue.client.uwsgi_master import is_loading_application
+from onevalue.client.updater import Copy, Setup, Updater, call_observer
+from onevalue.client.uwsgi_master import call_in_each_worker, is_loading_application
 from onevalue.common.errors import UnreachableError
 from onevalue.document.values import Value
 
@@ -34,7 +35,7 @@ class Watched(FlagReader):
     """The newest value of each key, updated until `stop` is called or the object has no reference and no observer.
 
     The first use starts the thread and waits for the first state. After that, reads never block, and work even while no
-    node responds. The object is fork-safe: the first use in each process waits again.
+    node responds. The object is fork-safe: the first use in each process waits again, but briefly.
 
     No key goes back to an older value, even after failover to a lagging node. A rebuilt cluster is followed from its
     first write. During a rollout, the object holds the value meant for this replica, at any node.
@@ -93,29 +94,35 @@ class Watched(FlagReader):
 
     def observe(self, observer: Callable[[Reading], object]) -> Callable[[], None]:
         """Call `observer` in a background thread for each new value, logging errors. Return an unsubscriber."""
+        if self._is_for_workers():
+            reading = self._copy().reading
+            if reading is not None and not self._is_stopped:
+                call_observer(observer, reading)
         token = object()
-        observers = self._setup.observers
+        self._setup.observers[token] = observer
+        return self._keep_running(lambda: self._setup.observers.pop(token, None))
 
-        def unsubscribe() -> None:
-            observers.pop(token, None)
-            if not observers:
-                _OBSERVED.discard(self)
+    def _listen(self, listener: Callable[[Value, str | None], object]) -> Callable[[], None]:
+        """Call `listener` after each contact with a node and each failure of all. Return an unsubscriber.
 
-        observers[token] = observer
-        if not self._is_stopped:
-            _OBSERVED.add(self)
-        self._start()
-        return unsubscribe
+        It gets the document, and the reason for any outage. Unlike an observer, it does not make a child a program.
+        """
+        return self._keep_running(self._setup.listeners.connect(lambda outage: listener(self._held_document(), outage)))
 
-    def _listen(self, listener: Callable[[str | None], object]) -> Callable[[], None]:
-        """Call `listener` after each contact with a node and each failure of all, with the reason for any outage."""
-        disconnect = self._setup.listeners.connect(listener)
-        unobserve = self.observe(lambda _: None)  # an observed watch keeps running, also after a fork
+    def _keep_running(self, disconnect: Callable[[], object]) -> Callable[[], None]:
+        """Run the watch for a new observer or listener, also after a fork. Return its unsubscriber."""
 
         def unsubscribe() -> None:
             disconnect()
-            unobserve()
+            if not self._setup.has_subscribers:
+                _OBSERVED.discard(self)
 
+        if not self._is_for_workers():
+            self._start()
+        elif self not in _OBSERVED:
+            call_in_each_worker(self._resume)
+        if not self._is_stopped:
+            _OBSERVED.add(self)
         return unsubscribe
 
     def __iter__(self) -> Iterator[Reading]:
@@ -157,6 +164,9 @@ class Watched(FlagReader):
     def _document(self) -> Value:
         if monotonic() >= self._check_at_s:
             self._check()
+        return self._held_document()
+
+    def _held_document(self) -> Value:
         current = self._updater.copy
         return self._default_document if current.reading is None else current.document
 
@@ -180,7 +190,7 @@ class Watched(FlagReader):
 
     def _is_for_workers(self) -> bool:
         """Return whether only the future workers of uWSGI need updates, and this process must not keep a thread."""
-        return is_loading_application() and not self._setup.observers and not self._setup.wakers
+        return is_loading_application() and not self._setup.wakers
 
     def _fetch_once(self) -> None:
         if not self._is_started and not self._is_stopped:
@@ -211,15 +221,17 @@ class Watched(FlagReader):
         if self._is_started and not self._is_for_workers():
             self._start()
 
-    def _start(self) -> None:
+    def _start(self, *, is_program: bool = True) -> None:
         """Start an updater unless one runs in this process. This takes no lock, which a fork could leave held."""
         is_started = self._is_started  # read first: once it is true, `_updater` is not the one that never runs
         previous = self._updater
-        if self._is_stopped or (is_started and previous.is_running):
+        is_sufficient = is_started and previous.is_running and (previous.is_program or not is_program)
+        if self._is_stopped or is_sufficient:
             return
         close_inherited_streams()
-        candidate = Updater(self._setup, previous.copy)
+        candidate = Updater(self._setup, previous.copy, is_program=is_program)
         candidate.load_cache()
+        candidate.shorten_wait(previous)
         updater = previous.successors.setdefault(os.getpid(), candidate)  # atomic, so concurrent readers agree
         self._updater = updater
         self._is_started = True
@@ -234,8 +246,11 @@ class Watched(FlagReader):
     def _forked(self) -> None:
         self._updater.stop()  # under gevent, its threads survive the fork
         self._check_at_s = -math.inf
-        if self._setup.observers:
-            self._start()
+        self._resume()
+
+    def _resume(self) -> None:
+        if self._setup.has_subscribers:
+            self._start(is_program=bool(self._setup.observers))
 
     def _flush(self) -> None:
         if self._updater.is_running:
@@ -243,7 +258,7 @@ class Watched(FlagReader):
 
 
 _ALL: weakref.WeakSet[Watched] = weakref.WeakSet()
-_OBSERVED: set[Watched] = set()  # keeps a watch alive for its observers
+_OBSERVED: set[Watched] = set()  # keeps a watch alive for its observers and listeners
 
 
 def _after_fork() -> None:

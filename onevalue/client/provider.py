@@ -1,20 +1,32 @@
 """An OpenFeature provider on top of `onevalue.watch()`.
 
-It gives the same values, variants and reasons as flagd's provider. flagd's library evaluates each flag from its
-exported definition, except that audiences are matched directly, which does not depend on the length of their lists.
+The watch finds flags, converts values, logs mistakes and handles forks. This module translates its results into the
+SDK's variants, reasons, errors and events. flagd's library chooses the variant, except that audiences are matched
+directly, which does not depend on the length of their lists.
 """
 # ruff: noqa: SLF001  # the provider is part of the client, but these methods of a watch are not for users
 
+import os
 from collections.abc import Callable, Mapping, Sequence
 from copy import deepcopy
 from typing import Any, TypeAlias
 from weakref import WeakKeyDictionary
 
-from onevalue.client.flags import FixedFlags, exported_name, own_copy
+from onevalue.client.flags import FixedFlags
 from onevalue.client.in_memory import Watched
+from onevalue.client.lookup import (
+    DISABLED,
+    MissingFlagError,
+    NoDocumentError,
+    UnparsableFlagError,
+    UnusableFlagError,
+    WrongTypeError,
+    converted,
+)
 from onevalue.client.nodes import here
+from onevalue.client.uwsgi_master import is_loading_application
 from onevalue.document.paths import find
-from onevalue.document.values import Value, type_name
+from onevalue.document.values import Value
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag, VariantFlag
 
@@ -22,15 +34,27 @@ try:
     from openfeature.contrib.tools.flagd.core import FlagdCore
     from openfeature.evaluation_context import EvaluationContext
     from openfeature.event import ProviderEvent, ProviderEventDetails
-    from openfeature.exception import FlagNotFoundError, ParseError, ProviderNotReadyError, TypeMismatchError
+    from openfeature.exception import (
+        FlagNotFoundError,
+        GeneralError,
+        OpenFeatureError,
+        ParseError,
+        ProviderNotReadyError,
+        TypeMismatchError,
+    )
     from openfeature.flag_evaluation import FlagResolutionDetails, FlagValueType, Reason
-    from openfeature.provider import AbstractProvider, Metadata
+    from openfeature.hook import Hook
+    from openfeature.provider import AbstractProvider, FeatureProvider, Metadata
 except ModuleNotFoundError as error:
     error.add_note("Install onevalue-client with its extra, as in `pip install './client[openfeature]'`")
     raise
 
 _Object: TypeAlias = Sequence[FlagValueType] | Mapping[str, FlagValueType]
-_Resolve: TypeAlias = Callable[[FlagdCore, str, Any, EvaluationContext | None], FlagResolutionDetails[Any]]
+_SDK_ERRORS: dict[type[UnusableFlagError], Callable[[str], OpenFeatureError]] = {
+    MissingFlagError: FlagNotFoundError,
+    UnparsableFlagError: ParseError,
+    WrongTypeError: TypeMismatchError,
+}
 
 
 class Provider(AbstractProvider):
@@ -48,23 +72,34 @@ class Provider(AbstractProvider):
         self._flags = here().watch() if flags is None else flags
         self._evaluators: WeakKeyDictionary[ExportedFlag, FlagdCore] = WeakKeyDictionary()
         self._unsubscribe: Callable[[], None] = lambda: None
-        self._status: ProviderEvent | None = None  # what the SDK has last been told; None until `initialize` ends
+        self._status: ProviderEvent | None = None  # the last one emitted
+        self._attached_pid: int | None = None  # the process in which the SDK calls `initialize`
         self._announced_flags: Export | None = None
 
     def get_metadata(self) -> Metadata:
         return Metadata("OneValue")
 
+    def attach(self, on_emit: Callable[[FeatureProvider, ProviderEvent, ProviderEventDetails], None]) -> None:
+        super().attach(on_emit)
+        self._attached_pid = os.getpid()
+        if is_loading_application():  # `set_provider` initializes in a thread, which must not run when uWSGI forks
+            self._start()
+
     def initialize(self, evaluation_context: EvaluationContext) -> None:  # noqa: ARG002  # the SDK's signature
         """Wait for the first value. Without one, raise ProviderNotReadyError, and become ready when it arrives."""
-        if isinstance(self._flags, Watched):
-            self._unsubscribe = self._flags._listen(self._announce)
-        self._announced_flags = self._flags._export()
-        if self._announced_flags is None:
-            self._status = ProviderEvent.PROVIDER_ERROR
+        if self._status is None:
+            self._start()
+        if self._status is ProviderEvent.PROVIDER_ERROR:
             raise self._not_ready()
-        self._status = ProviderEvent.PROVIDER_READY
+
+    def get_provider_hooks(self) -> list[Hook]:
+        # This is the only method that the SDK calls for an evaluation while the provider is not ready.
+        if self._is_initialization_lost():
+            self._start()
+        return []
 
     def shutdown(self) -> None:
+        self._attached_pid = None
         self._status = None
         self._unsubscribe()
         if self._owns_watch and isinstance(self._flags, Watched):
@@ -74,52 +109,55 @@ class Provider(AbstractProvider):
     def resolve_boolean_details(
         self, flag_key: str, default_value: bool, evaluation_context: EvaluationContext | None = None
     ) -> FlagResolutionDetails[bool]:
-        return self._resolve(FlagdCore.resolve_boolean_value, bool, flag_key, default_value, evaluation_context)
+        return self._resolve(bool, flag_key, default_value, evaluation_context)
 
     def resolve_string_details(
         self, flag_key: str, default_value: str, evaluation_context: EvaluationContext | None = None
     ) -> FlagResolutionDetails[str]:
-        return self._resolve(FlagdCore.resolve_string_value, str, flag_key, default_value, evaluation_context)
+        return self._resolve(str, flag_key, default_value, evaluation_context)
 
     def resolve_integer_details(
         self, flag_key: str, default_value: int, evaluation_context: EvaluationContext | None = None
     ) -> FlagResolutionDetails[int]:
-        return self._resolve(FlagdCore.resolve_integer_value, int, flag_key, default_value, evaluation_context)
+        return self._resolve(int, flag_key, default_value, evaluation_context)
 
     def resolve_float_details(
         self, flag_key: str, default_value: float, evaluation_context: EvaluationContext | None = None
     ) -> FlagResolutionDetails[float]:
-        return self._resolve(FlagdCore.resolve_float_value, float, flag_key, default_value, evaluation_context)
+        return self._resolve(float, flag_key, default_value, evaluation_context)
 
     def resolve_object_details(
         self, flag_key: str, default_value: _Object, evaluation_context: EvaluationContext | None = None
     ) -> FlagResolutionDetails[_Object]:
-        details = self._resolve(FlagdCore.resolve_object_value, dict, flag_key, default_value, evaluation_context)
-        if details.value is not default_value:
-            details.value = own_copy(details.value)
-        return details
+        return self._resolve(dict, flag_key, default_value, evaluation_context)
 
     def _resolve(
-        self, resolve: _Resolve, wanted: type, key: str, default: object, context: EvaluationContext | None
+        self, wanted: type, key: str, default: object, context: EvaluationContext | None
     ) -> FlagResolutionDetails[Any]:
         flags = self._flags._export()
-        if flags is None:
-            raise self._not_ready()
-        name = exported_name(key, flags)
-        if name in flags.invalid:
-            raise ParseError(f"the flag {key!r} is invalid: {flags.invalid[name]}")
-        if name not in flags.flags:
-            raise FlagNotFoundError(f"the flag {key!r} does not exist")
-        self._flags._warn_if_unselected(name, flags)
-
-        flag = flags.flags[name]
-        details = self._match_audience(flag, context or EvaluationContext())
-        if details is None:
-            details = resolve(self._evaluator_of(flag), flag.name, default, context)
-        if details.variant is not None:  # flagd's library would also read true as 1.0
-            _require_type(key, find(flag.definition, ("variants", details.variant)), wanted)
-        metadata: Mapping[str, Any] = flags.metadata
+        try:
+            details = self._flags._look_up(key, flags, lambda flag: self._evaluate(flag, wanted, default, context))
+        except NoDocumentError:
+            raise self._not_ready() from None
+        except UnusableFlagError as error:
+            raise _SDK_ERRORS.get(type(error), GeneralError)(f"the flag {key!r} {error}") from None
+        if details.reason is Reason.DISABLED:
+            self._flags._warn_of_default(key, UnusableFlagError(DISABLED))
+        metadata: Mapping[str, Any] = flags.metadata if flags else {}
         details.flag_metadata = {**metadata, **details.flag_metadata}
+        return details
+
+    def _evaluate(
+        self, flag: ExportedFlag, wanted: type, default: object, context: EvaluationContext | None
+    ) -> FlagResolutionDetails[Any]:
+        details = self._match_audience(flag, context or EvaluationContext()) or self._apply_rule(flag, context)
+        if details.variant is None:
+            details.value = default
+            return details
+        value = find(flag.definition, ("variants", details.variant))
+        if wanted is dict and isinstance(value, list):  # OpenFeature's objects include lists
+            wanted = list
+        details.value = converted(value, wanted)
         return details
 
     def _match_audience(self, flag: ExportedFlag, context: EvaluationContext) -> FlagResolutionDetails[Any] | None:
@@ -135,37 +173,62 @@ class Provider(AbstractProvider):
         is_on = flag.audience.matches(user, context.attributes, self._flags._attribute)
         return FlagResolutionDetails(is_on, variant="on" if is_on else "off", reason=Reason.TARGETING_MATCH)
 
-    def _evaluator_of(self, flag: ExportedFlag) -> FlagdCore:
-        evaluator = self._evaluators.get(flag)
-        if evaluator is None:
-            evaluator = FlagdCore()
-            evaluator.set_flags({"flags": {flag.name: deepcopy(flag.definition)}})
-            self._evaluators[flag] = evaluator
-        return evaluator
+    def _apply_rule(self, flag: ExportedFlag, context: EvaluationContext | None) -> FlagResolutionDetails[Any]:
+        if flag not in self._evaluators:
+            self._evaluators[flag] = _variant_chooser(flag)
+        try:
+            return self._evaluators[flag].resolve_string_value(flag.name, "", context)
+        except GeneralError as error:
+            raise UnusableFlagError("has a rule that failed, or that chose an unknown variant") from error
 
     def _not_ready(self) -> ProviderNotReadyError:
         reason = self._flags._why_no_document() or "no response yet"
         return ProviderNotReadyError(f"no node has sent its value: {reason}")
 
-    def _announce(self, outage: str | None) -> None:
+    def _is_initialization_lost(self) -> bool:
+        """Return whether this process was forked before the SDK's thread had initialized the provider."""
+        return self._status is None and self._attached_pid not in {None, os.getpid()}
+
+    def _start(self) -> None:
+        """Follow the watch, wait for its first value, and emit the status."""
+        if isinstance(self._flags, Watched):
+            self._unsubscribe()  # a forked process may have inherited a subscription
+            self._unsubscribe = self._flags._listen(self._announce)
+        self._announced_flags = self._flags._export()
+        if self._announced_flags is None:
+            error = self._not_ready()
+            details = ProviderEventDetails(message=error.error_message, error_code=error.error_code)
+            self._emit_status(ProviderEvent.PROVIDER_ERROR, details)
+        else:
+            self._emit_status(ProviderEvent.PROVIDER_READY, ProviderEventDetails())
+
+    def _emit_status(self, status: ProviderEvent, details: ProviderEventDetails) -> None:
+        if status is not self._status:
+            self.emit(status, details)
+            self._status = status  # afterwards, so that a process that is forked in between emits it again
+
+    def _announce(self, document: Value, outage: str | None) -> None:
         """Emit the events for what has changed. The watch calls this from one thread, also if nothing has."""
-        flags = None if self._status is None else self._flags._export()
+        if self._status is None and not self._is_initialization_lost():
+            return
+        flags = self._flags._export_of(document)
         if flags is None:
             return
         status = ProviderEvent.PROVIDER_READY if outage is None else ProviderEvent.PROVIDER_STALE
-        if status is not self._status:
-            self._status = status
-            self.emit(status, ProviderEventDetails(message=outage))
+        self._emit_status(status, ProviderEventDetails(message=outage))
         before = self._announced_flags
         self._announced_flags = flags
         if before is not None and (names := _changed_names(before, flags, self._flags._selector or "")):
             self.emit_provider_configuration_changed(ProviderEventDetails(flags_changed=names))
 
 
-def _require_type(key: str, value: Value, wanted: type) -> None:
-    accepted = {float: (float, int), dict: (dict, list)}.get(wanted, (wanted,))
-    if type(value) not in accepted:
-        raise TypeMismatchError(f"the flag {key!r} is {type_name(value)}, not {type_name(wanted())}")
+def _variant_chooser(flag: ExportedFlag) -> FlagdCore:
+    """Return an evaluator in which each variant's value is its name, so that the library's type rules never apply."""
+    definition: Any = flag.definition
+    names = {variant: variant for variant in definition["variants"]}
+    evaluator = FlagdCore()
+    evaluator.set_flags({"flags": {flag.name: deepcopy({**definition, "variants": names})}})
+    return evaluator
 
 
 def _changed_names(before: Export, after: Export, selector: str) -> list[str]:

@@ -24,7 +24,9 @@ from onevalue.client.threads import Worker, start_thread
 from onevalue.common.signals import Signal
 from onevalue.document.values import Value
 
-CACHED_WAIT_MAX_S = 3.0  # how long the first read waits for a node if the cache file has a state
+CACHED_WAIT_MAX_S = 3.0  # how long the first read waits for a node if the process has a state that may be old
+INHERITED_WAIT_MAX_S = 0.5  # likewise, if the state was kept up to date until recently, as just after a fork
+INHERITED_RECENT_S = 5.0  # how long that counts as recent
 RESTART_PAUSE_S = 2.0  # the pause after an internal error
 FLUSH_TIME_MAX_S = 1.0  # how long an exiting process waits for its cache file
 
@@ -55,6 +57,10 @@ class Setup:
     observers: dict[object, Callable[[Reading], object]] = field(default_factory=dict)
     wakers: Signal[[]] = field(default_factory=lambda: Signal(lambda _: None))  # a waker raises if its loop has closed
     listeners: Signal[[str | None]] = field(default_factory=lambda: Signal(_log_failure))
+
+    @property
+    def has_subscribers(self) -> bool:
+        return bool(self.observers or self.listeners)
 
 
 @dataclass(frozen=True)
@@ -91,21 +97,26 @@ class Updater:
     """Keeps `copy` up to date, from `start` until `stop`.
 
     Attributes:
+        is_program: whether nodes count the process. They do not count a forked one that only has listeners.
         trouble: as in `Watched`.
+        wait_until_s: when the first read stops waiting for a node, by the monotonic clock.
+        stopped_s: when `stop` was first called. In a forked process, that is the time of the fork.
         successors: by process id, the updater that has replaced this one.
     """
 
-    def __init__(self, setup: Setup, copy: Copy) -> None:
+    def __init__(self, setup: Setup, copy: Copy, *, is_program: bool = True) -> None:
         self.copy = copy
+        self.is_program = is_program
         self.trouble: str | None = None
         self.successors: dict[int, Updater] = {}
         self._setup = setup
         self._pid = os.getpid()
         self._is_stopped = False
+        self.stopped_s = -math.inf
         self._has_ended = False
         self._subscription: Subscription | None = None
         self._known = threading.Event()
-        self._wait_until_s = time.monotonic() + setup.nodes.timeout_s
+        self.wait_until_s = time.monotonic() + setup.nodes.timeout_s
         self._observing = Worker(OBSERVED_STATES_MAX)
         self._saving = Worker(waiting_max=1)
         self._is_flushing = threading.Event()
@@ -128,8 +139,16 @@ class Updater:
         if saved is not None and saved.current_at > self.copy.current_at:
             copy = self.copy.showing(saved.held, self._setup.replica.read_cached(saved.held.reading), is_cached=True)
             self.copy = replace(copy, current_at=saved.current_at)
-        if saved is not None:
-            self._wait_until_s = min(self._wait_until_s, time.monotonic() + CACHED_WAIT_MAX_S)
+
+    def shorten_wait(self, previous: "Updater") -> None:
+        """Let the first read wait less for a node, the better the state is that this process already has."""
+        now = time.monotonic()
+        if previous.is_running and not previous.is_program:  # it has done some of the waiting
+            self.wait_until_s = previous.wait_until_s
+        elif previous.copy.reading is not None and now - previous.stopped_s < INHERITED_RECENT_S:
+            self.wait_until_s = min(self.wait_until_s, now + INHERITED_WAIT_MAX_S)
+        if self.copy.reading is not None:
+            self.wait_until_s = min(self.wait_until_s, now + CACHED_WAIT_MAX_S)
 
     def start(self) -> None:
         if not start_thread(self._run):
@@ -138,13 +157,19 @@ class Updater:
 
     def stop(self) -> None:
         """End the threads and close the connection. This takes no lock, so a finalizer may call it."""
+        if not self._is_stopped:
+            self.stopped_s = time.monotonic()
         self._is_stopped = True
         if self._subscription is not None:
             self._subscription.close()
 
     def wait_for_first_state(self) -> None:
         """Return when a node has responded, all have failed, or the time is up."""
-        if self._known.is_set() or self._known.wait(max(0.0, self._wait_until_s - time.monotonic())):
+        if self._known.is_set():
+            return
+        # Wait even after the deadline: without --enable-threads, uWSGI runs no thread before the first request.
+        wait_min_s = min(INHERITED_WAIT_MAX_S, self._setup.nodes.timeout_s)
+        if self._known.wait(max(wait_min_s, self.wait_until_s - time.monotonic())):
             return
         if self._saved is None:  # or else only the cache file is slow
             self._warn_offline(self._reasons())
@@ -177,7 +202,8 @@ class Updater:
 
     def _follow(self) -> None:
         setup = self._setup
-        follower = StateFollower(self.copy.held, setup.name, secrets.token_hex(8), setup.nodes.place, setup.replica)
+        name = setup.name if self.is_program else None
+        follower = StateFollower(self.copy.held, name, secrets.token_hex(8), setup.nodes.place, setup.replica)
         self._subscription = Subscription(setup.nodes, follower, secrets.SystemRandom())
         if self._is_stopped:  # before there was a subscription to close
             return
@@ -316,12 +342,15 @@ class Updater:
     def _notify(self, tokens: list[object], reading: Reading) -> None:
         for token in tokens:
             observer = self._setup.observers.get(token)
-            if observer is None or self._is_stopped:
-                continue
-            try:
-                observer(reading)
-            except BaseException:  # noqa: BLE001  # even `sys.exit` in an observer must not end the notifications
-                _LOG.exception("an observer of the value failed")
+            if observer is not None and not self._is_stopped:
+                call_observer(observer, reading)
+
+
+def call_observer(observer: Callable[[Reading], object], reading: Reading) -> None:
+    try:
+        observer(reading)
+    except BaseException:  # noqa: BLE001  # even `sys.exit` in an observer must not end the notifications
+        _LOG.exception("an observer of the value failed")
 
 
 def _log_failure(error: Exception) -> None:

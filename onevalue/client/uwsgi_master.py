@@ -7,6 +7,8 @@ GIL permanently. So a watch leaves no thread running there.
 import os
 import sys
 import threading
+from collections.abc import Callable
+from typing import Any
 
 
 def is_loading_application() -> bool:
@@ -16,3 +18,16 @@ def is_loading_application() -> bool:
         return False
     is_first_process = uwsgi.worker_id() == 0 and uwsgi.masterpid() in {0, os.getpid()}  # 0 without --master
     return is_first_process and threading.get_ident() == threading.main_thread().ident
+
+
+def call_in_each_worker(function: Callable[[], object]) -> None:
+    """Add a function to uWSGI's `post_fork_hook`. The application may replace that later, so do not depend on it."""
+    uwsgi: Any = sys.modules["uwsgi"]
+    earlier_hook = getattr(uwsgi, "post_fork_hook", None)
+
+    def hook() -> None:
+        if earlier_hook is not None:
+            earlier_hook()
+        function()
+
+    uwsgi.post_fork_hook = hook

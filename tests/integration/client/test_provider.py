@@ -97,6 +97,19 @@ class EvaluationTests(ProviderTestCase):
             assert details.value == "default"
             assert details.error_code is code
 
+    def test_numbers_are_converted_as_by_a_watch(self):
+        api.set_provider_and_wait(Provider(onevalue.FixedFlags({"whole": 100.0, "half": 0.5})))
+        assert repr(self.client.get_integer_value("whole", -1)) == "100"
+        assert self.client.get_integer_details("half", -1).error_code is ErrorCode.TYPE_MISMATCH
+
+    def test_it_logs_what_a_watch_logs(self):
+        for name in ("shop.limits.rsp", "shop.limits.mode", "shop.limits.ratio", "shop.invalid", "shop.disabled"):
+            onevalue.FixedFlags(DOCUMENT).get(name, -1)
+            [expected] = self.take_log()
+            for _ in range(2):
+                assert self.client.get_integer_value(name, -1) == -1
+            assert self.take_log() == [expected]
+
     def test_modifying_an_object_changes_no_later_result(self):
         self.client.get_object_value("shop.limits.hosts", []).clear()
         assert self.client.get_object_value("shop.limits.hosts", []) == ["a"]
@@ -161,6 +174,19 @@ class EventTests(ProviderTestCase):
         self.start(self.watch(NOBODY, cache_dir=directory))
         assert self.client.get_boolean_value("checkout", default_value=True) is False
         self.next_event(ProviderEvent.PROVIDER_STALE)
+
+    def test_a_process_that_was_forked_without_hooks_during_the_initialization_becomes_ready(self):
+        member = self.member(stream_of(1, {"checkout": False}))
+        watched = self.watch(member.url)
+        provider = Provider(watched)
+        statuses = []
+        provider.attach(lambda _provider, status, _details: statuses.append(status))
+        provider.get_provider_hooks()
+        assert statuses == []
+        with mock.patch("os.getpid", return_value=os.getpid() + 1):
+            provider.get_provider_hooks()
+            watched.stop()
+        assert statuses[0] is ProviderEvent.PROVIDER_READY
 
     def test_its_own_watch_ends_with_the_shutdown_and_can_start_again(self):
         member = self.member(stream_of(1, {"checkout": True}), stream_of(2, {"checkout": False}))

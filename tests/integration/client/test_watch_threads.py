@@ -7,9 +7,12 @@ from queue import Queue
 from types import SimpleNamespace
 from unittest import mock
 
+from openfeature import api
+
 import onevalue
 from onevalue.client import in_memory, threads, updater
 from onevalue.client.responses import HostIdentity
+from onevalue.openfeature import Provider
 from tests.support.client.blocking_client import PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
 from tests.support.client.scripted_node import event
 
@@ -201,10 +204,30 @@ class UwsgiTests(ThreadTestCase):
         self.uwsgi.worker_id = lambda: 1
         assert watched.value == "working"
 
-    def test_an_observer_in_the_master_gets_updates(self):
+    def fork_worker(self):
+        self.uwsgi.worker_id = lambda: 1
+        self.uwsgi.post_fork_hook()
+
+    def test_observers_get_one_value_in_the_master_and_updates_in_a_worker(self):
         watched = self.watch(self.node.url)
-        seen = Queue()
-        watched.observe(seen.put)
-        assert watched.value == "loading"
-        self.node.send(event(2, "changed"))
-        assert [seen.get(timeout=PATIENCE_S).value for _ in range(2)] == ["loading", "changed"]
+        queues = [Queue(), Queue()]
+        for seen in queues:
+            watched.observe(seen.put)
+            assert seen.get(timeout=PATIENCE_S).value == "loading"
+        assert not self.has_threads()
+        self.fork_worker()
+        for seen in queues:
+            assert seen.get(timeout=PATIENCE_S).value == "working"
+
+    def test_the_applications_own_hook_still_runs(self):
+        own_hook = self.uwsgi.post_fork_hook = mock.Mock()
+        self.watch(self.node.url).observe(lambda _: None)
+        self.fork_worker()
+        own_hook.assert_called_once_with()
+
+    def test_a_provider_keeps_no_thread_in_the_master(self):
+        self.addCleanup(api.clear_providers)
+        for set_provider in (api.set_provider_and_wait, api.set_provider):
+            set_provider(Provider(self.watch(self.member(stream_of(1, {"sale": True})).url)))
+            assert api.get_client().get_boolean_value("sale", default_value=False)
+            assert not self.has_threads()

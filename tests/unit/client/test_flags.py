@@ -1,7 +1,7 @@
 """`enabled`, through the stand-in that evaluates flags as a watch does."""
 
 import logging
-from collections import UserString, deque
+from collections import OrderedDict, UserString, deque
 from types import SimpleNamespace
 from unittest import TestCase, mock
 from uuid import UUID
@@ -100,3 +100,19 @@ class EnabledTests(TestCase):
             assert not any(flags.enabled(f"name{number}") for number in range(10))
             assert flags.enabled("on")
         assert len(logs.output) == len(flags._prepared[2]) == 3
+
+
+class FixedFlagsTests(TestCase):
+    def test_a_change_in_place_applies_also_after_a_read(self):
+        for group in (dict, OrderedDict):
+            flags = onevalue.FixedFlags({"shop": group(checkout=True)})
+            assert flags.enabled("shop.checkout")
+            with mock.patch.dict(flags.value["shop"], checkout=False):
+                assert not flags.enabled("shop.checkout", default=True)
+            assert flags.enabled("shop.checkout")
+
+    def test_a_change_to_an_equal_value_of_another_type_applies(self):
+        flags = onevalue.FixedFlags({"limit": 1})
+        assert flags.get("limit") == 1
+        flags.value["limit"] = True
+        assert flags.get("limit") is True
