@@ -231,6 +231,7 @@ class Watch:
         self._prober = Process("prober", command, {"PYTHONPATH": str(Path(__file__).parents[2])}, self._directory)
 
         async def measured() -> bool:
+            self._prober.assert_running()
             return len(read_samples(self._path)) > 100
 
         await eventually(measured, 10, "the prober measures")

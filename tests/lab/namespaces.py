@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from tests.lab.errors import LabError
 
-PATH = f"{os.environ['PATH']}:/usr/sbin:/sbin"
+PATH = f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin"
 TREE_UNDER_TEST = {name: os.environ[name] for name in ["PYTHONPATH"] if name in os.environ}
 COMMAND_TIME_MAX_S = 120.0
 
