@@ -39,6 +39,11 @@ class Step:
     base: Any
 
     @property
+    def is_foreign(self) -> bool:
+        """Whether the file never had the key, which is probably another team's."""
+        return self.file is ABSENT and self.base is ABSENT
+
+    @property
     def writes(self) -> bool:
         return self.action not in {Action.KEEP, Action.CONFLICT}
 
@@ -51,7 +56,7 @@ class Policy:
         at: the subtree to compare.
         overwrite: the subtrees in which the file wins over any change in the cluster.
         held: the keys that an override or a rollout holds. They count as changed in the cluster, whatever their value.
-        stale: the keys that were applied after the base, which therefore cannot show who has changed them.
+        stale: the keys that were applied after the base, so that the file may have reverted them.
     """
 
     at: Path = ()
@@ -122,7 +127,7 @@ class _Planner:
         if not is_within(path, policy.overwrite):
             if not file_changed:
                 return Action.KEEP
-            if is_held or is_stale or not is_same(base, live):
+            if is_held or not is_same(base, live):
                 return Action.CONFLICT
         return _write_action(live, file)
 

@@ -12,6 +12,8 @@ from onevalue.cli.output.changes import VALUE_SHOWN_MAX, brief
 from onevalue.cli.output.terminal import Style, styled
 from onevalue.cli.subcommand import json_text, printable
 from onevalue.common.durations import ago, time_left
+from onevalue.common.problems import NAMED_MAX
+from onevalue.common.wording import first_few
 from onevalue.document.diffs import differences, within_lists
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import is_same, type_name
@@ -36,7 +38,19 @@ class Report:
 
     def print(self, out: TextIO) -> None:
         """Print a line per key. Values that would be written are never truncated."""
-        steps = self._with_whole_flags() if out.isatty() else self.steps  # scripts rely on a line per key
+        if not out.isatty():  # scripts rely on a line per key
+            self._print_steps(self.steps, out)
+            return
+        steps = self._with_whole_flags()
+        foreign = {step.path for step in steps if step.action is Action.KEEP and step.is_foreign}
+        if len(foreign) <= 1:
+            self._print_steps(steps, out)
+            return
+        self._print_steps([step for step in steps if step.path not in foreign], out)
+        names = printable(first_few(sorted(map(path_text, foreign)), NAMED_MAX))
+        out.write(f"  {MARKS[Action.KEEP]} {len(foreign)} keys that are not in the file stay: {names}\n")
+
+    def _print_steps(self, steps: Sequence[Step], out: TextIO) -> None:
         names = [printable(path_text(step.path)) for step in steps]
         width = max((len(name) for name in names if len(name) <= PATH_COLUMN_MAX), default=0)
         for step, name in zip(steps, names, strict=True):

@@ -72,8 +72,9 @@ def _digest(document: Value, at: Path) -> str:
 def stale_keys(nodes: Nodes, live: Live, steps: Sequence[Step], mark: Mark, at: Path, err: TextIO) -> set[Path]:
     """Return the keys that were written or staged from this base, since the base itself was last applied."""
     trail = _Trail(nodes, mark)
-    if steps and not trail.read(at):  # other writes fill the page
-        trail.look_up(sorted(steps, key=_priority))
+    skipped = [step for step in steps if not step.writes]  # a stale base does no harm to a key that is written
+    if skipped and not trail.read(at):  # other writes fill the page
+        trail.look_up(sorted(skipped, key=_priority))
     stage = live.reading.state.stage
     stale: set[Path] = set()
     for entry in trail.since_base():
@@ -82,7 +83,6 @@ def stale_keys(nodes: Nodes, live: Live, steps: Sequence[Step], mark: Mark, at: 
         elif stage is not None and entry.get("rollout") == stage.id:
             stale.update(live.rolling_out)
     if trail.gap:  # the host that logged the write may be down, but this node has received it
-        skipped = [step for step in steps if not step.writes]
         writes = last_writes(nodes, [step.path for step in skipped])
         stale.update(path for path, write in writes.items() if mark.left_base(write.message))
         if any(step.file is not ABSENT and step.path not in writes for step in skipped):
@@ -90,10 +90,9 @@ def stale_keys(nodes: Nodes, live: Live, steps: Sequence[Step], mark: Mark, at: 
     return stale
 
 
-def _priority(step: Step) -> tuple[bool, bool, int]:
+def _priority(step: Step) -> tuple[bool, int]:
     """Sort the file's skipped keys first, and other teams' top-level keys last."""
-    is_foreign = step.file is ABSENT and step.base is ABSENT
-    return is_foreign, step.writes, -len(step.path)
+    return step.is_foreign, -len(step.path)
 
 
 def _written_keys(entry: Document, live: Value) -> Iterator[Path]:
@@ -128,9 +127,6 @@ class _Trail:
     def read(self, path: Path) -> bool:
         """Read the newest entries of a subtree. Return False if older ones may matter."""
         response = self._nodes.read(f"/v1/audit?{urlencode({'path': path_text(path), 'limit': ENTRIES_MAX})}")
-        if response.status == 404:
-            self.gap = "the node's release has no audit trail"
-            return True
         page = document_of(response)
         if page["gaps"]:
             self.gap = page["gaps"][0]["text"]

@@ -6,7 +6,7 @@ import shlex
 from onevalue.cli.apply import stale_base
 from onevalue.document.paths import patched
 from tests.support.cli.applying import BASE, FASTER, ApplyTestCase
-from tests.support.cli.command_in_memory import json_response
+from tests.support.cli.command_in_memory import Terminal, json_response
 
 STRICTLY = ("--prune", "--warnings-as-errors")
 NAV = {"enabled": True, "enabled_for": {"users": ["ann", "bob"], "percent": "10%"}}
@@ -47,10 +47,12 @@ class StaleBaseTests(ApplyTestCase):
         self.script["GET /v1/audit"] = [json_response(200, page)]
         self.check_revert()
 
-    def test_a_retry_does_not_repeat_what_a_person_has_reverted(self):
+    def test_a_change_is_deployed_again_after_a_person_and_git_have_reverted_it(self):
         self.apply(FASTER)
         self.by_hand(".limits.rps=10")
-        assert self.apply(FASTER)[0] == 3
+        assert self.run_("apply", self.file(BASE), "--base", self.file(patched(BASE, FASTER), "base.json"))[0] == 0
+        assert self.apply(FASTER, *STRICTLY)[0] == 0
+        assert self.value == patched(BASE, FASTER)
 
     def test_a_later_commit_that_includes_the_write_succeeds(self):
         self.apply(FASTER)
@@ -67,6 +69,17 @@ class StaleBaseTests(ApplyTestCase):
             assert self.run_("apply", self.file(file), "--base", self.file(base, "base.json"), *STRICTLY)[0] == 0
         assert self.apply({}, *STRICTLY)[0] == 0
         assert self.value == {**BASE, "ads": 2, "pay": 1}
+
+
+class OtherTeamsTests(ApplyTestCase):
+    def test_a_terminal_gets_one_line_for_the_keys_that_the_file_never_had(self):
+        self.by_hand(".checkout=false", *(f".team{number}.on=true" for number in range(25)))
+        words = ("apply", self.file(patched(BASE, FASTER)), "--base", self.file(BASE, "base.json"), "--dry-run")
+        kept = [line for line in self.run_(*words, out=Terminal())[1].splitlines() if "  = " in line]
+        assert len(kept) == 2
+        assert ".checkout" in kept[0]
+        assert "25 keys" in kept[1]
+        assert self.run_(*words)[1].count("  = ") == 26
 
 
 class AudienceTests(ApplyTestCase):
