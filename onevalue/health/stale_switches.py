@@ -6,7 +6,6 @@ a node reports only switches whose write it saw itself.
 
 import sqlite3
 from collections.abc import Callable, Collection, Mapping
-from contextlib import suppress
 from math import inf
 from typing import NamedTuple
 
@@ -14,7 +13,7 @@ from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
 from onevalue.store.crdt.registers import is_within, leaves, register_of, value_at
 from onevalue.store.crdt.stamps import Stamp
-from onevalue.store.journal.sqlite_rows import from_blob, has_table
+from onevalue.store.journal.sqlite_rows import from_blob, has_table, skipping_damage
 from onevalue.store.journal.stored_history import HistoryValues
 from onevalue.store.stage import plain
 from onevalue.store.state import State, context_of
@@ -73,7 +72,7 @@ def switch_offs(connection: sqlite3.Connection, wanted: Mapping[Stamp, Collectio
 def _value_before(connection: sqlite3.Connection, values: HistoryValues, number: int) -> Value:
     """Return the value just before the history entry with this id; None if it is damaged or missing."""
     for (earlier,) in connection.execute("SELECT id FROM history WHERE id < ? ORDER BY id DESC LIMIT 1", (number,)):
-        with suppress(sqlite3.DatabaseError, ValueError):
+        with skipping_damage(connection):
             return plain(values.at(earlier))
     return None
 

@@ -36,6 +36,7 @@ async def test_a_data_directory_of_an_earlier_version_opens_intact(sandbox: Sand
         assert all(then[field] == now[field] for field in ("for_s", "author", "origin"))
         depth = len(then["names"])  # release 0.2 listed the whole second-level key
         assert (then["names"], value_at_path(then["back"], now["names"][depth:])) == (now["names"][:depth], now["back"])
+    assert "damaged" not in node.output
     assert f"joining {', '.join(recorded['peers'])}\n" in node.output
 
 

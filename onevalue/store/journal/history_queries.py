@@ -3,14 +3,21 @@
 import json
 import sqlite3
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
 from onevalue.document.patches import make_patch
 from onevalue.document.values import Value, canonical
 from onevalue.store.journal.records import HISTORY_READ_SIZE_MAX, HistoryEntry
-from onevalue.store.journal.sqlite_rows import changes_in, credits_in, has_table, header_in, layers_in, verified
+from onevalue.store.journal.sqlite_rows import (
+    changes_in,
+    credits_in,
+    has_table,
+    header_in,
+    layers_in,
+    skipping_damage,
+    verified,
+)
 from onevalue.store.journal.stored_history import HistoryValues
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -71,7 +78,7 @@ def read_history(
     entries: list[HistoryEntry] = []
     size = 0
     for row in history_rows(connection, limit, max_generation):
-        with suppress(sqlite3.DatabaseError, ValueError):
+        with skipping_damage(connection):
             entry = row.with_value(values.at(row.number))
             if entries and entries[-1].state.whole is entry.state.whole:  # a write that changed nothing takes no room
                 entry = replace(entry, state=_with_value_of(entries[-1].state, entry.state))
@@ -95,7 +102,7 @@ def read_patched_history(connection: sqlite3.Connection, limit: int, max_generat
     for row in history_rows(connection, limit, max_generation):
         if size_limit.is_exceeded(row.header.state.generation, max(size, values.size)):
             return PatchedHistory(newest, earlier, is_truncated=True)
-        with suppress(sqlite3.DatabaseError, ValueError):
+        with skipping_damage(connection):
             patch = _stored_patch(connection, row.number) if row.number == last - 1 else None
             if patch is None:
                 entry = row.with_value(values.at(row.number))
@@ -121,13 +128,11 @@ def history_rows(connection: sqlite3.Connection, limit: int, max_generation: int
     query = "SELECT source, tag, generation, origin, time FROM history WHERE id = ?"
     for number in _history_ids(connection, limit, max_generation, copied):
         [(source, tag, *header)] = connection.execute(query, (number,))
-        try:
+        with skipping_damage(connection):
             state = credit_of(header_in(header), tag)
             arrived_by = Source.COPY if number <= copied else Source(source)
-        except (sqlite3.DatabaseError, ValueError):
-            continue
-        key = state.generation, tag
-        yield HistoryRow(number, tag, HistoryEntry(state, arrived_by, changes_of(key) or {}, layers_of(key)))
+            key = state.generation, tag
+            yield HistoryRow(number, tag, HistoryEntry(state, arrived_by, changes_of(key) or {}, layers_of(key)))
 
 
 def place_of(entry: HistoryEntry) -> tuple[bool, int]:

@@ -2,6 +2,7 @@
 
 import sqlite3
 from collections.abc import Callable
+from functools import partial
 from typing import Any, NoReturn, TypeVar
 
 from twisted.internet.defer import Deferred, fail
@@ -10,6 +11,9 @@ from twisted.python.failure import Failure
 from onevalue.common.errors import JournalError
 from onevalue.common.logs import reason
 from onevalue.common.types import Reactor
+from onevalue.store.journal.condition import JournalCondition
+from onevalue.store.journal.records import Damage
+from onevalue.store.journal.sqlite_rows import JournalConnection
 from onevalue.store.journal.storage import Storage
 
 T = TypeVar("T")
@@ -25,12 +29,22 @@ class HistoryReads:
         timeout_message: the error for a read that exceeds `timeout_s`.
     """
 
-    def __init__(self, storage: Storage, reactor: Reactor, timeout_s: float, name: str, timeout_message: str) -> None:
+    def __init__(
+        self,
+        storage: Storage,
+        reactor: Reactor,
+        timeout_s: float,
+        name: str,
+        timeout_message: str,
+        condition: JournalCondition,
+    ) -> None:
         self._storage = storage
         self._reactor = reactor
         self._timeout_s = timeout_s
         self._name = name
         self._timeout_message = timeout_message
+        self._condition = condition
+        self._has_met_damage = False  # set in the journal's thread
         self._count = 0
 
     def begin(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
@@ -42,11 +56,18 @@ class HistoryReads:
         self._count += 1
         # The caller gets a separate Deferred: cancelling it does not stop the read, which counts until it ends.
         read: Deferred[T] = Deferred()
-        self._storage.read(reading).addBoth(self._ended).chainDeferred(read)
+        self._storage.read(partial(self._run, reading)).addBoth(self._ended).chainDeferred(read)
         return read.addTimeout(self._timeout_s, self._reactor, self._time_out)
+
+    def _run(self, reading: Callable[[sqlite3.Connection], T], connection: sqlite3.Connection) -> T:
+        result = reading(connection)
+        self._has_met_damage = isinstance(connection, JournalConnection) and connection.has_damaged_history
+        return result
 
     def _ended(self, result: Any) -> Any:
         self._count -= 1
+        if self._has_met_damage:
+            self._condition.found(Damage.HISTORY)
         if isinstance(result, Failure):
             raise JournalError(f"{self._name}: the history cannot be read: {reason(result.value)}")
         return result

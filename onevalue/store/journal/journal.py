@@ -26,6 +26,7 @@ from onevalue.common.signals import Signal
 from onevalue.common.types import Reactor
 from onevalue.store.journal import sqlite_file
 from onevalue.store.journal.backlog import Backlog, attributed
+from onevalue.store.journal.condition import JournalCondition
 from onevalue.store.journal.durable_waiters import DurableWaiters
 from onevalue.store.journal.history_queries import read_history
 from onevalue.store.journal.history_reads import HistoryReads
@@ -96,6 +97,7 @@ class Journal:
         self._reactor = reactor
         self._path = path
         self._name = "the journal in memory" if path is None else str(path)
+        self.condition = JournalCondition(self._name, contents)
         self._release = release
         self._written = contents.state  # the greatest state in the database
         self._replaces = False  # the stored state is distrusted; see `doubt`
@@ -118,7 +120,7 @@ class Journal:
         self._closers: Waiters[None] = Waiters()
         self._close_timer: IDelayedCall | None = None
         self._backoff = Backoff(RETRY_MIN_S, RETRY_MAX_S)
-        self._reads = HistoryReads(storage, reactor, STALL_S, self._name, _STALLED)
+        self._reads = HistoryReads(storage, reactor, STALL_S, self._name, _STALLED, self.condition)
         self._failures = 0
         self._problem_changed: Signal[[]] = Signal(lambda error: self._log_bug(Failure(error)))
 
@@ -259,6 +261,7 @@ class Journal:
             "commits": self.commit_times.count,
             "failures": self._failures,
             "history_max": self.history_max,
+            "format": self.condition.format,
         }
 
     def observe_problem(self, observer: Callable[[], None]) -> None:
@@ -360,6 +363,7 @@ class Journal:
         for entry in entries:
             if self._written is None or self._written <= entry.state:
                 self._written = entry.state
+            self.condition.stored(entry.state)
             self._replaces &= not entry.state.generation
         self._unsaved = {write.state for write in self._backlog.decided}
         self._backoff.reset()

@@ -4,6 +4,7 @@ import json
 import sqlite3
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from typing import NamedTuple, TypeAlias
 
 from onevalue.document.paths import Path
@@ -14,6 +15,9 @@ from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State, state_from_json
 from onevalue.store.store import Source
 from onevalue.store.transition import Transition, shared_transition
+
+SMALL_FORMAT = 2  # the schema version to which opening migrates a file
+LARGE_FORMAT = 3  # stores patches, and begins with the first large document
 
 HISTORY_MAX_DEFAULT = 1000  # The default number of states in the history. Each transaction prunes older ones.
 HISTORY_MAX_LIMIT = 10000  # the longest history that can be configured
@@ -103,6 +107,14 @@ Hook: TypeAlias = Callable[[sqlite3.Connection, "Transaction"], None]
 """Writes a feature's own tables as part of a transaction, in the journal's thread. An exception fails the commit."""
 
 
+class Damage(Enum):
+    """A part of the journal that a node can run without."""
+
+    CONTEXT = auto()
+    STAMPS = auto()
+    HISTORY = auto()
+
+
 @dataclass(frozen=True, slots=True)
 class Contents:
     """What a node loads at startup. Everything is empty in a new journal.
@@ -124,6 +136,8 @@ class Contents:
     countdown: str = ""
     enforced: str = ""
     rows: tuple[Row, ...] = ()
+    format: int = SMALL_FORMAT
+    damage: tuple[Damage, ...] = ()
 
 
 EMPTY = Contents(state=None, peers=(), clocks=None)  # the contents of a new journal

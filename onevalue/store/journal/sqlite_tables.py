@@ -4,7 +4,7 @@ import sqlite3
 from collections.abc import Sequence
 from contextlib import suppress
 
-from onevalue.store.journal.records import PEERS_MAX, Contents, HistoryEntry, LamportClocks, Peer, Transaction
+from onevalue.store.journal.records import PEERS_MAX, Contents, Damage, HistoryEntry, LamportClocks, Peer, Transaction
 from onevalue.store.journal.sqlite_rows import (
     credits_in,
     from_blob,
@@ -17,7 +17,13 @@ from onevalue.store.journal.sqlite_rows import (
     write_feature_rows,
 )
 from onevalue.store.journal.stored_context import with_stored_context, write_context
-from onevalue.store.journal.stored_history import append_patches, append_whole, prune_to_size, rebase_newest
+from onevalue.store.journal.stored_history import (
+    append_patches,
+    append_whole,
+    has_unreadable_patch,
+    prune_to_size,
+    rebase_newest,
+)
 from onevalue.store.journal.stored_value import read_current, stores_patches, write_patch, write_whole
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -33,13 +39,22 @@ def read_contents(connection: sqlite3.Connection) -> Contents:
     peers = connection.execute("SELECT name, address, port, http FROM peers ORDER BY id LIMIT ?", (PEERS_MAX,))
     clocks = connection.execute("SELECT member, event, query FROM clocks").fetchone()
     state = read_current(connection)
+    changed = None
+    damage: list[Damage] = []
+    if state is not None:
+        changed = _read_changed(connection, state)
+        state = with_stored_context(connection, credits_in(connection)(state, state.tag), damage.append)
+    if has_unreadable_patch(connection):
+        damage.append(Damage.HISTORY)
     return Contents(
-        state=None if state is None else with_stored_context(connection, credits_in(connection)(state, state.tag)),
+        state=state,
         peers=tuple(
             Peer(from_blob(name), from_blob(addr), int(port), from_blob(http)) for name, addr, port, http in peers
         ),
         clocks=LamportClocks(*(int(time) for time in clocks)) if clocks else None,
-        changed=None if state is None else _read_changed(connection, state),
+        changed=changed,
+        format=connection.execute("PRAGMA user_version").fetchone()[0],
+        damage=tuple(damage),
         rows=read_feature_rows(connection),
         **{name: _read_text(connection, name) for name in TEXT_TABLES},
     )

@@ -9,14 +9,14 @@ that has not changed since. A row stays whole whenever the value log starts over
 import json
 import sqlite3
 from collections.abc import Sequence
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import replace
 from math import inf
 
 from onevalue.document.patches import make_patch
 from onevalue.document.values import Value, canonical
 from onevalue.store.journal.records import HistoryEntry
-from onevalue.store.journal.sqlite_rows import JournalConnection, header_row
+from onevalue.store.journal.sqlite_rows import JournalConnection, header_row, skipping_damage
 from onevalue.store.journal.stored_value import read_current, with_patches
 from onevalue.store.state import State
 
@@ -46,10 +46,16 @@ def rebase_newest(connection: sqlite3.Connection, stored: State, successor: Stat
     if row is None:
         return
     number, patch = row
-    with suppress(sqlite3.DatabaseError, ValueError):  # a damaged entry must not block writes
+    with skipping_damage(connection):  # a damaged entry must not block writes
         state = replace(stored, whole=with_patches(stored.whole, [patch])) if patch else stored
         row = number, state.text.decode() if successor is None else _patch(successor.whole, state.whole)
     connection.execute("UPDATE history SET value = ?2 WHERE id = ?1", row)
+
+
+def has_unreadable_patch(connection: sqlite3.Connection) -> bool:
+    """Look for damage without rebuilding any value. Only a read finds a patch that is valid, but wrong."""
+    query = "SELECT 1 FROM history WHERE typeof(value) = 'blob' AND value != ? AND NOT json_valid(CAST(value AS TEXT))"
+    return connection.execute(query, (_UNCHANGED,)).fetchone() is not None
 
 
 def prune_to_size(connection: sqlite3.Connection) -> None:

@@ -206,7 +206,7 @@ class PersistenceTests(DirectoryTestCase):
 
 
 def with_migrations(steps):
-    return mock.patch.multiple(sqlite_file, MIGRATIONS=steps, VERSION_MIN=len(steps))
+    return mock.patch.multiple(sqlite_file, MIGRATIONS=steps, SMALL_FORMAT=len(steps))
 
 
 class MigrationTests(DirectoryTestCase):

@@ -29,7 +29,7 @@ class StoredContextTests(SynchronousTestCase):
         sqlite_file.commit(self.connection)
 
     def stored(self):
-        return with_stored_context(self.connection, self.state.changed(context=None))
+        return with_stored_context(self.connection, self.state.changed(context=None), lambda _: None)
 
     def select(self, query):
         return self.connection.execute(query).fetchone()[0]

@@ -1,0 +1,44 @@
+"""What an operator must know about a journal that works: its format, and any damage that the node runs without."""
+
+from collections.abc import Iterator
+
+from twisted.logger import Logger
+
+from onevalue.common.problems import Problem
+from onevalue.store.journal.records import LARGE_FORMAT, Contents, Damage
+from onevalue.store.state import State
+
+_TEXTS = {
+    Damage.CONTEXT: "a damaged causal context, so temporary overrides may have become permanent",
+    Damage.STAMPS: "damaged stamps, so a merge may prefer an older value",
+    Damage.HISTORY: "a damaged history, so `history` and `undo` lack some versions",
+}
+_REMEDY = 'check the disk, and see "A damaged journal" in docs/operations/incidents.md'
+
+
+class JournalCondition:
+    """Logs each fact once. Damage stays a problem until the node restarts, even if a write has replaced the row."""
+
+    _log = Logger()
+
+    def __init__(self, name: str, contents: Contents) -> None:
+        self.format = contents.format
+        self._name = name
+        self._damage: list[Damage] = []
+        for damage in contents.damage:
+            self.found(damage)
+
+    def found(self, damage: Damage) -> None:
+        if damage not in self._damage:
+            self._damage.append(damage)
+            self._log.error("{name} has {text}: {remedy}", name=self._name, text=_TEXTS[damage], remedy=_REMEDY)
+
+    def stored(self, state: State) -> None:
+        if state.is_large and self.format < LARGE_FORMAT:
+            self.format = LARGE_FORMAT
+            line = "{name} has changed to format {number} for a large document. Releases before 0.6 cannot open it"
+            self._log.info(line, name=self._name, number=self.format)
+
+    def problems(self, host: str) -> Iterator[Problem]:
+        for damage in self._damage:
+            yield Problem(f"the journal of {host} has {_TEXTS[damage]}", _REMEDY, here=True)
