@@ -212,3 +212,16 @@ def diff_lines(old: Value, new: Value, path: Path) -> list[str]:
     if rest := and_more(len(found) - len(lines), "and {} more"):
         lines.append(rest)
     return lines
+
+
+def changed_leaves(found: Iterable[Difference]) -> list[Difference]:
+    """Return the changed keys. An object that is new or gone counts as its leaves."""
+    return [change for change in within_objects(found) if not _is_whole_object(change.old, change.new)]
+
+
+def _is_whole_object(old: object, new: object) -> bool:
+    """Return whether a change adds or removes an object that has keys."""
+    if old is not ABSENT and new is not ABSENT:
+        return False
+    present = new if old is ABSENT else old
+    return isinstance(present, dict) and bool(present)

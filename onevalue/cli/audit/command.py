@@ -7,13 +7,15 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from itertools import islice
+from operator import itemgetter
 from tempfile import TemporaryFile
 from typing import TextIO
 from urllib.parse import urlencode
 
 from onevalue.cli.audit.cursor_file import CursorFile, split_id
+from onevalue.cli.audit.from_history import entries_from_history
+from onevalue.cli.audit.table import HOSTS_SHOWN_MAX, table_of, with_whole_flags
 from onevalue.cli.backup.file import read_backup, reporting_malformed
-from onevalue.cli.history.command import history_command
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.subcommand import (
     CommandError,
@@ -25,46 +27,25 @@ from onevalue.cli.subcommand import (
     json_text,
     path_in,
     printable,
-    table,
     utc,
     within,
 )
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
-from onevalue.common.escaping import ellipsized
 from onevalue.common.option_text import SECONDS
-from onevalue.common.wording import and_more
-from onevalue.document.diffs import first_difference
 from onevalue.document.paths import ABSENT, Path, find, path_text, similar_path
 from onevalue.features.audit.records import LIMIT_MAX, POSITIONS_PER_S, TIME_MAX_S, Event, Query
 
-VALUE_SHOWN_MAX = 40  # Maximum length of a value in the table, in characters. `--json` prints all that was logged.
-HOSTS_SHOWN_MAX = 3  # Hosts that are named for a rollout stage, or for one kind of gap. The rest are counted.
-
 OUT_OF_REACH = ("down", "unreachable", "left", "gone")
 """The reasons of gaps in which a node's whole log is unavailable. Other nodes' histories list its recent writes."""
-
-_NOTES: Mapping[str, str] = {
-    Event.UNCHANGED: "unchanged",
-    Event.OVERRIDE: "override",
-    Event.EXTEND: "override renewed",
-    Event.PERMANENT: "made permanent",
-    Event.EXPIRE: "expiry",
-    Event.STAGE: "rollout: pending on {hosts}",
-    Event.PROMOTE: "rollout: promoted",
-    Event.ROLLBACK: "rollout: rolled back on {hosts}",
-    Event.DISMISS: "conflicts dismissed",
-    Event.UNKNOWN: "previous value unknown",
-    Event.LOST: "gap",
-}
 
 
 def add_audit_options(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s [PATH] [options]"
     parser.description = """\
-List the changes made on all nodes, one line per key, newest first. Nodes and periods that could not be covered are \
-reported on standard error. With --json, print one JSON object per line.
+List the changes made on all nodes, one line per key, newest first; on a terminal, newest last. Nodes and periods \
+that could not be covered are reported on standard error. With --json, print one JSON object per line.
 
   onevalue audit .payments --since 7d --author ann
   onevalue audit --since 2026-03-03 --until 2026-03-04   one day, in UTC
@@ -105,23 +86,17 @@ def audit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         raise UsageError("--since must be earlier than --until")
     if options.tokens and options.path:
         raise UsageError("--tokens takes no PATH")
-    read = _from_nodes if options.backup is None else _from_backup
-    count, gaps, hint = read(options, out)
+    if options.backup is None:
+        count, gaps, hint = _from_nodes(options, out, err)
+    else:
+        count, gaps, hint = _from_backup(options, out)
     if not count and not options.json:
         err.write(f"onevalue: no matching changes{hint}\n")
     err.writelines(f"onevalue: {printable(line)}\n" for line in _gap_lines(gaps))
-    if _may_be_in_history(gaps, options):
-        err.write(f"onevalue: this node's history also has other nodes' writes: {history_command(options.path)}\n")
     return Exit.DONE
 
 
-def _may_be_in_history(gaps: Iterable[Document], options: argparse.Namespace) -> bool:
-    if options.json or options.tokens or options.backup is not None or options.cursor_file is not None:
-        return False
-    return any(gap["reason"] in OUT_OF_REACH for gap in gaps)
-
-
-def _from_nodes(options: argparse.Namespace, out: TextIO) -> tuple[int, Iterable[Document], str]:
+def _from_nodes(options: argparse.Namespace, out: TextIO, err: TextIO) -> tuple[int, Iterable[Document], str]:
     """Print the entries. Return their number, the gaps, and a hint if there are no entries."""
     filters = {
         "path": path_text(options.path),
@@ -133,31 +108,55 @@ def _from_nodes(options: argparse.Namespace, out: TextIO) -> tuple[int, Iterable
     nodes = nodes_of(options)
     reader = _Reader(nodes, filters, min(options.limit or LIMIT_MAX, LIMIT_MAX))
     if options.cursor_file is None:
-        count = _print(islice(reader.entries(), options.limit), out, as_json=options.json)
+        entries: Iterable[Document] = islice(reader.entries(), options.limit)
+        if not (options.json or options.tokens):
+            entries = _with_history(list(entries), reader.gaps.values(), nodes, options, err)
+        count = _print(entries, options, out)
     else:
         with CursorFile(options.cursor_file) as cursor:
             # Fetch everything first, so that a failed request leaves nothing printed and unrecorded.
             entries = [*islice(reader.entries_after(cursor), options.limit)]
-            count = _print(entries, out, as_json=options.json)
+            count = _print(entries, options, out)
             cursor.advance((entry["id"] for entry in entries), out)
     hint = "" if count or options.json else _hint(options.path, nodes)
     return count, reader.gaps.values(), hint
 
 
+def _with_history(
+    entries: list[Document], gaps: Iterable[Document], nodes: Nodes, options: argparse.Namespace, err: TextIO
+) -> list[Document]:
+    """Add what the node's history knows of the hosts that are out of reach."""
+    hosts = {gap["host"] for gap in gaps if gap["reason"] in OUT_OF_REACH}
+    if not hosts:
+        return entries
+    logged = {entry["tag"] for entry in entries}  # a node may have a copy of such a host's log
+    try:
+        found = list(islice(entries_from_history(nodes, hosts, _query(options)), options.limit))
+    except (ClientError, RemoteProtocolError) as error:
+        err.write(f"onevalue: the node's history cannot fill the gaps: {printable(str(error))}\n")
+        return entries
+    added = [entry for entry in found if entry["tag"] not in logged]
+    return sorted(entries + added, key=itemgetter("time"), reverse=True)[: options.limit]
+
+
+def _query(options: argparse.Namespace) -> Query:
+    until = TIME_MAX_S if options.until is None else options.until
+    event = Event.ACTION if options.tokens else ""
+    return Query(options.path, options.author or "", options.since or 0.0, until, event=event)
+
+
 def _from_backup(options: argparse.Namespace, out: TextIO) -> tuple[int, Iterable[Document], str]:
     if options.cursor_file is not None:
         raise UsageError("--cursor-file needs a node, so it cannot be combined with --backup")
-    since = options.since or 0.0
-    until = TIME_MAX_S if options.until is None else options.until
-    query = Query(options.path, options.author or "", since, until, event=Event.ACTION if options.tokens else "")
+    query = _query(options)
     with TemporaryFile() as lines:  # print nothing before the whole file is verified
         gaps = read_backup(options.backup, lines.write)[1]
         lines.seek(0)
         entries = (record for record in map(json.loads, lines) if "event" in record and query.selects(record))
         with reporting_malformed(options.backup):
-            gaps = [gap for gap in gaps if (gap["until"] or TIME_MAX_S) >= since]
+            gaps = [gap for gap in gaps if (gap["until"] or TIME_MAX_S) >= query.since]
             list(_gap_lines(gaps))  # they are printed later, where a malformed one would not be reported
-            count = _print(islice(entries, options.limit), out, as_json=options.json)
+            count = _print(islice(entries, options.limit), options, out)
     return count, gaps, ""
 
 
@@ -238,50 +237,21 @@ def _is_before(gap: Document, position: int) -> bool:
     return gap["until"] is not None and gap["until"] * POSITIONS_PER_S <= position + 1
 
 
-def _print(entries: Iterable[Document], out: TextIO, *, as_json: bool) -> int:
-    """Print entries as JSON lines or as a table, and return their number."""
-    rows = []
-    count = 0
-    for count, entry in enumerate(entries, 1):  # noqa: B007  # it is returned
-        if as_json:
+def _print(entries: Iterable[Document], options: argparse.Namespace, out: TextIO) -> int:
+    """Print entries as JSON lines or as a table, and return the number of lines for them."""
+    if options.json:
+        count = 0
+        for entry in entries:
             out.write(f"{json_text(entry)}\n")
-        else:
-            rows.append(_row(entry))
+            count += 1
+        return count
+    if out.isatty() and options.cursor_file is None:
+        rows = list(with_whole_flags(entries))[::-1]  # the newest stays in view, just above the prompt
+    else:
+        rows = list(entries)
     if rows:
-        out.write(table(("TIME", "KEY", "BEFORE", "AFTER", "AUTHOR", "HOST", "MESSAGE"), rows))
-    return count
-
-
-def _row(entry: Document) -> list[str]:
-    old, new, note = _token_cells(entry) if entry["event"] == Event.ACTION else _key_cells(entry)
-    message = " ".join(filter(None, (note and f"[{note}]", entry["message"])))
-    cells = (entry["key"], old, new, entry["author"], entry["host"], message)
-    return [utc(entry["time"]), *(printable(cell) or "-" for cell in cells)]
-
-
-def _key_cells(entry: Document) -> tuple[str, str, str]:
-    """Return the columns BEFORE and AFTER of a write, and the note about its event."""
-    old, new = _abbreviated(entry.get("old_text", "-"), entry.get("new_text", "-"))
-    hosts = entry.get("hosts", [])[:HOSTS_SHOWN_MAX]
-    others = entry.get("hosts_count", 0) - len(hosts)
-    named = ", ".join(hosts) + and_more(others)
-    return old, new, _NOTES.get(entry["event"], "").format(hosts=named)
-
-
-def _token_cells(entry: Document) -> tuple[str, str, str]:
-    """Return the columns BEFORE and AFTER of a token change. The note has a new token's scopes and expiry date."""
-    if (grant := entry.get("new")) is None:
-        return "", "revoked", ""
-    scopes = "; ".join(f"{kind} {' '.join(grant[kind])}" for kind in ("write", "rollout") if grant[kind])
-    expiry = f"; expires {utc(grant['expires']).partition('T')[0]}" if grant["expires"] else ""
-    return "", "created", ellipsized(scopes or "read-only", VALUE_SHOWN_MAX) + expiry
-
-
-def _abbreviated(old: str, new: str) -> list[str]:
-    """Shorten two values to VALUE_SHOWN_MAX characters each, keeping the place where they first differ."""
-    start = first_difference(old, new) - VALUE_SHOWN_MAX // 4
-    skips = start > 0 and max(len(old), len(new)) > VALUE_SHOWN_MAX
-    return [ellipsized(f"...{text[start:]}" if skips else text, VALUE_SHOWN_MAX) for text in (old, new)]
+        out.write(table_of(rows))
+    return len(rows)
 
 
 AUDIT = Subcommand(add_audit_options, audit)

@@ -6,10 +6,10 @@ from typing import Any, NamedTuple
 
 from onevalue.document.diffs import (
     Difference,
+    changed_leaves,
     differences,
     first_difference,
     json_excerpt,
-    within_objects,
 )
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import Value, canonical, is_same
@@ -142,16 +142,7 @@ def _grouped(effects: Mapping[Path, _Effect]) -> list[tuple[_Effect, list[Path]]
 
 
 def _leaves(found: Iterable[Difference]) -> list[Path]:
-    """Return the changed keys. An object that is new or gone counts as its leaves."""
-    return [path for path, old, new in within_objects(found) if not _is_whole_object(old, new)]
-
-
-def _is_whole_object(old: object, new: object) -> bool:
-    """Return whether a change adds or removes an object that has keys."""
-    if old is not ABSENT and new is not ABSENT:
-        return False
-    present = new if old is ABSENT else old
-    return isinstance(present, dict) and bool(present)
+    return [difference.path for difference in changed_leaves(found)]
 
 
 def _bounded(effect: _Effect, paths: list[Path], depth: int) -> Iterator[Change]:

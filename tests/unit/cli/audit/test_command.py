@@ -9,8 +9,11 @@ from onevalue.cli.audit import command
 from onevalue.common.members import Status
 from onevalue.common.types import Generation
 from onevalue.store.state import State
-from tests.support.cli.command_in_memory import CommandTestCase, json_response
+from onevalue.store.store import Source
+from tests.support.cli.command_in_memory import CommandTestCase, Terminal, json_response
 from tests.support.fakes import make_member
+from tests.support.flags.company import described_flags
+from tests.support.store.writes import write
 from tests.support.web.node import WebNode
 
 
@@ -73,10 +76,46 @@ class AuditCommandTests(CommandTestCase):
         status, out, err = self.run_("audit", "--json")
         assert (status, len(out.splitlines()), err.count("\n"), "n2 is down" in err) == (0, 3, 1, True)
 
-    def test_the_history_is_suggested_while_a_node_is_down(self) -> None:
+    def receive(self, host, patch):
+        self.node.clock.advance(60)
+        current = self.node.store.current
+        self.node.store.merge(write(current, patch, host, current.time + 60, author="oncall"), Source.EVENT)
+
+    def rows(self, *arguments, **options):
+        return [line.split()[1:] for line in self.run_("audit", *arguments, **options)[1].splitlines()[1:]]
+
+    def test_the_history_stands_in_for_a_node_that_is_down(self):
+        self.write({"n": 1})
+        self.receive("n2", {"n": 2, "shop": {"checkout": False}})
+        self.write({"n": 3})
         self.node.membership.set_members(make_member("n2", status=Status.FAILED, http="http:8080"))
-        assert self.run_("audit", ".n")[2].endswith(": onevalue history .n\n")
-        assert self.run_("audit")[2].endswith(": onevalue history\n")
+        assert [row[2] for row in self.rows(".n")] == ["3", "2", "1"]
+        assert [row[2] for row in self.rows(".n", "--limit", "2")] == ["3", "2"]
+        assert self.rows(".shop") == [[".shop.checkout", "-", "false", "oncall", "n2", "[from", "history]"]]
+        assert self.rows(".shop", "--author", "ann") == []
+        assert self.rows(".shop", "--since", "2030-01-01") == []
+        assert "n2 is down" in self.run_("audit", ".shop")[2]
+
+    def test_a_failed_read_of_the_history_is_reported_beside_the_entries(self):
+        self.write({"n": 1})
+        self.node.membership.set_members(make_member("n2", status=Status.FAILED, http="http:8080"))
+        self.script["GET /v1/history"] = [json_response(500, {})]
+        status, out, err = self.run_("audit")
+        assert status == 0
+        assert ".n" in out
+        assert "history" in err
+
+    def test_a_terminal_gets_a_row_per_new_or_removed_flag_and_the_newest_last(self):
+        self.patch(command, "LIMIT_MAX", 100)
+        self.write({"shop": described_flags(40)["shop"] | {"limits": {"a": 1, "b": 2}}})
+        self.write({"shop": {"feature_20": None}})
+        self.write({"shop": {"feature_0": {"enabled": False, "enabled_for": {"percent": 0}}}})
+        assert [row[0].removeprefix(".shop.") for row in self.rows(".shop", out=Terminal())] == [
+            *("feature_0", "feature_20", "limits.a", "limits.b"),
+            "feature_20",
+            *("feature_0.enabled", "feature_0.enabled_for.percent"),
+        ]
+        assert len(self.rows(".shop")) == 16
 
     def test_many_gaps_of_one_kind_share_a_line(self) -> None:
         gone = (make_member(f"h{number}", status=Status.LEFT, http="http:8080") for number in range(540))

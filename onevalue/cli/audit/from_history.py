@@ -1,0 +1,51 @@
+"""Audit entries from one node's history, for the writes of nodes whose own logs are out of reach."""
+
+from collections.abc import Collection, Iterator
+
+from onevalue.cli.history.pages import History
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, Reading
+from onevalue.document.diffs import Difference, changed_leaves
+from onevalue.document.paths import ABSENT, Path, path_of, path_text
+from onevalue.document.values import canonical
+from onevalue.features.audit.records import Query
+
+FROM_HISTORY = "history"  # the `event` of these entries
+
+
+def entries_from_history(nodes: Nodes, hosts: Collection[str], query: Query) -> Iterator[Document]:
+    """Yield the changes that these hosts made, newest first."""
+    for reading, transition in History(nodes).transitions():
+        writers = {path_of(change["path"]): change for change in reading.document.get("changes") or ()}
+        if transition.old is None or (reading.state.origin not in hosts and not writers):
+            continue
+        for difference in reversed(changed_leaves(transition.differences)):
+            entry = _entry(reading, difference, _writer_of(difference.path, writers) or reading.document)
+            if entry["host"] in hosts and query.selects(entry):
+                yield entry
+
+
+def _writer_of(path: Path, writers: dict[Path, Document]) -> Document | None:
+    """Return who changed a key, if the node received that write together with a later one."""
+    for end in range(len(path), -1, -1):
+        if path[:end] in writers:
+            return writers[path[:end]]
+    return None
+
+
+def _entry(reading: Reading, difference: Difference, writer: Document) -> Document:
+    path, old, new = difference
+    entry = {
+        "event": FROM_HISTORY,
+        "tag": reading.tag,
+        "key": path_text(path),
+        "time": writer.get("time") or reading.state.time,
+        "host": writer.get("origin") or "",
+        "author": writer.get("author") or "",
+        "message": writer.get("message") or "",
+    }
+    for side, value in (("old", old), ("new", new)):
+        if value is not ABSENT:
+            entry[side] = value
+            entry[f"{side}_text"] = canonical(value).decode()
+    return entry
