@@ -3,7 +3,7 @@
 import shutil
 import socket
 import subprocess
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 
 import pytest
 
@@ -19,36 +19,66 @@ pytestmark = pytest.mark.slow
 TIMEOUT_S = 20.0
 
 
+CONNECTIONS_MAX = 20
+PROGRAMS_MAX = 15
+STREAM = b"GET /v1/watch HTTP/1.1\r\nHost: flags\r\n\r\n"
+
+
 def respond(connection, _request):
     connection.sendall(raw_response(200, {}))
+    connection.recv(1)  # keep it open, as a stream does
 
 
-def configuration(listener, ports, check_port):
-    """Return the file with only its HTTP section. All checks pass, as they do just after a node has died."""
+@pytest.fixture
+def stack():
+    skip_if_missing(None if shutil.which("haproxy") else "install Debian's package haproxy")
+    with ExitStack() as stack:
+        yield stack
+
+
+def start_proxy(stack, directory, ports, check_port):
+    """Return the ports that stand for 8080 and 8015. All checks pass, as they do just after a node has died."""
+    listeners = {port: stack.enter_context(socket.create_server(("127.0.0.1", 0))) for port in (8080, 8015)}
     text = (DEPLOY / "haproxy.cfg").read_text()
-    text = text[: text.index("listen flagd")] + text[text.index("listen http") :]
-    text = text.replace("maxconn 8000", "maxconn 100")
-    text = text.replace("bind :8080", f"bind fd@{listener.fileno()}")
-    text = text.replace("check port 8080", f"check port {check_port}")
+    text = text.replace("maxconn 8000", f"maxconn {CONNECTIONS_MAX}").replace("7500", str(PROGRAMS_MAX))
+    text = text.replace("check port 8080", f"check port {check_port}").replace(":8016 send-proxy-v2", ":8080")
+    for port, listener in listeners.items():
+        text = text.replace(f"bind :{port}", f"bind fd@{listener.fileno()}")
     for number, port in enumerate(ports, 1):
         text = text.replace(f"10.0.0.{number}:8080", f"127.0.0.1:{port}")
     assert "10.0.0." not in text
-    return text
+    file = directory / "haproxy.cfg"
+    file.write_text(text)
+    descriptors = [listener.fileno() for listener in listeners.values()]
+    proxy = stack.enter_context(subprocess.Popen(["haproxy", "-db", "-f", file], pass_fds=descriptors))
+    stack.callback(proxy.kill)
+    return {port: listener.getsockname()[1] for port, listener in listeners.items()}
+
+
+def check_write(port):
+    response = exchange(f"http://127.0.0.1:{port}", Request("PATCH", "/v1/value", b"{}"), TIMEOUT_S)
+    assert response == Response(200, None, b"{}")
 
 
 @pytest.mark.parametrize("dead", range(3))
-def test_a_write_succeeds_before_the_checks_notice_a_dead_node(tmp_path, dead):
-    skip_if_missing(None if shutil.which("haproxy") else "install Debian's package haproxy")
-    with ExitStack() as stack:
-        node = stack.enter_context(scripted_node(respond))
-        refusing = stack.enter_context(socket.socket())
-        refusing.bind(("127.0.0.1", 0))
-        ports = [node.port] * 3
-        ports[dead] = refusing.getsockname()[1]
-        listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
-        file = tmp_path / "haproxy.cfg"
-        file.write_text(configuration(listener, ports, node.port))
-        proxy = stack.enter_context(subprocess.Popen(["haproxy", "-db", "-f", file], pass_fds=[listener.fileno()]))
-        stack.callback(proxy.kill)
-        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
-        assert exchange(url, Request("PATCH", "/v1/value", b"{}"), TIMEOUT_S) == Response(200, None, b"{}")
+def test_a_write_succeeds_before_the_checks_notice_a_dead_node(stack, tmp_path, dead):
+    node = stack.enter_context(scripted_node(respond))
+    refusing = stack.enter_context(socket.socket())
+    refusing.bind(("127.0.0.1", 0))
+    ports = [node.port] * 3
+    ports[dead] = refusing.getsockname()[1]
+    check_write(start_proxy(stack, tmp_path, ports, node.port)[8080])
+
+
+@pytest.mark.parametrize("used", [(8080,), (8015,), (8080, 8015)])
+def test_programs_leave_room_for_a_kill_switch(stack, tmp_path, used):
+    node = stack.enter_context(scripted_node(respond))
+    ports = start_proxy(stack, tmp_path, [node.port] * 3, node.port)
+    served = 0
+    for port in used * CONNECTIONS_MAX:
+        with suppress(ConnectionError):
+            program = stack.enter_context(socket.create_connection(("127.0.0.1", ports[port]), TIMEOUT_S))
+            program.sendall(STREAM)
+            served += len(program.recv(1))
+    check_write(ports[8080])
+    assert served == PROGRAMS_MAX

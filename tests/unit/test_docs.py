@@ -149,6 +149,16 @@ class WalkThroughTests(SynchronousTestCase):
         assert script.removesuffix("chmod +x deploy.sh\n") in pipeline
 
 
+class ProxyTests(SynchronousTestCase):
+    def test_nginx_accepts_each_body_that_a_node_does(self):
+        """Its default is 1 MiB, which 5,000 indented flags exceed."""
+        pages = [page.read_text(encoding="utf-8") for page in (ROOT / "docs").rglob("*.md")]
+        locations = re.findall(r"location /(?:onevalue/)? \{[^}]*proxy_pass[^}]*\}", "".join(pages))
+        assert locations
+        for location in locations:
+            assert f"client_max_body_size {constant('web.server.request.BODY_SIZE_MAX') // 2**20}m;" in location
+
+
 class ArchitectureTests(SynchronousTestCase):
     def test_every_observer_of_the_store_is_listed(self):
         page = (ROOT / "docs/internals/architecture.md").read_text(encoding="utf-8")
