@@ -19,6 +19,9 @@ from onevalue.store.state import State, shortened
 
 PROBLEM_QUERY_NAME = "onevalue-trouble"
 
+NO_STEP = "?"
+"""`HostStatus.rollout` of a node that lacks the ramp's step that the query names. Release 0.6 ignores that name."""
+
 RESPONSE_SIZE_MAX = 768
 """The maximum size of a status response, in bytes. With its envelope, it must fit in one packet even when relayed."""
 
@@ -57,6 +60,7 @@ class HostStatus:
         warning: any other problem, worded to name the host; "" if there is none.
         held_s: how long the node has had its state; None if not reported.
         rollout: the id of the rollout whose new value this host serves, or that has failed here; "" if there is none.
+            If the query names a ramp's step, this and `works` are about that step.
         works: whether a program on the host applied the rollout's value successfully; None if no program has reported.
         digests: digests of configuration that should be the same on all hosts, by name.
         table: None if the node shares no streams.
@@ -75,6 +79,10 @@ class HostStatus:
     table: SharedTable | None = None
     losses: SharedLosses | None = None
     unshared: Unshared = field(default_factory=Unshared)
+
+    @property
+    def is_failing(self) -> bool:
+        return self.report is not None and not self.report.ok
 
 
 def encode_host_status(  # noqa: PLR0913  # the fields of the response

@@ -7,13 +7,14 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import EVENT_NAME
 from onevalue.common.membership import IMembership
 from onevalue.health.fleet import FOLLOWING_S
-from onevalue.health.node_status import PROBLEM_QUERY_NAME, encode_host_status
+from onevalue.health.node_status import NO_STEP, PROBLEM_QUERY_NAME, encode_host_status
 from onevalue.health.program_count import ProgramCount
 from onevalue.health.report import HealthReport
 from onevalue.programs.applied import Applied
 from onevalue.programs.reports import fails_on
 from onevalue.replication.core import Replicator
 from onevalue.store.journal.journal import Journal
+from onevalue.store.ramp_steps import is_step_id
 from onevalue.store.state import generation_of
 from onevalue.store.store import Change, Store
 
@@ -38,7 +39,18 @@ class StatusResponder:
     def _changed(self, _change: Change) -> None:
         self._since_s = self.seconds()
 
-    def respond(self, _payload: bytes) -> bytes:
+    def _trial(self, queried: str) -> tuple[str, bool | None]:
+        """Return `rollout` and `works` of the status."""
+        applied = self.applied
+        if not is_step_id(queried):
+            return applied.rollout_id, None if applied.verdict is None else applied.verdict.ok
+        works = applied.works_with(queried)
+        if works is None and not applied.has_step(queried):
+            return NO_STEP, None
+        return queried, works
+
+    def respond(self, payload: bytes) -> bytes:
+        trial_id, works = self._trial(payload.decode("ascii", "replace"))
         digests: dict[str, str] = {}
         for get_digests in self.health.digests:
             digests.update(get_digests())
@@ -49,8 +61,8 @@ class StatusResponder:
             report=self.applied.report,
             problem=self.journal.problem,
             warning=self.health.warning(),
-            rollout=self.applied.rollout_id,
-            works=None if self.applied.verdict is None else self.applied.verdict.ok,
+            rollout=trial_id,
+            works=works,
             digests=digests,
             programs=self.program_count.own(),
             table=self.program_count.shared_table,

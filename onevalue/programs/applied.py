@@ -4,26 +4,39 @@ Any program may post a report, which does not say who sent it. `onevalue watch -
 its heartbeats, which do. Other members get a summary of both by a query (`node_status.py`).
 """
 
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Collection
+from typing import NamedTuple
 
 from onevalue.common.signals import Signal
+from onevalue.document.paths import Path
 from onevalue.programs.exec_watchers import NO_RUN, ExecWatchers
 from onevalue.programs.progress import STUCK_AFTER_S
 from onevalue.programs.reports import Report
+from onevalue.programs.streams import REMEMBERED_S
+from onevalue.programs.trial_reports import TrialReports
+from onevalue.store.authorization import Authorizer
+from onevalue.store.ramp_steps import steps_in
 from onevalue.store.store import Change, Store
 
 SILENT_S = 10.0
 """If a new value goes unreported for this long, the local program counts as exited, and its report is dropped."""
 
-SERVED_TAGS_MAX = 16_384
-"""How many versions of a rollout's new value a node remembers. A report about an older version is ignored."""
+FAILED_STEPS_MAX = 128
+
+
+class _FailedStep(NamedTuple):
+    """A step that has ended with a posted failure, or before these watchers had succeeded."""
+
+    id: str
+    path: Path
+    ended_s: float
+    failure: Report | None
+    watchers: Collection[str]
 
 
 class Applied:
-    """Summarizes the reports of this host's programs, and says whether the current rollout has worked here.
-
-    Writes to other keys change the tag of a rollout's new value, possibly faster than a program can apply it. A report
-    therefore counts for the rollout if it names any value that this host has served during the rollout.
+    """Summarizes the reports of this host's programs, and says whether the rollout and each ramp's step work here.
 
     Attributes:
         rollout_id: the id of the rollout that includes this host, or of the last rollout if that failed here; else "".
@@ -32,7 +45,6 @@ class Applied:
     def __init__(self, *, seconds: Callable[[], float], store: Store, watchers: ExecWatchers) -> None:
         self._last: Report | None = None
         self.rollout_id = ""
-        self._verdict: Report | None = None  # the first posted failure with the new value, or else the last success
         self._seconds = seconds
         self._store = store
         self._watchers = watchers
@@ -41,15 +53,18 @@ class Applied:
         self._since_s = seconds()
         self._unreported_since_s: float | None = None  # the first change after the last report
         self._stage_key = ""
-        self._stage_began_s = 0.0
-        self._served: dict[str, None] = {}  # oldest first
+        self._rollout = TrialReports(self._since_s)  # the last one, while there is no `_stage_key`
+        self._steps: dict[str, TrialReports] = {}
+        self._failed_steps: deque[_FailedStep] = deque(maxlen=FAILED_STEPS_MAX)
+        self._follow_steps()
         self._follow_stage()
         store.observe(self._changed)
 
     @property
     def report(self) -> Report | None:
         """A watcher's failure with the current value, or else the last report; None if no program reports."""
-        reports = [report for report in self._watchers.reports(self._seconds()) if report is not NO_RUN]
+        watchers = self._watchers.reporting(self._seconds()).values()
+        reports = [watcher.report for watcher in watchers if watcher.report and watcher.report is not NO_RUN]
         for report in reports:
             if not report.ok and report.etag == self._read:
                 return report
@@ -58,32 +73,53 @@ class Applied:
     @property
     def verdict(self) -> Report | None:
         """The first failure with the rollout's new value, or else a success once every watcher has succeeded."""
-        if not self._stage_key or self.failure is not None:
-            return self._verdict
-        reports = self._watchers.reports(self._stage_began_s)
-        if not all(report.ok and report.etag in self._served for report in reports):
+        rollout = self._rollout
+        if not self._stage_key or rollout.failure is not None:
+            return rollout.failure
+        if rollout.awaited(self._watchers):
             return None
-        return self._verdict or next(iter(reports), None)
+        successes = (watcher.success for watcher in self._watchers.reporting(rollout.began_s).values())
+        return rollout.posted or next(successes, None)
 
-    @property
-    def failure(self) -> Report | None:
-        """The report of a local program that failed to apply the current rollout; None if there is none."""
-        if not self._stage_key or self._verdict is None or self._verdict.ok:
-            return None
-        return self._verdict
+    def has_step(self, step_id: str) -> bool:
+        return step_id in self._steps
+
+    def works_with(self, step_id: str) -> bool | None:
+        """Return None while a watcher is awaited. A failure outlasts its step, so the command can name the host."""
+        step = self._steps.get(step_id)
+        if step is None:
+            has_failed = any(ended.id == step_id and ended.failure for ended in self._failed_steps)
+            return False if has_failed else None
+        if step.failure is not None:
+            return False
+        return None if step.awaited(self._watchers) else True
+
+    def failure_of(self, key: str) -> Report | None:
+        """Return the posted failure of the running rollout with this `Stage.key`, or of the step with this id."""
+        trial = self._rollout if key == self._stage_key else self._steps.get(key)
+        return None if trial is None else trial.failure
 
     def observe(self, observer: Callable[[], object]) -> None:
         """Call `observer` whenever a program reports whether it has applied the value."""
         self._reported.connect(observer)
 
     def take(self, report: Report) -> None:
-        """Store a program's new report, replacing the previous one."""
+        """Store a program's new report, replacing the previous one, and count it for the rollout."""
         self._last = report
         self._unreported_since_s = None
-        self._update_verdict()
+        if self._stage_key:
+            self._rollout.take(report)
+        self._reported.send()
+
+    def take_for_steps(self, report: Report, scope: Authorizer | None) -> None:
+        """Count a report for the steps whose flags are in its sender's scope."""
+        for step in self._steps.values():
+            if scope is None or scope.covers(step.path):
+                step.take(report)
         self._reported.send()
 
     def _changed(self, _change: Change) -> None:
+        self._follow_steps()  # first, while `_read` is the value from before a new step
         now = self._seconds()
         before = self._read
         self._read = self._store.here.value_tag
@@ -100,25 +136,48 @@ class Applied:
     def _follow_stage(self) -> None:
         stage = self._store.current.stage
         if stage is None or self._store.host not in stage.on:
-            if self._verdict is None or self._verdict.ok:  # a failure is kept, so the command can name the host
+            if self._rollout.failure is None:  # a failure is kept, so the command can name the host
                 self.rollout_id = ""
-                self._verdict = None
             self._stage_key = ""
-            self._served = {}
             return
         if stage.key != self._stage_key:
             self._stage_key = stage.key
-            self._stage_began_s = self._seconds()
-            self._served = {}
+            self._rollout = TrialReports(self._seconds())
             self.rollout_id = stage.id
-            self._verdict = None
             if self._last is not None and not self._last.binds_later_rollouts:
                 self._last = None
-        self._served[self._read] = None
-        if len(self._served) > SERVED_TAGS_MAX:
-            del self._served[next(iter(self._served))]
-        self._update_verdict()
+        self._rollout.serve(self._read)
+        if self._last is not None:
+            self._rollout.take(self._last)
 
-    def _update_verdict(self) -> None:
-        if self._last is not None and self._last.etag in self._served and self.failure is None:
-            self._verdict = self._last
+    def _follow_steps(self) -> None:
+        paths = {step.id: step.path for step in steps_in(self._store.current)}
+        for step_id in sorted(self._steps.keys() - paths.keys()):
+            ended = self._steps.pop(step_id)
+            awaited = ended.awaited(self._watchers)
+            if ended.failure or awaited:
+                self._failed_steps.append(_FailedStep(step_id, ended.path, self._seconds(), ended.failure, awaited))
+        for step_id, path in paths.items():
+            if step_id not in self._steps:
+                self._steps[step_id] = self._new_step(path)
+            self._steps[step_id].serve(self._store.here.value_tag)
+
+    def _new_step(self, path: Path) -> TrialReports:
+        """Excuse the programs that are already failing, unless a recent step of this flag may have broken them.
+
+        A rollout excuses none, because its value may be meant as their fix.
+        """
+        now = self._seconds()
+        attempts = [ended for ended in self._failed_steps if ended.path == path and now - ended.ended_s < REMEMBERED_S]
+        reasons = set()
+        if self._last is not None and not self._last.ok and self._last.etag == self._read:
+            reasons = {self._last.reason} - {ended.failure.reason for ended in attempts if ended.failure}
+        excused = set()
+        for watcher_id, watcher in self._watchers.reporting(now).items():
+            if any(watcher_id in ended.watchers for ended in attempts):
+                continue
+            if watcher.failure:
+                reasons.add(watcher.failure)
+            if watcher.failure or watcher.state == "hung":
+                excused.add(watcher_id)
+        return TrialReports(now, path, excused, reasons)

@@ -33,6 +33,7 @@ class Watcher:
     Attributes:
         version: this host's value at that time.
         report: the result of its last run; None if it sends none, as with `--own-writes` or before release 0.6.
+        success: its last successful run, unless it has since failed with the same value.
         is_roaming: whether its next heartbeats may go to other members, as those of release 0.4 do behind a balancer.
         is_replaced: whether a namesake has started since.
         is_dismissed: whether an operator has accepted that it is stuck. That lasts until it recovers.
@@ -43,9 +44,15 @@ class Watcher:
     heartbeat_s: float
     version: Version
     report: Report | None = None
+    success: Report | None = None
     is_roaming: bool = False
     is_replaced: bool = False
     is_dismissed: bool = False
+
+    @property
+    def failure(self) -> str:
+        """Why its last run failed; "" if it did not."""
+        return "" if self.report is None else self.report.reason
 
     def dismiss(self) -> None:
         self.is_dismissed = True
@@ -75,6 +82,7 @@ class ExecWatchers:
             self._note_start(watcher)
         elif watcher.state in _STUCK:
             watcher.is_dismissed = self._watchers[watcher_id].is_dismissed
+        watcher.success = _last_success(watcher.report, self._watchers.get(watcher_id, watcher).success)
         self._watchers[watcher_id] = watcher
         if len(self._watchers) > WATCHERS_MAX:
             self._evict()
@@ -97,14 +105,14 @@ class ExecWatchers:
 
         del self._watchers[max(reversed(self._watchers), key=crowding)]
 
-    def reports(self, since_s: float) -> list[Report]:
-        """Return the last report of each watcher that has run since this time, unless it was stopped or replaced."""
-        reports = []
-        for watcher in self._watchers.values():
+    def reporting(self, since_s: float) -> dict[str, Watcher]:
+        """Return the watchers that report their runs and have run since this time, unless stopped or replaced."""
+        watchers = {}
+        for watcher_id, watcher in self._watchers.items():
             is_gone = watcher.is_replaced or since_s - watcher.heartbeat_s > LATE_AFTER_S
             if watcher.report is not None and not is_gone and not watcher.is_dismissed:
-                reports.append(watcher.report)
-        return reports
+                watchers[watcher_id] = watcher
+        return watchers
 
     def alarms(self, current: Version, now: float) -> Iterator[Alarm]:
         for watcher in self._watchers.values():
@@ -140,3 +148,11 @@ class ExecWatchers:
         if self._has_moved(watcher.label, watcher.heartbeat_s + LATE_AFTER_S):
             return ""  # it has outlived its heartbeats here, and has reported to that member since this one stalled
         return "silent"
+
+
+def _last_success(report: Report | None, earlier: Report | None) -> Report | None:
+    if report is None or report.ok:
+        return report
+    if earlier is not None and earlier.etag == report.etag:
+        return None
+    return earlier

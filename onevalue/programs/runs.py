@@ -80,7 +80,10 @@ def runs_of(
             is_behind_shared_address=replica != last.host,
             failed_trial=last.failed_trial if has_failed(last) else "",
         )
-        runs.append(_ended_by_silence(run, last))
+        run = _ended_by_silence(run, last)
+        if run.failed_trial and run.changed_s < inf:  # it had two changes, and the other was rolled back first
+            run = run._replace(has_failed=True)
+        runs.append(run)
     return runs
 
 

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from onevalue.common.caching import cached_property
 from onevalue.document.diffs import changed_paths
-from onevalue.document.paths import text_at
+from onevalue.document.paths import Path, text_at
 from onevalue.document.values import Value, canonical, tag_of
 from onevalue.flags.export import Export, export
 from onevalue.flags.selectors import selections
@@ -40,8 +40,15 @@ class Trial:
     def digest(self) -> str:
         """Identifies the change, whatever other keys are. It begins with a hash of the top-level keys that it is in."""
         groups = sorted({path[0] for path in self._paths if path})
-        changes = [canonical([*path]) + (text_at(path, self._new) or b"") for path in self._paths]
+        changes = map(self._change_text, self._paths)
         return tag_of(canonical([*groups]))[:_GROUPS_DIGEST_LENGTH] + tag_of(b"\n".join(changes))
+
+    def _change_text(self, path: Path) -> bytes:
+        return canonical([*path]) + (text_at(path, self._new) or b"")
+
+    def stage_size(self, stage: Stage) -> int:
+        """Return the `News.stage_size` of a member that has this stage."""
+        return stage.size
 
     def may_fix(self, digest: str) -> bool:
         """Return whether this change is in the same top-level keys as an earlier one, and so is that team's."""
@@ -87,6 +94,12 @@ class Trial:
 
 class RampTrial(Trial):
     """A percentage that rises. Each step is a new change for every program, and is judged as one."""
+
+    def _change_text(self, path: Path) -> bytes:
+        return canonical([*path])  # another percentage is the same feature, and no fix
+
+    def stage_size(self, _stage: Stage) -> int:
+        return 0  # a step names no hosts or canaries
 
     def record(self, stage: Stage, now: float) -> None:
         self._steps.append(_Step(now, stage))

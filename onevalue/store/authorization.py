@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Protocol
 
 from onevalue.common.errors import ForbiddenError
+from onevalue.document.paths import Path
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.state import State
 
@@ -14,6 +15,9 @@ class Authorizer(Protocol):
     def check(self, base: State, state: State, intent: Intent) -> None:
         """Raise ForbiddenError unless the client may make the write that turns `base` into `state`."""
 
+    def covers(self, path: Path) -> bool:
+        """Return whether this key is in the client's scope."""
+
     def describe(self) -> Mapping[str, object]:
         """Return what the client may write, as JSON."""
 
@@ -23,6 +27,9 @@ class Unauthorized:
 
     def check(self, _base: State, _state: State, _intent: Intent) -> None:
         raise ForbiddenError("the token is not valid any more")
+
+    def covers(self, _path: Path) -> bool:
+        return False
 
     def describe(self) -> Mapping[str, object]:
         return {}

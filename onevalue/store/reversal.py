@@ -1,16 +1,20 @@
 """The write that an undo proposes, and how it carries over to a state in which other keys have changed."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
+from itertools import pairwise
 
 from onevalue.common.errors import ConflictError
+from onevalue.common.types import Generation
 from onevalue.document.diffs import MergeConflictError, differences, merged
 from onevalue.document.paths import Path, path_text, text_at
 from onevalue.document.values import Value
-from onevalue.store.crdt.attribution import last_write
+from onevalue.store.crdt.attribution import credited_to, last_write
 from onevalue.store.crdt.overrides import Layers
 from onevalue.store.crdt.rebasing import overlaps
-from onevalue.store.state import State
+from onevalue.store.crdt.stamps import Override
+from onevalue.store.ramp_steps import steps_in
+from onevalue.store.state import State, context_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +64,40 @@ def _require_unwritten(keys: Iterable[Path], old: State, new: State) -> None:
     for key in keys:
         if text_at(key, old.value) != text_at(key, new.value) or last_write(old, key).dot != last_write(new, key).dot:
             raise MergeConflictError(key)
+
+
+def step_reversal(tag: str | None, key: Path, history: Sequence[State]) -> Reversal | None:
+    """Return the undo of a ramp's running step, if that is what the arguments of `Undo.propose` mean.
+
+    It is a permanent write. Merely ending the override would lose to its renewal at another node.
+    """
+    current = history[0]
+    for step in steps_in(current):
+        stamp = step.override.stamp
+        if tag is None:
+            latest = context_of(current).latest
+            write = credited_to(current, stamp) if latest is not None and latest.dot == stamp.dot else None
+        else:
+            write = _write_of(step.override, tag, key, history)
+        if write is not None:
+            value = step.reverted(current)
+            return Reversal(current, write, State(Generation(write.generation - 1), value), value)
+    return None
+
+
+def _write_of(step: Override, tag: str, key: Path, history: Sequence[State]) -> State | None:
+    """Return the state with this tag if it began or renewed the step. With a `key`, it may also hold later writes."""
+    for state, before in pairwise(history):
+        if state.tag != tag:
+            continue
+        for override in context_of(state).overrides:
+            is_step = (override.path, override.text, override.stamp.time) == (step.path, step.text, step.stamp.time)
+            if not is_step or override.timer in context_of(before).timers:
+                continue
+            is_meant = overlaps([key], [step.path]) if key else override.stamp.generation == state.generation
+            if is_meant:
+                return state
+    return None
 
 
 def is_passed_step(before: State, write: State, current: State) -> bool:

@@ -34,7 +34,7 @@ from onevalue.store.crdt.stamps import NO_STAMP
 from onevalue.store.crdt.undo_layers import before_newest, changes_overrides, undone
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HistoryEntry
-from onevalue.store.reversal import Reversal, is_passed_step, is_same_rollout
+from onevalue.store.reversal import Reversal, is_passed_step, is_same_rollout, step_reversal
 from onevalue.store.stage import STAGE_PATH, is_same_stage
 from onevalue.store.state import EPOCH_SIZE, State, context_of, generation_of
 from onevalue.store.store import Store
@@ -130,6 +130,8 @@ class Undo:
         history = [current, *(state for state in states_with_overrides(entries) if state != current)]
         if not key and _means_rollout(tag, history):
             return Reversal(current, current, current.without_stage, current.value)
+        if (reversal := step_reversal(tag, key, history)) is not None:
+            return reversal
         incoming = _incoming_merge(tag, history, entries)
         if incoming is not None and await self._means_merge(*incoming, key, current):
             return await self._reversal(current, *incoming, history)

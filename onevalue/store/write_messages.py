@@ -6,6 +6,7 @@ and the web page share. Never reword them.
 
 UNDO_PREFIX = "undo of "
 ROLLBACK_PREFIX = "rollout taken back: "
+RAMP_ROLLBACK_PREFIX = "ramp rolled back: "
 RESTORE_MARK = "restored the backup"  # follows the user's own message, if there is one
 
 
@@ -15,6 +16,10 @@ def is_undo(message: str) -> bool:
 
 def is_restore(message: str) -> bool:
     return RESTORE_MARK in message
+
+
+def is_ramp_rollback(message: str) -> bool:
+    return message.startswith(RAMP_ROLLBACK_PREFIX)
 
 
 def rollback_reason(message: str) -> str | None:

@@ -27,7 +27,6 @@ from onevalue.gossip.serf.reconnect import Healing
 from onevalue.gossip.swim import states as swim_states
 from onevalue.gossip.swim.states import MemberStates
 from onevalue.gossip.wire.encryption import Envelope
-from onevalue.health.node_status import HostStatus
 from onevalue.node.snapshot import Snapshotter
 from onevalue.replication.admission import GENERATION_LEAP_MAX
 from onevalue.replication.bootstrap import Learning
@@ -107,8 +106,8 @@ def _check_once(self: Any, pause_s: float = 0.0) -> None:
         _schedule(self, pause_s)
 
 
-def _ignore_missing_reports(response: HostStatus | None, reports: bool, rollout_id: str) -> str:
-    return "" if response is None or response.works is None else _problem(response, reports, rollout_id)
+def _ignore_missing_reports(trial_id, reporting, name, status):
+    return "" if status.works is None else _problem(trial_id, reporting, name, status)
 
 
 def _only_new_hosts(*arguments: Any) -> list[selections.Selection]:

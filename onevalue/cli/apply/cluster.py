@@ -35,11 +35,13 @@ class Live:
 
     Attributes:
         overrides: the deadline of each key that has a TTL, in seconds since 1970.
+        ramping: the percentages that ramps have on trial.
     """
 
     reading: Reading
     overrides: Mapping[Path, float]
     rolling_out: Collection[Path]
+    ramping: Collection[Path] = ()
 
     @property
     def is_blank(self) -> bool:
@@ -66,6 +68,7 @@ def read_live(nodes: Nodes, earlier: Live | None = None) -> Live:
         state,
         {tuple(override["names"]): override["until"] for override in overrides},
         () if stage is None else owned_registers(stage, state.value),
+        [tuple(override["names"]) for override in overrides if "ramp_percent" in override],
     )
 
 

@@ -160,6 +160,7 @@ class _Apply:
             prune=options.prune,
             overwrite=[()] if self._asks or live.is_blank else options.overwrite or (),
             held=[*live.overrides, *live.rolling_out],
+            ramping=live.ramping,
             stale=self.stale,
         )
 

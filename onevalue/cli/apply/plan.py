@@ -13,6 +13,7 @@ from typing import Any
 from onevalue.cli.apply.audiences import respelled
 from onevalue.document.paths import ABSENT, Path, patched, replacing_patch, with_key
 from onevalue.document.values import Value, is_same
+from onevalue.flags.audiences.spellings import percent_of
 from onevalue.flags.shapes import is_flag, is_segment_with_users, merges_as_group
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within, value_at
@@ -56,6 +57,7 @@ class Policy:
         at: the subtree to compare.
         overwrite: the subtrees in which the file wins over any change in the cluster.
         held: the keys that an override or a rollout holds. They count as changed in the cluster, whatever their value.
+        ramping: the percentages that ramps hold. A file that lowers one wins, as a person does.
         stale: the keys that were applied after the base, so that the file may have reverted them.
     """
 
@@ -63,6 +65,7 @@ class Policy:
     prune: bool = False
     overwrite: Collection[Path] = ()
     held: Collection[Path] = ()
+    ramping: Collection[Path] = ()
     stale: Collection[Path] = ()
 
 
@@ -127,9 +130,15 @@ class _Planner:
         if not is_within(path, policy.overwrite):
             if not file_changed:
                 return Action.KEEP
-            if is_held or not is_same(base, live):
+            lowers_ramp = self.has_base and path in policy.ramping and _is_lower(file, live)
+            if (is_held or not is_same(base, live)) and not lowers_ramp:
                 return Action.CONFLICT
         return _write_action(live, file)
+
+
+def _is_lower(file: Any, live: Any) -> bool:
+    percent = percent_of(file)
+    return percent is not None and percent < (percent_of(live) or 0)
 
 
 def _write_action(live: Any, file: Any) -> Action:

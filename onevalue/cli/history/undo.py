@@ -51,7 +51,7 @@ from onevalue.document.values import Value, is_same
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within
 from onevalue.store.transition import Transition
-from onevalue.store.write_messages import UNDO_PREFIX, is_undo
+from onevalue.store.write_messages import UNDO_PREFIX, is_ramp_rollback, is_undo
 
 NEIGHBOURS_KEPT = 4  # one more than the lines of context in a diff, so that distant changes stay apart
 
@@ -115,6 +115,11 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     write = replacement(proposal["value"], current, reason, force=True)  # the schema must not block an undo
     _print_changes(write, current, proposal, err)
     review_effects(current.value, write.makes, nodes, err)
+    if not isinstance(options.tag, str) and is_ramp_rollback(undone.state.message):
+        raise CommandError(
+            "nothing was written: the ramp is already rolled back, and this would restore the percentage shown above."
+            f" To do that: onevalue undo {undone.tag}"
+        )
     if "timers" in proposal:  # a value alone cannot recreate a TTL
         write = replace(write, method="POST /v1/undo", sent={} if wanted is None else {"tag": wanted})
     elif current.state.is_large:  # spare the node the whole document, but depend on all of it

@@ -2,7 +2,7 @@
 
 import argparse
 import shlex
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import TextIO
 
@@ -11,26 +11,26 @@ from onevalue.cli.nodes import nodes_of
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.processes.shell_syntax import split_command
 from onevalue.cli.ramps.options import steps_of
-from onevalue.cli.ramps.plan import HostCheck, is_failing
 from onevalue.cli.ramps.runner import RunningRamp
 from onevalue.cli.ramps.writes import RampWrites
+from onevalue.cli.rollouts.checks import Checks
 from onevalue.cli.rollouts.fleet_judge import FleetJudge
-from onevalue.cli.rollouts.hosts import query_before_rollout
-from onevalue.cli.rollouts.oversight import FleetOversight
+from onevalue.cli.rollouts.hosts import query_before_rollout, reporting_hosts
+from onevalue.cli.rollouts.oversight import Oversight
 from onevalue.cli.rollouts.preparation import EVERY_DEFAULT_S, checks_of, tags_of_healthy_fleet
 from onevalue.cli.rollouts.runner import say
-from onevalue.cli.subcommand import CommandError, Exit, UsageError, printable
+from onevalue.cli.subcommand import CommandError, Exit, printable
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import InputError
 from onevalue.document.paths import ABSENT, Path, find, similar_path, with_key
 from onevalue.document.values import Value
-from onevalue.features.ramps.position import percent_path
 from onevalue.features.rollouts.selections import Selection
 from onevalue.flags import controls
 from onevalue.flags.export import export
 from onevalue.flags.shapes import Kind
 from onevalue.health.node_status import HostStatus
 from onevalue.programs.trials import RampTrial
+from onevalue.store.ramp_steps import percent_path
 
 CHECK_EVERY_DEFAULT_S = 10.0
 
@@ -54,26 +54,17 @@ def ramp(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if writes.known.refusal:
         raise CommandError(f"{printable(writes.known.refusal)}. Nothing was written")
     before = writes.known.percent or 0
+    served = max([before, *writes.known.trials.values()])  # a killed command leaves its step
+    if before >= steps[-1] and served > steps[-1]:
+        raise CommandError(
+            f"{key_name(flag)} is at {served:g}%, and a ramp only raises it, so nothing was written."
+            f" To lower it: onevalue flag {shlex.quote(key_name(flag))} {steps[-1]:g}%"
+        )
     percents = [percent for percent in steps if percent > before]
     if percents:
         if len(percents) < len(steps):
             say(err, f"{key_name(flag)} is at {before:g}%, so the ramp continues from there")
-        statuses = _statuses(nodes, err)
-        trial = RampTrial(*(with_key(value, percent_path(flag), percent) for percent in (before, percents[-1])))
-        running = RunningRamp(
-            nodes=nodes,
-            hosts=statuses.keys(),
-            reporting=frozenset(name for name, status in statuses.items() if status.report is not None),
-            oversight=_oversight(nodes, trial, statuses, options, err),
-            checks=checks,
-            options=options,
-            err=err,
-            flag=flag,
-            percents=percents,
-            before=before,
-            writes=writes,
-            host_check=HostCheck({name for name, status in statuses.items() if is_failing(status)}),
-        )
+        running = _prepare(nodes, value, percents, writes, checks, options, err)
         if (status := running.run()) != Exit.DONE:
             return status
     else:
@@ -105,28 +96,52 @@ def _statuses(nodes: Nodes, err: TextIO) -> dict[str, HostStatus]:
     statuses = query_before_rollout(nodes, members)
     if silent := sorted(members.keys() - statuses.keys()):
         say(err, f"These nodes did not respond, so the ramp does not wait for them: {' '.join(silent)}")
+    if failing := _failing(statuses):
+        say(err, f"Not judged: programs that already fail on {' '.join(failing)}, unless this flag broke them")
     return statuses
 
 
-def _oversight(
-    nodes: Nodes, trial: RampTrial, statuses: Mapping[str, HostStatus], options: argparse.Namespace, err: TextIO
-) -> FleetOversight:
-    """Return the judge of the programs. Raise UsageError if nothing would notice a failure."""
+def _failing(statuses: Mapping[str, HostStatus]) -> list[str]:
+    return sorted(name for name, status in statuses.items() if status.is_failing)
+
+
+def _prepare(
+    nodes: Nodes,
+    value: Value,
+    percents: Sequence[float],
+    writes: RampWrites,
+    checks: Checks,
+    options: argparse.Namespace,
+    err: TextIO,
+) -> RunningRamp:
+    """Raise UsageError if nothing would notice a failure."""
+    statuses = _statuses(nodes, err)
+    hosts = tuple(sorted(statuses))
+    path = percent_path(options.path)
+    before = writes.known.percent or 0
     judge = FleetJudge(
-        trial=trial,
+        trial=RampTrial(with_key(value, path, before), with_key(value, path, percents[-1])),
         every_s=options.every,
         has_checks=bool(options.check),
         ignored=options.ignore or (),
-        is_staged=False,
+        canaries_max=0,
     )
-    oversight = FleetOversight(nodes, "", judge, statuses, partial(say, err))
+    oversight = Oversight(nodes, writes, judge, hosts, partial(say, err))
     oversight.survey()
-    if not options.check and all(status.report is None for status in statuses.values()):
-        try:
-            oversight.require_witnesses(Selection(tuple(statuses), share=1.0))
-        except UsageError:
-            raise UsageError(
-                "a failure would go unnoticed: no program receives this flag and sends receipts."
-                " Add a health check: --check ./errors.sh"
-            ) from None
-    return oversight
+    stages = [Selection(hosts, share=1.0, percent=percent) for percent in percents]
+    reporting = reporting_hosts(statuses)
+    oversight.require_witnesses(stages[0], reporting)
+    return RunningRamp(
+        nodes=nodes,
+        hosts=hosts,
+        stages=stages,
+        reporting=reporting,
+        writes=writes,
+        oversight=oversight,
+        checks=checks,
+        options=options,
+        err=err,
+        flag=options.path,
+        before=before,
+        failing=_failing(statuses),
+    )

@@ -1,27 +1,25 @@
-"""Run a ramp from the command line, with the checks, the judge and the loop of a rollout."""
+"""Run a ramp from the command line, with the plan, the checks and the oversight of a rollout."""
 
 import shlex
 import time
-from collections.abc import Generator, Sequence
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
 
 from onevalue.cli.inputs.value_arguments import key_name
-from onevalue.cli.ramps.plan import HostCheck, plan
+from onevalue.cli.ramps.older_release import with_step
 from onevalue.cli.ramps.writes import RampWrites
-from onevalue.cli.rollouts.hosts import query_hosts
+from onevalue.cli.rollouts.hosts import failure_of
 from onevalue.cli.rollouts.runner import Runner
 from onevalue.cli.status.fleet import OTHER_HOSTS, shortfall
 from onevalue.cli.subcommand import CommandError, Exit, printable
 from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError
 from onevalue.document.paths import Path
 from onevalue.features.ramps.position import Position
-from onevalue.features.rollouts.plan import FAILS, Step
 from onevalue.features.rollouts.selections import Selection
+from onevalue.health.node_status import HostStatus
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
-
-REPORTS_INTERVAL_S = 10.0  # between looks at the results that programs report, such as those of `watch --exec`
+from onevalue.store.write_messages import RAMP_ROLLBACK_PREFIX
 
 
 @dataclass(kw_only=True)
@@ -29,32 +27,24 @@ class RunningRamp(Runner):
     """A ramp in progress.
 
     Attributes:
-        percents: the steps that remain at the start.
         before: the percentage that a rollback restores.
+        failing: the hosts whose programs reported a failure before the ramp.
     """
 
     flag: Path
-    percents: Sequence[float]
     before: float
     writes: RampWrites
-    host_check: HostCheck
+    failing: Collection[str]
 
     def __post_init__(self) -> None:
         super().__post_init__()
         self._name = key_name(self.flag)
         self._begun = 0
-        self._next_reports_s = 0.0
+        self._step_generation = 0
 
     @property
     def _percent(self) -> float:
-        return self.percents[self._begun - 1]
-
-    @property
-    def _needs_rollback(self) -> bool:
-        return self.writes.needs_rollback
-
-    def _plan(self) -> Generator[Step, Any, None]:
-        return plan(len(self.percents), sorted(self.hosts), self.host_check.problem_of, self.options.every)
+        return self.oversight.stage.percent or 0
 
     def _begin(self, stage: Selection) -> None:
         if self._begun:
@@ -62,10 +52,9 @@ class RunningRamp(Runner):
         elif self.writes.known.percent is None:  # a step is dated by the last write of its key, so that must exist
             self.writes.keep(0, self._message("ramp: from 0%"))
         self._begun += 1
-        step = f"step {self._begun} of {len(self.percents)}"
-        self.oversight.begin(stage, "")
-        self.writes.begin(self._percent, self._message(f"ramp: {self._percent:g}%, {step}"))
-        self.host_check.generation = self.writes.known.generation
+        step = f"step {self._begun} of {len(self.stages)}"
+        self.oversight.begin(stage, self._message(f"ramp: {stage.percent:g}%, {step}"))
+        self._step_generation = self.writes.known.generation
         self._print(f"{self._name} is on trial at {self._percent:g}%, {step}")
 
     def _keep_step(self) -> None:
@@ -85,12 +74,6 @@ class RunningRamp(Runner):
     def _check_variables(self) -> dict[str, str]:
         return {**super()._check_variables(), "ONEVALUE_FLAG": self._name, "ONEVALUE_PERCENT": f"{self._percent:g}"}
 
-    def _run_checks(self) -> None:
-        """Roll back at once if a check fails, even during a pause. That write cannot overwrite a person's."""
-        super()._run_checks()
-        if self.checks.failure:
-            raise CommandError(self.checks.failure)
-
     def _wait(self, duration_s: float) -> None:
         time.sleep(duration_s)
 
@@ -100,17 +83,17 @@ class RunningRamp(Runner):
 
     def _refresh(self) -> None:
         self.writes.refresh()
-        if time.monotonic() < self._next_reports_s:
-            return
-        self._next_reports_s = time.monotonic() + REPORTS_INTERVAL_S
-        with suppress(ClientError, RemoteProtocolError):  # the end of the step needs a response
-            for name, status in sorted(query_hosts(self.nodes).items()):
-                if self.host_check.has_failed(name, status):
-                    raise CommandError(f"{name} {FAILS}")
+
+    def _query_hosts(self) -> dict[str, HostStatus]:
+        step_id = self.oversight.trial_id
+        statuses = {}
+        for name, status in super()._query_hosts().items():
+            statuses[name] = with_step(status, step_id, self._step_generation, was_failing=name in self.failing)
+        return statuses
 
     def _restore(self, why: str) -> None:
         try:
-            self.writes.keep(self.before, shortened(printable(f"ramp rolled back: {why}"), MESSAGE_SIZE_MAX))
+            self.writes.keep(self.before, shortened(printable(RAMP_ROLLBACK_PREFIX + why), MESSAGE_SIZE_MAX))
         except ConditionFailedError:
             raise
         except (ClientError, CommandError, RemoteProtocolError) as error:
@@ -127,6 +110,9 @@ class RunningRamp(Runner):
         return f"onevalue flag {shlex.quote(self._name)}"
 
     def _report_ending(self, _error: ConditionFailedError) -> int:
+        if self._step_generation and self.writes.adopt_rollback():
+            self.before = min(self.before, self.writes.known.percent or 0)
+            return self._roll_back(failure_of(self.nodes, self.oversight.trial_id) or "a node has ended the step")
         ending = self.writes.ending
         assert ending is not None
         what = _what_ended(ending, self.writes.known)
@@ -148,6 +134,4 @@ def _what_ended(ending: Position, known: Position) -> str:
         return "another ramp has taken over"
     if ending.version != known.version:
         return f"{author} has set it to {ending.percent or 0:g}%"
-    return (
-        f"the step on trial has expired or was undone, so it is at {ending.percent or 0:g}%. Run this again to continue"
-    )
+    return f"the step on trial has expired, so it is at {ending.percent or 0:g}%. Run this again to continue"

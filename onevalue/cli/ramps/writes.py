@@ -1,6 +1,7 @@
 """The requests of one ramp. Each write is conditional on the flag's position, so repeating it is safe."""
 
 import time
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
 from math import inf
@@ -19,6 +20,8 @@ from onevalue.common.types import Generation
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value, canonical
 from onevalue.features.ramps.position import Position, position_from_json
+from onevalue.features.rollouts.selections import Selection
+from onevalue.store.ramp_steps import percent_path, ramp_id
 from onevalue.store.state import State
 
 _ANY_STATE = State(Generation(0), None)  # permits a failover after a write with an unknown outcome
@@ -39,6 +42,7 @@ class RampWrites:
     """
 
     def __init__(self, nodes: Nodes, flag: Path, ttl_s: float) -> None:
+        self.run_id = ramp_id(percent_path(flag))
         self._nodes = nodes
         self._path = f"/v1/ramp?{urlencode({'flag': path_text(flag)})}"
         self._ttl_s = ttl_s
@@ -50,10 +54,11 @@ class RampWrites:
         self._renewal_s = inf
         self._message = ""
 
-    def begin(self, percent: float, message: str) -> None:
+    def begin(self, stage: Selection, message: str, _canaries: Collection[str]) -> None:
         """Put a step on trial."""
+        assert stage.percent is not None
         self._message = message
-        self._write(_Step(percent, is_trial=True), message)
+        self._write(_Step(stage.percent, is_trial=True), message)
 
     def keep(self, percent: float, message: str) -> None:
         """Make a percentage permanent. That ends the trial."""
@@ -72,6 +77,18 @@ class RampWrites:
         except (UnreachableError, OutcomeOpenError) as error:
             if time.monotonic() >= self._renewal_s + self._ttl_s / 2:
                 raise CommandError(f"the step on trial could not be renewed: {error}") from None
+
+    def adopt_rollback(self) -> bool:
+        """Return whether the ramp has ended because a node rolled its step back. If so, it may write again."""
+        ending = self.ending
+        known = self.known
+        if ending is None or ending.trials or not ending.is_by_ramp or ending.surroundings != known.surroundings:
+            return False
+        if ending.version == known.version or (ending.percent or 0) > (known.percent or 0):
+            return False
+        self._adopt(ending, "")
+        self.ending = None
+        return True
 
     def withdraw(self, message: str) -> None:
         """Remove the ramp's own override, if another write has ended the ramp and left it."""

@@ -48,7 +48,6 @@ class FleetJudge:
         left: the members that have left the cluster.
         is_paced: whether the token must begin with few canaries. Its node may know fewer replicas than the command, so
             the first write has one of each application.
-        is_staged: False for a ramp, which all programs receive at once, and which is no stage to the members.
         stage: the hosts and canaries so far.
     """
 
@@ -59,7 +58,6 @@ class FleetJudge:
     voters: Collection[str] = ()
     left: Collection[str] = ()
     is_paced: bool = False
-    is_staged: bool = True
     canaries_max: int = CANARIES_MAX
     streams: FleetStreams = field(default_factory=FleetStreams)
 
@@ -225,7 +223,7 @@ class FleetJudge:
             needs_witness: whether some program must have tried the change, because nothing else watches the stage.
         """
         present = [name for name in hosts if name not in self.left]
-        stage_size = self.stage.size if self.is_staged else 0
+        stage_size = self.trial.stage_size(self.stage)
         if unreported := self.streams.unreported(present, now - RESPONSE_AGE_MAX_S, stage_size):
             return Objection(f"{unreported[0]} has not reported on its programs")
         objections = []

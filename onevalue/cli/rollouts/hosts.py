@@ -4,7 +4,7 @@
 """
 
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from typing import TypeVar
 
@@ -40,9 +40,9 @@ def members_of(nodes: Nodes) -> list[Document]:
         raise RemoteProtocolError("invalid response: expected a list of nodes") from None
 
 
-def query_hosts(nodes: Nodes) -> dict[str, HostStatus]:
+def query_hosts(nodes: Nodes, trial_id: str | None = None) -> dict[str, HostStatus]:
     """Query all members. This needs a write token."""
-    response = nodes.ask(_ROUTE, {}, QUERY_TIME_S)
+    response = nodes.ask(_ROUTE, {"id": trial_id} if trial_id else {}, QUERY_TIME_S)
     return _decoded(response, "answers", decode_host_status)
 
 
@@ -55,8 +55,12 @@ def query_before_rollout(nodes: Nodes, names: Collection[str]) -> dict[str, Host
     return statuses
 
 
+def reporting_hosts(statuses: Mapping[str, HostStatus]) -> frozenset[str]:
+    return frozenset(name for name, status in statuses.items() if status.report is not None)
+
+
 def query_news(nodes: Nodes, query: NewsQuery) -> dict[str, News]:
-    response = nodes.ask(_ROUTE, {"id": query.rollout_id or None, "within_s": query.within_s}, QUERY_TIME_S)
+    response = nodes.ask(_ROUTE, {"id": query.rollout_id, "within_s": query.within_s}, QUERY_TIME_S)
     return _decoded(response, "programs", decode_news)
 
 
@@ -79,13 +83,13 @@ def _decoded(response: Response, field: str, decode: Callable[[str], _T | None])
     return {name: decoded for name, decoded in found.items() if decoded is not None}
 
 
-def failure_of(nodes: Nodes, rollout_id: str) -> str:
-    """Return why a node has rolled this rollout back; "" if none says that it has."""
+def failure_of(nodes: Nodes, trial_id: str) -> str:
+    """Return why a node has rolled this rollout or step back; "" if none says that it has."""
     with suppress(ClientError, RemoteProtocolError):
-        for name, status in sorted(query_hosts(nodes).items()):
-            if status.rollout == rollout_id and status.works is False:
+        for name, status in sorted(query_hosts(nodes, trial_id).items()):
+            if status.rollout == trial_id and status.works is False:
                 return f"{name} {FAILS}"
-        response = nodes.ask(_ROUTE, {"id": rollout_id or None, "every_s": 0}, QUERY_TIME_S)
+        response = nodes.ask(_ROUTE, {"id": trial_id, "every_s": 0}, QUERY_TIME_S)
         for harm in _decoded(response, "programs", decode_harm).values():
             if harm:
                 return harm

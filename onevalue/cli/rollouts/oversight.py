@@ -1,12 +1,11 @@
-"""How the command watches the programs of a rollout: the requests and messages around its judge."""
+"""How the command watches the programs of a rollout or ramp: the requests and messages around its judge."""
 
 import time
 from collections.abc import Callable, Collection, Sequence
-from typing import Final
+from typing import Final, Protocol
 
 from onevalue.cli.rollouts.fleet_judge import FleetJudge, Objection
 from onevalue.cli.rollouts.hosts import QUERIES_MAX, fetch_streams, query_news
-from onevalue.cli.rollouts.writes import RolloutWrites
 from onevalue.cli.subcommand import CommandError, UsageError, printable
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import ClientError, RefusedError, RemoteProtocolError
@@ -24,18 +23,42 @@ _UNNOTICED: Final = (
 )
 
 
-class FleetOversight:
-    """Judges the programs of the whole fleet, and writes nothing. `rollout_id` is "" for a ramp."""
+class StageWrites(Protocol):
+    """How a rollout or ramp writes its stages.
+
+    Attributes:
+        needs_rollback: whether a write may have been made, and the run has not finished.
+    """
+
+    run_id: str
+    needs_rollback: bool
+
+    def begin(self, stage: Selection, message: str, canaries: Collection[str], /) -> None:
+        """Give the change to a stage and these canaries."""
+
+
+class Oversight:
+    """Judges the programs of the whole fleet, chooses the canaries, and has the stages written.
+
+    Attributes:
+        stage: the current one; empty before the first.
+    """
 
     def __init__(
-        self, nodes: Nodes, rollout_id: str, judge: FleetJudge, hosts: Collection[str], say: Callable[[str], None]
+        self, nodes: Nodes, writes: StageWrites, judge: FleetJudge, hosts: Collection[str], say: Callable[[str], None]
     ) -> None:
+        self.stage = Selection()
         self._nodes = nodes
-        self._rollout_id = rollout_id
+        self._writes = writes
         self._judge = judge
         self._hosts = set(hosts)
         self._say = say
         self._finished: set[str] = set()
+        self._next_addition_s = 0.0
+
+    @property
+    def trial_id(self) -> str:
+        return self.stage.trial_id(self._writes.run_id)
 
     def survey(self) -> None:
         """Take the first look. No stage waits for a node that sends no streams now. Raise as `_fetch_all` does."""
@@ -51,7 +74,7 @@ class FleetOversight:
         """
         began_s = time.monotonic()
         for _ in range(QUERIES_MAX):
-            self._poll(NewsQuery(self._rollout_id))
+            self._poll(NewsQuery(self.trial_id))
             unreported = self._judge.streams.unreported(self._hosts, began_s)
             if not unreported:
                 break
@@ -81,9 +104,9 @@ class FleetOversight:
         """Return the `sizes` of `stages_of`."""
         return self._judge.sizes()
 
-    def require_witnesses(self, first: Selection) -> None:
-        """Raise UsageError unless programs can prove the first stage."""
-        if not self._judge.would_be_tried(first):
+    def require_witnesses(self, first: Selection, reporting: frozenset[str]) -> None:
+        """Raise UsageError unless a check, a report or a program can prove the first stage."""
+        if not self._judge.has_checks and reporting.isdisjoint(first.on) and not self._judge.would_be_tried(first):
             raise UsageError(_UNNOTICED)
 
     def start(self) -> None:
@@ -98,12 +121,36 @@ class FleetOversight:
         for sentence in judge.blind_spots():
             self._say(sentence)
 
-    def begin(self, stage: Selection, message: str) -> None:  # noqa: ARG002  # the caller writes
-        self._judge.begin(stage, time.monotonic())
+    def begin(self, stage: Selection, message: str) -> None:
+        judge = self._judge
+        self.stage = stage
+        judge.begin(stage, time.monotonic())
+        self._writes.begin(stage, message, judge.canaries)
+        self._add_canaries()
+        self._describe_stage()
+
+    def _describe_stage(self) -> None:
+        noun = "Stage" if self.stage.percent is None else "Step"
+        if text := stage_text(self._judge.terms.number, self._judge.verdicts, noun):
+            self._say(text)
+
+    def _add_canaries(self) -> bool:
+        judge = self._judge
+        more = judge.more_canaries()
+        now = time.monotonic()
+        if not more or now < self._next_addition_s:
+            return False
+        try:
+            self._writes.begin(self.stage, "rollout: more canaries", judge.canaries.union(more))
+        except RefusedError:  # the token's pace, or no room. The stage goes on with the canaries that it has
+            self._next_addition_s = now + REFUSED_PAUSE_S
+            return False
+        judge.add(more, now)
+        return True
 
     def watch(self) -> Objection | None:
         """Look at the programs while a stage runs, and return any harm."""
-        if not self._try_poll(query_during_stage(self._rollout_id, len(self._hosts))):
+        if not self._try_poll(query_during_stage(self.trial_id, len(self._hosts))):
             return None
         return self._act()
 
@@ -114,57 +161,17 @@ class FleetOversight:
             if verdict.exemption is Exemption.FINISHED and application.name not in self._finished:
                 self._finished.add(application.name)
                 self._say(f"Not judged: {application.name}, {verdict.exemption}")
+        if self._add_canaries():
+            self._describe_stage()
         return None
 
     def conclude(self, left: Collection[str], *, needs_witness: bool) -> tuple[Objection | None, Objection | None]:
         """Look at the programs when a stage is due. Return any harm, and why the stage has not passed."""
         self._judge.left = left
-        if not self._try_poll(NewsQuery(self._rollout_id)):
+        if not self._try_poll(NewsQuery(self.trial_id)):
             return None, Objection("the node does not report on the programs")
         harm = self._act()
         return harm, self._judge.missing_proof(self._hosts, time.monotonic(), needs_witness=needs_witness)
 
     def canary_words(self) -> Sequence[str]:
         return self._judge.canary_words()
-
-
-class ReplicaOversight(FleetOversight):
-    """Also chooses the canaries, and writes the stages."""
-
-    def __init__(
-        self, nodes: Nodes, writes: RolloutWrites, judge: FleetJudge, hosts: Collection[str], say: Callable[[str], None]
-    ) -> None:
-        super().__init__(nodes, writes.rollout_id, judge, hosts, say)
-        self._writes = writes
-        self._next_addition_s = 0.0
-
-    def begin(self, stage: Selection, message: str) -> None:
-        judge = self._judge
-        judge.begin(stage, time.monotonic())
-        self._writes.begin(stage.on, message, judge.canaries)
-        self._add_canaries()
-        self._describe_stage()
-
-    def _describe_stage(self) -> None:
-        if text := stage_text(self._judge.terms.number, self._judge.verdicts):
-            self._say(text)
-
-    def _add_canaries(self) -> bool:
-        judge = self._judge
-        more = judge.more_canaries()
-        now = time.monotonic()
-        if not more or now < self._next_addition_s:
-            return False
-        try:
-            self._writes.begin(judge.stage.on, "rollout: more canaries", judge.canaries.union(more))
-        except RefusedError:  # the token's pace, or no room. The stage goes on with the canaries that it has
-            self._next_addition_s = now + REFUSED_PAUSE_S
-            return False
-        judge.add(more, now)
-        return True
-
-    def _act(self) -> Objection | None:
-        harm = super()._act()
-        if harm is None and self._add_canaries():
-            self._describe_stage()
-        return harm

@@ -9,9 +9,9 @@ from typing import TextIO
 
 from onevalue.cli.rollouts.checks import Checks
 from onevalue.cli.rollouts.fleet_judge import FleetJudge
-from onevalue.cli.rollouts.hosts import members_of, query_before_rollout
+from onevalue.cli.rollouts.hosts import members_of, query_before_rollout, reporting_hosts
 from onevalue.cli.rollouts.options import add_check_options
-from onevalue.cli.rollouts.oversight import ReplicaOversight
+from onevalue.cli.rollouts.oversight import Oversight
 from onevalue.cli.rollouts.runner import RunningRollout, say
 from onevalue.cli.rollouts.writes import RolloutWrites
 from onevalue.cli.status.fleet import QUICK_SETTLE_TIME_S, fleet_of
@@ -163,14 +163,13 @@ def prepare(
         is_paced=is_paced,
         canaries_max=min(CANARIES_MAX, room_size // CANARY_SIZE),
     )
-    oversight = ReplicaOversight(nodes, writes, judge, hosts, partial(say, err))
+    oversight = Oversight(nodes, writes, judge, hosts, partial(say, err))
     oversight.survey()
     stages = select(oversight.sizes())
     if is_paced:
         stages = with_small_start(stages, oversight.sizes())
-    reporting = frozenset(name for name, response in responses.items() if response.report is not None)
-    if not options.check and reporting.isdisjoint(first_hosts):
-        oversight.require_witnesses(stages[0])
+    reporting = reporting_hosts(responses)
+    oversight.require_witnesses(stages[0], reporting)
     return RunningRollout(
         nodes=nodes,
         hosts=hosts,

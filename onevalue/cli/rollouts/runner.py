@@ -4,18 +4,18 @@ import argparse
 import signal
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Collection, Generator, Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from math import inf
 from typing import Any, TextIO
 
 from onevalue.cli.output.changes import change_lines, credit
-from onevalue.cli.processes.program_runner import handling
+from onevalue.cli.processes.program_runner import handling, not_ignored
 from onevalue.cli.rollouts.checks import Checks
 from onevalue.cli.rollouts.fleet_judge import Objection
 from onevalue.cli.rollouts.hosts import failure_of, members_of, query_hosts
-from onevalue.cli.rollouts.oversight import FleetOversight
+from onevalue.cli.rollouts.oversight import Oversight, StageWrites
 from onevalue.cli.rollouts.writes import RolloutWrites
 from onevalue.cli.status.fleet import OTHER_HOSTS, shortfall
 from onevalue.cli.subcommand import CommandError, Exit, printable
@@ -38,13 +38,13 @@ from onevalue.features.rollouts.plan import (
     Observe,
     QueryMembers,
     RollBack,
-    Step,
     plan,
 )
 from onevalue.features.rollouts.selections import (
     Selection,
 )
 from onevalue.features.rollouts.wording import ignore_option
+from onevalue.health.node_status import HostStatus
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
 from onevalue.store.write_messages import ROLLBACK_PREFIX, rollback_reason
 
@@ -78,25 +78,17 @@ class Runner(ABC):
     nodes: Nodes
     hosts: Collection[str]
     reporting: frozenset[str]
-    oversight: FleetOversight
+    stages: Sequence[Selection]
+    writes: StageWrites
+    oversight: Oversight
     checks: Checks
     options: argparse.Namespace
     err: TextIO
 
     def __post_init__(self) -> None:
-        self._on: Sequence[str] = ()
         self._next_checks_s = inf
         self._objection: Objection | None = None
         self._last_printed = ""
-
-    @property
-    @abstractmethod
-    def _needs_rollback(self) -> bool:
-        """Whether a write may have been made, and the run has not finished."""
-
-    @abstractmethod
-    def _plan(self) -> Generator[Step, Any, None]:
-        """Return the steps."""
 
     @abstractmethod
     def _begin(self, stage: Selection) -> None:
@@ -128,8 +120,9 @@ class Runner(ABC):
         def end(*_: object) -> None:
             raise _EndedError
 
-        names = ("SIGINT", "SIGTERM", "SIGHUP")  # Windows lacks the last
-        signals = [getattr(signal, name) for name in names if hasattr(signal, name)]
+        signals = [signal.SIGINT, signal.SIGTERM]
+        if hasattr(signal, "SIGHUP"):  # Windows lacks it
+            signals += not_ignored(signal.SIGHUP)
         try:
             with handling(dict.fromkeys(signals, end)):
                 return self._follow_plan()
@@ -137,7 +130,7 @@ class Runner(ABC):
             return self._report_ending(error)
         except BaseException as error:
             stopped = isinstance(error, _EndedError)
-            if self._needs_rollback:
+            if self.writes.needs_rollback:
                 with handling(dict.fromkeys(signals, lambda *_: None)):
                     status = self._roll_back("stopped manually" if stopped else f"{error or type(error)}")
                 if isinstance(error, ClientError | CommandError):  # `_roll_back` has reported it
@@ -148,17 +141,16 @@ class Runner(ABC):
 
     def _follow_plan(self) -> int:
         self.oversight.start()
-        steps = self._plan()
+        steps = plan(self.stages, self.hosts, self.reporting, self.writes.run_id, self.options.every)
         outcome: Any = None
         while True:
             step = steps.send(outcome)
             outcome = None
             match step:
                 case Begin(stage):
-                    self._on = stage.on
                     self._begin(stage)
                 case Observe():
-                    outcome = self._observe()
+                    self._observe()
                 case QueryMembers():
                     outcome = self._query_members(step)
                 case Finish():
@@ -169,17 +161,16 @@ class Runner(ABC):
     def _message(self, step: str) -> str:
         return shortened(f"{step}: {self.options.message}" if self.options.message else step, MESSAGE_SIZE_MAX)
 
-    def _observe(self) -> str | None:
-        """Wait for the stage's duration, then run the checks. Return the first failure, or None."""
+    def _observe(self) -> None:
+        """Wait for the stage's duration, then run the checks."""
         due_s = time.monotonic() + self.options.every
         self._schedule_checks()
-        while not self.checks.failure and (left_s := due_s - time.monotonic()) > 0:
+        while (left_s := due_s - time.monotonic()) > 0:
             self._wait(min(left_s, WATCH_INTERVAL_S))
             self._watch()
             if self._next_checks_s <= time.monotonic() < due_s:
                 self._run_checks()
         self._run_checks()
-        return self.checks.failure
 
     def _schedule_checks(self) -> None:
         if self.options.check_every is not None:
@@ -196,11 +187,13 @@ class Runner(ABC):
                 self.checks.wait(WATCH_INTERVAL_S)
         finally:
             self.checks.stop()
+        if self.checks.failure:  # even during a partition: a rollback is backdated, so it overwrites nobody's write
+            raise CommandError(self.checks.failure)
 
     def _check_variables(self) -> dict[str, str]:
         words = shortened(" ".join(self.oversight.canary_words()) + " ", CANARIES_VARIABLE_SIZE_MAX)
         whole_words = words.rpartition(" ")[0]
-        return {"ONEVALUE_HOSTS": " ".join(self._on), "ONEVALUE_CANARIES": whole_words}
+        return {"ONEVALUE_HOSTS": " ".join(self.oversight.stage.on), "ONEVALUE_CANARIES": whole_words}
 
     def _watch(self) -> None:
         self._require_no_harm(self.oversight.watch())
@@ -209,6 +202,9 @@ class Runner(ABC):
         if harm is not None:
             self._objection = harm
             raise CommandError(harm.text)
+
+    def _query_hosts(self) -> dict[str, HostStatus]:
+        return query_hosts(self.nodes, self.oversight.trial_id)
 
     def _query_members(self, step: QueryMembers) -> MemberResponses:
         """Query all members, and report what the rollout is waiting for."""
@@ -225,16 +221,16 @@ class Runner(ABC):
         statuses = {}
         left: list[str] = []
         with suppress(UnreachableError):
-            statuses = query_hosts(self.nodes)
+            statuses = self._query_hosts()
         with suppress(UnreachableError):
             self._refresh()
             staying = {member["name"] for member in members_of(self.nodes) if member["status"] in {"alive", "failed"}}
             left = [name for name in self.hosts if name not in staying]
-        needs_witness = not self.options.check and self.reporting.isdisjoint(self._on)
+        needs_witness = not self.options.check and self.reporting.isdisjoint(self.oversight.stage.on)
         harm, self._objection = self.oversight.conclude(left, needs_witness=needs_witness)
         self._require_no_harm(harm)
         missing_proof = "" if self._objection is None else self._objection.text
-        return MemberResponses(time.monotonic(), statuses, left, missing_proof, self.checks.failure)
+        return MemberResponses(time.monotonic(), statuses, left, missing_proof)
 
     def _print(self, text: str, *, once: bool = False) -> None:
         if not once or text != self._last_printed:
@@ -261,20 +257,12 @@ class Runner(ABC):
 class RunningRollout(Runner):
     """A rollout in progress."""
 
-    stages: Sequence[Selection]
     writes: RolloutWrites
     promoted: Reading | None = None
 
     @property
     def first_write(self) -> Write:
         return self.writes.first_write(self.stages[0].on)
-
-    @property
-    def _needs_rollback(self) -> bool:
-        return self.writes.needs_rollback
-
-    def _plan(self) -> Generator[Step, Any, None]:
-        return plan(self.stages, self.hosts, self.reporting, self.writes.rollout_id, self.options.every)
 
     def _begin(self, stage: Selection) -> None:
         count = f"{len(stage.on)} of {len(self.hosts)}"
@@ -335,7 +323,7 @@ class RunningRollout(Runner):
             if writes.has_new_value(current):
                 self._print(f"The rollout is already promoted. To revert it: onevalue undo {current.tag}")
                 return Exit.CONDITION
-            if failure := failure_of(self.nodes, writes.rollout_id):  # a merge drops the message of the rollback
+            if failure := failure_of(self.nodes, writes.run_id):  # a merge drops the message of the rollback
                 self._report_rollback(current, failure)
                 return Exit.ERROR
         self._print(f"Another write has ended the rollout: {credit(current.state)}")

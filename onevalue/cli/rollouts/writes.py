@@ -28,6 +28,7 @@ from onevalue.common.errors import (
 )
 from onevalue.document.values import Value, canonical
 from onevalue.features.rollouts.plan import RESPONSE_TIME_MAX_S
+from onevalue.features.rollouts.selections import Selection
 from onevalue.store.crdt.rebasing import is_promoted, overlaps, owned_registers
 from onevalue.store.crdt.registers import changed_registers
 from onevalue.store.stage import Stage
@@ -53,7 +54,7 @@ class RolloutWrites:
     """
 
     def __init__(self, nodes: Nodes, before: Reading, new: dict[str, Value], *, force: bool) -> None:
-        self.rollout_id = secrets.token_hex(8)
+        self.run_id = secrets.token_hex(8)
         self.known = before
         self.base = before.value
         self.needs_rollback = False
@@ -67,11 +68,11 @@ class RolloutWrites:
 
     def first_write(self, on: Collection[str]) -> Write:
         """Return the start of the rollout on these hosts, for a dry run."""
-        fields: Value = {"id": self.rollout_id, "on": list(on), "old": self.base, "next": self.new}
+        fields: Value = {"id": self.run_id, "on": list(on), "old": self.base, "next": self.new}
         return Write(fields, self.new, "PUT /v1/rollout", force=self._force)
 
-    def begin(self, on: tuple[str, ...], message: str, canaries: Collection[str] | None = None) -> None:
-        fields: dict[str, Value] = {"id": self.rollout_id, "on": list(on)}
+    def begin(self, stage: Selection, message: str, canaries: Collection[str] | None = None) -> None:
+        fields: dict[str, Value] = {"id": self.run_id, "on": list(stage.on)}
         if canaries is not None:
             fields["canaries"] = [*sorted(canaries)]
         if self._has_started:
@@ -81,7 +82,7 @@ class RolloutWrites:
 
     def finish(self, message: str) -> Reading:
         self._pending_at = self.known.document.get("node")
-        request = self._request("POST /v1/rollout/promote", {"id": self.rollout_id}, message)
+        request = self._request("POST /v1/rollout/promote", {"id": self.run_id}, message)
         written = self._retry(request, self.has_new_value)
         self.needs_rollback = False
         winner = written.document.get("superseded_by")
@@ -90,7 +91,7 @@ class RolloutWrites:
         return written
 
     def restore(self, message: str) -> Reading:
-        back = self._retry(rollback_request(self.rollout_id, message), lambda current: not self.has_new_value(current))
+        back = self._retry(rollback_request(self.run_id, message), lambda current: not self.has_new_value(current))
         if self._pending_at not in {None, back.document.get("node")}:
             raise OutcomeOpenError(f"{self._pending_at} does not respond, and may still commit the previous write")
         return back
@@ -112,11 +113,11 @@ class RolloutWrites:
 
     def has_new_value(self, current: Reading) -> bool:
         """Return whether the rollout is over, and the state has its changes."""
-        stage = self.known.state.stage or Stage((), self.new, self.rollout_id)
+        stage = self.known.state.stage or Stage((), self.new, self.run_id)
         return not self._is_running(current) and is_promoted(stage, self.known.value, current.value)
 
     def _is_running(self, current: Reading) -> bool:
-        return current.state.stage is not None and current.state.stage.id == self.rollout_id
+        return current.state.stage is not None and current.state.stage.id == self.run_id
 
     def _request(self, route: str, fields: Value, message: str) -> Request:
         force = self._force and not self._has_started
@@ -145,7 +146,7 @@ class RolloutWrites:
     def _is_too_late(self, state: object) -> bool:
         """Return whether the plan is outdated: another rollout has started, or a key to be rolled out has changed."""
         current = reading_of(state)
-        stage = Stage((), self.new, self.rollout_id)
+        stage = Stage((), self.new, self.run_id)
         changed = changed_registers(self._old, current.value)
         return current.state.stage is not None or overlaps(owned_registers(stage, self._old), changed)
 

@@ -4,7 +4,6 @@ A ramp keeps no state of its own. The last step that passed is the permanent per
 override of it. The ramp goes on while that override exists, and nobody else has written the percentage or the switch.
 """
 
-import json
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from typing import Final
@@ -15,9 +14,9 @@ from onevalue.document.values import canonical, tag_of
 from onevalue.flags.audiences.spellings import percent_of
 from onevalue.flags.shapes import ENABLED_FOR, Kind, kind_of
 from onevalue.store.countdown import timer_id
-from onevalue.store.crdt.local_writes import is_backdated
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.stamps import Override
+from onevalue.store.ramp_steps import RampStep, percent_path, steps_in
 from onevalue.store.state import State
 
 STRICT: Final = "a strict cluster has no overrides, so a ramp could not fall back by itself"
@@ -66,14 +65,8 @@ def position_from_json(obj: object) -> Position:
     raise RemoteProtocolError("invalid response: expected the position of a ramp")
 
 
-def percent_path(flag: Path) -> Path:
-    return (*flag, ENABLED_FOR, "percent")
-
-
-def trials_of(state: State, flag: Path) -> list[Override]:
-    view = state.view
-    path = percent_path(flag)
-    return sorted(trial for trial in view.context.overrides if trial.path == path and is_backdated(view, trial))
+def trials_of(state: State, flag: Path) -> list[RampStep]:
+    return [step for step in steps_in(state) if step.path == percent_path(flag)]
 
 
 def position_of(state: State, flag: Path) -> Position:
@@ -81,7 +74,8 @@ def position_of(state: State, flag: Path) -> Position:
     keys = [percent_path(flag), (*flag, "enabled")]
     percent_stamp, switch_stamp = map(view.stamp, keys)
     trials = trials_of(state, flag)
-    others = sorted(other for other in view.context.overrides.difference(trials) if overlaps(keys, [other.path]))
+    overrides = view.context.overrides.difference(trial.override for trial in trials)
+    others = sorted(other for other in overrides if overlaps(keys, [other.path]))
     refusal = _refusal(state, flag, keys, others)
     surroundings = tag_of(canonical([*switch_stamp.dot, refusal, *(timer_id(other.timer) for other in others)]))
     stamps = [percent_stamp, switch_stamp, *(other.stamp for other in others)]
@@ -89,7 +83,7 @@ def position_of(state: State, flag: Path) -> Position:
     return Position(
         generation=state.generation,
         percent=percent_of(find(view.permanent, keys[0], None)),
-        trials={timer_id(trial.timer): percent_of(json.loads(trial.text or b"0")) or 0 for trial in trials},
+        trials={timer_id(trial.override.timer): trial.percent for trial in trials},
         surroundings=surroundings,
         version=tag_of(canonical([surroundings, *percent_stamp.dot])),
         is_by_ramp=bool(percent_stamp.clock),

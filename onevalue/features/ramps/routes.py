@@ -6,20 +6,15 @@ from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import ConflictError
 from onevalue.document.paths import Path, PathError, path_of, with_key
-from onevalue.features.ramps.position import STRICT, Position, percent_path, position_of, trials_of
+from onevalue.features.ramps.position import STRICT, Position, position_of, trials_of
 from onevalue.flags.audiences.spellings import percent_of
 from onevalue.store.crdt.local_writes import Intent
-from onevalue.store.crdt.stamps import TICK_S
+from onevalue.store.ramp_steps import RAISE_DELAY_S, ROLLBACK_DELAY_S, percent_path
 from onevalue.store.state import State
 from onevalue.web.context import Context
 from onevalue.web.requests import Body, text
 from onevalue.web.responses import ProblemError, respond_json
 from onevalue.web.write_request import ttl_of, with_client
-
-RAISE_DELAY_S = TICK_S / 256
-"""How long after the percentage's last write a step is dated. All steps together stay within one tick."""
-
-ROLLBACK_DELAY_S = 4 * RAISE_DELAY_S  # a rollback beats a step that another node has accepted meanwhile
 
 
 class RampRoutes:
@@ -65,7 +60,7 @@ class RampRoutes:
         options = with_client(request, context.access)
         if text(request.args, "trial") in self._position(context.store.current, flag).trials:
             for trial in trials_of(context.store.current, flag):
-                await context.writer.expire(trial.timer, options)
+                await context.writer.expire(trial.override.timer, options)
         return self.read(request)
 
     def _position(self, state: State, flag: Path) -> Position:

@@ -1,4 +1,4 @@
-"""A node's part in judging a rollout.
+"""A node's part in judging a rollout, and the steps of ramps.
 
 It probes its programs, and reports its streams to the command. Only while no command is watching does it judge them
 itself. It may see just a part of an application then, so it trusts only the rules for a crash loop and a freeze.
@@ -7,7 +7,7 @@ itself. It may see just a part of an application then, so it trusts only the rul
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from math import inf
-from typing import Final, NamedTuple
+from typing import Final
 
 from onevalue.features.rollouts.news import News, NewsQuery
 from onevalue.features.rollouts.older_release import Evidence, Question, group_counts, hosts_followed
@@ -21,164 +21,206 @@ from onevalue.programs.replicas import by_application, shared_addresses
 from onevalue.programs.runs import has_failed, runs_of
 from onevalue.programs.stream_changes import ChangeLog, Changes
 from onevalue.programs.streams import Application, Stream
-from onevalue.programs.trials import Trial
+from onevalue.programs.trials import RampTrial, Trial
+from onevalue.store.ramp_steps import RampStep, steps_in
 from onevalue.store.stage import Stage
 from onevalue.store.store import Change, Store
 from onevalue.store.transition import EVERYWHERE
 
 UNWATCHED_AFTER_S: Final = 15.0  # since the command's last query
 STREAMS_PER_S: Final = 4000  # judging reads all streams, so with many of them it is repeated less often
-
-
-class Rejection(NamedTuple):
-    """Why the rollout with this `Stage.key` must be rolled back. The text is fit for the history."""
-
-    key: str
-    text: str
+REMEMBERED_TRIALS_MAX: Final = 128  # of those that were harmful, and of those that were just rolled back
 
 
 @dataclass(slots=True)
-class _Rollout:
-    """A rollout, as far as this run of the node has seen it.
+class _Judged:
+    """A rollout or a ramp's step, as far as this run of the node has seen it.
 
     Attributes:
+        stage: for a step, one without hosts.
+        watched_s: when its command last queried this node. Until `is_queried`, when any command did before it began.
         first_streams: those at the start of the stage, which can last longer than the table remembers their end.
     """
 
     stage: Stage
     trial: Trial
     terms: Terms
+    watched_s: float
+    step: RampStep | None = None
+    is_queried: bool = False
     ended_s: float = inf
     first_streams: Sequence[Stream] = ()
 
+    def has_passed(self, ending: Change) -> bool:
+        if self.step is not None:
+            return self.step.has_passed(ending.new)
+        return ending.new.stage is not None or ending.transition.step == EVERYWHERE
+
+    def has_reached(self, stream: Stream) -> bool:
+        changed_s = self.trial.changed_s(stream)
+        return changed_s < inf and changed_s <= self.ended_s and self.trial.reaches(stream.traits.selector)
+
 
 class NodeJudge:
-    """The caller calls `tick` once per TICK_S while `needs_ticks` is true.
-
-    Attributes:
-        rejection: the last one. It outlasts its rollout, so that the command can still ask for it.
-    """
+    """The caller calls `tick` once per TICK_S while `needs_ticks` is true. A key is a `Stage.key` or a step's id."""
 
     def __init__(self, seconds: Callable[[], float], store: Store, programs: Programs) -> None:
         self._log = ChangeLog(store.host, programs, lambda _: True)
-        self.rejection: Rejection | None = None
         self._seconds = seconds
         self._store = store
         self._programs = programs
         self._prober = Prober(programs)
-        self._rollout: _Rollout | None = None
-        self._rolled_back: _Rollout | None = None
+        self._running: dict[str, _Judged] = {}
+        self._rolled_back: list[_Judged] = []  # newest first
+        self._harms: dict[str, str] = {}  # they outlast their trials, so that the command can still ask for them
         self._queried_s = -inf
-        self._watched_id = ""
         self._watched_s = -inf
+        self._older_ramp_s = -inf
         self._news_s = -inf
         self._announced_revision = 0
         self._fetched_revision = 0
         self._next_review_s = -inf
-        self._follow_stage()
+        self._follow_state()
         store.observe(self._state_changed)
         programs.changed.connect(self._stream_changed)
 
     @property
     def needs_ticks(self) -> bool:
         """Probes begin with the command's first query, to find the programs that are frozen before the change."""
-        return self._rollout is not None or self._seconds() - self._queried_s < UNWATCHED_AFTER_S
+        return bool(self._running) or self._seconds() - self._queried_s < UNWATCHED_AFTER_S
 
     def _state_changed(self, change: Change) -> None:
-        if self._rollout is not None and change.new.stage is None and change.transition.step != EVERYWHERE:
-            self._rolled_back = self._rollout
-            self._rolled_back.ended_s = self._seconds()
+        self._forget_rollbacks()
+        for ended in self._follow_state():
+            if ended.has_passed(change):
+                continue
+            ended.ended_s = self._seconds()
+            self._rolled_back = [ended, *self._rolled_back][:REMEMBERED_TRIALS_MAX]
             for stream in self._programs.table:
-                if stream.member == self._store.host and self._mark_victim(stream):
+                if stream.member == self._store.host and self._mark_victim(stream, ended):
                     self._programs.amend(stream)
-        self._follow_stage()
 
-    def _follow_stage(self) -> None:
+    def _follow_state(self) -> list[_Judged]:
+        """Update the running trials, and return those that have ended."""
         current = self._store.current
-        stage = current.stage
-        if stage is None:
-            self._rollout = None
-            return
+        running = {}
+        if current.stage is not None:
+            running[current.stage.key] = self._follow_stage(current.stage)
+        for step in steps_in(current):
+            judged = self._running.get(step.id)
+            if judged is None:
+                judged = self._begin(Stage((), {}, step.id), RampTrial(step.reverted(current), current.value), step)
+            running[step.id] = judged
+        ended = [judged for key, judged in self._running.items() if key not in running]
+        self._running = running
+        return ended
+
+    def _follow_stage(self, stage: Stage) -> _Judged:
+        judged = self._running.get(stage.key)
+        if judged is None:
+            return self._begin(stage, Trial(self._store.current.value, self._store.current.newest))
+        if judged.stage.on != stage.on:
+            judged.terms = judged.terms._replace(began_s=self._seconds())
+            judged.first_streams = self._confirmed_streams()
+        judged.stage = stage
+        judged.trial.record(stage, self._seconds())
+        return judged
+
+    def _begin(self, stage: Stage, trial: Trial, step: RampStep | None = None) -> _Judged:
         now = self._seconds()
-        if self._rollout is None or self._rollout.stage.key != stage.key:
-            self._rollout = _Rollout(stage, Trial(current.value, current.newest), Terms(now, now))
-            if not stage.id:  # its key is the hash of the value, which may be tried again
-                self.rejection = None
-        elif self._rollout.stage.on != stage.on:
-            self._rollout.terms = self._rollout.terms._replace(began_s=now)
-        if self._rollout.terms.began_s == now:
-            self._rollout.first_streams = [stream for stream in self._programs.open if stream.version is not None]
-        self._rollout.stage = stage
-        self._rollout.trial.record(stage, now)
+        if step is not None or not stage.id:  # its key follows from the value, which may be tried again
+            self._harms.pop(stage.key, None)
+        trial.record(stage, now)
+        return _Judged(stage, trial, Terms(now, now), self._watched_s, step, first_streams=self._confirmed_streams())
+
+    def _confirmed_streams(self) -> list[Stream]:
+        return [stream for stream in self._programs.open if stream.version is not None]
+
+    def _forget_rollbacks(self) -> None:
+        while self._rolled_back and self._seconds() - self._rolled_back[-1].ended_s > PATIENCE_MAX_S:
+            self._rolled_back.pop()
 
     def _stream_changed(self, stream: Stream) -> None:
         self._news_s = self._seconds()
-        self._mark_victim(stream)
+        self._forget_rollbacks()
+        # A slow crash can follow the rollback. But a change that is still running is the likelier cause.
+        if not self._rolled_back or any(judged.has_reached(stream) for judged in self._running.values()):
+            return
+        for ended in self._rolled_back:
+            self._mark_victim(stream, ended)
 
-    def _mark_victim(self, stream: Stream) -> bool:
-        """Mark a stream that has failed with a change that was rolled back. A slow crash can follow the rollback."""
-        rollout = self._rolled_back
-        if rollout is None or stream.failed_trial or not has_failed(stream):
+    def _mark_victim(self, stream: Stream, ended: _Judged) -> bool:
+        """Mark a stream that has failed with a change that was rolled back."""
+        if stream.failed_trial or not has_failed(stream) or not ended.has_reached(stream):
             return False
-        if self._seconds() - rollout.ended_s > PATIENCE_MAX_S or self._rollout not in (None, rollout):
-            self._rolled_back = None
-            return False
-        if rollout.trial.changed_s(stream) > rollout.ended_s or not rollout.trial.reaches(stream.traits.selector):
-            return False
-        stream.failed_trial = rollout.trial.digest
+        stream.failed_trial = ended.trial.digest
         return True
+
+    def has_older_command(self, key: str) -> bool:
+        """Return whether the command of release 0.6 may be watching this step. Its queries name none.
+
+        That command rolls back by itself, and would take a node's rollback for another ramp.
+        """
+        judged = self._running.get(key)
+        if judged is None or judged.step is None or judged.is_queried:
+            return False
+        return self._seconds() - self._older_ramp_s < UNWATCHED_AFTER_S
 
     def tick(self) -> None:
         now = self._seconds()
         self._prober.tick(now)
-        rollout = self._rollout
-        if rollout is None or now < self._next_review_s or self._harm_of(rollout.stage.key):
+        if now < self._next_review_s:
             return
-        if rollout.stage.key == self._watched_id and now - self._watched_s < UNWATCHED_AFTER_S:
-            return
-        streams = self._streams(rollout)
-        self._next_review_s = now + len(streams) / STREAMS_PER_S
+        self._next_review_s = now
+        for key, judged in self._running.items():
+            is_watched = now - judged.watched_s < UNWATCHED_AFTER_S or self.has_older_command(key)
+            if not is_watched and key not in self._harms:
+                self._review(judged)
+
+    def _review(self, judged: _Judged) -> None:
+        streams = self._streams(judged)
+        self._next_review_s += len(streams) / STREAMS_PER_S
         suspects = set()
         for stream in streams:
-            if has_failed(stream) and stream.ended_s >= rollout.terms.first_s:
+            if has_failed(stream) and stream.ended_s >= judged.terms.first_s:
                 suspects.add(stream.application)
-        verdicts = self._verdicts(rollout, [stream for stream in streams if stream.application in suspects])
+        verdicts = self._verdicts(judged, [stream for stream in streams if stream.application in suspects])
         for application, verdict in verdicts.items():
             if verdict.harm is not None and verdict.harm.symptom is not Symptom.LOSS:
-                self.rejection = Rejection(rollout.stage.key, harm_text(application, verdict.harm))
+                self._harms[judged.stage.key] = harm_text(application, verdict.harm)
+        if len(self._harms) > REMEMBERED_TRIALS_MAX:
+            del self._harms[next(iter(self._harms))]
 
-    def _streams(self, rollout: _Rollout) -> list[Stream]:
-        return list(dict.fromkeys([*rollout.first_streams, *self._programs.table]))
+    def _streams(self, judged: _Judged) -> list[Stream]:
+        return list(dict.fromkeys([*judged.first_streams, *self._programs.table]))
 
-    def _verdicts(self, rollout: _Rollout, streams: list[Stream]) -> dict[Application, Verdict]:
+    def _verdicts(self, judged: _Judged, streams: list[Stream]) -> dict[Application, Verdict]:
         now = self._seconds()
         responded_s = self._prober.responded_s(now)
         verdicts = {}
         for application, own in by_application(streams).items():
-            if rollout.trial.reaches(application.selector):
-                runs = runs_of(own, shared_addresses(own), rollout.trial.changed_s, lambda _: responded_s)
-                verdicts[application] = verdict_on(runs, rollout.terms, now)
+            if judged.trial.reaches(application.selector):
+                runs = runs_of(own, shared_addresses(own), judged.trial.changed_s, lambda _: responded_s)
+                verdicts[application] = verdict_on(runs, judged.terms, now)
         return verdicts
 
-    def _harm_of(self, key: str) -> str:
-        if self.rejection is None or self.rejection.key != key:
-            return ""
-        return self.rejection.text
-
-    def _running(self, key: str) -> _Rollout | None:
-        if self._rollout is None or self._rollout.stage.key != key:
-            return None
-        return self._rollout
+    def harm_of(self, key: str) -> str:
+        """Return why a trial must be rolled back, in words that are fit for the history; "" if it need not be."""
+        return self._harms.get(key, "")
 
     def news(self, query: NewsQuery) -> News | None:
         """Respond to the command; None if there is nothing new."""
         now = self._seconds()
         self._queried_s = now
-        rollout = self._running(query.rollout_id)
+        judged = self._running.get(query.rollout_id)
+        if not query.rollout_id:
+            self._older_ramp_s = now
         # A command that cannot fetch this node's streams does not watch its programs.
-        if rollout is self._rollout and self._fetched_revision >= self._announced_revision:
-            self._watched_id = query.rollout_id
+        if self._fetched_revision >= self._announced_revision:
             self._watched_s = now
+            if judged is not None:
+                judged.watched_s = now
+                judged.is_queried = True
         if query.within_s and now - self._news_s > query.within_s:
             return None
         self._log.drop_expired(now)
@@ -187,7 +229,7 @@ class NodeJudge:
             run=self._programs.run,
             revision=self._log.revision,
             responded_age_s=round(now - self._prober.responded_s(now), 3),
-            stage_size=0 if rollout is None else rollout.stage.size,
+            stage_size=0 if judged is None else judged.stage.size,
         )
 
     def changes_since(self, revision: int) -> Changes:
@@ -201,9 +243,9 @@ class NodeJudge:
         self._queried_s = self._seconds()
         if not question.rollout_id:
             return Evidence(hosts=hosts_followed(self._programs.open))
-        harm = self._harm_of(question.rollout_id)
-        rollout = self._running(question.rollout_id)
-        if rollout is None:
+        harm = self.harm_of(question.rollout_id)
+        judged = self._running.get(question.rollout_id)
+        if judged is None:
             return Evidence(harm=harm)
-        own = [stream for stream in self._streams(rollout) if stream.member == self._store.host]
-        return Evidence(len(rollout.stage.on), harm, group_counts(self._verdicts(rollout, own), question.every_s))
+        own = [stream for stream in self._streams(judged) if stream.member == self._store.host]
+        return Evidence(len(judged.stage.on), harm, group_counts(self._verdicts(judged, own), question.every_s))

@@ -1,6 +1,6 @@
-"""The logic of a staged (canary) rollout: which hosts get the new value when, and when to roll back.
+"""The logic of a staged (canary) rollout, and of a ramp: who gets the new value when, and when to roll back.
 
-`plan` is a sans-I/O generator, shared by `onevalue rollout` and the simulator. It yields steps, and receives their
+`plan` is a sans-I/O generator, shared by both commands and the simulator. It yields steps, and receives their
 outcomes through `send`. A missing response never counts as success: the next stage starts only after every host of the
 current one has confirmed.
 """
@@ -37,7 +37,7 @@ class Begin:
 
 @dataclass(frozen=True, slots=True)
 class Observe:
-    """Step: wait, then run the user's checks. The outcome is the failure, or None."""
+    """Step: wait, then run the user's checks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,22 +72,20 @@ class MemberResponses:
 
     Attributes:
         missing_proof: why the programs have not proved the new value; "" if they have.
-        failed_check: the failure of a check that was repeated while the stage was prolonged.
     """
 
     now: float
     answers: Mapping[str, HostStatus]
     left: Collection[str] = field(default=())
     missing_proof: str = ""
-    failed_check: str | None = None
 
 
 def plan(
-    stages: Sequence[Selection], hosts: Collection[str], reporting: Collection[str], rollout_id: str, every_s: float
+    stages: Sequence[Selection], hosts: Collection[str], reporting: Collection[str], run_id: str, every_s: float
 ) -> Generator[Step, Any, None]:
     """Run the stages in order, and then give the new value to all hosts.
 
-    The caller must check at each step that no other write has ended the rollout, and that no program is harmed.
+    The caller stops as soon as another write ends the run, a check fails, or a program is harmed.
 
     Args:
         hosts: all hosts that supported rollouts at the start.
@@ -100,9 +98,10 @@ def plan(
         if selection == before:
             continue
         yield Begin(selection)
-        checked = yield Observe()
-        stage = StageResponses(selection.on, before.on, hosts, partial(_problem, rollout_id, reporting))
-        why = yield from verify_stage(stage, checked, proof_time_s(every_s))
+        yield Observe()
+        added = set(selection.on).difference(before.on) if selection.percent is None else set()
+        stage = StageResponses(selection.on, added, hosts, partial(_problem, selection.trial_id(run_id), reporting))
+        why = yield from verify_stage(stage, proof_time_s(every_s))
         if why is not None:
             yield RollBack(why)
             return
@@ -121,12 +120,12 @@ class StageResponses:
     """One stage, and the responses that the members have recently sent about it.
 
     Attributes:
-        before: the hosts of the previous stage.
+        added: the hosts that this stage has singled out. A ramp's step adds only users.
         problem_of: given a host and its status, says why it is not confirmed to work with the new value, or "".
     """
 
     on: Sequence[str]
-    before: Collection[str]
+    added: Collection[str]
     hosts: Collection[str]
     problem_of: Callable[[str, HostStatus], str]
     left: Collection[str] = ()
@@ -141,31 +140,30 @@ class StageResponses:
             if cluster.now - received_s > RESPONSE_AGE_MAX_S:
                 self._statuses.pop(name, None)
 
-    def _is_added(self, name: str) -> bool:
-        return name in self.on and name not in self.before
-
     def silent(self) -> tuple[str, ...]:
         """Return the hosts that do not respond, although this stage did not add them."""
         absent = [name for name in self.hosts if name not in self._statuses and name not in self.left]
-        return tuple(sorted(name for name in absent if not self._is_added(name)))
+        return tuple(sorted(name for name in absent if name not in self.added))
+
+    def lost(self) -> list[str]:
+        """Return the added hosts that do not respond."""
+        return sorted(name for name in self.added if name not in self._statuses)
 
     def problem(self) -> str | None:
         for name in self.on:
-            if name in self.left and not self._is_added(name):
+            if name not in self._statuses or (name in self.left and name not in self.added):
                 continue
-            if name not in self._statuses:
-                return f"{name} does not respond"
             if problem := self.problem_of(name, self._statuses[name]):
                 return f"{name} {problem}"
         return None
 
 
-def verify_stage(stage: StageResponses, checked: str | None, proof_s: float) -> Generator[Step, Any, str | None]:
+def verify_stage(stage: StageResponses, proof_s: float) -> Generator[Step, Any, str | None]:
     """Query the members until a stage's hosts and programs work with the new value, or the deadline passes.
 
-    A host that this stage did not add can also stop responding, but not because of the stage. A partition is likely,
-    and a write from here could overwrite a kill switch on the other side of the partition. In that case, wait
-    indefinitely until such hosts respond or leave, even if the user's checks (`checked`) have failed.
+    A host that this stage added may be rebooting, so it gets as long as the programs do. Any other host that stops
+    responding does not do so because of the stage. A partition is likely, and someone may have used a kill switch on
+    the other side of it. In that case, wait indefinitely until such hosts respond or leave.
 
     Returns:
         The reason to roll back; None on success.
@@ -182,22 +180,21 @@ def verify_stage(stage: StageResponses, checked: str | None, proof_s: float) -> 
             continue
         began_s = min(began_s, cluster.now)
         confirmed_s = min(confirmed_s, cluster.now)
-        if failure := checked or cluster.failed_check:
-            return failure
         if problem := stage.problem():
             if cluster.now >= confirmed_s + RESPONSE_TIME_MAX_S:
                 return problem
             continue
         confirmed_s = cluster.now
-        if not cluster.missing_proof:
+        lost = stage.lost()
+        if not lost and not cluster.missing_proof:
             return None
         if cluster.now >= began_s + proof_s:
-            return f"nothing proved the new value: {cluster.missing_proof}"
+            return f"{lost[0]} does not respond" if lost else f"nothing proved the new value: {cluster.missing_proof}"
 
 
-def _problem(rollout_id: str, reporting: Collection[str], name: str, status: HostStatus) -> str:
+def _problem(trial_id: str, reporting: Collection[str], name: str, status: HostStatus) -> str:
     """Return why a host is not yet confirmed to work with the new value, or "" once it is confirmed."""
-    if status.rollout != rollout_id:
+    if status.rollout != trial_id:
         return "does not have the new value"
     if status.works is None:
         is_expected = name in reporting or status.report is not None

@@ -19,6 +19,7 @@ from onevalue.programs.reports import REASON_SIZE_MAX, Report
 from onevalue.store.crdt.local_writes import SETS_STAGE
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.operations import Operations
+from onevalue.store.ramp_steps import STEP_ID
 from onevalue.store.stage import Stage, UnfitRolloutError
 from onevalue.store.state import shortened
 from onevalue.store.write_options import WriteOptions
@@ -147,6 +148,7 @@ class RolloutRoutes:
         stage = current.stage
         is_anonymous = context.access.is_anonymous(request)
         report = Report(tag, ok, shortened(reason, REASON_SIZE_MAX), is_anonymous, binds_later_rollouts=scope is None)
+        context.applied.take_for_steps(report, scope)
         if scope is not None and not ok:
             if stage is not None and context.name in stage.on:
                 scope.check(current, current.without_stage, SETS_STAGE)  # the report would end the rollout
@@ -163,8 +165,8 @@ def _canaries_in(body: Body) -> frozenset[str] | None:
 
 
 def _query_body(request: IRequest) -> Body | None:
-    """Return the body if it asks about the programs. Any other body is ignored."""
-    if not re.search(rb'"(every_s|within_s|since)"', request.content.read()):
+    """Return the body if it asks about the programs, or about a ramp's step. Any other body is ignored."""
+    if not re.search(f'"(every_s|within_s|since|{STEP_ID})"'.encode(), request.content.read()):
         return None
     request.content.seek(0)
     return Body(request, ("id", "every_s", "within_s", "since"))
@@ -172,13 +174,13 @@ def _query_body(request: IRequest) -> Body | None:
 
 def _queries_for(body: Body | None) -> dict[str, QueryRequest]:
     """Return the Serf query for each field of the response."""
-    queries = {"answers": QueryRequest(EVENT_NAME, timeout_s=QUERY_TIME_S)}
     if body is None:
-        return queries
+        return {"answers": QueryRequest(EVENT_NAME, timeout_s=QUERY_TIME_S)}
     rollout_id = _valid_id(body.text("id")) if body.has("id") else ""
     if body.has("within_s"):
         payload = encode_news_query(NewsQuery(rollout_id, _seconds_in(body, "within_s")))
         return {"programs": QueryRequest(QUERY_NAME, payload, timeout_s=QUERY_TIME_S)}
+    queries = {"answers": QueryRequest(EVENT_NAME, rollout_id.encode(), timeout_s=QUERY_TIME_S)}
     if body.has("every_s"):
         payload = encode_question(Question(rollout_id, _seconds_in(body, "every_s")))
         queries["programs"] = QueryRequest(QUERY_NAME, payload, timeout_s=QUERY_TIME_S)

@@ -9,6 +9,7 @@ from onevalue.common.errors import OneValueError
 from onevalue.common.limits import FIRST_STAGE_SHARE_MAX
 from onevalue.document.values import tag_of
 from onevalue.programs.replicas import share_of_replicas
+from onevalue.store.ramp_steps import step_id
 
 _PERCENT = re.compile(r"([1-9][0-9]?|100)%")
 
@@ -23,15 +24,21 @@ class Selection(NamedTuple):
     Attributes:
         share: of each application's replicas, from 0 to 1.
         named: the hosts that a tag or a name has selected. Their remote programs follow them.
+        percent: of the users, for the step of a ramp, which all hosts and replicas get. None in a rollout.
     """
 
     on: tuple[str, ...] = ()
     share: float = 0.0
     named: frozenset[str] = frozenset()
+    percent: float | None = None
+
+    def trial_id(self, run_id: str) -> str:
+        """Return the id by which nodes know this stage of a rollout or ramp."""
+        return run_id if self.percent is None else step_id(run_id, self.percent)
 
     def without(self, hosts: Collection[str]) -> "Selection":
         on = tuple(name for name in self.on if name not in hosts)
-        return Selection(on, self.share, self.named.intersection(on))
+        return self._replace(on=on, named=self.named.intersection(on))
 
     def adds_to(self, before: "Selection", sizes: Collection[int]) -> bool:
         if self.on != before.on or (sizes and self.named != before.named):

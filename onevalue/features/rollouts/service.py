@@ -1,4 +1,4 @@
-"""Automatic rollback of a rollout whose new value has failed on this host."""
+"""Automatic rollback of a rollout, or a ramp's step, whose new value has failed on this host."""
 
 from typing import NamedTuple
 
@@ -11,11 +11,12 @@ from twisted.python.failure import Failure
 from onevalue.common.errors import WriteRefusedError
 from onevalue.common.scheduler import cancel
 from onevalue.features.rollouts.node_judge import NodeJudge
-from onevalue.features.rollouts.stages import NoRolloutError, end_rollout
+from onevalue.features.rollouts.stages import NoRolloutError, end_rollout, end_step
 from onevalue.programs.applied import Applied
+from onevalue.store.ramp_steps import RampStep, is_contested, steps_in
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
 from onevalue.store.store import Store
-from onevalue.store.write_messages import ROLLBACK_PREFIX
+from onevalue.store.write_messages import RAMP_ROLLBACK_PREFIX, ROLLBACK_PREFIX
 from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 
@@ -29,10 +30,11 @@ class _Failure(NamedTuple):
     key: str
     for_history: str
     for_log: str
+    step: RampStep | None
 
 
 class AutoRollback(Service):
-    """Rolls back the rollout in progress when a program here reports a failure, or `NodeJudge` finds harm.
+    """Rolls back a rollout or step when a program here reports a failure, or `NodeJudge` finds harm.
 
     The check runs after every report and every change of the value. If a concurrently written stage revives the
     rollout, the rollback is therefore repeated.
@@ -62,14 +64,21 @@ class AutoRollback(Service):
         self._schedule()
 
     def _failure(self) -> _Failure | None:
-        stage = self._store.current.stage
-        if stage is None:
-            return None
-        if (report := self._applied.failure) is not None:
+        current = self._store.current
+        if current.stage is not None and (failure := self._failure_of(current.stage.key)):
+            return failure
+        for step in steps_in(current):
+            failure = self._failure_of(step.id, step)
+            if failure and not is_contested(step, current) and not self._judge.has_older_command(step.id):
+                return failure
+        return None
+
+    def _failure_of(self, key: str, step: RampStep | None = None) -> _Failure | None:
+        if (report := self._applied.failure_of(key)) is not None:
             reason = ANONYMOUS_REASON if report.is_anonymous else report.reason
-            return _Failure(stage.key, f"{self._store.host}: {reason}", report.reason)
-        if (rejection := self._judge.rejection) is not None and rejection.key == stage.key:
-            return _Failure(stage.key, rejection.text, rejection.text)
+            return _Failure(key, f"{self._store.host}: {reason}", report.reason, step)
+        if harm := self._judge.harm_of(key):
+            return _Failure(key, harm, harm, step)
         return None
 
     def _schedule(self, pause_s: float = 0.0) -> None:
@@ -86,18 +95,29 @@ class AutoRollback(Service):
 
     async def _roll_back(self, failure: _Failure) -> None:
         pause_s = 0.0
-        why = shortened(f"{ROLLBACK_PREFIX}{failure.for_history}", MESSAGE_SIZE_MAX)
+        what = "rollout" if failure.step is None else "ramp's step"
         try:
-            await end_rollout(self._writer, failure.key, WriteOptions(message=why))
-            self._log.info("rolled back the rollout, because its new value failed here: {why}", why=failure.for_log)
+            await self._write(failure)
+            self._log.info(
+                "rolled back the {what}, because its new value failed here: {why}", what=what, why=failure.for_log
+            )
         except NoRolloutError:  # another write came first, but may still fail to reach the disk
             pause_s = RETRY_S
         except WriteRefusedError as error:
-            self._log.error("cannot roll back the rollout, retrying: {why}", why=str(error))
+            self._log.error("cannot roll back the {what}, retrying: {why}", what=what, why=str(error))
             pause_s = RETRY_S
         finally:
             self._is_writing = False
         self._schedule(pause_s)
+
+    async def _write(self, failure: _Failure) -> None:
+        def options(prefix: str) -> WriteOptions:
+            return WriteOptions(message=shortened(prefix + failure.for_history, MESSAGE_SIZE_MAX))
+
+        if failure.step is None:
+            await end_rollout(self._writer, failure.key, options(ROLLBACK_PREFIX))
+        else:
+            await end_step(self._writer, failure.step, options(RAMP_ROLLBACK_PREFIX))
 
     def _log_bug(self, failure: Failure) -> None:
         self._log.failure("unexpected error during a rollback", failure=failure)

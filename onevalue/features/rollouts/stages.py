@@ -1,4 +1,4 @@
-"""A node's rollout writes: start a rollout, add hosts, promote it, and roll it back.
+"""A node's rollout writes: start a rollout, add hosts, promote it, and roll it or a ramp's step back.
 
 Each write is derived from the newest state at commit time, so it never reverts a change to another key. It can
 fail as `Writer.change` does, and with NoRolloutError if its rollout is not in progress.
@@ -9,10 +9,11 @@ from dataclasses import replace
 from onevalue.common.errors import ConflictError, OneValueError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value, is_same
-from onevalue.store.crdt.local_writes import SETS_STAGE, apply_write
+from onevalue.store.crdt.local_writes import SETS_STAGE, Intent, apply_write
 from onevalue.store.crdt.rebasing import ends_rollout, rebased
 from onevalue.store.flag_guards import check_flags
 from onevalue.store.operations import Operations
+from onevalue.store.ramp_steps import NODE_ROLLBACK_DELAY_S, RampStep, is_contested, steps_in
 from onevalue.store.stage import CANARIES_MAX, Stage, UnfitRolloutError, staged
 from onevalue.store.state import State
 from onevalue.store.write_options import DEFAULTS, WriteOptions
@@ -95,6 +96,18 @@ async def end_rollout(writer: Writer, key: str | None = None, options: WriteOpti
         return base.without_stage
 
     return await writer.derive(make, replace(options, force=True), SETS_STAGE)
+
+
+async def end_step(writer: Writer, step: RampStep, options: WriteOptions) -> State:
+    """Return a flag to the last step that passed. Only the ramp's command knows the percentage from before the ramp."""
+
+    def make(base: State) -> State:
+        if all(running.id != step.id for running in steps_in(base)) or is_contested(step, base):
+            raise NoRolloutError("another write has ended the ramp")
+        return State(Generation(0), step.reverted(base))
+
+    intent = Intent([step.path], backdated_s=NODE_ROLLBACK_DELAY_S)
+    return await writer.derive(make, replace(options, force=True), intent)
 
 
 def _check_canaries(stage: Stage) -> None:

@@ -48,7 +48,7 @@ def harm_text(application: Application, harm: Harm) -> str:
     return f"{program} has stopped with the new value, and has not returned"
 
 
-def stage_text(number: int, verdicts: Mapping[Application, Verdict]) -> str:
+def stage_text(number: int, verdicts: Mapping[Application, Verdict], noun: str = "Stage") -> str:
     """Return which replicas are a stage's canaries, and what the first stage leaves out; "" without any."""
     judged = []
     left_out = []
@@ -64,7 +64,7 @@ def stage_text(number: int, verdicts: Mapping[Application, Verdict]) -> str:
             left_out.append(f"{application.name} on {_replicas(sorted(verdict.crashing))}, {Exemption.CRASHING}")
     sentences = []
     if judged:
-        sentences.append(f"Stage {number}: {first_few(judged, APPLICATIONS_NAMED_MAX)}")
+        sentences.append(f"{noun} {number}: {first_few(judged, APPLICATIONS_NAMED_MAX)}")
     if left_out and number == 1:
         sentences.append(f"Not judged: {first_few(left_out, APPLICATIONS_NAMED_MAX, '; ')}")
     return ". ".join(sentences)

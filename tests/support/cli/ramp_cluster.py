@@ -23,9 +23,10 @@ class _KilledError(BaseException):
 
 
 class RampTestCase(CommandTestCase):
-    """The command reaches the first of three members.
+    """The command reaches one of three members.
 
     Attributes:
+        member: the index of that member.
         check: stands in for the program of `--check`. It takes the environment, and returns the exit status.
         is_killed: no request of the command arrives any more, as after `kill -9`.
         loses_response: says of a request whether it is executed, but gets no response.
@@ -47,6 +48,7 @@ class RampTestCase(CommandTestCase):
         self.cluster.start_all()
         self.cluster.write(0, DOCUMENT)
         self.check = lambda _: 0
+        self.member = 0
         self.is_killed = False
         self.is_unreachable = False
         self.loses_response = lambda _: False
@@ -67,7 +69,7 @@ class RampTestCase(CommandTestCase):
         if self.is_killed or self.is_unreachable:
             return NotSent("connection refused")
         self.before_request(request)
-        wire = self.send(0, request.method, request.path, request.body or b"", request.headers)
+        wire = self.send(self.member, request.method, request.path, request.body or b"", request.headers)
         until_s = self.cluster.clock.now + timeout_s
         while not (responses := wire.take_responses()) and self.cluster.clock.now < until_s:
             self.cluster.run_for(0.02)
@@ -90,10 +92,12 @@ class RampTestCase(CommandTestCase):
         wire.channel.dataReceived(f"{head}\r\n".encode() + body)
         return wire
 
+    def send_json(self, member, method, path, fields):
+        return self.send(member, method, path, json.dumps(fields).encode())
+
     def write_flag(self, member, changes, query=""):
         """Begin a person's write of the flag."""
-        body = json.dumps({"shop": {"nav": changes}}).encode()
-        self.send(member, "PATCH", f"/v1/value?author=oncall{query}", body)
+        self.send_json(member, "PATCH", f"/v1/value?author=oncall{query}", {"shop": {"nav": changes}})
 
     def after(self, delay_s, action, *arguments):
         self.cluster.clock.call(delay_s, None, action, *arguments)
@@ -111,9 +115,12 @@ class RampTestCase(CommandTestCase):
         self.is_killed = True
 
     def ramp(self, steps="1%,10%,100%", *options):
-        """Return the exit status and the standard error of a ramp; None and "" if it was killed."""
+        return self.run_checked("flag", ".shop.nav", steps, "--every", "20s", *options)
+
+    def run_checked(self, *arguments):
+        """Run a command with a check. Return its exit status and standard error; None and "" if it was killed."""
         try:
-            status, _, err = self.run_("flag", ".shop.nav", steps, "--every", "20s", "--check", "true", *options)
+            status, _, err = self.run_(*arguments, "--check", "true")
         except _KilledError:
             return None, ""
         return status, err

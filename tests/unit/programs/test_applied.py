@@ -58,7 +58,15 @@ class WatcherReportTests(RolloutTestCase):
         self.begin_and_finish_shop()
         self.finish("search", failure="no database")
         assert self.node.applied.verdict is None
-        assert self.node.applied.failure is None
+        assert self.node.applied.failure_of(self.node.store.current.stage.key) is None
+
+    def test_a_watcher_that_has_succeeded_may_then_fail_for_another_key(self):
+        self.send("PUT", "/v1/rollout", {"id": "r1", "on": ["n1"], "next": NEXT})
+        self.finish("shop")
+        self.finish("search")
+        self.send("PATCH", "/v1/value", {"search": "broken"})
+        self.finish("search", failure="no database")
+        assert self.node.applied.verdict.ok
 
     def test_a_success_does_not_hide_the_failure_of_another_watcher(self):
         self.finish("search", failure="no database")

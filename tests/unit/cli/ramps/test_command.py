@@ -9,7 +9,6 @@ from twisted.internet.defer import Deferred
 
 from onevalue.cli.subcommand import Exit
 from onevalue.features.rollouts.stages import begin_stage
-from onevalue.programs.reports import Report
 from onevalue.programs.streams import Traits
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.stage import Stage
@@ -105,6 +104,32 @@ class StepTests(RampTestCase):
         assert self.ramp()[0] == Exit.DONE
         assert self.states() == before
 
+    def test_a_flag_above_its_last_step_is_an_error(self):
+        self.write_flag(0, percent(50))
+        self.cluster.run_for(1)
+        status, err = self.ramp("5%")
+        assert status == Exit.ERROR
+        assert self.percents() == {50}
+        check_wording(err)
+
+    def test_a_failover_to_a_lagging_node_does_not_end_a_ramp(self):
+        def before_request(request):
+            if request.method == "PUT" and not self.checked:
+                self.partition()
+                self.after(1, setattr, self, "member", 1)
+                self.after(6, setattr, self, "member", 0)
+                self.after(6, self.heal)
+
+        self.before_request = before_request
+        status, err = self.ramp("1%")
+        assert status == Exit.DONE, err
+
+    def test_a_node_that_responds_without_the_step_is_not_believed(self):
+        self.patch(self.cluster.parts(2).store, "merge", lambda *_, **__: False)
+        status, err = self.ramp("1%", "--every", "1s")
+        assert status == Exit.ERROR
+        assert "does not have the new value" in err
+
     @takes_long
     def test_lost_responses_do_not_end_a_ramp(self):
         self.loses_response = lambda request: request.method == "PUT"
@@ -194,13 +219,6 @@ class ProgramTests(RampTestCase):
     def test_an_ignored_program_may_exit(self):
         self.harm_at(10, self.connect()[1].exit)
         assert self.ramp("1%,10%", "--ignore", "api")[0] == Exit.DONE
-
-    @takes_long
-    def test_a_reported_failure_rolls_the_ramp_back(self):
-        parts = self.cluster.parts(2)
-        self.harm_at(10, lambda: parts.applied.take(Report(parts.store.here.value_tag, False, "bad")))
-        assert self.ramp()[0] == Exit.ERROR
-        assert self.percents() == {0}
 
 
 class PersonTests(RampTestCase):

@@ -77,6 +77,24 @@ class RouteTests(CommandTestCase):
         assert self.node.call(self.node.create("pay", write=[".pay"]), route).status == 403
         assert self.node.call(self.node.create("shop", write=[".shop"]), route).json["trials"] == {}
 
+    def fail_as(self, token):
+        """Report a failure with the current value, and return the percentage of each flag afterwards."""
+        store = self.node.store
+        assert self.node.call(token, "POST /v1/applied", {"etag": store.here.value_tag, "ok": False}).status == 200
+        self.node.clock.advance(1)
+        value = store.current.value
+        return [flag["enabled_for"]["percent"] for flag in (value["shop"]["nav"], value["pay"]["retry"])]
+
+    def test_a_team_s_failure_ends_only_its_own_ramps(self):
+        self.step(ADMIN)
+        self.step(ADMIN, ".pay.retry")
+        assert self.fail_as(self.node.create("pay", write=[".pay"])) == [1, 0]
+
+    def test_a_failure_without_a_scope_ends_every_ramp(self):
+        self.step(ADMIN)
+        self.step(ADMIN, ".pay.retry")
+        assert self.fail_as(READER) == [0, 0]
+
     def test_a_step_needs_the_current_version_and_trial(self):
         assert self.step(ADMIN, version="outdated").status == 412
         [trial] = self.step(ADMIN).json["trials"]

@@ -5,7 +5,7 @@ from typing import Any
 
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_DEFAULT, canonical, tag_of
-from onevalue.programs import applied
+from onevalue.programs import trial_reports
 from onevalue.programs.applied import SILENT_S
 from onevalue.programs.progress import STUCK_AFTER_S
 from onevalue.programs.reports import Report
@@ -273,7 +273,7 @@ class ReportTests(IdTestCase):
         self.report(self.canary, ok=True)
         self.node.clock.advance(0)
         assert self.value == {**OLD, "checkout": False}
-        assert (self.node.applied.rollout_id, self.node.applied.failure) == ("r1", None)
+        assert (self.node.applied.rollout_id, self.node.applied.failure_of("r1")) == ("r1", None)
 
     def test_a_report_does_not_count_for_the_next_rollout(self) -> None:
         self.start()
@@ -283,7 +283,7 @@ class ReportTests(IdTestCase):
         assert (self.node.applied.rollout_id, self.node.applied.verdict) == ("r2", None)
 
     def test_the_recorded_tags_are_bounded(self) -> None:
-        self.patch(applied, "SERVED_TAGS_MAX", 2)
+        self.patch(trial_reports, "SERVED_TAGS_MAX", 2)
         self.start()
         read = self.canary
         self.patch_value({"n": 1})

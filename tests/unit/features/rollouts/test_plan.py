@@ -82,9 +82,9 @@ class PlanTests(SynchronousTestCase):
         )
         assert next(self.steps) == Begin(Selection(("a",)))
 
-    def observe(self, problem: str | None = None) -> None:
+    def observe(self) -> None:
         assert self.steps.send(None) == Observe()
-        assert self.steps.send(problem) == QueryMembers()
+        assert self.steps.send(None) == QueryMembers()
 
     def respond(self, responses: Mapping[str, HostStatus], left: tuple[str, ...] = ()) -> Step:
         return self.steps.send(MemberResponses(self.now, responses, left))
@@ -97,7 +97,6 @@ class PlanTests(SynchronousTestCase):
     def test_a_missing_response_is_not_success(self) -> None:
         held, old = status(), status("r0", works=True)
         for first, why in (
-            (None, "a does not respond"),
             (old, "a does not have the new value"),
             (held, "a has not reported that it works with the new value"),
             (replace(held, report=Report(HASH, ok=True)), "a has not reported that it works with the new value"),
@@ -105,19 +104,19 @@ class PlanTests(SynchronousTestCase):
         ):
             self.setUp()
             self.observe()
-            others = {"b": held, "c": held, **({} if first is None else {"a": first})}
+            others = {"b": held, "c": held, "a": first}
             assert self.respond(others) == QueryMembers()
             self.now += RESPONSE_TIME_MAX_S
             assert self.respond(others) == RollBack(why)
 
-    def test_nothing_is_written_while_other_hosts_are_unresponsive(self) -> None:
+    def test_no_stage_begins_while_other_hosts_are_unresponsive(self) -> None:
         """A kill switch may be used on the other side of a partition."""
         held = status(works=True)
-        self.observe(problem="./healthy.sh failed with status 1")
+        self.observe()
         for _ in range(5):
             self.now += RESPONSE_TIME_MAX_S
             assert self.respond({"b": held}) == QueryMembers(("c",))
-        assert self.respond({"a": held, "b": held, "c": held}) == RollBack("./healthy.sh failed with status 1")
+        assert self.respond({"a": held, "b": held, "c": held}) == Begin(Selection(("a", "b", "c")))
 
     def test_hosts_may_respond_to_different_queries(self) -> None:
         """Any packet may get lost."""
@@ -148,7 +147,9 @@ class PlanTests(SynchronousTestCase):
         step = self.steps.send(MemberResponses(540, responses, (), "api is down"))
         assert step == RollBack("nothing proved the new value: api is down")
 
-    def test_a_check_that_fails_while_the_stage_is_prolonged_ends_it(self) -> None:
+    def test_a_host_of_the_stage_is_awaited_for_as_long_as_the_programs(self) -> None:
+        responses = dict.fromkeys("bc", status())
         self.observe()
-        responses = MemberResponses(0, dict.fromkeys("abc", status(works=True)), (), "api is down", "it failed")
-        assert self.steps.send(responses) == RollBack("it failed")
+        for waited_s in (0, 539):
+            assert self.steps.send(MemberResponses(waited_s, responses)) == QueryMembers()
+        assert self.steps.send(MemberResponses(540, responses)) == RollBack("a does not respond")

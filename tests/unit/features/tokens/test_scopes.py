@@ -217,7 +217,7 @@ class TableTests(ScopeTestCase):
         report = {"etag": self.node.store.here.value_tag, "ok": False}
         assert self.status("dashboard", ("POST /v1/applied", report)) == 200
         assert [self.status("admin", each) for each in (patch_of(RELEASE), start({}))] == [200, 200]
-        assert (self.node.applied.failure, self.node.applied.report) == (None, None)
+        assert (self.node.applied.verdict, self.node.applied.report) == (None, None)
 
     def test_any_writer_may_roll_back_the_rollout_of_a_revoked_or_expired_token(self):
         for name, fields in (("gone", {}), ("old", {"expires_s": 5})):
