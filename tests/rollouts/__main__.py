@@ -13,8 +13,10 @@ from pathlib import Path
 
 from tests.lab.network import why_not
 from tests.rollouts.combinations import sample
+from tests.rollouts.compatibility import COMPATIBILITY
 from tests.rollouts.endings import Promoted
 from tests.rollouts.histories import HISTORIES
+from tests.rollouts.ramps import variants_of
 from tests.rollouts.steps import Idle
 from tests.rollouts.world import World
 
@@ -81,7 +83,9 @@ def main():
     if reason := why_not():
         sys.exit(f"cannot run the rollout suite: {reason}")
     words = arguments.words or [""]
-    scenarios = [*HISTORIES, *sample(arguments.seed)]
+    scenarios = []
+    for scenario in (*HISTORIES, *COMPATIBILITY, *sample(arguments.seed)):
+        scenarios += variants_of(scenario)
     chosen = [scenario for scenario in scenarios if any(word in scenario.name for word in words)]
     if arguments.quick:
         chosen = [scenario for scenario in chosen if not scenario.is_extended]

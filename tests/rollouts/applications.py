@@ -21,7 +21,6 @@ from tests.lab.releases import code_of, commit_of
 
 FLAG = "shop.parser"
 PROGRAMS = Path(__file__).with_name("programs")
-RELEASE_0_5 = commit_of("0.5")
 GRACE_S = 5
 GUNICORN_BOOT_ERROR = 3
 """If a worker exits with this status, the master exits too, and so leaves the restart to the supervisor."""
@@ -30,9 +29,9 @@ IN_CONTAINER = ("unshare", "--pid", "--fork", "--kill-child", "sh", "-c", '"$@";
 """All processes of a container end with it, and each run has the same pids."""
 
 
-def tree(*, is_old):
-    """Return the variables that select release 0.5, or the tree under test."""
-    return {"PYTHONPATH": code_of(RELEASE_0_5)} if is_old else TREE_UNDER_TEST
+def tree(release):
+    """Return the variables that select a release such as "0.5", or with None the tree under test."""
+    return {"PYTHONPATH": code_of(commit_of(release))} if release else TREE_UNDER_TEST
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +72,7 @@ class Application:
         kind: `gunicorn`, `script`, `exec` (for `watch --exec`), or a provider.
         immune: how many of its replicas no value harms.
         is_named: whether it declares its name and selector.
-        is_old: whether it has the client of release 0.5.
+        release: that of its client; None for the tree under test.
         life_s: after how long, at least, each process ends by itself.
     """
 
@@ -84,7 +83,7 @@ class Application:
     workers: int = 1
     immune: int = 0
     is_named: bool = True
-    is_old: bool = False
+    release: str | None = None
     life_s: float | None = None
     variables: dict = field(default_factory=dict)
 
@@ -109,7 +108,7 @@ class Application:
         return commands[self.kind]
 
     def environ(self, address):
-        environ = settings_of(self.kind) | tree(is_old=self.is_old) | self.variables
+        environ = settings_of(self.kind) | tree(self.release) | self.variables
         del environ["http_proxy"]
         environ |= {"ONEVALUE_URL": address, "FLAGD_HOST": address}
         environ["CRASH_STATUS"] = str(1 if self.supervisor is AT_ONCE else GUNICORN_BOOT_ERROR)

@@ -14,7 +14,7 @@ from tests.rollouts.applications import CRASH_FROM_CACHE, FREEZE
 from tests.support.waiting import becomes_true
 
 ROLLOUT_TIME_MAX_S = 240
-ROLLBACK_MESSAGE = "rollout taken back"
+ROLLBACK_MESSAGES = ("rollout taken back", "ramp rolled back")
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,10 +27,7 @@ class Promoted:
         command = world.command
         _await_command(command)
         assert command.process.status == 0, f"a good value ended with status {command.process.status}"
-        has_all_hosts = len(world.running_members()) == len(world.members)
-        nodes = "hosts" if world.scenario.is_command_old else "nodes"
-        confirmation = f"All {nodes} have the new value" if has_all_hosts else "Promoted on"
-        assert confirmation in command.process.output, "the command did not confirm the promotion"
+        assert _confirmation(world) in command.process.output, "the command did not confirm the promotion"
         if self.first_stage is not None:
             midway = command.stages[0] + world.scenario.every_s / 2
             early = [str(replica) for replica in world.canaries() if replica.new_readings[0] < midway]
@@ -77,6 +74,14 @@ class RolledBack:
         return f"rolled back after {took_s:.1f} s, {harmed} of {scenario.application.replicas} harmed"
 
 
+def _confirmation(world):
+    has_all_hosts = len(world.running_members()) == len(world.members)
+    if world.scenario.is_ramp:
+        return "is at 100% on all nodes" if has_all_hosts else "is at 100% on"
+    nodes = "hosts" if world.scenario.command_release == "0.5" else "nodes"
+    return f"All {nodes} have the new value" if has_all_hosts else "Promoted on"
+
+
 def _runs_new_value(replica):
     """Return False for a replica whose last reading was that of a process that can never read again."""
     return replica.reads_new and replica.value not in {FREEZE, CRASH_FROM_CACHE}
@@ -92,11 +97,12 @@ def _await_rollback(world):
     _await_command(command)
     status = command.process.status
     if status == -signal.SIGKILL:
-        require(lambda: _last_message(world).startswith(ROLLBACK_MESSAGE), "a node rolls back")
+        require(lambda: _last_message(world).startswith(ROLLBACK_MESSAGES), "a node rolls back")
         return _last_message(world), time.monotonic()
     assert status == 1, f"a bad value ended with status {status}"
     # The rest of the line counts the hosts that have confirmed, which may lack one that is restarting.
-    _, announcement, reason = command.process.output.partition("Rolled back on ")
+    words = "Rolled back to 0% on " if world.scenario.is_ramp else "Rolled back on "
+    _, announcement, reason = command.process.output.partition(words)
     assert announcement, "the command did not confirm the rollback"
     return reason, command.ended
 
@@ -111,7 +117,7 @@ def _check_members(world, *, has_new_value):
 
     def is_right(member):
         value = member.value()
-        return value["shop"]["parser"] is has_new_value and not world.writer.lost_in(value)
+        return value["shop"]["parser"] == world.scenario.flag(is_on=has_new_value) and not world.writer.lost_in(value)
 
     require(lambda: all(map(is_right, world.running_members())), "the members have the right value, and every write")
     for member in world.members.values():

@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 
-from tests.conformance.world import MEMBERS
 from tests.rollouts.applications import (
     BACKS_OFF,
     CRASH,
@@ -27,7 +26,6 @@ from tests.rollouts.steps import (
     Start,
     StartWriter,
     Stop,
-    UseRolloutToken,
 )
 
 PASSING_CHECK = ("--check", "true")
@@ -36,7 +34,6 @@ SEARCH = Application("script", name="search")
 RELOAD = Application("exec", name="reload-nginx", is_named=False)
 MIGRATION = Application("script", GIVES_UP, "migration", replicas=1)
 CRASHING = replace(SEARCH, replicas=1, life_s=0.5)
-UPGRADE = tuple(RestartMember(name) for name in MEMBERS)
 
 MISLEADING = (
     Scenario(
@@ -78,6 +75,7 @@ MISLEADING = (
         CRASH,
         RolledBack(within_s=15),
         others=(RELOAD,),
+        is_ramp_in_ci=True,
     ),
     Scenario(
         "the service was restarted 30 s earlier, and stays down",
@@ -98,6 +96,7 @@ MISLEADING = (
         others=(SEARCH,),
         before=(EarlierAttempt(),),
         every_s=8,
+        is_ramp_in_ci=True,
     ),
     Scenario(
         "the canary's node restarts during the stage",
@@ -165,6 +164,7 @@ MISLEADING = (
         first_members=("n1",),
         before=(RestartMember("n1"),),
         options=PASSING_CHECK,
+        is_extended=True,
     ),
     Scenario(
         "a host leaves before its stage begins",
@@ -222,6 +222,27 @@ NINE_REPLICAS = (
 
 OTHER_HISTORIES = (
     Scenario(
+        "CI retries 5 s after a crash loop",
+        Layout.NAT,
+        Application("script"),
+        CRASH,
+        RolledBack(within_s=10),
+        before=(EarlierAttempt(), Idle(5)),
+        options=PASSING_CHECK,
+        is_extended=True,
+    ),
+    Scenario(
+        "the stage's node is down for 40 s",
+        Layout.NAT,
+        Application("script"),
+        GOOD,
+        Promoted(),
+        meanwhile=(RestartMember("n2", down_s=40),),
+        every_s=10,
+        options=("--stages", "n2,100%", *PASSING_CHECK),
+        is_extended=True,
+    ),
+    Scenario(
         "the service had barely run, and comes up during the first stage",
         Layout.HOSTS,
         Application("script", GIVES_UP),
@@ -247,6 +268,7 @@ OTHER_HISTORIES = (
         Application("go"),
         CRASH,
         RolledBack(within_s=10),
+        is_ramp_in_ci=True,
     ),
     Scenario(
         "Java's provider freezes",
@@ -273,6 +295,7 @@ OTHER_HISTORIES = (
         GOOD,
         Promoted(first_stage=1),
         before=(StartWriter(),),
+        is_ramp_in_ci=True,
     ),
     Scenario(
         "another team writes during a bad rollout",
@@ -325,94 +348,4 @@ OTHER_HISTORIES = (
     ),
 )
 
-COMPATIBILITY = (
-    Scenario(
-        "0.5's command, clients and --rollout token after an upgrade",
-        Layout.HOSTS,
-        Application("script", is_old=True),
-        GOOD,
-        Promoted(first_stage=1),
-        others=(replace(RELOAD, is_old=True),),
-        old_members=tuple(MEMBERS),
-        before=(UseRolloutToken(), *UPGRADE),
-        every_s=60,
-        options=("--stages", "10%,100%"),
-        is_command_old=True,
-    ),
-    Scenario(
-        "0.6's --rollout token with the new command",
-        Layout.NAT,
-        Application("script", replicas=6),
-        GOOD,
-        Promoted(first_stage=1),
-        old_members=tuple(MEMBERS),
-        before=(UseRolloutToken(), *UPGRADE),
-        every_s=60,
-        options=("--stages", "10%,100%"),
-        is_extended=True,
-    ),
-    Scenario(
-        "0.5's command with new clients",
-        Layout.NAT,
-        Application("script"),
-        GOOD,
-        Promoted(first_stage=1),
-        is_command_old=True,
-        is_extended=True,
-    ),
-    Scenario(
-        "0.5's clients with the new command",
-        Layout.NAT,
-        Application("gunicorn", is_old=True),
-        GOOD,
-        Promoted(),
-    ),
-    Scenario(
-        "0.6 on one member, behind NAT",
-        Layout.NAT,
-        Application("script"),
-        GOOD,
-        Promoted(first_stage=1),
-        old_members=("n2",),
-    ),
-    Scenario(
-        "0.6 on two hosts, one of which the command uses",
-        Layout.HOSTS,
-        Application("node"),
-        GOOD,
-        Promoted(first_stage=1),
-        old_members=("n1", "n2"),
-        is_extended=True,
-    ),
-    Scenario(
-        "0.6 is upgraded on a member during the rollout",
-        Layout.HOSTS,
-        Application("script", is_old=True),
-        GOOD,
-        Promoted(),
-        old_members=("n2", "n3"),
-        meanwhile=(RestartMember("n2"),),
-        every_s=10,
-        options=HOST_BY_HOST,
-        is_extended=True,
-    ),
-    Scenario(
-        "0.5's command and a crash",
-        Layout.HOSTS,
-        Application("script", is_old=True),
-        CRASH,
-        RolledBack(within_s=25),
-        every_s=60,
-        is_command_old=True,
-        is_extended=True,
-    ),
-)
-
-
-def with_check(scenario):
-    """Return the same history under a passing check, which released scripts have."""
-    options = (*scenario.options, *PASSING_CHECK)
-    return replace(scenario, name=f"{scenario.name}, with --check", options=options, is_extended=True)
-
-
-HISTORIES = (*MISLEADING, *NINE_REPLICAS, *OTHER_HISTORIES, *COMPATIBILITY, *map(with_check, COMPATIBILITY))
+HISTORIES = (*MISLEADING, *NINE_REPLICAS, *OTHER_HISTORIES)

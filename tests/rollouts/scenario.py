@@ -2,8 +2,10 @@
 
 from dataclasses import dataclass
 
+from tests.conformance.programs import PROVIDERS
 from tests.conformance.world import MEMBERS
 from tests.rollouts.applications import (
+    FLAG,
     Application,
     Value,
 )
@@ -19,11 +21,15 @@ class Scenario:
         application: the one that the value affects. No value harms the `others`.
         before: the steps before the command starts.
         meanwhile: the steps once the first stage has begun.
-        options: more arguments for `onevalue rollout`.
+        options: more arguments for the command. A ramp omits `--stages`.
         first_members: those to which NAT sends the programs, until a member stops.
         old_members: those that run the previous release until they restart.
+        command_release: such as "0.5"; None for the tree under test.
         is_alone: it measures a promised time, so no other scenario runs meanwhile.
         is_extended: CI omits it.
+        why_no_ramp: why it runs only as a rollout.
+        is_ramp_in_ci: CI runs it as a ramp instead of a rollout.
+        is_ramp: set by ramps.py.
     """
 
     name: str
@@ -38,6 +44,23 @@ class Scenario:
     options: tuple[str, ...] = ()
     first_members: tuple[str, ...] = tuple(MEMBERS)
     old_members: tuple[str, ...] = ()
-    is_command_old: bool = False
+    command_release: str | None = None
     is_alone: bool = False
     is_extended: bool = False
+    why_no_ramp: str = ""
+    is_ramp_in_ci: bool = False
+    is_ramp: bool = False
+
+    def flag(self, *, is_on):
+        """Return the flag as it is before, or after, a change that has passed."""
+        if self.is_ramp:
+            return {"enabled": True, "enabled_for": {"percent": 100 if is_on else 0}}
+        return is_on
+
+    def arguments(self):
+        options = ["--every", f"{self.every_s}s", *self.options]
+        if not self.is_ramp:
+            return ["rollout", f".{FLAG}=true", *options]
+        # A provider's driver follows the flag without a user, so it would read no lower step.
+        steps = "100%" if self.application.kind in PROVIDERS else "10%,50%,100%"
+        return ["flag", f".{FLAG}", steps, *options]

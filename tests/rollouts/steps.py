@@ -70,12 +70,12 @@ class Deploy:
 
 @step
 class Scale:
-    """Remove a replica, then add two. It spares the canary, whose removal would look exactly like a crash."""
+    """Remove a replica, then add two. If it can, it spares the canary, whose removal would look like a crash."""
 
     def run(self, world):
         AwaitCanary().run(world)
         application = world.scenario.application
-        next(replica for replica in world.own_replicas() if replica not in world.canaries()).stop()
+        min(world.own_replicas(), key=lambda replica: replica in world.canaries()).stop()
         world.add_replicas(application, [application.replicas, application.replicas + 1])
 
 
@@ -96,10 +96,12 @@ class RestartMember:
     """Restart a member, with the tree under test. Its remote programs fail over."""
 
     name: str
+    down_s: float = 0
 
     def run(self, world):
         member = world.members[self.name]
         world.stop_member(member)
+        time.sleep(self.down_s)
         member.is_upgraded = True
         world.start_members([member])
 
@@ -146,7 +148,7 @@ class UseRolloutToken:
     """Create a token with the command of release 0.5, and give it to the operator."""
 
     def run(self, world):
-        environ = tree(is_old=True) | {"ONEVALUE_URL": world.members["n1"].host, "ONEVALUE_TOKEN": world.token}
+        environ = tree("0.5") | {"ONEVALUE_URL": world.members["n1"].host, "ONEVALUE_TOKEN": world.token}
         command = [*ONEVALUE, "token", "create", "ci-shop", "--rollout", f".{FLAG}"]
         variables = [f"{name}={text}" for name, text in environ.items()]
         output = world.operator.run("env", *variables, *command)

@@ -13,13 +13,13 @@ from tests.lab.network import ROUTER, Network
 from tests.lab.nodes import ONEVALUE, start_all
 from tests.lab.programs import Program
 from tests.lab.releases import PREVIOUS
-from tests.rollouts.applications import CRON, FLAG, GOOD, Replica, tree
+from tests.rollouts.applications import CRON, GOOD, Replica, tree
 from tests.rollouts.layouts import PROXY_CONFIGURATIONS, Layout
 
 OPERATOR = "10.0.0.10"
 ADMIN_TOKEN = "the-token-of-the-rollout-suite"
-DOCUMENT = {"shop": {"parser": False, "checkout": True}, "ads": {"slot": True}}
-STAGE_LINE = re.compile(r"\d+ of \d+ (nodes|hosts) read the new value")  # the command of release 0.5 says hosts
+# The command of release 0.5 says hosts.
+STAGE_LINE = re.compile(r"\d+ of \d+ (nodes|hosts) read the new value|\S+ is on trial at")
 MEMBER_OPTIONS = ("--key-file=key", "--token-file=tokens", "--http=0.0.0.0:8080")
 
 
@@ -31,13 +31,13 @@ class Command(Program):
         ended: when it ended, or None.
     """
 
-    def __init__(self, world, arguments, *, is_old):
+    def __init__(self, world, arguments, release):
         self.stages = []
         self.began = time.monotonic()
         self.ended = None
         self._world = world
         urls = ",".join(member.host for member in world.running_members())
-        environ = tree(is_old=is_old) | {"ONEVALUE_URL": urls, "ONEVALUE_TOKEN": world.token}
+        environ = tree(release) | {"ONEVALUE_URL": urls, "ONEVALUE_TOKEN": world.token}
         words = ["sh", "-c", 'exec "$@" 2>&1', "sh", *ONEVALUE, *arguments]
         world.record(f"$ onevalue {' '.join(arguments)}")
         super().__init__("command", words, environ, world.directory, machine=world.operator)
@@ -86,7 +86,8 @@ class World:
         self._write_secret("key", base64.b64encode(bytes(range(32))).decode())
         self._write_secret("tokens", f"write {ADMIN_TOKEN} ann")
         self.start_members(self.members.values())
-        response = self.members["n1"].request("PUT", "/v1/value?ack=all", DOCUMENT)
+        document = {"shop": {"parser": self.scenario.flag(is_on=False), "checkout": True}, "ads": {"slot": True}}
+        response = self.members["n1"].request("PUT", "/v1/value?ack=all", document)
         assert response.status == 200, response.text
         if configuration := PROXY_CONFIGURATIONS.get(self.scenario.layout):
             start_haproxy(self._network.router, configuration, self.directory)
@@ -171,8 +172,7 @@ class World:
         """Run the scenario's rollout. Return a summary of its ending, or raise AssertionError if that is wrong."""
         scenario = self.scenario
         self.wait_until_connected()
-        arguments = ["rollout", f".{FLAG}=true", "--every", f"{scenario.every_s}s", *scenario.options]
-        self.command = Command(self, arguments, is_old=scenario.is_command_old)
+        self.command = Command(self, scenario.arguments(), scenario.command_release)
         require(lambda: self.command.stages or self.command.ended, "the first stage begins")
         assert self.command.stages, "the rollout did not start"
         self.run_steps(scenario.meanwhile)

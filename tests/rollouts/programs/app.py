@@ -14,6 +14,7 @@ from pathlib import Path
 import onevalue
 
 SAMPLE_INTERVAL_S = 0.05
+USER = "1"  # is among the first 10%, so a ramp's first step turns the flag on
 EFFECT = os.environ["EFFECT"]
 SAVED_SETTINGS = Path(os.environ["ONEVALUE_CACHE_DIR"], "settings")
 
@@ -35,7 +36,7 @@ def follow():
     was_on = None
     changed = 0
     while True:
-        is_on = flags.enabled("shop.parser", default=None)
+        is_on = flags.enabled("shop.parser", user=USER, default=None)
         if is_on != was_on:
             os.write(1, b"reads 1\n" if is_on else b"reads 0\n")
             changed = time.monotonic()

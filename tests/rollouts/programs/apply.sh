@@ -1,6 +1,6 @@
 #!/bin/sh
 # A program for `onevalue watch --exec`. It prints the flag as the conformance drivers do.
-if ! jq --exit-status .shop.parser >/dev/null; then
+if ! jq --exit-status '.shop.parser | . == true or (.enabled_for?.percent // 0) > 0' >/dev/null; then
     echo "reads 0"
     exit
 fi

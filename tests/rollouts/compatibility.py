@@ -1,0 +1,155 @@
+"""Histories with the commands, clients and nodes of earlier releases."""
+
+from dataclasses import replace
+
+from tests.conformance.world import MEMBERS
+from tests.rollouts.applications import (
+    CRASH,
+    GOOD,
+    Application,
+)
+from tests.rollouts.endings import Promoted, RolledBack
+from tests.rollouts.histories import HOST_BY_HOST, PASSING_CHECK, RELOAD
+from tests.rollouts.layouts import Layout
+from tests.rollouts.scenario import Scenario
+from tests.rollouts.steps import (
+    RestartMember,
+    UseRolloutToken,
+)
+
+UPGRADE = tuple(RestartMember(name) for name in MEMBERS)
+
+_SCENARIOS = (
+    Scenario(
+        "0.5's command, clients and --rollout token after an upgrade",
+        Layout.HOSTS,
+        Application("script", release="0.5"),
+        GOOD,
+        Promoted(first_stage=1),
+        others=(replace(RELOAD, release="0.5"),),
+        old_members=tuple(MEMBERS),
+        before=(UseRolloutToken(), *UPGRADE),
+        every_s=60,
+        options=("--stages", "10%,100%"),
+        command_release="0.5",
+        why_no_ramp="the command of 0.5 has no ramps",
+    ),
+    Scenario(
+        "0.6's --rollout token with the new command",
+        Layout.NAT,
+        Application("script", replicas=6),
+        GOOD,
+        Promoted(first_stage=1),
+        old_members=tuple(MEMBERS),
+        before=(UseRolloutToken(), *UPGRADE),
+        every_s=60,
+        options=("--stages", "10%,100%"),
+        is_extended=True,
+        why_no_ramp="such a token may not ramp",
+    ),
+    Scenario(
+        "0.5's command with new clients",
+        Layout.NAT,
+        Application("script"),
+        GOOD,
+        Promoted(first_stage=1),
+        command_release="0.5",
+        why_no_ramp="the command of 0.5 has no ramps",
+        is_extended=True,
+    ),
+    Scenario(
+        "0.5's clients with the new command",
+        Layout.NAT,
+        Application("gunicorn", release="0.5"),
+        GOOD,
+        Promoted(),
+    ),
+    Scenario(
+        "0.6 on one member, behind NAT",
+        Layout.NAT,
+        Application("script"),
+        GOOD,
+        Promoted(first_stage=1),
+        old_members=("n2",),
+    ),
+    Scenario(
+        "0.6 on two hosts, one of which the command uses",
+        Layout.HOSTS,
+        Application("node"),
+        GOOD,
+        Promoted(first_stage=1),
+        old_members=("n1", "n2"),
+        is_extended=True,
+    ),
+    Scenario(
+        "0.6 is upgraded on a member during the rollout",
+        Layout.HOSTS,
+        Application("script", release="0.5"),
+        GOOD,
+        Promoted(),
+        old_members=("n2", "n3"),
+        meanwhile=(RestartMember("n2"),),
+        every_s=10,
+        options=HOST_BY_HOST,
+        is_extended=True,
+    ),
+    Scenario(
+        "0.5's command and a crash",
+        Layout.HOSTS,
+        Application("script", release="0.5"),
+        CRASH,
+        RolledBack(within_s=25),
+        every_s=60,
+        command_release="0.5",
+        why_no_ramp="the command of 0.5 has no ramps",
+        is_extended=True,
+    ),
+    Scenario(
+        "0.6's command and clients",
+        Layout.HOSTS,
+        Application("script", release="0.6"),
+        GOOD,
+        Promoted(first_stage=1),
+        others=(replace(RELOAD, release="0.6"),),
+        command_release="0.6",
+        is_extended=True,
+    ),
+    Scenario(
+        "0.6's command and clients, and a crash",
+        Layout.NAT,
+        Application("script", release="0.6"),
+        CRASH,
+        RolledBack(within_s=10),
+        command_release="0.6",
+        is_ramp_in_ci=True,
+    ),
+    Scenario(
+        "0.6's command, and its watch --exec fails",
+        Layout.HOSTS,
+        Application("exec", replicas=1, release="0.6"),
+        CRASH,
+        RolledBack(within_s=20, culprit="n1"),
+        options=HOST_BY_HOST,
+        command_release="0.6",
+        is_extended=True,
+    ),
+    Scenario(
+        "0.6 on the member whose watch --exec fails",
+        Layout.HOSTS,
+        Application("exec", replicas=1),
+        CRASH,
+        RolledBack(within_s=20, culprit="n1"),
+        old_members=("n1",),
+        options=HOST_BY_HOST,
+        is_extended=True,
+    ),
+)
+
+
+def with_check(scenario):
+    """Return the same history under a passing check, which released scripts have."""
+    options = (*scenario.options, *PASSING_CHECK)
+    return replace(scenario, name=f"{scenario.name}, with --check", options=options, is_extended=True)
+
+
+COMPATIBILITY = (*_SCENARIOS, *map(with_check, _SCENARIOS))

@@ -1,0 +1,36 @@
+"""Run each scenario as a ramp too."""
+
+from dataclasses import replace
+from math import inf
+
+from tests.rollouts.endings import Promoted
+
+
+def variants_of(scenario):
+    """Return the scenario as a rollout and, unless it says why not, as a ramp. CI runs at most one of them."""
+    if scenario.why_no_ramp:
+        return [scenario]
+    rollout = replace(scenario, is_extended=scenario.is_extended or scenario.is_ramp_in_ci)
+    ramp = replace(
+        scenario,
+        name=f"{scenario.name}, as a ramp",
+        ending=_for_all_replicas(scenario.ending),
+        options=_without_stages(scenario.options),
+        is_ramp=True,
+        is_extended=scenario.is_extended or not scenario.is_ramp_in_ci,
+    )
+    return [rollout, ramp]
+
+
+def _for_all_replicas(ending):
+    """A step reaches every replica at once, so all of them may be harmed."""
+    if isinstance(ending, Promoted):
+        return Promoted()
+    return replace(ending, harmed_max=inf, readings_max=inf)
+
+
+def _without_stages(options):
+    if "--stages" not in options:
+        return options
+    index = options.index("--stages")
+    return options[:index] + options[index + 2 :]
