@@ -19,6 +19,8 @@ _SERVERS = {"gunicorn", "uvicorn", "hypercorn", "daphne", "granian", "waitress",
 _OTHER_LAUNCHERS = {"celery", "django", "django-admin", "dramatiq", "fastapi", "flask", "mod_wsgi", "rq", "streamlit"}
 _LAUNCHERS = {*_SERVERS, *_OTHER_LAUNCHERS, "twist", "twistd", "uwsgi"}
 _DJANGO_COMMANDS = {"manage.py", "django", "django-admin"}
+_WITH_SUBCOMMANDS = {*_DJANGO_COMMANDS, "celery", "flask"}
+_WITHOUT_SCRIPT = {"", "-", "-c", "-m"}
 
 _COMMON_WORD = re.compile(
     r"api|app|application|asgi|backend|bot|cli|config|consumer|core|daemon|entrypoint|index|job|main|manage|project|py"
@@ -53,10 +55,10 @@ def this_launch() -> Launch:
     directory = Path(os.sep)
     with suppress(OSError):  # a deployment has removed it
         directory = Path.cwd()
-    return Launch(_this_command(), directory, os.environ, socket.gethostname())
+    return Launch(this_command(), directory, os.environ, socket.gethostname())
 
 
-def _this_command() -> list[str]:
+def this_command() -> list[str]:
     if (options := getattr(sys.modules.get("uwsgi"), "opt", None)) is not None:
         for option in ("module", "wsgi", "wsgi-file", "file"):
             if isinstance(options.get(option), bytes | str):
@@ -74,9 +76,29 @@ def _this_command() -> list[str]:
     return [script, *arguments]
 
 
+def entry_point(command: Sequence[str]) -> str:
+    """Return what tells a server from the scripts that share its name, such as "gunicorn" or "manage.py:migrate".
+
+    It omits directories, which may change in a deployment, and other arguments, which may be secret.
+    """
+    script, *arguments = command
+    if script in _WITHOUT_SCRIPT:
+        return "python"
+    program = Path(script).name
+    if program in _WITH_SUBCOMMANDS:
+        for previous, argument in pairwise(["", *arguments]):
+            if argument.isidentifier() and not _may_take_value(previous):
+                return f"{program}:{argument}"
+    return program
+
+
+def _may_take_value(argument: str) -> bool:
+    return argument.startswith("-") and "=" not in argument
+
+
 def default_name(launch: Launch) -> str:
     script, *arguments = launch.command
-    if script in {"", "-", "-c", "-m"}:
+    if script in _WITHOUT_SCRIPT:
         return "python"
     program = Path(script).name
     entry = script
@@ -117,7 +139,7 @@ def _option_value(arguments: Sequence[str], *names: str) -> str:
 def _served_module(arguments: Sequence[str]) -> str:
     candidate = ""
     for previous, argument in pairwise(["", *arguments]):
-        may_be_option_value = previous.startswith("-") and "=" not in previous
+        may_be_option_value = _may_take_value(previous)
         if (found := _CALLABLE.fullmatch(argument)) and previous not in {"-c", "--config"}:
             if not may_be_option_value:
                 return found[1]

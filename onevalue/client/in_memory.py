@@ -13,6 +13,7 @@ from time import monotonic
 from typing import Any
 
 from onevalue.client.cache_file import CacheFile
+from onevalue.client.default_name import entry_point, this_command
 from onevalue.client.flags import FlagReader
 from onevalue.client.http import close_inherited_streams
 from onevalue.client.replica import Replica
@@ -56,7 +57,7 @@ class Watched(FlagReader):
         select: str | None = None,
     ) -> None:
         super().__init__(select)
-        replica = Replica(nodes.place, socket.gethostname(), os.getpid, select)
+        replica = Replica(nodes.place, socket.gethostname(), os.getpid, select, entry_point=entry_point(this_command()))
         cache = CacheFile(cache_dir, nodes.urls) if cache_dir else None
         self._setup = Setup(nodes, name, replica, cache, has_default=default is not None)
         self._default = default

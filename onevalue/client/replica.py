@@ -20,6 +20,7 @@ class Replica:
         pid: returns the id of the current process.
         selector: the keys that the program uses; None for all.
         can_be_canary: whether it asks nodes for a place. Otherwise it only follows its member.
+        entry_point: how the program was started; "" if it does not say.
         place: None until a node has sent one. Nodes before release 0.6 never do.
     """
 
@@ -28,6 +29,7 @@ class Replica:
     pid: Callable[[], int]
     selector: str | None = None
     can_be_canary: bool = True
+    entry_point: str = ""
     place: Place | None = None
 
     def __post_init__(self) -> None:
@@ -38,6 +40,8 @@ class Replica:
 
     def headers(self) -> dict[str, str]:
         headers = {"OneValue-Hostname": quoted(self.hostname), "OneValue-Pid": str(self.pid())}
+        if self.entry_point:
+            headers["OneValue-Entry-Point"] = quoted(self.entry_point)
         if self.selector:
             headers["OneValue-Select"] = quoted(self.selector)
         if self.place is not None:

@@ -110,7 +110,8 @@ def _add_details(stream: Stream, details: object, now: float) -> None:
 
 def _parse_traits(fields: object) -> Traits:
     match fields:
-        case [selector, hostname, int(pid), stage_host, bool(is_remote), bool(can_be_canary), bool(gives_proof), *_]:
+        case [selector, hostname, int(pid), stage_host, bool(is_remote), bool(can_be_canary), bool(gives_proof), *more]:
+            entry_point = more[0] if more else ""  # release 0.6 sends none
             return Traits(
                 selector=None if selector is None else _string(selector),
                 hostname=escape_controls(_string(hostname)),
@@ -119,6 +120,7 @@ def _parse_traits(fields: object) -> Traits:
                 is_remote=is_remote,
                 can_be_canary=can_be_canary,
                 gives_proof=gives_proof,
+                entry_point=escape_controls(_string(entry_point)),
             )
     raise RemoteProtocolError("the traits of a program must be a list of seven fields")
 

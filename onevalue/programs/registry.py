@@ -384,7 +384,10 @@ def program_name(name: str) -> str:
 def _bounded(traits: Traits) -> Traits:
     if traits.selector is not None and shortened(traits.selector, SELECTOR_SIZE_MAX) != traits.selector:
         traits = traits._replace(selector=None)
-    return traits._replace(hostname=shortened(escape_controls(traits.hostname), HOSTNAME_SIZE_MAX))
+    return traits._replace(
+        hostname=shortened(escape_controls(traits.hostname), HOSTNAME_SIZE_MAX),
+        entry_point=shortened(escape_controls(traits.entry_point), NAME_SIZE_MAX),
+    )
 
 
 def _put_last(by_tag: dict[str, _V], tag: str, value: _V) -> None:

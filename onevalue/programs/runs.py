@@ -36,6 +36,7 @@ class Run(NamedTuple):
     is_silent: bool = False
     is_behind_shared_address: bool = False
     failed_trial: str = ""
+    entry_point: str = ""
 
     @property
     def life_s(self) -> float:
@@ -79,6 +80,7 @@ def runs_of(
             is_silent=last.silent_s < inf and last.ending is None and not last.is_frozen,
             is_behind_shared_address=replica != last.host,
             failed_trial=last.failed_trial if has_failed(last) else "",
+            entry_point=max(stream.traits.entry_point for stream in own),  # a member of release 0.6 records none
         )
         run = _ended_by_silence(run, last)
         if run.failed_trial and run.changed_s < inf:  # it had two changes, and the other was rolled back first

@@ -52,6 +52,7 @@ class Traits(NamedTuple):
         is_remote: whether it runs on another host than the member that it follows.
         can_be_canary: whether a stage can name it. Clients before release 0.6 and `watch --exec` only follow members.
         gives_proof: False if a proxy responds to probes in its place.
+        entry_point: such as "gunicorn" or "manage.py:migrate"; "" for providers, and before release 0.7.
     """
 
     selector: str | None = None
@@ -61,6 +62,7 @@ class Traits(NamedTuple):
     is_remote: bool = False
     can_be_canary: bool = False
     gives_proof: bool = True
+    entry_point: str = ""
 
 
 NO_TRAITS: Final = Traits()

@@ -109,6 +109,7 @@ def _traits(request: LimitedRequest, address: str, member: str) -> Traits:
         stage_host=stage_host,
         is_remote=not is_local,
         can_be_canary=bool(last_place),
+        entry_point=_header(request, b"OneValue-Entry-Point"),
     )
 
 

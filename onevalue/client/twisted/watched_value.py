@@ -18,6 +18,7 @@ from twisted.web.client import ResponseDone
 from twisted.web.http import PotentialDataLoss
 from twisted.web.iweb import IResponse
 
+from onevalue.client.default_name import entry_point, this_command
 from onevalue.client.event_stream import HEARTBEAT, SILENCE_MAX_S, StateFollower
 from onevalue.client.failover import Outcome, Request
 from onevalue.client.flags import FlagReader
@@ -85,7 +86,7 @@ class TwistedWatch(FlagReader):
         self._failed_urls: set[str] = set()
         self._has_warned = False
         self._open_stream = open_stream
-        self._replica = Replica(place, socket.gethostname(), os.getpid, select)
+        self._replica = Replica(place, socket.gethostname(), os.getpid, select, entry_point=entry_point(this_command()))
         self._backoff = JitteredBackoff(rng)
         self._follower = StateFollower(program=name, process=secrets.token_hex(8), place=place, replica=self._replica)
         self._send = send

@@ -4,6 +4,7 @@ import os
 from tempfile import TemporaryDirectory
 from unittest import mock
 
+from onevalue.client.default_name import entry_point, this_command
 from onevalue.store.stage import Stage, staged
 from tests.support.client.blocking_client import BlockingClientTestCase, stream_of
 from tests.support.client.scripted_node import STREAM_HEAD, event
@@ -22,6 +23,9 @@ class SelectTests(BlockingClientTestCase):
 
     def test_the_request_has_the_pid(self):
         assert b"OneValue-Pid: %d\r\n" % os.getpid() in self.request_of()
+
+    def test_the_request_has_the_entry_point(self):
+        assert f"OneValue-Entry-Point: {entry_point(this_command())}\r\n".encode() in self.request_of()
 
     def test_the_argument_wins_over_the_variable(self):
         self.enterContext(mock.patch.dict(os.environ, ONEVALUE_SELECT="search"))

@@ -8,7 +8,7 @@ from onevalue.client.event_stream import StateFollower
 from onevalue.client.replica import SELECTOR_LENGTH_MAX, Replica
 from onevalue.client.responses import HostIdentity
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.programs.streams import Application, Traits, replica_id
+from onevalue.programs.streams import NAME_SIZE_MAX, Application, Traits, replica_id
 from onevalue.store.stage import Place, Stage, staged
 from tests.support.client.followers import start_stream
 from tests.support.web.node import WatchTestCase, unchunked
@@ -51,6 +51,11 @@ class PlaceTests(WatchTestCase):
     def test_the_node_learns_host_pid_and_selector(self):
         self.values(replica_on("wéb 3"))
         assert self.traits() == Traits("shop", "wéb 3", 4711, is_remote=True, can_be_canary=True)
+
+    def test_the_node_learns_a_bounded_entry_point(self):
+        self.values(replica_on("web-3", entry_point="manage.py:" + "x" * 200))
+        assert self.traits().entry_point.startswith("manage.py:x")
+        assert len(self.traits().entry_point) <= NAME_SIZE_MAX
 
     def test_only_the_canary_reads_the_new_value(self):
         self.stage("web-3", members=("n1",))
