@@ -1,5 +1,6 @@
 """What a bad value does to programs."""
 
+from tests.simulation.judge import events
 from tests.simulation.judge.world import EVERY_S, FREEZE_S
 
 
@@ -56,6 +57,26 @@ def freeze(world, service):
     _harm(service, world.rng.choice([0.3, 5]), lambda *program: service.end(*program, noticed_s=FREEZE_S))
 
 
+def crash_beside_probes(world, service):
+    events.probes(world, service)
+    _harm(service, 20)
+
+
+def crash_after_migration(world, service):
+    events.migration(world, service, -10)
+    crash_on_read(world, service)
+
+
+def crash_after_false_start(world, service):
+    events.false_start(world, service)
+    crash_on_read(world, service)
+
+
+def crash_in_long_steps(world, service):
+    events.autoscaling_in_long_steps(world, service)
+    _harm(service, 0.5 * world.every_s)
+
+
 HARMFUL = (
     crash_on_read,
     crash_from_cache,
@@ -65,4 +86,8 @@ HARMFUL = (
     a_third_at_half,
     one_of_three_namesakes,
     freeze,
+    crash_beside_probes,
+    crash_after_migration,
+    crash_after_false_start,
+    crash_in_long_steps,
 )

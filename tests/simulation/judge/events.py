@@ -98,6 +98,60 @@ def autoscaling(world, service):
     world.at(-REMEMBERED_S - 600, scale)
 
 
+def autoscaling_in_long_steps(world, service):
+    """The load rises during a ramp or rollout with steps of five minutes, so an extra pod comes and goes."""
+    rng = world.rng
+    world.every_s = 300
+    world.is_ramp = rng.random() < 0.5
+
+    def add():
+        life_s = rng.uniform(30, 240)
+        world.later(life_s, service.scale_in, service.add(next(world.numbers)))
+        world.later(life_s + rng.uniform(30, 120), add)
+
+    world.at(rng.uniform(-120, 300), add)
+
+
+def probes(world, service):
+    """A health check imports the application. Only ten replicas have it, which saves time."""
+    period_s = world.rng.choice([10, 30])
+    duration_s = world.rng.uniform(0.2, 3)
+
+    def probe(slot):
+        for replica in service.replicas:
+            if replica.slot == slot:
+                service.run_script(replica.host, "probe.py", duration_s)
+        world.later(period_s, probe, slot)
+
+    for slot in range(min(10, service.size)):
+        world.at(-REMEMBERED_S + world.rng.uniform(0, period_s), probe, slot)
+
+
+def migration(world, service, time_s=None):
+    """The servers are reloaded, and then a migration runs, on one of their hosts or in a pod of its own."""
+
+    def deploy():
+        for replica in service.replicas:
+            for worker in list(replica.programs):
+                service.end(replica, worker)
+                service.start(replica, worker)
+        host = service.replicas[0].host if service.keeps_names and service.replicas else "migration"
+        world.later(1, service.run_script, host, "migrate.py", world.rng.uniform(2, 8))
+
+    world.at(time_s or world.some_time(), deploy)
+
+
+def false_start(world, service):
+    """The service is deployed, stopped a few seconds later, and started again in the first stage."""
+
+    def restart(gap_s):
+        for replica in list(service.replicas):
+            service.replace(replica, gap_s)
+
+    world.at(-world.rng.uniform(4, 12), restart, 1)
+    world.at(-2, restart, world.rng.uniform(3, 30))
+
+
 def halving(world, service):
     def scale():
         for replica in world.rng.sample(service.replicas, len(service.replicas) // 2):
@@ -204,6 +258,10 @@ EVENTS = (
 )
 HARMLESS = (
     *EVENTS,
+    autoscaling_in_long_steps,
+    probes,
+    migration,
+    false_start,
     cron_job,
     job_that_starts,
     job_that_ends,

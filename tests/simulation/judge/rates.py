@@ -2,7 +2,7 @@
 
 from tests.simulation.judge.bad_values import HARMFUL, one_of_three_namesakes
 from tests.simulation.judge.events import EVENTS, busy_fleet
-from tests.simulation.judge.world import EVERY_S, World
+from tests.simulation.judge.world import World
 
 
 def prepared(history, size, seed):
@@ -22,7 +22,7 @@ def ends_wrongly(history, size, seed, *, has_checks):
     is_promoted = world.roll_out(has_checks=has_checks)
     if history not in HARMFUL:
         return not is_promoted
-    world.advance(world.now + 2 * EVERY_S)
+    world.advance(world.now + 2 * world.every_s)
     return is_promoted and service.down_max > 0  # scaling down may have removed all that it would harm
 
 

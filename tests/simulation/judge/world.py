@@ -65,7 +65,7 @@ class Service:
         if replica.is_removed or replica.has_bad_cache or worker in replica.programs:
             return
         replica.programs[worker] = len(self.runs)
-        self.runs.append(Run(replica.host, self.world.now))
+        self.runs.append(Run(replica.host, self.world.now, entry_point="server"))
         self.is_dirty = True
         for function in self.on_start:
             function(replica, worker)
@@ -73,6 +73,24 @@ class Service:
             self.give_change(replica, worker)
         else:
             self.down.discard(replica.slot)
+
+    def run_script(self, host, entry_point, duration_s):
+        """Run a script that imports the application, and so has its name. No value harms it."""
+        world = self.world
+        index = len(self.runs)
+        changed_s = world.now if world.is_for_all or host in self.canaries else inf
+        self.runs.append(Run(host, world.now, changed_s, entry_point=entry_point))
+
+        def finish():
+            self.runs[index] = self.runs[index]._replace(ended_s=world.now, has_failed=True)
+
+        world.later(duration_s, finish)
+
+    def begin_step(self):
+        """Each step of a ramp is a new change for the programs that have had the last."""
+        for index, run in enumerate(self.runs):
+            if run.changed_s < inf and run.ended_s == inf:
+                self.runs[index] = run._replace(changed_s=self.world.now)
 
     def give_change(self, replica, worker):
         index = replica.programs[worker]
@@ -158,6 +176,8 @@ class World:
         self.now = -3 * REMEMBERED_S
         self.numbers = itertools.count()
         self.services = []
+        self.every_s = EVERY_S
+        self.is_ramp = False
         self.is_for_all = False
         self._events = []
 
@@ -182,25 +202,32 @@ class World:
 
     def some_time(self):
         """Return a time during the rollout, or shortly before it."""
-        return self.rng.uniform(-0.5, len(SHARES)) * EVERY_S
+        return self.rng.uniform(-0.5, len(SHARES)) * self.every_s
 
     def roll_out(self, *, has_checks):
         """Do what the command does, and return whether it has promoted the change. The checks always pass."""
         self.advance(0.0)
-        stages = enumerate(SHARES, 1)
-        return all(self._passes(Terms(0.0, self.now, number, share, EVERY_S, has_checks)) for number, share in stages)
+        for number, share in enumerate(SHARES, 1):
+            terms = Terms(0.0, self.now, number, share, self.every_s, has_checks)
+            if self.is_ramp:
+                terms = terms._replace(share=1.0)
+                for service in self.services:
+                    service.begin_step()
+            if not self._passes(terms):
+                return False
+        return True
 
     def _passes(self, terms):
         self.is_for_all = terms.share == 1
         verdicts = {}
-        for tick in range(int(EVERY_S + proof_time_s(EVERY_S))):
+        for tick in range(int(self.every_s + proof_time_s(self.every_s))):
             for service in self.services:
                 if _is_due(service, tick):
                     verdicts[service] = self._review(service, terms)
             if any(verdict.harm for verdict in verdicts.values()):
                 return False
             is_up_to_date = not any(service.is_dirty for service in self.services)
-            if tick >= EVERY_S and is_up_to_date and not any(verdict.doubt for verdict in verdicts.values()):
+            if tick >= self.every_s and is_up_to_date and not any(verdict.doubt for verdict in verdicts.values()):
                 return True
             self.advance(self.now + 1)
         return False
