@@ -162,6 +162,9 @@ class Fleet:
         hosts = self.hosts()
         return not self._replicator.learning and not hosts.suspect and hosts.up == hosts.count
 
+    def unresponsive_since_s(self, name: str) -> float:
+        return self._absences.unresponsive_since_s(name)
+
     def downtime_s(self, name: str) -> float | None:
         return self._absences.downtime_s(name, self._seconds())
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from math import inf
 from typing import NamedTuple
 
 from onevalue.common.members import HTTP_TAG, Member, Status
@@ -42,19 +43,29 @@ class Absences:
     def __init__(self) -> None:
         self._present: set[str] = set()
         self._absent: dict[str, Absence] = {}
+        self._suspected_s: dict[str, float] = {}
 
     def update(self, members: Iterable[Member], now: float) -> None:
         """Record which members are absent. `members` must include those that only the journal remembers."""
         before = self._present
         self._present = set()
         absent = {}
+        suspected_s = {}
         for member in members:
+            is_unresponsive = member.suspect or not member.is_present
+            if is_unresponsive and (member.name in before or member.name in self._suspected_s):
+                suspected_s[member.name] = self._suspected_s.get(member.name, now)
             if member.is_present:
                 self._present.add(member.name)
             else:
                 known = self._absent.get(member.name) or Absence(now, member.name in before, member.status)
                 absent[member.name] = known._replace(status=member.status)
         self._absent = absent
+        self._suspected_s = suspected_s
+
+    def unresponsive_since_s(self, name: str) -> float:
+        """Return when a member was first suspected or absent; infinity if it responds, or was never seen alive."""
+        return self._suspected_s.get(name, inf)
 
     def missing(self, now: float, status: Status = Status.FAILED) -> dict[str, float | None]:
         """Map each member with the given status to its seconds in that status; None if this node never saw it alive."""

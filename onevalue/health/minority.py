@@ -51,16 +51,13 @@ class MinorityGate:
         return size is not None and 2 * sum(not member.suspect for member in self._fleet.up()) <= size
 
     def _has_latest_news_of(self, member: str) -> bool:
-        """Return whether all other unreachable members were already down at the last contact with this one."""
+        """Return whether all other unreachable members were already suspected at the last contact with this one."""
         hosts = self._fleet.hosts()
-        silence_s = self._seconds() - self._count.last_seen_s(member)
         if hosts.never_seen:
             return False
-        for name in {*hosts.suspect, *hosts.down, *hosts.absent} - {member}:
-            downtime_s = self._fleet.downtime_s(name)
-            if downtime_s is None or downtime_s <= silence_s:
-                return False
-        return True
+        last_contact_s = self._count.last_seen_s(member)
+        others = {*hosts.suspect, *hosts.down, *hosts.absent} - {member}
+        return all(self._fleet.unresponsive_since_s(name) < last_contact_s for name in others)
 
 
 def _last_of_one_program(namesakes: Collection[Stream]) -> Stream | None:

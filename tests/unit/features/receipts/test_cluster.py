@@ -298,6 +298,16 @@ class MinorityTests(ClusterTestCase):
         assert self.gate.sends_away("pod", "10.2.0.7")
         assert not self.cluster.gate(2).sends_away("pod", "10.2.0.7")
 
+    def test_the_same_holds_if_the_second_member_fails_as_soon_as_the_first_is_down(self):
+        """Otherwise both would refuse the program, and then chance would decide which of them serves it."""
+        self.partition(1)
+        while not self.cluster.parts(2).fleet.hosts().down:
+            self.cluster.run_for(0.05)
+        self.cluster.crash(self.first)
+        self.cluster.run_for(15)
+        assert self.gate.sends_away("pod", "10.2.0.7")
+        assert not self.cluster.gate(2).sends_away("pod", "10.2.0.7")
+
     def test_the_same_holds_after_a_graceful_stop(self):
         self.partition(1)
         self.cluster.run_for(15)
