@@ -48,7 +48,6 @@ nav:
       - Reference:
           - docs/reference/flags.md
           - docs/reference/rollouts.md
-          - docs/guides/apply-reference.md
           - docs/reference/python.md
           - docs/reference/commands.md
           - docs/reference/http.md
