@@ -130,7 +130,8 @@ class _Planner:
         if not is_within(path, policy.overwrite):
             if not file_changed:
                 return Action.KEEP
-            lowers_ramp = self.has_base and path in policy.ramping and _is_lower(file, live)
+            is_edited = self.has_base and not is_same(base, file)
+            lowers_ramp = is_edited and path in policy.ramping and _is_lower(file, live)
             if (is_held or not is_same(base, live)) and not lowers_ramp:
                 return Action.CONFLICT
         return _write_action(live, file)
