@@ -28,7 +28,6 @@ nav:
       - docs/guides/feature-flags.md
       - docs/guides/git.md
       - docs/guides/rollouts.md
-      - docs/guides/ramps.md
       - docs/guides/schemas.md
       - Programs:
           - docs/guides/python-client.md

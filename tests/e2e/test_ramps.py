@@ -1,10 +1,11 @@
-"""Ramps on real members, and the recipes of docs/guides/ramps.md."""
+"""Ramps on real members, and the recipes of docs/guides/rollouts.md."""
 
 import json
 import shlex
 import shutil
 import subprocess
 import threading
+import time
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -23,7 +24,12 @@ USER_COUNT = 2000
 
 
 def recipe(word):
-    return next(block.code for block in blocks_of("docs/guides/ramps.md") if word in block.code.partition("\n")[0])
+    return next(block.code for block in blocks_of("docs/guides/rollouts.md") if word in block.code.partition("\n")[0])
+
+
+def require_programs():
+    missing = [program for program in ("prometheus", "promtool", "curl", "jq") if shutil.which(program) is None]
+    skip_if_missing(f"install Debian's packages {' '.join(missing)}" if missing else None)
 
 
 async def percent_of(node, name):
@@ -80,8 +86,7 @@ def running_prometheus(directory, target_port):
 @pytest.mark.clients
 @ensure_deferred
 async def test_a_flag_that_causes_http_500_stops_at_the_first_step(sandbox):
-    missing = [program for program in ("prometheus", "curl", "jq") if shutil.which(program) is None]
-    skip_if_missing(f"install Debian's packages {' '.join(missing)}" if missing else None)
+    require_programs()
     node = await sandbox.node("n1").start()
     for name in ("nav", "broken"):
         await printed(node, sandbox, "flag", f".shop.{name}", "0%")
@@ -102,6 +107,50 @@ async def test_a_flag_that_causes_http_500_stops_at_the_first_step(sandbox):
     assert status == 1, err
     assert "step 2" not in err
     assert await percent_of(node, "broken") == 0
+
+
+def store_samples(directory, counts_per_minute):
+    """Store counters as if Prometheus had scraped them once a minute, from ten minutes ago until ten minutes ahead."""
+    lines = []
+    began_s = int(time.time()) - 600
+    for labels, count in counts_per_minute.items():
+        lines += [f"http_requests_total{{{labels}}} {count * minute} {began_s + 60 * minute}" for minute in range(21)]
+    (directory / "samples").write_text("\n".join([*lines, "# EOF\n"]))
+    command = ["promtool", "tsdb", "create-blocks-from", "openmetrics", "samples", "tsdb"]
+    subprocess.run(command, cwd=directory, check=True)
+
+
+@pytest.mark.clients
+@ensure_deferred
+async def test_at_the_default_scrape_interval_the_check_passes_only_with_enough_successes(tmp_path):
+    require_programs()
+    counts_per_minute = {
+        'job="healthy",code="200"': 999,
+        'job="healthy",code="500"': 1,
+        'job="failing",code="200"': 997,
+        'job="failing",code="500"': 3,
+        'job="idle",code="200"': 0,
+        'job="fastapi",status="2xx"': 1000,
+        'job="fastapi-down",status="5xx"': 1000,
+    }
+    await deferToThread(store_samples, tmp_path, counts_per_minute)
+
+    async def check(job, label="code"):
+        script = recipe("cat > errors.sh").replace('"shop"', f'"{job}"').replace("code=~", f"{label}=~")
+        command = ["sh", "-ec", f"{script}\nPROMETHEUS={url} ./errors.sh"]
+        return await deferToThread(subprocess.run, command, cwd=tmp_path, capture_output=True, text=True, check=False)
+
+    async def passes(job, label="code"):
+        return (await check(job, label)).returncode == 0
+
+    with running_prometheus(tmp_path, refusing_port()) as url:
+        await eventually(lambda: passes("healthy"), 60, "a healthy shop passes")
+        assert float((await check("failing")).stdout.split()[-1]) == pytest.approx(0.997)
+        assert not await passes("failing")
+        assert not await passes("idle")
+        assert not await passes("fastapi-down")
+        assert not await passes("fastapi-down", label="status")
+        assert await passes("fastapi", label="status")
 
 
 @ensure_deferred
@@ -128,11 +177,7 @@ async def test_ramps_run_at_once_and_a_kill_switch_ends_only_its_own(sandbox):
 
 @ensure_deferred
 async def test_a_timed_launch_does_not_turn_on_a_flag_that_is_off(sandbox):
-    skip_if_missing(None if shutil.which("systemd-analyze") else "install Debian's package systemd")
-    words = shlex.split(recipe("systemd-run").replace("\\\n", ""))
-    calendar = words[words.index("--on-calendar") + 1]
-    await deferToThread(subprocess.run, ["systemd-analyze", "calendar", calendar], check=True)
-    launch = words[words.index("onevalue") + 1 :]
+    launch = shlex.split(recipe("Spring launch"))[1:]
     node = await sandbox.node("n1").start()
     await printed(node, sandbox, "flag", ".shop.nav", "0%")
     await printed(node, sandbox, *launch)

@@ -149,6 +149,11 @@ class StepTests(RampTestCase):
         assert self.states()[0].newest["release"] == "v2"
         assert self.states()[0].newest["shop"]["nav"]["enabled_for"]["percent"] == 10
 
+    def test_a_ramp_continues_from_a_percentage_that_was_rolled_out(self):
+        assert self.run_checked("rollout", ".shop.nav.enabled_for.percent=1", "--every", "1s")[0] == Exit.DONE
+        assert self.ramp("10%,100%", "--every", "1s")[0] == Exit.DONE
+        assert self.percents() == {100}
+
     def test_undo_of_the_flag_reverts_the_last_step(self):
         self.ramp("1%,10%", "--every", "1s")
         status, _, err = self.run_("undo", ".shop.nav", "--yes")
