@@ -5,6 +5,7 @@ Only the standard library is used, because `onevalue get` should take under 0.1 
 Only name resolution is outside that deadline.
 """
 
+import _socket
 import errno
 import io
 import os
@@ -75,7 +76,7 @@ class Link:
         self.is_interrupted = True
         if self._sock is not None and self._pid == os.getpid():
             with suppress(OSError):  # already closed
-                socket.socket.shutdown(self._sock, socket.SHUT_RDWR)  # an SSLSocket would discard its reader's state
+                _shut_down(self._sock)
 
     def close_if_inherited(self) -> None:
         if self._sock is not None and self._pid != os.getpid():
@@ -83,6 +84,14 @@ class Link:
 
 
 _LINKS: weakref.WeakSet[Link] = weakref.WeakSet()
+
+
+def _shut_down(sock: Any) -> None:
+    """Call the method of the base class, because that of an SSLSocket would discard its reader's state."""
+    if isinstance(sock, _socket.socket):  # gevent may have replaced `socket.socket` since this one was opened
+        _socket.socket.shutdown(sock, socket.SHUT_RDWR)
+    else:
+        socket.socket.shutdown(sock, socket.SHUT_RDWR)
 
 
 def close_inherited_streams() -> None:

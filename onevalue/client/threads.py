@@ -36,6 +36,11 @@ def start_thread(target: Callable[[], object]) -> bool:
     return True
 
 
+def thread_kind() -> object:
+    """Return an object that changes when gevent patches the standard library."""
+    return _thread.start_new_thread
+
+
 def wait_for_threads(timeout_s: float) -> None:
     """Return when all threads that `start_thread` began in this process have finished, or the time is up."""
     end_s = time.monotonic() + timeout_s

@@ -20,7 +20,7 @@ from onevalue.client.held_state import ForeignState, Held
 from onevalue.client.replica import Replica
 from onevalue.client.responses import TOKEN_ADVICE, Reading
 from onevalue.client.subscription import Disconnected, Received, Streams, Subscription
-from onevalue.client.threads import Worker, start_thread
+from onevalue.client.threads import Worker, start_thread, thread_kind
 from onevalue.common.signals import Signal
 from onevalue.document.values import Value
 
@@ -111,6 +111,7 @@ class Updater:
         self.successors: dict[int, Updater] = {}
         self._setup = setup
         self._pid = os.getpid()
+        self._thread_kind = thread_kind()
         self._is_stopped = False
         self.stopped_s = -math.inf
         self._has_ended = False
@@ -129,8 +130,12 @@ class Updater:
 
     @property
     def is_running(self) -> bool:
-        """False in a forked process, which has none of its parent's threads, and after the thread has died."""
-        return self._pid == os.getpid() and not self._has_ended
+        """False in a forked process, which has none of its parent's threads, and after the thread has died.
+
+        Also false if gevent has patched the process since, as gunicorn does after the fork. The thread could not
+        reconnect then, because the greenlets that it starts would never run.
+        """
+        return self._pid == os.getpid() and self._thread_kind is thread_kind() and not self._has_ended
 
     def load_cache(self) -> None:
         """Start from the cache file, unless the state of a parent process is more recent."""
