@@ -89,7 +89,8 @@ setup(
             "txredisapi>=1.6",  # likewise
         ],
         "lint": ["build", "mypy>=1.11", "mypy-zope>=1.0.7", "ruff>=0.6", "types-pyyaml", "types-setuptools", "uv"],
-        "workers": ["celery>=5.4", "gevent>=24.11", "gunicorn>=23", "pyuwsgi>=2.0.28"],  # only for the slow tests
+        # only for the slow tests
+        "workers": ["celery>=5.4", "gevent>=24.11", "gunicorn>=23", "pyuwsgi>=2.0.28", "uvicorn>=0.37"],
         "release": ["build", "cyclonedx-bom>=7", "uv"],
         "docs": ["mkdocs>=1.6,<2"],
         "fuzz": [

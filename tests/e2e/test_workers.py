@@ -1,15 +1,16 @@
-"""`onevalue.watch()` in the workers of real application servers. `make test-all` installs the servers."""
+"""Every entry point of the Python client, in the workers of real servers. `make test-all` installs those."""
 
 import shutil
+from contextlib import asynccontextmanager
 from importlib.util import find_spec
 
 import pytest
 
-from tests.lab.workers import CeleryWorker, SingleProcess, Uwsgi, WebServer
+from tests.lab.workers import CeleryWorker, PoolServer, SingleProcess, Uwsgi, WebServer
 from tests.support.skips import skip_if_missing
-from tests.support.waiting import ensure_deferred, eventually
+from tests.support.waiting import ensure_deferred, eventually, pause, started
 
-GUNICORN = "gunicorn --workers 2 --bind {address}"
+GUNICORN = "gunicorn --workers 2 --timeout 0 --bind {address}"  # a timeout would replace a worker that hangs
 UWSGI_OPTIONS = "--master --processes 2 --need-app --http-socket {address} --module shop"
 
 DEBIAN_UWSGI = "uwsgi_python3"
@@ -22,62 +23,187 @@ SERVERS = {
     "gunicorn-gevent-preload": (WebServer, f"{GUNICORN} --worker-class gevent --preload shop"),
     "gunicorn-gevent-preload-patched": (WebServer, f"{GUNICORN} -k gevent --preload --config python:gevent_patch shop"),
     "gevent": (SingleProcess, "python -m gevent_server {address}"),
+    "uvicorn": (WebServer, "uvicorn --workers 2 --timeout-worker-healthcheck 600 --host {host} shop_asgi:app"),
     "uwsgi": (Uwsgi, f"pyuwsgi {UWSGI_OPTIONS}"),
     "uwsgi-threads": (Uwsgi, f"pyuwsgi {UWSGI_OPTIONS} --threads 2"),
+    "uwsgi-lazy": (Uwsgi, f"pyuwsgi {UWSGI_OPTIONS} --lazy-apps"),
     "uwsgi-debian": (Uwsgi, f"{DEBIAN_UWSGI} {UWSGI_OPTIONS}"),
     "uwsgi-debian-enable-threads": (Uwsgi, f"{DEBIAN_UWSGI} {UWSGI_OPTIONS} --enable-threads"),
     "celery": (CeleryWorker, "celery --app shop_tasks worker --pool prefork --concurrency 2"),
+    "multiprocessing-fork": (PoolServer, "python -m pool_server {address} fork"),
+    "multiprocessing-spawn": (PoolServer, "python -m pool_server {address} spawn"),
+}
+IMPORTING_IN_EACH_WORKER = {"gunicorn", "gunicorn-gevent", "gevent", "uvicorn", "uwsgi-lazy", "multiprocessing-spawn"}
+
+ENTRIES = ("watch", "observer", "aio", "provider", "provider-waiting")  # see tests/data/workers/shop.py
+
+IN_CI = {
+    ("gunicorn-preload", "provider"),
+    ("gunicorn-gevent-preload", "observer"),
+    ("gunicorn-gevent-preload-patched", "watch"),
+    ("uvicorn", "aio"),
+    ("uwsgi", "provider-waiting"),
+    ("uwsgi-debian", "watch"),
+    ("celery", "provider-waiting"),
+    ("multiprocessing-fork", "observer"),
 }
 
 RECONNECTED_WITHIN_S = 10.0
+WRITE_INTERVAL_S = 0.1
+UWSGI_STARTS = 200  # of workers, for each entry point
+UWSGI_BATCHES = 5  # keeps each test short
+
+pytestmark = pytest.mark.clients
+
+
+def fits(name, entry):
+    if entry == "aio":
+        return name == "uvicorn"
+    return not (entry.startswith("provider") and "debian" in name)  # Debian's Python lacks the SDK
+
+
+def table():
+    for name in SERVERS:
+        for entry in ENTRIES:
+            if fits(name, entry):
+                yield pytest.param(name, entry, marks=() if (name, entry) in IN_CI else pytest.mark.extended)
 
 
 def require_installed(program):
-    if not all(map(find_spec, ("celery", "gevent", "gunicorn", "pyuwsgi"))):
+    if not all(map(find_spec, ("celery", "gevent", "gunicorn", "pyuwsgi", "uvicorn"))):
         skip_if_missing("no application servers: make .venv/installed-workers")
     if program == DEBIAN_UWSGI and shutil.which(program) is None:
         skip_if_missing("no uWSGI of Debian: install the package uwsgi-plugin-python3")
 
 
-async def switch(node, server, workers, *, checkout):
-    """Write the switch, and wait until these same workers read it. A new process would have it in any case."""
-    assert (await node.call("PUT", "/v1/value", json={"checkout": checkout})).status == 200
-
-    async def all_follow():
-        assert await server.readings() == {pid: {checkout} for pid in workers}
-        return True
-
-    await eventually(all_follow, RECONNECTED_WITHIN_S, f"every worker reads {checkout}")
+async def write(node, **keys):
+    assert (await node.call("PATCH", "/v1/value", json=keys)).status == 200
 
 
-@pytest.mark.clients
-@pytest.mark.parametrize("name", SERVERS)
-@ensure_deferred
-async def test_workers_follow_a_switch_also_when_recycled_during_an_outage(sandbox, name):
+async def start_node(sandbox):
+    node = await sandbox.node("n").start()
+    others = {f"flag{number}": True for number in range(200)}
+    assert (await node.call("PUT", "/v1/value", json={"mode": "first", "others": others})).status == 200
+    return node
+
+
+@asynccontextmanager
+async def writes_flowing(node):
+    is_flowing = True
+
+    async def keep_writing():
+        count = 0
+        while is_flowing:
+            count += 1
+            await write(node, count=count)
+            await pause(WRITE_INTERVAL_S)
+
+    writing = started(keep_writing())
+    try:
+        yield
+    finally:
+        is_flowing = False
+        await writing
+
+
+@asynccontextmanager
+async def server_for(node, name, entry):
+    """Yield a server that is not started yet."""
     kind, command = SERVERS[name]
     words = command.split()
     require_installed(words[0])
-    node = await sandbox.node("n").start()
-    await node.call("PUT", "/v1/value", json={"checkout": True})
-    environ = {"ONEVALUE_URL": node.url, "ONEVALUE_CACHE_DIR": str(sandbox.directory / "cache")}
-    server = kind(words, sandbox.directory, environ)
-    await server.start()
+    environ = {"ONEVALUE_URL": node.url, "ONEVALUE_CACHE_DIR": str(node.directory / "cache"), "SHOP_ENTRY": entry}
+    server = kind(words, node.directory, environ)
     try:
-        first_workers = set(await server.readings())
-        await switch(node, server, first_workers, checkout=False)
-
-        await node.kill()
-        await server.recycle(first_workers)
-        readings = await server.readings()
-        new_workers = set(readings)
-        assert new_workers.isdisjoint(first_workers)
-        # Both the default and the value that the master read at its start are True.
-        assert readings == {pid: {False} for pid in new_workers}
-
-        await node.start()
-        await switch(node, server, new_workers, checkout=True)
-        await server.stop()
+        yield server
     finally:
         await server.kill()
         print(server.output)  # noqa: T201  # pytest shows it if the test fails
-    assert "Traceback" not in server.output
+    expected_tracebacks = 0
+    if (name, entry) == ("gunicorn-gevent-preload-patched", "provider"):
+        # The SDK's thread is a greenlet there. It survives the fork, and `threading` raises KeyError when it ends.
+        expected_tracebacks = server.output.count("del _active[get_ident()]")
+    assert server.output.count("Traceback") == expected_tracebacks
+
+
+async def all_read(server, workers, mode):
+    assert await server.readings() == {pid: {mode} for pid in workers}
+    return True
+
+
+async def new_workers(server, mode, *, may_be_unready=False):
+    """Check what the workers read from their very first job, and return their pids."""
+    readings = await server.readings()
+    allowed = {mode, "default"} if may_be_unready else {mode}
+    assert set().union(*readings.values()) <= allowed
+    if may_be_unready:
+        await eventually(lambda: all_read(server, readings, mode), RECONNECTED_WITHIN_S, "every worker is ready")
+    return set(readings)
+
+
+async def switch(node, server, workers, mode, entry):
+    """Write the setting, and wait until these same workers read it. A new process would have it in any case."""
+    await write(node, mode=mode)
+
+    async def all_follow():
+        await all_read(server, workers, mode)
+        if entry == "observer":
+            assert all((node.directory / f"observed-{pid}-{mode}").exists() for pid in workers)
+        return True
+
+    await eventually(all_follow, RECONNECTED_WITHIN_S, f"every worker reads {mode}")
+
+
+@pytest.mark.parametrize(("name", "entry"), [*table()])
+@ensure_deferred
+async def test_requests_read_the_newest_value_under_writes_and_with_a_silent_node(sandbox, name, entry):
+    # The SDK returns defaults while `set_provider` initializes a provider in the same process.
+    may_be_unready = entry == "provider" and name in IMPORTING_IN_EACH_WORKER
+    node = await start_node(sandbox)
+    async with server_for(node, name, entry) as server:
+        async with writes_flowing(node):
+            await server.start()
+            first_workers = await new_workers(server, "first", may_be_unready=may_be_unready)
+            await switch(node, server, first_workers, "second", entry)
+
+        node.process.signal("STOP")
+        await all_read(server, first_workers, "second")
+        await server.recycle(first_workers)
+        workers = await new_workers(server, "second", may_be_unready=may_be_unready)  # uWSGI's master has "first"
+        assert workers.isdisjoint(first_workers)
+
+        await node.kill()
+        await all_read(server, workers, "second")
+        await node.start()
+        await switch(node, server, workers, "third", entry)
+        await server.stop()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("starts", [UWSGI_STARTS // UWSGI_BATCHES] * UWSGI_BATCHES, ids=range(UWSGI_BATCHES))
+@pytest.mark.parametrize("entry", ["observer", "provider", "provider-waiting"])
+@ensure_deferred
+async def test_no_uwsgi_worker_hangs_when_it_starts_under_writes(sandbox, entry, starts):
+    """Half of the workers are forked just after the import, and half from a master that has run for a while."""
+    node = await start_node(sandbox)
+    async with server_for(node, "uwsgi", entry) as server, writes_flowing(node):
+        for _ in range(starts // (2 * server.worker_count)):
+            await server.start()
+            await server.recycle(await new_workers(server, "first"))
+            await new_workers(server, "first")
+            await server.kill()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("name", ["uwsgi", "uwsgi-debian-enable-threads"])
+@ensure_deferred
+async def test_observers_run_in_uwsgi_workers_that_get_no_request(sandbox, name):
+    async def is_observed(mode, processes):
+        return len([*sandbox.directory.glob(f"observed-*-{mode}")]) == processes
+
+    node = await start_node(sandbox)
+    async with server_for(node, name, "observer") as server:
+        await server.start()
+        await eventually(lambda: is_observed("first", 1), RECONNECTED_WITHIN_S, "the master has read the value")
+        await write(node, mode="second")
+        await eventually(lambda: is_observed("second", 2), RECONNECTED_WITHIN_S, "both workers observe the change")

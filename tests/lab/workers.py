@@ -72,13 +72,13 @@ class Server(ABC):
 
         await eventually(have_ended, START_WITHIN_S, "the old workers have ended")
 
-    async def readings(self) -> dict[int, set[bool]]:
-        """Run jobs until every worker has had one. Return the values of the switch that each has read, by its pid."""
-        readings: dict[int, set[bool]] = {}
+    async def readings(self) -> dict[int, set[str]]:
+        """Run jobs until every worker has had one. Return the values of the setting that each has read, by its pid."""
+        readings: dict[int, set[str]] = {}
 
         async def run_job() -> None:
-            pid, checkout = (await self._run_job()).split()
-            readings.setdefault(int(pid), set()).add(checkout == "True")
+            pid, mode = (await self._run_job()).split()
+            readings.setdefault(int(pid), set()).add(mode)
 
         async def all_have_worked() -> bool:
             self._masters[-1].assert_running()
@@ -90,14 +90,15 @@ class Server(ABC):
 
 
 class WebServer(Server):
-    """A WSGI server. In its command, {address} stands for the host and port to listen on."""
+    """An HTTP server. In its command, {address} stands for {host} and the port to listen on, 8000."""
 
     def __init__(self, words: Sequence[str], directory: Path, environ: Mapping[str, str]) -> None:
         super().__init__(words, directory, environ)
-        self._address = f"{free_address()}:8000"
+        self._host = free_address()
+        self._address = f"{self._host}:8000"
 
     def _command(self) -> list[str]:
-        return [word.format(address=self._address) for word in self._words]
+        return [word.format(address=self._address, host=self._host) for word in self._words]
 
     async def _run_job(self) -> str:
         return (await request("GET", f"http://{self._address}/")).text
@@ -116,6 +117,13 @@ class SingleProcess(WebServer):
     async def recycle(self, _workers: set[int]) -> None:
         await self.stop()
         await self.start()
+
+
+class PoolServer(WebServer):
+    """A service that passes its jobs to a `multiprocessing.Pool`, and replaces that on request."""
+
+    async def recycle(self, _workers: set[int]) -> None:
+        assert (await request("POST", f"http://{self._address}/", timeout_s=START_WITHIN_S)).status == 200
 
 
 class CeleryWorker(Server):
