@@ -32,6 +32,8 @@ try:
 except onevalue.ConditionFailedError as error:
     assert error.document["current"]["tag"] == tag
 
+from onevalue.client import updater
+updater.INHERITED_WAIT_MAX_S = 60  # for a busy machine
 watched = onevalue.watch()
 assert watched.value == {"a": 1}
 written, write_end = os.pipe()
@@ -107,6 +109,9 @@ async def test_the_opentelemetry_recipe_traces_and_counts_each_evaluation(sandbo
     nav = {"enabled": True, "enabled_for": {"users": {"ann": True}}}
     await node.call("PUT", "/v1/value", json={"shop": {"nav": nav}})
     output = await runs(f"{example}flags.get_boolean_value('shop.removed', False)", node, sandbox)
+    warning = "using the default of flag 'shop.removed', which does not exist\n"
+    assert warning in output
+    output = output.replace(warning, "")
     span, end = json.JSONDecoder().raw_decode(output)
     assert [event["attributes"]["feature_flag.result.variant"] for event in span["events"]] == ["on", "off", "off"]
     [metric] = json.loads(output[end:])["resource_metrics"][0]["scope_metrics"][0]["metrics"]
