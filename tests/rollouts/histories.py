@@ -238,7 +238,7 @@ OTHER_HISTORIES = (
         GOOD,
         Promoted(),
         meanwhile=(RestartMember("n2", down_s=40),),
-        every_s=10,
+        every_s=25,
         options=("--stages", "n2,100%", *PASSING_CHECK),
         is_extended=True,
     ),

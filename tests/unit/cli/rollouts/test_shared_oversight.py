@@ -69,6 +69,13 @@ class Histories:
         assert status == Exit.ERROR
         assert "Nothing was written" in err
 
+    def test_a_crash_just_after_the_rollback_also_refuses_a_retry(self):
+        program = RespondingProgram(self.cluster.parts(1)).connect("api", "", Traits())
+        self.check = lambda _: 1
+        self.change()
+        program.exit()
+        assert "Nothing was written" in self.change()[1]
+
     def test_a_retry_just_after_a_crash_loop_is_rolled_back(self):
         self.start_service(restarts=True)
         for _ in range(3):
