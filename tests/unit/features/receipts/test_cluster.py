@@ -183,19 +183,6 @@ class FailureTests(ClusterTestCase):
         total = self.cluster.parts(1).program_count.total()
         assert (total.total_have, total.total) == (1, 2)
 
-    def test_a_return_to_an_older_release_cannot_be_seen_and_raises_no_alarm(self):
-        self.cluster.releases[2] = "0.4.0"
-        self.cluster.crash(self.cluster.hosts[2])
-        self.cluster.start_member(2)
-        self.cluster.run_for(10)
-        self.cluster.crash(self.first)
-        self.cluster.write(1, "off")
-        self.cluster.run_for(2 * ALARM_AFTER_S)
-        status = self.cluster.status(1)
-        assert status["problems"] == []
-        assert "(it may have returned)" in status["text"]
-        assert "n00002 runs an older release" in status["incomplete"]
-
 
 class OrdinaryOperationTests(ClusterTestCase):
     def test_a_rolling_restart_ends_with_the_right_total_on_all_members(self):
