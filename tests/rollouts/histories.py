@@ -252,6 +252,7 @@ OTHER_HISTORIES = (
         meanwhile=(Start(),),
         every_s=12,
         is_extended=True,
+        why_no_ramp="all replicas start with the step and exit once, exactly as a short job does",
     ),
     Scenario(
         "watch --exec behind NAT",
