@@ -43,7 +43,6 @@ def predict(node_count, duration_s, seed):
         cluster.start(host, known=known)
     clock.run_until(1.0)
     writer = cluster.nodes[0].parts.writer
-    writer.capacity.older_members = tuple  # simulated nodes advertise no release
     writer.write(document)
     clock.run_until(WARM_UP_S)
     for node in cluster.nodes:

@@ -127,7 +127,8 @@ class RoomTests(SynchronousTestCase):
             assert patch(node, ads, {"ads": change}).status == 200
 
     def test_a_flag_can_be_turned_off_and_on_in_a_full_document(self):
-        for size_max in (VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX):
+        # With the highest limit, flagd's document is full first.
+        for size_max, refusal in ((VALUE_SIZE_DEFAULT, 413), (VALUE_SIZE_MAX, 403)):
             node = node_with({"shop": SWITCHES}, value_size_max=size_max)
             ads = node.create("ads", write=[".ads"])
             shop = node.create("shop", write=[".shop"])
@@ -136,7 +137,7 @@ class RoomTests(SynchronousTestCase):
             for on in (False, True):
                 for name in SWITCHES:
                     assert switched(node, shop, ("shop", name), on=on).status == 200, (size_max, name, on)
-                assert patch(node, ads, {"ads": {"more": "x" * 100}}).status == 413
+                assert patch(node, ads, {"ads": {"more": "x" * 100}}).status == refusal
 
 
 class NameTests(SynchronousTestCase):

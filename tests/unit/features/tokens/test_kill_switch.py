@@ -124,16 +124,15 @@ class Team:
 class Fleet:
     """Nodes that exchange states only in `sync`. The on-call writes at the first.
 
-    Their limits are low, so that teams reach them quickly. A member of release 0.5 keeps the limit of merges low too.
+    Their limits are low, so that teams reach them quickly.
     """
 
-    def __init__(self, count=1, size_max=SMALL_SIZE_MAX // 2, *, is_strict=False, older_members=("old",)):
+    def __init__(self, count=1, size_max=SMALL_SIZE_MAX // 2, *, is_strict=False):
         self.nodes = [SecuredNode(hosts=4, value_size_max=size_max) for _ in range(count)]
         self.node = first = self.nodes[0]
         self.tokens = {name: first.create(name, write=[f".{name}"]) for name in (*TEAMS, "shop")}
         for number, node in enumerate(self.nodes, 1):
             node.store.writer, node.context.writer.schema = f"n{number}~1", Schema(SCHEMA)
-            node.context.writer.capacity.older_members = lambda: older_members
             node.registry.merge(first.registry.ledger.entries)
         assert first.call(ADMIN, "PUT /v1/value", {"shop": dict.fromkeys(SWITCHES, True)}).status == 200
         self.sync()
@@ -158,7 +157,7 @@ class Fleet:
 def simulate(seed, *, is_strict):
     rng = random.Random(seed)
     size_max = rng.choice([SMALL_SIZE_MAX // 2, SMALL_SIZE_MAX])
-    fleet = Fleet(1 if is_strict else 3, size_max, is_strict=is_strict, older_members=rng.choice([(), ("old",)]))
+    fleet = Fleet(1 if is_strict else 3, size_max, is_strict=is_strict)
     permanent, overrides = dict.fromkeys(SWITCHES, True), {}
 
     def check(node):
