@@ -5,12 +5,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from onevalue.common.escaping import escape_controls
-from onevalue.common.members import (
-    TOO_OLD_REMEDY,
-    Member,
-    is_too_old,
-    too_old_text,
-)
+from onevalue.common.members import TOO_OLD_REMEDY, Member, is_too_old, too_old_text
 from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.common.wording import first_few
 from onevalue.document.diffs import differences

@@ -4,13 +4,7 @@ import json
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from onevalue.document.diffs import (
-    Difference,
-    changed_leaves,
-    differences,
-    first_difference,
-    json_excerpt,
-)
+from onevalue.document.diffs import Difference, changed_leaves, differences, first_difference, json_excerpt
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.features.audit.records import Event

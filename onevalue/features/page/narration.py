@@ -20,14 +20,7 @@ from onevalue.flags.audiences.conditions import NameList, Percent, describe_name
 from onevalue.flags.controls import written_audience
 from onevalue.flags.edits import as_object
 from onevalue.flags.flagd.limits import unwrapped_rules
-from onevalue.flags.shapes import (
-    DISABLED_FOR,
-    ENABLED_FOR,
-    has_segment_form,
-    is_audience_flag,
-    is_flag,
-    is_switch,
-)
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, has_segment_form, is_audience_flag, is_flag, is_switch
 
 CHANGES_MAX = 2000  # in one request
 NAMES_SHOWN_MAX = 8
