@@ -202,5 +202,5 @@ def _has_recovered(loop: _Loop, runs: Sequence[Run], now: float) -> bool:
     if not _exits(runs, now - REMEMBERED_S / 2):
         return True
     recent = [run for run in runs if run.began_s > loop.write.time_s and run.ended_s > now - loop.stable_s]
-    stable = sum(min(now, run.ended_s) - run.began_s >= loop.stable_s for run in recent)
+    stable = sum(run.age_s(now) >= loop.stable_s for run in recent)
     return 2 * stable > len(recent)

@@ -42,6 +42,10 @@ class Run(NamedTuple):
     def life_s(self) -> float:
         return self.ended_s - self.began_s
 
+    def age_s(self, time_s: float) -> float:
+        """Return for how long it had run by this time."""
+        return min(time_s, self.ended_s) - self.began_s
+
     def runs_at(self, time_s: float) -> bool:
         return self.began_s <= time_s < self.ended_s
 

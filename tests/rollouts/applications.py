@@ -144,6 +144,7 @@ class Replica(Program):
         self.new_readings = []
         self._world = world
         self._failure = None
+        self._scripts = []
         self._take_host()
 
     def __str__(self):
@@ -158,6 +159,16 @@ class Replica(Program):
 
     def stop(self, grace_s=GRACE_S):
         super().stop(grace_s)
+        while self._scripts:
+            self._scripts.pop().stop()
+
+    def start_script(self, life_s, pauses_s=()):
+        """Start a script with this replica's host, name and selector, and return it. It stops with the replica."""
+        command = [sys.executable, str(PROGRAMS / "script.py"), str(life_s)]
+        script = Program("script", command, self.environ, self.directory, machine=self.machine, pauses_s=pauses_s)
+        script.start()
+        self._scripts.append(script)
+        return script
 
     def on_line(self, line):
         self._world.record(f"{self} {line}")

@@ -15,15 +15,18 @@ from tests.rollouts.endings import Promoted, RolledBack
 from tests.rollouts.layouts import Layout
 from tests.rollouts.scenario import Scenario
 from tests.rollouts.steps import (
+    AddAndRemoveReplica,
     AwaitCanary,
     EarlierAttempt,
     Idle,
     KillCommand,
     Launch,
     LaunchShortLived,
+    Migrate,
     RestartMember,
     Retire,
     Start,
+    StartProbes,
     StartWriter,
     Stop,
 )
@@ -178,6 +181,52 @@ MISLEADING = (
     ),
 )
 """Histories that mislead a judge who sees only one member's sockets, or only the present."""
+
+HARMLESS_EXITS = (
+    Scenario(
+        "a migration has just run under the name of the restarted service",
+        Layout.NAT,
+        Application("gunicorn"),
+        CRASH,
+        RolledBack(within_s=10),
+        before=(Idle(10), Stop(), Start(), Migrate(7)),
+        options=PASSING_CHECK,
+        is_extended=True,
+    ),
+    Scenario(
+        "the service is stopped just after a restart, and crashes at each later start",
+        Layout.HOSTS,
+        Application("script"),
+        CRASH,
+        RolledBack(within_s=15),
+        others=(SEARCH,),
+        before=(Idle(10), Stop(), Start(), Stop()),
+        meanwhile=(Start(),),
+        every_s=12,
+        is_extended=True,
+    ),
+    Scenario(
+        "a probe runs under the name of the service, which crashes every 20 s",
+        Layout.NAT,
+        Application("gunicorn", replicas=1),
+        replace(LATE_CRASH, delay_s=20),
+        RolledBack(within_s=75),
+        before=(StartProbes(pause_s=1), Idle(150)),  # about as many exits as one in 10 s for 15 minutes
+        every_s=30,
+        is_extended=True,
+    ),
+    Scenario(
+        "a fifth replica comes and goes three times",
+        Layout.NAT,
+        Application("script", replicas=4),
+        GOOD,
+        Promoted(),
+        meanwhile=3 * (Idle(4), AddAndRemoveReplica(life_s=12)),
+        every_s=30,
+        is_extended=True,
+    ),
+)
+"""Exits that neither count against a value nor excuse its crashes."""
 
 NINE_REPLICAS = (
     Scenario(
@@ -349,4 +398,4 @@ OTHER_HISTORIES = (
     ),
 )
 
-HISTORIES = (*MISLEADING, *NINE_REPLICAS, *OTHER_HISTORIES)
+HISTORIES = (*MISLEADING, *HARMLESS_EXITS, *NINE_REPLICAS, *OTHER_HISTORIES)

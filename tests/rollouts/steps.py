@@ -80,6 +80,40 @@ class Scale:
 
 
 @step
+class AddAndRemoveReplica:
+    life_s: float
+
+    def run(self, world):
+        application = world.scenario.application
+        world.add_replicas(application, [application.replicas])
+        time.sleep(self.life_s)
+        world.replicas[-1].stop()
+
+
+@step
+class Migrate:
+    """Run a script that has the application's name, until it ends."""
+
+    life_s: float
+
+    def run(self, world):
+        script = world.own_replicas()[0].start_script(self.life_s)
+        require(lambda: not script.is_supervised, "the migration has ended")
+        assert script.process.status == 0, "the migration has failed"
+
+
+@step
+class StartProbes:
+    """Run a short script that has the application's name on each replica, again and again."""
+
+    pause_s: float
+
+    def run(self, world):
+        for replica in world.own_replicas():
+            replica.start_script(0.2, [self.pause_s])
+
+
+@step
 class LaunchShortLived:
     """Launch a job or a crashing program, and wait until it has a history."""
 

@@ -62,6 +62,8 @@ def stage_text(number: int, verdicts: Mapping[Application, Verdict], noun: str =
             left_out.append(f"{application.name}, {verdict.exemption}")
         elif verdict.crashing:
             left_out.append(f"{application.name} on {_replicas(sorted(verdict.crashing))}, {Exemption.CRASHING}")
+        for entry_point, exemption in sorted(verdict.scripts.items()):
+            left_out.append(f"{entry_point} of {application.name}, {exemption}")
     sentences = []
     if judged:
         sentences.append(f"{noun} {number}: {first_few(judged, APPLICATIONS_NAMED_MAX)}")

@@ -5,7 +5,9 @@ recycled and when a fleet shrinks. So one exit only delays a stage, and the rule
 replicas and with the application's own past.
 
     history.py      the facts that the rules share
-    exemptions.py   what is not judged
+    exemptions.py   which applications are not judged
+    scripts.py      which of their entry points
+    old_crashes.py  which of their replicas
     harm.py         when to roll back
     proof.py        when a stage has passed
     canaries.py     which replicas get the change next

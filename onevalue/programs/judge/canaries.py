@@ -27,4 +27,5 @@ def more_canaries(history: History, candidates: Collection[str], seed: str) -> l
         # New replicas come first: they have replaced a canary that crashed, and a deployment will not end them.
         return replica in old, tag_of(f"{seed} {replica}".encode())
 
-    return sorted(whole.intersection(candidates) - canaries, key=order)[:count]
+    eligible = whole.intersection(candidates).difference(canaries, history.unsteady)
+    return sorted(eligible, key=order)[:count]

@@ -1,17 +1,15 @@
-"""The applications and replicas that say nothing about a change, because they come and go anyway."""
+"""The applications that say nothing about a change, because they come and go anyway."""
 
-from collections import defaultdict
-from collections.abc import Mapping, Sequence
 from enum import StrEnum
+from itertools import pairwise
 from math import inf
 from operator import attrgetter
 from typing import Final
 
-from onevalue.programs.judge.history import AT_ONCE_S, PATIENCE_MAX_S, SOON_S, UNUSUAL_FACTOR, History, replicas_of
-from onevalue.programs.runs import Run
+from onevalue.programs.judge.history import AT_ONCE_S, PATIENCE_MAX_S, UNUSUAL_FACTOR, History
+from onevalue.programs.judge.old_crashes import STEADY_S, is_old_crash
 from onevalue.programs.streams import REMEMBERED_S
 
-BACKOFF_MAX_S: Final = 330.0  # Kubernetes restarts a program after five minutes at most
 JOB_LIVES: Final = 3
 JOB_RUNNING_SHARE_MAX: Final = 0.9  # of the time
 
@@ -26,49 +24,23 @@ class Exemption(StrEnum):
     FINISHED = "which has ended, and is taken for a job"
 
 
-def crashing_replicas(runs: Sequence[Run], time_s: float, now: float) -> set[str]:
-    """Return the replicas that were already crashing at this time."""
-    if _was_crashing(runs, time_s):  # as a whole, since each restart may have a new name
-        return replicas_of(runs)
-    by_replica = defaultdict(list)
-    for run in runs:
-        by_replica[run.replica].append(run)
-    crashing = {replica for replica, own in by_replica.items() if _was_crashing(own, time_s)}
-    return crashing | _crashing_under_new_names(by_replica, time_s, now)
-
-
-def _crashing_under_new_names(by_replica: Mapping[str, Sequence[Run]], time_s: float, now: float) -> set[str]:
-    """If new pods were dying soon after their start, return those that have not run much longer than they did."""
-    crash_life_s = 0.0
-    ages_s = {}
-    for replica, runs in by_replica.items():
-        ages_s[replica] = min(now, max(run.ended_s for run in runs)) - min(run.began_s for run in runs)
-        has_just_died = all(run.has_failed and 0 < time_s - run.ended_s < BACKOFF_MAX_S for run in runs)
-        if has_just_died and ages_s[replica] < SOON_S:
-            crash_life_s = max(crash_life_s, ages_s[replica])
-    return {replica for replica, age_s in ages_s.items() if age_s < UNUSUAL_FACTOR * crash_life_s}
-
-
-def _was_crashing(runs: Sequence[Run], time_s: float) -> bool:
-    """Return whether the last of several failures came soon after a start, and no program has run much longer."""
-    failed = [run for run in runs if run.has_failed and run.ended_s < time_s]
-    if not failed:
-        return False
-    last = max(failed, key=attrgetter("ended_s"))
-    if last.life_s >= SOON_S or not any(run.ended_s <= last.began_s for run in failed if run is not last):
-        return False
-    return not any(run.runs_at(time_s) and time_s - run.began_s > UNUSUAL_FACTOR * last.life_s for run in runs)
-
-
 def is_job(history: History) -> bool:
     """Return whether the application had three separate lives before the change. One restart does not make a job."""
     lives = _lives(history)[-JOB_LIVES:]
-    if len(lives) < JOB_LIVES:
+    if len(lives) < JOB_LIVES or _has_recovered(history):
         return False
     durations_s = [end_s - start_s for start_s, end_s in lives]
     if history.present and durations_s[-1] > UNUSUAL_FACTOR * max(durations_s[:-1]):
-        return False  # a service that has recovered
+        return False  # a service that had recovered before the change
     return sum(durations_s) < JOB_RUNNING_SHARE_MAX * (history.terms.first_s - lives[0][0])
+
+
+def _has_recovered(history: History) -> bool:
+    """Return whether the application's recent runs were all short, and a later one has stayed up."""
+    recent = [run for run in history.past_failures if history.terms.first_s - run.began_s < REMEMBERED_S]
+    if not recent or not all(map(is_old_crash, recent)):
+        return False
+    return any(run.ended_s > history.terms.first_s and run.age_s(history.now) >= STEADY_S for run in history.runs)
 
 
 def _lives(history: History) -> list[tuple[float, float]]:
@@ -89,13 +61,25 @@ def is_absent(history: History) -> bool:
     first_s = history.terms.first_s
     if not history.canary_runs and not any(run.ended_s == inf for run in history.runs):
         return True
-    if history.present:
+    if history.present or _has_recovered(history) or _is_supervised(history):
         return False
     victims = [run for run in history.canary_runs if run.has_failed_within(AT_ONCE_S)]
     if len(victims) > 1 and any(run.changed_s - run.began_s >= AT_ONCE_S for run in victims):
         return False  # it started during the rollout, and ran until the change came. One job may end then by chance
     just_stopped = [run for run in history.runs if 0 <= first_s - run.ended_s < PATIENCE_MAX_S]
     return all(run.life_s < AT_ONCE_S for run in just_stopped)  # a script, such as the last rollout's check
+
+
+def _is_supervised(history: History) -> bool:
+    """Return whether the application ran before the change, and has twice been restarted at once with it."""
+    if not history.past_failures:
+        return False
+    ordered = sorted(history.canary_runs, key=attrgetter("began_s"))
+    restarts = 0
+    for run, successor in pairwise(ordered):
+        if run.has_failed and 0 <= successor.began_s - run.ended_s < AT_ONCE_S:
+            restarts += 1
+    return restarts > 1
 
 
 def has_finished(history: History) -> bool:

@@ -1,13 +1,21 @@
 """The rules by which a change has harmed an application. Each returns the harm, or None."""
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from enum import Enum, auto
-from math import comb, inf
+from math import comb
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from onevalue.programs.judge.history import AT_ONCE_S, NOTICEABLE_SHARE, SOON_S, UNUSUAL_FACTOR, History, replicas_of
+from onevalue.programs.judge.history import (
+    AT_ONCE_S,
+    NOTICEABLE_SHARE,
+    SOON_S,
+    UNUSUAL_FACTOR,
+    History,
+    longest_succession,
+    replicas_of,
+)
 from onevalue.programs.runs import Run
 from onevalue.programs.streams import REMEMBERED_S
 
@@ -35,11 +43,11 @@ class Harm(NamedTuple):
 def crash_loop(history: History) -> Harm | None:
     """Three canary programs have failed one after another, and restarted ones fail far more often than usual."""
     since_s = max(history.terms.first_s, history.now - REMEMBERED_S)  # the past says nothing about rarer exits
-    failed = [run for run in history.canary_runs if run.has_failed and run.ended_s >= since_s]
+    failed = [run for run in history.canary_failures if run.ended_s >= since_s]
     relapses = sum(run.began_s > since_s for run in failed)  # a deployment ends only older programs
     if relapses <= 1 + LOOP_FACTOR * history.usual_failures(since_s):
         return None
-    length = _longest_succession(failed)
+    length = longest_succession(failed)
     if length < LOOP_LENGTH:
         return None
     [(replica, _)] = Counter(run.replica for run in failed).most_common(1)
@@ -107,17 +115,6 @@ def _added_runs(history: History) -> list[Run]:
 
 def _is_noticeable(count: int, added: Sequence[Run]) -> bool:
     return count >= max(1, NOTICEABLE_SHARE * len(replicas_of(added)))
-
-
-def _longest_succession(runs: Iterable[Run]) -> int:
-    """Return the greatest number of these programs that had the change one after another."""
-    length = 0
-    free_s = -inf
-    for run in sorted(runs, key=attrgetter("ended_s")):
-        if run.began_s >= free_s or run.changed_s > free_s:
-            length += 1
-            free_s = run.ended_s
-    return length
 
 
 def _chance(lost: int, canaries: int, others_lost: int, others: int) -> float:

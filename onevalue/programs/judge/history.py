@@ -1,10 +1,12 @@
 """The runs of one application at one moment of a stage, and the facts that the rules derive from them."""
 
-from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Sequence
 from math import inf
+from operator import attrgetter
 from typing import Final, NamedTuple
 
+from onevalue.common.caching import cached_property
 from onevalue.programs.runs import Run
 from onevalue.programs.streams import REMEMBERED_S
 
@@ -48,12 +50,14 @@ class History:
         past_failures: those of the REMEMBERED_S before the start.
         usual_rate: their number per program and second.
         whole: the replicas that are whole now, or were a moment ago.
+        unsteady: the replicas that should keep the old value for now (old_crashes.py).
     """
 
-    def __init__(self, runs: Sequence[Run], terms: Terms, now: float) -> None:
+    def __init__(self, runs: Sequence[Run], terms: Terms, now: float, unsteady: Collection[str] = ()) -> None:
         self.runs = runs
         self.terms = terms
         self.now = now
+        self.unsteady = unsteady
         self.canary_runs = [run for run in runs if run.changed_s < inf]
         self.present = [run for run in runs if run.runs_at(terms.first_s) or run.changed_s == terms.first_s]
         self.past_failures = [run for run in runs if run.has_failed and 0 < terms.first_s - run.ended_s < REMEMBERED_S]
@@ -77,6 +81,26 @@ class History:
         for run in self.present:
             oldest_s[run.replica] = min(run.began_s, oldest_s.get(run.replica, inf))
         return replicas_of(run for run in self.past_failures if oldest_s.get(run.replica, inf) < run.ended_s)
+
+    @cached_property
+    def canary_failures(self) -> list[Run]:
+        """The failures with the change, except those of extra replicas that an autoscaler has removed again."""
+        failed = [run for run in self.canary_runs if run.has_failed]
+        if not failed:
+            return []
+        original = self._original_replicas()
+        if not original <= self.whole or original.isdisjoint(replicas_of(self.canary_runs)):
+            return failed
+        extra = by_replica(run for run in self.runs if run.replica not in original)
+        return [run for run in failed if run.replica in original or not _was_removed(run, extra[run.replica])]
+
+    def _original_replicas(self) -> set[str]:
+        """Return the replicas of the start, without a minority that had only just been added to them."""
+        present = replicas_of(self.present)
+        earlier = replicas_of(run for run in self.runs if run.runs_at(self.terms.first_s - REMEMBERED_S))
+        if earlier <= present and 2 * len(earlier) > len(present):
+            return earlier
+        return present
 
     def whole_at(self, time_s: float, restart_s: float = AT_ONCE_S) -> set[str]:
         """Return the whole replicas. A program still counts for `restart_s` after its end."""
@@ -125,5 +149,30 @@ class History:
         return self.usual_rate * running_s
 
 
+def _was_removed(run: Run, replica_runs: Sequence[Run]) -> bool:
+    """Return whether a program got past its start, and then ended with its whole replica, which was not restarted."""
+    if run.is_frozen or run.life_s < SOON_S:
+        return False
+    return not any(other.runs_at(run.ended_s + AT_ONCE_S) for other in replica_runs)
+
+
 def replicas_of(runs: Iterable[Run]) -> set[str]:
     return {run.replica for run in runs}
+
+
+def by_replica(runs: Iterable[Run]) -> dict[str, list[Run]]:
+    groups = defaultdict(list)
+    for run in runs:
+        groups[run.replica].append(run)
+    return dict(groups)
+
+
+def longest_succession(runs: Iterable[Run]) -> int:
+    """Return the greatest number of these programs that ran, or had the change, one after another."""
+    length = 0
+    free_s = -inf
+    for run in sorted(runs, key=attrgetter("ended_s")):
+        if run.began_s >= free_s or free_s < run.changed_s < inf:
+            length += 1
+            free_s = run.ended_s
+    return length

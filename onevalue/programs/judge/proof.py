@@ -13,6 +13,7 @@ class Doubt(StrEnum):
 
     DOWN = "is not running"
     AWAITED = "has lost a canary"
+    UNSTEADY = "has yet to stay up with the old value"
     SILENT = "does not respond"
     FAILING = "exits more often than usual"
     MOVED = "has left the stage"
@@ -24,6 +25,8 @@ def doubt_about(history: History) -> Doubt | None:
     if not history.whole:
         return Doubt.DOWN
     if not history.canary_runs:
+        if history.whole.issubset(history.unsteady):
+            return Doubt.UNSTEADY
         return None  # a later stage reaches it
     if history.awaited(history.whole):
         return Doubt.AWAITED
@@ -69,7 +72,7 @@ def _probation_s(history: History) -> float:
 def _early_failures(history: History) -> list[Run]:
     """Programs that have outlasted the probation may exit, or else a slow deployment would hold the stage."""
     probation_s = _probation_s(history)
-    return [run for run in history.canary_runs if run.has_failed_within(probation_s)]
+    return [run for run in history.canary_failures if run.has_failed_within(probation_s)]
 
 
 def _is_failing(history: History) -> bool:

@@ -101,6 +101,11 @@ class CanaryTests(FleetTestCase):
             self.cluster.run_for(5)
         check_wording(stage_text(1, self.roll_out(ignored=["backup"]).judge.verdicts))
 
+    def test_it_names_a_script_that_shares_a_services_name(self):
+        self.replicas(3, entry_point="gunicorn")
+        self.start("web-1", 1, entry_point="manage.py:migrate").exit()
+        check_wording(stage_text(1, self.roll_out().judge.verdicts))
+
 
 @pytest.mark.thorough
 class VerdictTests(FleetTestCase):
