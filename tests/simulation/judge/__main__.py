@@ -3,7 +3,7 @@
 import argparse
 
 from tests.simulation.judge.bad_values import HARMFUL
-from tests.simulation.judge.events import HARMLESS, busy_fleet
+from tests.simulation.judge.events import HARMLESS, busy_fleet, probes
 from tests.simulation.judge.rates import wrong_percent
 from tests.simulation.judge.world import SIZES
 
@@ -21,7 +21,7 @@ def main():
             continue
         cells = []
         for size in SIZES:
-            is_costly = size == max(SIZES) or history is busy_fleet
+            is_costly = size == max(SIZES) or history in {busy_fleet, probes}
             count = max(1, options.count // 5) if is_costly else options.count
             seeds = range(options.first_seed, options.first_seed + count)
             cells.append(f"{wrong_percent(history, size, seeds, has_checks=options.check):5.0f}")
