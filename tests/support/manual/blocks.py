@@ -25,7 +25,7 @@ tests/data/pages/setups/SETUP.txt, which has whole blocks below its marks. `with
 all later nodes; at first they have every option that can stand together. `says: TEXT`, after a block, is the last line
 that the block must print. Lines that begin with # are comments.
 
-A page's node has the keys of other teams (page_teams.py), and each block must leave them alone. A block that replaces
+A page's node has the keys of other teams (teams.py), and each block must leave them alone. A block that replaces
 the whole value on purpose is followed by the line `replaces the whole value`. The first paragraph of its section must
 then warn the reader in bold (tests/unit/test_harmless_examples.py).
 """
