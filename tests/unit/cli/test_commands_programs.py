@@ -89,7 +89,7 @@ class ProgramTests(CommandTestCase):
         self.dismiss()
         self.programs.report("id", ("api", ""), "hung", NO_RUN)
         assert self.is_healthy()
-        assert self.programs.watchers.reports(self.node.clock.seconds()) == []
+        assert self.programs.watchers.reporting(self.node.clock.seconds()) == {}
         for state in ("idle", "hung"):
             self.programs.report("id", ("api", ""), state)
         assert not self.is_healthy()

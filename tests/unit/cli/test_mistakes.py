@@ -86,7 +86,7 @@ class TypeTests(ShopTestCase):
     def test_a_float_that_becomes_an_integer(self):
         for word in (".shop.rate=0", '.shop={"rate": 0}', '{"shop": {"rate": 0}}'):
             assert "write 0.0" in self.set(word)
-            assert self.set(json.dumps(VALUE)) == ""
+            assert "is not a whole number" in self.set(json.dumps(VALUE))
 
 
 class KeyHistoryTests(ShopTestCase):
