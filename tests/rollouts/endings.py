@@ -46,12 +46,14 @@ class RolledBack:
         harmed_max: how many replicas may read the bad value. A pod and its replacements count once.
         readings_max: how many processes may read it.
         culprit: what the reason must name instead.
+        earliest_s: a rollback before this time has the wrong cause.
     """
 
     within_s: float
     harmed_max: int = 1
     readings_max: float = inf
     culprit: str | None = None
+    earliest_s: float = 0
 
     def check(self, world):
         scenario = world.scenario
@@ -68,6 +70,7 @@ class RolledBack:
         took_s = ended - world.command.stages[0]
         limit_s = self.within_s if scenario.is_alone else self.within_s + BUSY_MACHINE_S
         assert took_s <= limit_s, f"the rollback took {took_s:.1f} s (limit {limit_s} s)"
+        assert took_s >= self.earliest_s, f"the rollback came after {took_s:.1f} s, before the value did any harm"
 
         require(lambda: not any(map(_runs_new_value, world.services())), "all programs read the old value")
         _check_members(world, has_new_value=False)

@@ -210,7 +210,7 @@ HARMLESS_EXITS = (
         Layout.NAT,
         Application("gunicorn", replicas=1),
         replace(LATE_CRASH, delay_s=20),
-        RolledBack(within_s=75),
+        RolledBack(within_s=75, earliest_s=20),
         before=(StartProbes(pause_s=1), Idle(150)),  # about as many exits as one in 10 s for 15 minutes
         every_s=30,
         is_extended=True,

@@ -27,6 +27,7 @@ def test_with_a_check_any_event_rarely_stops_a_good_value():
 @pytest.mark.parametrize("has_checks", [False, True])
 def test_a_value_that_is_fatal_at_once_never_passes(has_checks):
     fatal = (bad_values.crash_on_read, bad_values.crash_from_cache, bad_values.freeze)
+    fatal += (bad_values.crash_after_migration, bad_values.crash_after_false_start)
     assert wrong(fatal, has_checks=has_checks) == 0
 
 
