@@ -16,6 +16,9 @@ RESTART_TIME_MAX_S = 60.0
 """A host that left less than this long ago may just be restarting. After that it counts as missing."""
 
 
+# Not a bare `undo`: the program may never have worked, and the last write may be another team's kill switch.
+_UNDO_THE_CAUSE = "If a write in `onevalue history` is the cause: onevalue undo TAG"
+
 _ABSENT = {HAS_LEFT, NOT_JOINED, NOT_FOUND}
 """The reasons that mean a host is simply absent. Any other reason is a mismatch of key, label or cluster name."""
 
@@ -111,7 +114,7 @@ def _host_problems(name: str, hosts: Hosts) -> Iterator[Problem]:
     yield from _summarized(disks, "the disks of {} nodes are not writable", "free disk space on them")
     failing = [_failure_problem(host, why, here=host == name) for host, why in hosts.failing.items()]
     yield from _summarized(
-        failing, "programs on {} nodes failed to apply the document", "revert the change: onevalue undo"
+        failing, "programs on {} nodes failed to apply the document", f"check their logs. {_UNDO_THE_CAUSE}"
     )
     yield from _summarized(
         [Problem(text, f"for details, run on {host}: onevalue status") for host, text in hosts.warnings.items()],
@@ -174,7 +177,7 @@ def _failure_problem(host: str, why: str, *, here: bool) -> Problem:
     text = f"a program on {host} failed to apply the document"
     if why:
         text += f": {_clause(why)}"
-    return Problem(text, "check its log on that host, or revert the change: onevalue undo", here=here)
+    return Problem(text, f"check its log on that host. {_UNDO_THE_CAUSE}", here=here)
 
 
 def _check(host: str) -> str:
