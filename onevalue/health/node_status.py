@@ -5,7 +5,7 @@ the query's. That scales to thousands of nodes.
 """
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import inf
 from typing import NamedTuple
@@ -13,7 +13,7 @@ from typing import NamedTuple
 from onevalue.common.escaping import escape_controls
 from onevalue.document.values import Value, canonical
 from onevalue.health.applications import ApplicationRow, Lacking, Unshared
-from onevalue.programs.reports import Report, report_from_json
+from onevalue.programs.reports import Report, WatcherStatus, report_from_json
 from onevalue.programs.tally import Tally
 from onevalue.store.state import State, shortened
 
@@ -65,6 +65,7 @@ class HostStatus:
         digests: digests of configuration that should be the same on all hosts, by name.
         table: None if the node shares no streams.
         losses: None if the node knows of no missing remote program.
+        watchers: all that report; empty if they do not all fit in the response, and before release 0.7.
     """
 
     tag: str
@@ -79,10 +80,15 @@ class HostStatus:
     table: SharedTable | None = None
     losses: SharedLosses | None = None
     unshared: Unshared = field(default_factory=Unshared)
+    watchers: Sequence[WatcherStatus] = ()
 
     @property
     def is_failing(self) -> bool:
         return self.report is not None and not self.report.ok
+
+    def has_only_watchers(self, names: Collection[str]) -> bool:
+        """Return whether the node lists watchers, and each has one of these names."""
+        return bool(self.watchers) and all(watcher.name in names for watcher in self.watchers)
 
 
 def encode_host_status(  # noqa: PLR0913  # the fields of the response
@@ -100,6 +106,7 @@ def encode_host_status(  # noqa: PLR0913  # the fields of the response
     table: SharedTable | None = None,
     losses: SharedLosses | None = None,
     unshared: Unshared | None = None,
+    watchers: Sequence[WatcherStatus] = (),
 ) -> bytes:
     """Return this node's status as JSON of at most RESPONSE_SIZE_MAX bytes.
 
@@ -126,20 +133,28 @@ def encode_host_status(  # noqa: PLR0913  # the fields of the response
     for name, text in (("trouble", problem), ("worry", warning)):
         if text:
             response[name] = shortened(text, PROBLEM_SIZE_MAX)
-    for more in (*_optional_fields(state, programs or Tally(), losses), *_lists(unshared or Unshared())):
+    for more in (*_optional_fields(state, programs or Tally(), losses, watchers), *_lists(unshared or Unshared())):
         if len(canonical({**response, **more})) <= RESPONSE_SIZE_MAX:
             response |= more
     return canonical(response)
 
 
-def _optional_fields(state: State, programs: Tally, losses: SharedLosses | None) -> Iterator[dict[str, Value]]:
+def _optional_fields(
+    state: State, programs: Tally, losses: SharedLosses | None, watchers: Sequence[WatcherStatus]
+) -> Iterator[dict[str, Value]]:
     """Yield the groups of fields that a response has if there is room, the most important first."""
+    listed: dict[str, Value] = {"watchers": [[*watcher] for watcher in watchers]}
+    is_urgent = any(watcher.is_awaited or watcher.is_failing for watcher in watchers)
+    if is_urgent:
+        yield listed
     for name, text in (("gap", programs.gap), ("slowest", programs.slowest), ("unseen", programs.unseen)):
         if text:
             yield {name: shortened(text, CLAUSE_SIZE_MAX)}
     if losses is not None:
         yield {"lost": shortened(losses.unseen, CLAUSE_SIZE_MAX)}
     yield {"origin": state.origin, "time": state.time}
+    if watchers and not is_urgent:
+        yield listed
     if len(state.text) <= RESPONSE_SIZE_MAX:
         yield {"value": state.whole}
 
@@ -180,6 +195,7 @@ def decode_host_status(payload: bytes | str) -> HostStatus | None:
         table=_table(obj.get("table")),
         losses=_losses(obj),
         unshared=Unshared(tuple(_applications(obj.get("applications"))), tuple(_lacking(obj.get("lacking")))),
+        watchers=_watchers(obj.get("watchers")),
     )
 
 
@@ -236,6 +252,17 @@ def _lacking(rows: object) -> Iterator[Lacking]:
         match row:
             case [name, address, member, why, host, pid, *_] if _is_count(pid):
                 yield Lacking(_clause(name), _clause(address), _clause(member), _clause(why), _clause(host), pid)
+
+
+def _watchers(rows: object) -> tuple[WatcherStatus, ...]:
+    watchers = []
+    for row in rows if isinstance(rows, list) else ():
+        match row:
+            case [str(name), bool(is_awaited), bool(is_failing), *_]:
+                watchers.append(WatcherStatus(_clause(name), is_awaited, is_failing))
+            case _:
+                return ()  # a partial list could hide an awaited watcher
+    return tuple(watchers)
 
 
 def _is_count(obj: object) -> bool:

@@ -63,6 +63,7 @@ class StatusResponder:
             warning=self.health.warning(),
             rollout=trial_id,
             works=works,
+            watchers=self.applied.watcher_statuses(trial_id),
             digests=digests,
             programs=self.program_count.own(),
             table=self.program_count.shared_table,

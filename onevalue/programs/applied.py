@@ -12,11 +12,11 @@ from onevalue.common.signals import Signal
 from onevalue.document.paths import Path
 from onevalue.programs.exec_watchers import NO_RUN, ExecWatchers
 from onevalue.programs.progress import STUCK_AFTER_S
-from onevalue.programs.reports import Report
+from onevalue.programs.reports import Report, WatcherStatus
 from onevalue.programs.streams import REMEMBERED_S
 from onevalue.programs.trial_reports import TrialReports
 from onevalue.store.authorization import Authorizer
-from onevalue.store.ramp_steps import steps_in
+from onevalue.store.ramp_steps import is_step_id, steps_in
 from onevalue.store.store import Change, Store
 
 SILENT_S = 10.0
@@ -93,6 +93,21 @@ class Applied:
         if step.failure is not None:
             return False
         return None if step.awaited(self._watchers) else True
+
+    def watcher_statuses(self, trial_id: str) -> list[WatcherStatus]:
+        """Return the watchers of the step with this id, or else of the rollout. Without either, none is awaited."""
+        trial = self._rollout if self._stage_key else None
+        if is_step_id(trial_id):
+            trial = self._steps.get(trial_id)
+        since_s = self._seconds()
+        awaited: set[str] = set()
+        if trial is not None:
+            since_s = trial.began_s
+            awaited.update(trial.awaited(self._watchers))
+        statuses = set()
+        for watcher_id, watcher in self._watchers.reporting(since_s).items():
+            statuses.add(WatcherStatus(watcher.label[0], watcher_id in awaited, bool(watcher.failure)))
+        return sorted(statuses)
 
     def failure_of(self, key: str) -> Report | None:
         """Return the posted failure of the running rollout with this `Stage.key`, or of the step with this id."""

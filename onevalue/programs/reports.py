@@ -1,6 +1,7 @@
 """Reports from programs on whether they could apply a value."""
 
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from onevalue.document.values import Value
 from onevalue.store.state import State, shortened
@@ -28,6 +29,14 @@ class Report:
 
     def to_json(self) -> dict[str, Value]:
         return {"etag": self.etag, "ok": self.ok, "reason": self.reason}
+
+
+class WatcherStatus(NamedTuple):
+    """A `watch --exec` that reports its runs. It is awaited until it succeeds with a rollout's or step's value."""
+
+    name: str
+    is_awaited: bool
+    is_failing: bool
 
 
 def report_from_json(obj: object) -> Report | None:

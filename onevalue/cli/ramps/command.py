@@ -97,8 +97,14 @@ def _statuses(nodes: Nodes, err: TextIO) -> dict[str, HostStatus]:
     if silent := sorted(members.keys() - statuses.keys()):
         say(err, f"These nodes did not respond, so the ramp does not wait for them: {' '.join(silent)}")
     if failing := _failing(statuses):
-        say(err, f"Not judged: programs that already fail on {' '.join(failing)}, unless this flag broke them")
+        places = " ".join(_with_failing_watchers(host, statuses[host]) for host in failing)
+        say(err, f"Not judged: programs that already fail on {places}, unless this flag broke them")
     return statuses
+
+
+def _with_failing_watchers(host: str, status: HostStatus) -> str:
+    names = sorted({watcher.name for watcher in status.watchers if watcher.is_failing})
+    return f"{host} ({', '.join(names)})" if names else host
 
 
 def _failing(statuses: Mapping[str, HostStatus]) -> list[str]:
@@ -129,7 +135,7 @@ def _prepare(
     oversight = Oversight(nodes, writes, judge, hosts, partial(say, err))
     oversight.survey()
     stages = [Selection(hosts, share=1.0, percent=percent) for percent in percents]
-    reporting = reporting_hosts(statuses)
+    reporting = reporting_hosts(statuses, judge.ignored)
     oversight.require_witnesses(stages[0], reporting)
     return RunningRamp(
         nodes=nodes,

@@ -55,8 +55,13 @@ def query_before_rollout(nodes: Nodes, names: Collection[str]) -> dict[str, Host
     return statuses
 
 
-def reporting_hosts(statuses: Mapping[str, HostStatus]) -> frozenset[str]:
-    return frozenset(name for name, status in statuses.items() if status.report is not None)
+def reporting_hosts(statuses: Mapping[str, HostStatus], ignored: Collection[str]) -> frozenset[str]:
+    """Return the hosts whose reports can prove a value. Those of an ignored watcher cannot."""
+    hosts = set()
+    for name, status in statuses.items():
+        if status.report is not None and not status.has_only_watchers(ignored):
+            hosts.add(name)
+    return frozenset(hosts)
 
 
 def query_news(nodes: Nodes, query: NewsQuery) -> dict[str, News]:

@@ -168,7 +168,7 @@ def prepare(
     stages = select(oversight.sizes())
     if is_paced:
         stages = with_small_start(stages, oversight.sizes())
-    reporting = reporting_hosts(responses)
+    reporting = reporting_hosts(responses, options.ignore or ())
     oversight.require_witnesses(stages[0], reporting)
     return RunningRollout(
         nodes=nodes,

@@ -141,7 +141,8 @@ class Runner(ABC):
 
     def _follow_plan(self) -> int:
         self.oversight.start()
-        steps = plan(self.stages, self.hosts, self.reporting, self.writes.run_id, self.options.every)
+        ignored = self.options.ignore or ()
+        steps = plan(self.stages, self.hosts, self.reporting, self.writes.run_id, self.options.every, ignored)
         outcome: Any = None
         while True:
             step = steps.send(outcome)

@@ -13,6 +13,7 @@ from typing import Any, TypeAlias
 
 from onevalue.features.rollouts.news import RESPONSE_AGE_MAX_S
 from onevalue.features.rollouts.selections import Selection
+from onevalue.features.rollouts.wording import unreported_text
 from onevalue.health.node_status import HostStatus
 
 FAILS = "does not work with the new value"
@@ -81,7 +82,12 @@ class MemberResponses:
 
 
 def plan(
-    stages: Sequence[Selection], hosts: Collection[str], reporting: Collection[str], run_id: str, every_s: float
+    stages: Sequence[Selection],
+    hosts: Collection[str],
+    reporting: Collection[str],
+    run_id: str,
+    every_s: float,
+    ignored: Collection[str] = (),
 ) -> Generator[Step, Any, None]:
     """Run the stages in order, and then give the new value to all hosts.
 
@@ -90,6 +96,7 @@ def plan(
     Args:
         hosts: all hosts that supported rollouts at the start.
         reporting: the hosts on which a program reports success or failure for each value.
+        ignored: the names of the watchers for which no stage waits.
     """
     before = Selection()
     left: Collection[str] = ()
@@ -100,7 +107,8 @@ def plan(
         yield Begin(selection)
         yield Observe()
         added = set(selection.on).difference(before.on) if selection.percent is None else set()
-        stage = StageResponses(selection.on, added, hosts, partial(_problem, selection.trial_id(run_id), reporting))
+        problem_of = partial(_problem, selection.trial_id(run_id), reporting, ignored)
+        stage = StageResponses(selection.on, added, hosts, problem_of)
         why = yield from verify_stage(stage, proof_time_s(every_s))
         if why is not None:
             yield RollBack(why)
@@ -192,12 +200,22 @@ def verify_stage(stage: StageResponses, proof_s: float) -> Generator[Step, Any, 
             return f"{lost[0]} does not respond" if lost else f"nothing proved the new value: {cluster.missing_proof}"
 
 
-def _problem(trial_id: str, reporting: Collection[str], name: str, status: HostStatus) -> str:
+def _problem(trial_id: str, reporting: Collection[str], ignored: Collection[str], name: str, status: HostStatus) -> str:
     """Return why a host is not yet confirmed to work with the new value, or "" once it is confirmed."""
     if status.rollout != trial_id:
         return "does not have the new value"
     if status.works is None:
-        is_expected = name in reporting or status.report is not None
-        return "has not reported that it works with the new value" if is_expected else ""
+        return _missing_report(status, ignored, is_witness=name in reporting)
     # Omit the report's reason: it may come from a client without a token, and this text goes into the history.
     return "" if status.works else FAILS
+
+
+def _missing_report(status: HostStatus, ignored: Collection[str], *, is_witness: bool) -> str:
+    """Return which report a host still owes, or "". The command relies on a witness to prove the value."""
+    awaited = {watcher.name for watcher in status.watchers if watcher.is_awaited}
+    if judged := awaited.difference(ignored):
+        return unreported_text(min(judged))
+    if awaited:
+        has_lost_witness = is_witness and status.has_only_watchers(ignored)
+        return unreported_text() if has_lost_witness else ""
+    return unreported_text() if is_witness or status.report is not None else ""

@@ -33,6 +33,15 @@ def ignore_option(name: str) -> str:
     return f"--ignore{separator}{shlex.quote(name)}"
 
 
+def unreported_text(watcher_name: str = "") -> str:
+    """Return what follows the name of a host that has not confirmed the new value."""
+    text = "has not reported that it works with the new value"
+    if not watcher_name:
+        return text
+    name = _word(watcher_name, "NAME")
+    return f"{text}: `watch --exec {name}` has not succeeded. If it is unrelated, add {ignore_option(name)}"
+
+
 def canary_word(application: Application, replica: str) -> str:
     """Return a replica as ONEVALUE_CANARIES lists it. Checks may pass that to a shell."""
     return re.sub(r"^-|[^\w.:@/=+-]", "_", f"{application.name}@{replica}")
@@ -41,11 +50,12 @@ def canary_word(application: Application, replica: str) -> str:
 def harm_text(application: Application, harm: Harm) -> str:
     program = f"{application_text(application)} on {_word(harm.replica, 'a host')}"
     program += and_more(harm.replica_count - 1)
+    has = "have" if harm.replica_count > 1 else "has"
     if harm.symptom is Symptom.LOOP:
-        return f"{program} has restarted {harm.loop_length} times with the new value"
+        return f"{program} {has} restarted {harm.loop_length} times with the new value"
     if harm.symptom is Symptom.FREEZE:
-        return f"{program} has stopped responding with the new value"
-    return f"{program} has stopped with the new value, and has not returned"
+        return f"{program} {has} stopped responding with the new value"
+    return f"{program} {has} stopped with the new value, and {has} not returned"
 
 
 def stage_text(number: int, verdicts: Mapping[Application, Verdict], noun: str = "Stage") -> str:

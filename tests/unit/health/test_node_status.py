@@ -51,3 +51,9 @@ class HostStatusTests(SynchronousTestCase):
         for held in (b"true", b'"x"', b"-1", b"NaN", b"Infinity", b"null"):
             found = decode_host_status(b'{"tag": "x", "held_s": %b, "trouble": 7}' % held)
             assert (found.held_s, found.problem) == (None, "")
+
+
+class WatcherListTests(SynchronousTestCase):
+    def test_one_malformed_watcher_voids_the_list(self):
+        assert decode_host_status('{"tag": "", "watchers": [["a", true, false]]}').watchers == (("a", True, False),)
+        assert decode_host_status('{"tag": "", "watchers": [["a", true, false], ["b"]]}').watchers == ()

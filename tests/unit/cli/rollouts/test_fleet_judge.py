@@ -173,7 +173,7 @@ class VerdictTests(FleetTestCase):
         command.begin(1, 3)
         for program in programs:
             program.exit()
-        assert "has not returned" in command.watch(30)
+        assert "have not returned" in command.watch(30)
 
     def test_replicas_that_are_chosen_and_die_in_turn_are_a_crash_loop(self):
         canary = self.canary_of(3)
@@ -184,7 +184,7 @@ class VerdictTests(FleetTestCase):
             [canary] = canaries(added)
             added.remove(canary)
         canary.exit()
-        assert "and 2 more has restarted 3 times" in self.command.watch(1)
+        assert "and 2 more have restarted 3 times" in self.command.watch(1)
 
     def test_the_responses_of_a_proxy_prove_nothing(self):
         self.replicas(3, gives_proof=False)

@@ -116,6 +116,43 @@ class Histories:
         assert status == Exit.ERROR
         assert "has not reported" in err
 
+    def start_hanging_watchers(self, *names):
+        for name in names:
+            ExecWatcher(self, 1, name, fails_on=lambda _: False).hangs = True
+
+    def test_an_ignored_watcher_is_not_awaited(self):
+        self.start_hanging_watchers("ads.sh")
+        status, err = self.change("--ignore", "ads.sh")
+        assert status == Exit.DONE, err
+
+    def test_another_watcher_proves_the_value_beside_an_ignored_one(self):
+        self.start_hanging_watchers("ads.sh")
+        ExecWatcher(self, 1, "shop.sh", fails_on=lambda _: False)
+        self.run_checked = self.run_
+        assert self.change("--ignore", "ads.sh")[0] == Exit.DONE
+
+    def test_an_ignored_watcher_is_no_witness(self):
+        self.start_hanging_watchers("ads.sh")
+        self.run_checked = self.run_
+        assert "would go unnoticed" in self.change("--ignore", "ads.sh")[2]
+
+    def test_a_watcher_that_is_not_ignored_is_awaited_and_named(self):
+        self.start_hanging_watchers("ads.sh", "shop.sh")
+        status, err = self.change("--ignore", "ads.sh")
+        assert status == Exit.ERROR
+        assert "add --ignore shop.sh" in err
+
+    def test_ignored_watchers_are_awaited_if_their_names_do_not_fit_the_response(self):
+        names = [f"{number}-{'x' * 40}" for number in range(16)]
+        self.start_hanging_watchers(*names)
+        status, err = self.change(*(f"--ignore={name}" for name in names))
+        assert status == Exit.ERROR
+        assert "has not reported that it works" in err
+
+    def test_an_ignored_watcher_s_failure_still_rolls_back(self):
+        ExecWatcher(self, 1, "shop.sh", fails_on=is_new)
+        assert self.change("--ignore", "shop.sh")[0] == Exit.ERROR
+
     def hang_up_at_each_check(self):
         self.check = lambda _: signal.raise_signal(signal.SIGHUP) or 0
 
@@ -135,6 +172,11 @@ class RolloutTests(Histories, RampTestCase):
         stages = f"{self.cluster.hosts[1].name},100%"
         return self.run_checked("rollout", ".shop.rps=2", "--stages", stages, "--every", "8s", *options)
 
+    def test_status_advises_no_undo_of_an_unrelated_write_for_a_failing_watcher(self):
+        ExecWatcher(self, 0, "ads.sh", fails_on=lambda _: True)
+        _, out, err = self.run_("status")
+        assert "onevalue undo TAG" in out + err
+
     def test_a_stage_s_node_that_never_returns_rolls_back(self):
         self.after(3, self.power_off, 1)
         status, err = self.change()
@@ -150,7 +192,7 @@ class RampTests(Histories, RampTestCase):
         ExecWatcher(self, 1, "ads.sh", fails_on=lambda _: True)
         status, err = self.change()
         assert status == Exit.DONE
-        assert "Not judged" in err
+        assert f"already fail on {self.cluster.hosts[1].name} (ads.sh)," in err
 
     def test_after_a_node_has_ended_a_later_step_the_command_rolls_all_steps_back(self):
         ExecWatcher(self, 1, "shop.sh", fails_on=lambda value: value["shop"]["nav"]["enabled_for"]["percent"] == 100)
