@@ -37,29 +37,32 @@ class RowLog:
 
     def __init__(self, run: str, rows: Rows) -> None:
         self._run = run
-        self._entries: dict[Path, _Entry] = {}
+        self._rows = rows
         self._revision = 0
-        self._oldest_cursor = 0
-        self.update(rows)
+        self._begin_again()
+
+    def _begin_again(self) -> None:
+        self._oldest_cursor = self._revision
+        self._entries: dict[Path, _Entry] = {}
+        self._removed: set[Path] = set()
+        for path, source in self._rows.sources().items():
+            self._append(path, source)
 
     def update(self, rows: Rows) -> None:
-        self._rows = rows
-        sources = rows.sources()
+        scope = rows.changes_since(self._rows)
+        sources = rows.sources(scope)
         for path, source in sources.items():
             old = self._entries.get(path)
             if old is None or old.source is None or old.source.fingerprint != source.fingerprint:
                 self._append(path, source)
-        if len(self._entries) == len(sources):
-            return
-        removed = [path for path in self._entries if path not in sources]
-        for path in removed:
-            if self._entries[path].source is not None:
+                self._removed.discard(path)
+        for path in self._rows.sources(scope):
+            if path not in sources:
                 self._append(path, None)
-        if len(removed) > REMOVED_MAX:
-            self._oldest_cursor = self._revision
-            self._entries = {}
-            for path, source in sources.items():
-                self._append(path, source)
+                self._removed.add(path)
+        self._rows = rows
+        if len(self._removed) > REMOVED_MAX:
+            self._begin_again()
 
     def _append(self, path: Path, source: Source | None) -> None:
         self._revision += 1

@@ -6,11 +6,11 @@ from urllib.parse import urlencode
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.features.page import row_log
+from onevalue.features.page import row_log, rows
 from onevalue.features.page.row_log import BATCH_LENGTH_MAX
 from tests.support.features.page_node import ON_OFF, PageNode
 
-NAMES = ("a", "b", "segments", "enabled_for")
+NAMES = ("a", "b", "a.b", "segments", "enabled", "enabled_for")
 VALUES = (
     *(None, True, False, 0, 1, "text", {}, ON_OFF),
     {"users": ["ann"]},
@@ -74,6 +74,19 @@ class RowLogTests(SynchronousTestCase):
         sent, _ = page.load_batch()
         assert list(sent) == [".shop.nav"]
         assert sent[".shop.nav"]["on"] is False
+
+    def test_a_change_visits_only_its_own_row(self):
+        node = PageNode(many_flags())
+        page = Page(node)
+        for number in range(5):  # until the first write is no longer read again from the history
+            node.write("PATCH", {"ads": {"f7": {"enabled_for": {"percent": number}}}})
+        page.load()
+        visited = set()
+        source = rows.Source
+        self.patch(rows, "Source", lambda path, *rest: visited.add(path) or source(path, *rest))
+        node.write("PATCH", {"ads": {"f7": {"enabled": False}}})
+        page.load()
+        assert visited == {("ads", "f7")}
 
     def test_the_first_batch_has_the_key_of_a_link(self):
         sent, has_more = Page(PageNode(many_flags())).load_batch(key=".shop.pay.enabled")
