@@ -270,7 +270,7 @@ class Journal:
     def close(self) -> Deferred[None]:
         """Flush pending data, then release the file and directory. The Deferred fires within about CLOSE_TIMEOUT_S.
 
-        From now on `commit`, `history` and `when_durable` fail, and other methods have no effect. This is idempotent.
+        From now on `commit`, `history` and `when_durable` fail, and nothing starts a transaction. This is idempotent.
         """
         if self._closed:
             return succeed(None)
@@ -284,7 +284,10 @@ class Journal:
     # Transactions ---------------------------------------------------------------------------------------------------
 
     def _add(self, newer: Backlog) -> None:
-        if not self._closing:
+        # A state that waits behind a local write lacks that write, and would replace it on the disk. So their merge
+        # must take its place, even if the write ends after `close`.
+        replaces_waiting_state = newer.received is not None and self._backlog.received is not None
+        if replaces_waiting_state or not self._closing:
             self._backlog = newer.over(self._backlog)
             self._flush()
 

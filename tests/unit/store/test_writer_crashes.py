@@ -24,6 +24,7 @@ from onevalue.store.writer import Writer
 from tests.support.fakes import FakeMembership, at_once
 from tests.support.replication.node import state
 from tests.support.skips import takes_long
+from tests.support.store.writes import write
 
 CRASHES = 40
 """Moments of a run at which a crash is tried."""
@@ -39,7 +40,7 @@ class Host:
         self.disk = Disk(Random(seed), write_s=0.01)
         reactor: Any = self.node  # as far as it is used
         self.journal = self.disk.open(self.node) if work is None else Journal(work(self.node, Random(seed)), reactor)
-        self.store = Store(state(5, 50))
+        self.store = Store(state(5, 50), "me")
         replicator = Replicator(name="me", store=self.store, settings=ReplicationSettings(), rng=Random(1))
         self.writer = Writer(
             store=self.store,
@@ -87,6 +88,21 @@ class CrashTests(SynchronousTestCase):
                 found = host.crash()
                 seen.add((host.client_outcome, None if found is None else found.generation))
         assert seen == {(None, 6), ("made", 6), ("made", 9)}  # the larger state reaches the disk later
+
+    def test_a_state_that_waits_for_the_disk_at_shutdown_does_not_replace_an_acknowledged_write(self) -> None:
+        host = Host(1)
+        host.store.merge(write(host.store.current, {"ours": 0}), Source.EVENT)
+        host.run_for(1.0)
+        base = host.store.current
+        host.disk.hangs = True
+        written = host.writer.write({"ours": 1})
+        host.store.merge(write(write(base, {"theirs": 1}), {"theirs": 2}), Source.EVENT)
+        closed = host.journal.close()
+        host.disk.repair()
+        host.run_for(1.0)
+        self.successResultOf(written)
+        self.successResultOf(closed)
+        assert host.disk.state.value == {"ours": 1, "theirs": 2}
 
     def test_no_write_waits_indefinitely(self) -> None:
         host = Host(1)
