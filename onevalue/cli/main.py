@@ -2,6 +2,7 @@
 
 import argparse
 import errno
+import gc
 import io
 import os
 import re
@@ -136,6 +137,9 @@ EPILOG = "See `onevalue help` for the exit statuses.\n"
 
 HELP_WIDTH = 100
 
+OBJECTS_PER_COLLECTION = 100_000
+"""By default, the garbage collector would scan a large document many times while it is parsed, and find no cycle."""
+
 _NEGATIVE_NUMBER = re.compile(r"-[0-9]+(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?$|-\.[0-9]+$")
 
 
@@ -227,6 +231,8 @@ def _run_subcommand(name: str, subcommand: Subcommand, words: Sequence[str]) -> 
         sys.stdout = os.fdopen(os.open(os.devnull, os.O_RDONLY), "w", encoding="utf-8")
     parser = _parser(name, subcommand)
     options = parser.parse(words, ABBREVIATIONS.get(name, {}))
+    thresholds = gc.get_threshold()
+    gc.set_threshold(OBJECTS_PER_COLLECTION)
     try:
         return subcommand.run(options, sys.stdout, sys.stderr)
     except (UsageError, ConfigError) as error:
@@ -237,6 +243,8 @@ def _run_subcommand(name: str, subcommand: Subcommand, words: Sequence[str]) -> 
         return _fail(f"{error}{_hint_for(error, options)}", _exit_status(error))
     except (CommandError, InputError, RemoteProtocolError) as error:
         return _fail(error, Exit.ERROR)
+    finally:
+        gc.set_threshold(*thresholds)
 
 
 def _parser(name: str, subcommand: Subcommand) -> Parser:

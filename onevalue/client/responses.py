@@ -17,6 +17,7 @@ from onevalue.common.errors import (
 )
 from onevalue.common.escaping import blanked
 from onevalue.common.types import Generation
+from onevalue.document.values import tag_of
 from onevalue.store.stage import Place
 from onevalue.store.state import GENERATION_MAX, State
 
@@ -136,8 +137,11 @@ def decode(body: bytes | str) -> Any:
         raise InvalidResponseError("invalid response: not JSON") from None
 
 
-def reading_of(obj: object, etag: str | None = None) -> Reading:
-    """Parse a state, or raise InvalidResponseError. If the object has no tag, `etag` supplies it."""
+def reading_of(obj: object, etag: str | None = None, text: bytes = b"") -> Reading:
+    """Parse a state, or raise InvalidResponseError. If the object has no tag, `etag` supplies it.
+
+    `text` may be the value's JSON as it was received. If it has the tag's hash, it is canonical, and is kept.
+    """
     if not isinstance(obj, dict) or "value" not in obj:
         raise InvalidResponseError("invalid response: expected a JSON object with value and generation")
     generation = obj.get("generation")
@@ -155,6 +159,8 @@ def reading_of(obj: object, etag: str | None = None) -> Reading:
     if not isinstance(tag, str) or not 0 < len(tag) <= TAG_LENGTH_MAX or not tag.isprintable():
         raise InvalidResponseError("invalid response: the tag is missing or malformed")
     state = State(Generation(generation), obj["value"], origin, float(time), author, message)
+    if text and tag == f"{generation}-{tag_of(text)}":
+        state = state.with_value(state.whole, text)
     try:
         state.text  # noqa: B018  # compute it now, so that comparisons cannot fail later
     except (ValueError, RecursionError):
@@ -174,7 +180,8 @@ def document_of(response: Response) -> Document:
 
 def reading(response: Response) -> Reading:
     """Return the state in a 200 response. Raises the errors of `document_of` and `reading_of`."""
-    return reading_of(document_of(response), response.etag)
+    first_field, _, _ = response.body.partition(b', "generation": ')
+    return reading_of(document_of(response), response.etag, first_field.removeprefix(b'{"value": '))
 
 
 def refusal(response: Response) -> ClientError:

@@ -33,6 +33,7 @@ from onevalue.common.errors import (
     TooLargeError,
 )
 from onevalue.common.logs import LimitedLog
+from onevalue.document.encoding import Encoded
 from onevalue.store.state import State
 from onevalue.store.store import Store
 from onevalue.web.counters import Traffic
@@ -73,13 +74,18 @@ def state_text(state: State, more: Mapping[str, object] | None = None) -> bytes:
 
 def object_text(fields: Mapping[str, object]) -> bytes:
     """Encode an object as JSON. A State, or a list of them, is encoded by `state_text`."""
-    return b"{" + b", ".join(json.dumps(name).encode() + b": " + _text(value) for name, value in fields.items()) + b"}"
+    pieces = []  # joined once, because a field may have a megabyte
+    for name, value in fields.items():
+        pieces += [b", ", json.dumps(name).encode(), b": ", _text(value)]
+    return b"".join([b"{", *pieces[1:], b"}"])
 
 
 def _text(value: object) -> bytes:
     match value:
         case State():
             return state_text(value)
+        case Encoded():
+            return value.text
         case [State(), *_]:
             return b"[" + b", ".join(map(_text, value)) + b"]"
         case _:

@@ -31,6 +31,7 @@ from onevalue.flags.findings import first_warnings
 from onevalue.flags.flagd.rules import PERCENT
 from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, SPLIT
 from onevalue.flags.slips.fields import slips_in_flag
+from onevalue.flags.surroundings import around_key
 
 
 def overrides_of(nodes: Nodes, path: Path) -> list[Document]:
@@ -96,7 +97,7 @@ def _plan(options: argparse.Namespace, before: Reading) -> EditPlan:
         similar = similar_path(before.value, path)
         hint = f"A similar key is {key_name(similar)}" if similar else "A percentage, such as 0%, creates it"
         raise CommandError(f"there is no flag {key_name(path)}, so nothing was written. {hint}")
-    return plan_edit(before.value, path, edit, pending)
+    return plan_edit(around_key(before.value, path), path, edit, pending)
 
 
 def _edit_of(options: argparse.Namespace, flag: Value) -> Edit:
@@ -169,7 +170,7 @@ def _confirm_creation(
     options: argparse.Namespace, before: Reading, write: Write, nodes: Nodes, out: TextIO, err: TextIO
 ) -> None:
     path = options.path
-    controls.flag_at(export(write.makes), path)  # raises if programs would not get the flag
+    controls.flag_at(export(around_key(write.makes, path)), path)  # raises if programs would not get the flag
     if overrides_of(nodes, path):
         raise CommandError(f"{key_name(path)} has an override, which this would make permanent. End it first")
     if options.yes or options.force:
@@ -199,7 +200,7 @@ def _protect_overridden_lists(nodes: Nodes, path: Path, plan: EditPlan) -> None:
 def _report(options: argparse.Namespace, old: Value, new: Value, nodes: Nodes, out: TextIO, err: TextIO) -> None:
     """Say what programs get after the write, and where that may not be what the user meant."""
     path = options.path
-    flags = export(new)
+    flags = export(around_key(new, path))
     found = flags.at(path)
     if found is None:
         return

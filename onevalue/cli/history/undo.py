@@ -47,6 +47,7 @@ from onevalue.document.paths import (
     with_key,
     with_key_from,
 )
+from onevalue.document.sharing import shared
 from onevalue.document.values import Value, is_same
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within
@@ -161,7 +162,17 @@ def _near_changes(old: Value, new: Value) -> tuple[Value, Value]:
     for name in changed:
         if name in old and name in new and not is_same(old[name], new[name]):
             before[name], after[name] = _near_changes(old[name], new[name])
+    for name in near.difference(changed):
+        before[name] = after[name] = _ends(old[name])
     return before, after
+
+
+def _ends(unchanged: Value) -> Value:
+    """Keep only the first and last keys of an object, which a diff may show beside a change."""
+    if not isinstance(unchanged, dict):
+        return unchanged
+    names = sorted(unchanged)
+    return {name: _ends(unchanged[name]) for name in names[:NEIGHBOURS_KEPT] + names[-NEIGHBOURS_KEPT:]}
 
 
 def _ask_to_confirm(command: str, err: TextIO) -> None:
@@ -258,7 +269,17 @@ def _proposal(nodes: Nodes, wanted: str | None, path: Path = ()) -> Document:
         raise RefusedError(why, error.status, error.document) from None
     if "value" not in document:
         raise RemoteProtocolError("invalid response: the value to write is missing")
-    return document
+    return _sharing_values(document)
+
+
+def _sharing_values(proposal: Document) -> Document:
+    """Let the four documents of a proposal share their unchanged parts, so that comparisons skip those."""
+    result = dict(proposal)
+    for name in ("current", "undoes", "before"):
+        state = proposal.get(name)
+        if isinstance(state, dict) and "value" in state:
+            result[name] = {**state, "value": shared(state["value"], proposal["value"])}
+    return result
 
 
 def _key_proposal(nodes: Nodes, change: Reading, path: Path) -> Document:

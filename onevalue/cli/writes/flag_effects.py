@@ -11,6 +11,7 @@ from onevalue.client.responses import document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.document.values import Value
 from onevalue.flags.findings import Finding, Level
+from onevalue.flags.surroundings import around_changes
 from onevalue.flags.switches import only_turns_off
 
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ def print_effects(old: Value, new: Value, err: TextIO) -> None:
         return
     from onevalue.flags.effects import effect_lines, flag_effects
 
-    if lines := effect_lines(flag_effects(old, new)):
+    if lines := effect_lines(flag_effects(*around_changes(old, new))):
         err.write("Effects on flags:\n")
         err.writelines(f"    {printable(line)}\n" for line in lines)
 
@@ -58,7 +59,7 @@ def report_effects(old: Value, new: Value, nodes: Nodes, err: TextIO, *, is_inte
     if is_interactive:
         print_effects(old, new, err)
     else:
-        lines = effect_lines([effect for effect in flag_effects(old, new) if effect.is_side_effect])
+        lines = effect_lines([effect for effect in flag_effects(*around_changes(old, new)) if effect.is_side_effect])
         print_findings([Finding(line, Level.NOTE) for line in lines], "written", err)
     if may_move_references(old, new):
         print_findings(reference_warnings(old, new, read_expiries(nodes)), "written", err)

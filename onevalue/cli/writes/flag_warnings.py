@@ -17,6 +17,7 @@ from onevalue.document.paths import ABSENT, Path, command_for, path_text
 from onevalue.document.values import Value
 from onevalue.flags.findings import Finding, Level
 from onevalue.flags.shapes import Kind, is_audience_flag, resembles_flagd_flag
+from onevalue.flags.surroundings import around_changes
 from onevalue.store.crdt.registers import leaves
 
 WARNING_LENGTH_MAX = 500
@@ -70,7 +71,8 @@ def _findings(value: Value, before: Value, response: Document | None) -> list[Fi
     if isinstance(value, dict):
         from onevalue.flags.checks import flag_findings  # noqa: PLC0415  # slow, and not needed for scalars
 
-        own = flag_findings(value, before=before)
+        old, new = around_changes(before, value)
+        own = flag_findings(new, before=old)
     reported = (response or {}).get("warnings")
     if not isinstance(reported, list):
         return own
@@ -93,7 +95,8 @@ def replaced_flags(before: Value, after: Value) -> Iterator[str]:
         return
     from onevalue.flags.export import export  # noqa: PLC0415  # as above
 
-    flags = export(before)
+    surroundings, _ = around_changes(before, after)
+    flags = export(surroundings)
     for path, new in plain.items():
         old = flags.at(path)
         if old is not None and old.kind in {Kind.AUDIENCE, Kind.FLAGD}:

@@ -51,6 +51,8 @@ def add_yes_option(parser: argparse.ArgumentParser, what: str = "creating a key 
 
 def warn_of_removals(old: Value, new: Value, err: TextIO, dropped_min: int = DROPPED_MIN) -> bool:
     """Warn and return True if a write would remove most keys, or store a JSON Patch in their place."""
+    if not any(after is ABSENT or isinstance(before, dict) for _, before, after in differences(old, new)):
+        return False
     keys = [path for path, leaf in leaves(old) if path and leaf != {}]
     dropped = sum(find(new, path) is ABSENT for path in keys)
     if isinstance(old, dict) and is_json_patch(new):

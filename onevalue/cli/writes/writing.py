@@ -30,6 +30,7 @@ from onevalue.common.limits import ACK_TIMEOUT_S
 from onevalue.document.diffs import differences
 from onevalue.document.key_tags import key_tags
 from onevalue.document.paths import ABSENT, Path, patched, with_key
+from onevalue.document.sharing import shared
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.flags.shapes import is_audience_flag
 from onevalue.store.crdt.rebasing import ends_rollout
@@ -193,6 +194,7 @@ def send_and_report(
         report_effects(old, write.makes, nodes, err, is_interactive=False)
         warn_about_flags(write.makes, "written", err, before=old)
         raise UnconfirmedError(f"{error}{_problems_suffix(nodes)}", error.status, error.document) from None
+    written = _sharing_with(written, old)
     depends_on_state = before is not None and (write.method == "PATCH" or write.if_match is not None)
     is_interactive = out.isatty() and not as_json
     fleet: FleetReport | None = None
@@ -217,6 +219,12 @@ def send_and_report(
         report_effects(old, write.makes, nodes, err, is_interactive=is_interactive)
     warn_about_flags(written.value, "written", err, written.document, old)
     return written
+
+
+def _sharing_with(parsed: Reading, old: Value) -> Reading:
+    """Return an equal reading that reuses the unchanged parts of `old`, so that comparisons skip them."""
+    state = parsed.state
+    return replace(parsed, state=state.with_value(shared(state.whole, old), state.text))
 
 
 def _print_summary(written: Reading, before: Reading | None, fleet: FleetReport | None, out: TextIO) -> None:

@@ -7,6 +7,7 @@ from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import ConflictError, JournalError
 from onevalue.common.types import Generation
+from onevalue.document.encoding import encoded
 from onevalue.document.paths import Path, PathError, path_of
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.local_writes import Intent, apply_write
@@ -38,7 +39,8 @@ class UndoRoutes:
     async def propose(self, request: IRequest) -> bytes:
         """Preview an undo: respond with the resulting value, the effect on TTLs, and the states involved."""
         found = await self._reversal(text(request.args, "tag"), _key_of(request))
-        fields = {"current": found.current, "undoes": found.undoes, "before": found.before, "value": found.value}
+        value = encoded(found.value)  # from the JSON of the current state
+        fields = {"current": found.current, "undoes": found.undoes, "before": found.before, "value": value}
         if found.layers is None:
             return respond_json_bytes(request, object_text(fields))
         draft = State(Generation(found.current.generation + 1), found.value)

@@ -1,0 +1,76 @@
+"""Reduce a document to the keys that matter for a few flags, so that a command need not export all the others.
+
+A flag's surroundings are the segments and shared rules that it can name, the keys that compete for its name, and its
+whole group if that has `exceptions`. A node needs none of this, because it derives each export from the last.
+"""
+
+from collections.abc import Collection
+
+from onevalue.document.diffs import changed_paths
+from onevalue.document.paths import Path, find
+from onevalue.document.values import Value
+from onevalue.flags.shapes import GROUP, kind_of
+
+KEPT_GROUP_LENGTH_MAX = 12  # a group this small keeps all its keys, because it may be a misspelt flag
+KEYS_MAX = 100  # for more keys, the whole document is used
+
+_SHARED = frozenset(("segments", "$evaluators", "metadata"))
+"""The keys that flags elsewhere depend on."""
+
+
+def around_key(document: Value, path: Path) -> Value:
+    """Return a document in which the flags at and below `path` mean the same."""
+    return _around(document, [_outermost_leaf(document, path)])
+
+
+def around_changes(old: Value, new: Value) -> tuple[Value, Value]:
+    """Return two documents whose difference has the same effects on flags."""
+    keys = set()
+    for path in changed_paths(old, new):
+        keys.add(_outermost_leaf(old, path))
+        keys.add(_outermost_leaf(new, path))
+    return _around(old, keys, new), _around(new, keys, old)
+
+
+def _outermost_leaf(document: Value, path: Path) -> Path:
+    """Shorten a path that leads into a flag, such as `.shop.nav.enabled`, to that flag."""
+    for end in range(len(path)):
+        if kind_of(find(document, path[:end]), path[:end]) is not GROUP:
+            return path[:end]
+    return path
+
+
+def _around(document: Value, keys: Collection[Path], other: Value = None) -> Value:
+    """Return the surroundings of some keys. Of the `other` version of the document, the same keys would be kept."""
+    if len(keys) > KEYS_MAX or any(map(_SHARED.intersection, keys)):
+        return document
+    names = tuple(map(_dotted, keys))
+    ancestors = {""}
+    for name in names:
+        ancestors.update(name[: at + 1] for at, character in enumerate(name) if character == ".")
+
+    def reduced(item: Value, path: Path) -> Value:
+        if not isinstance(item, dict) or kind_of(item, path) is not GROUP:
+            return item
+        counterpart = find(other, path)
+        steps = item.keys() | counterpart if isinstance(counterpart, dict) else item.keys()
+        if _dotted(path) in ancestors and "exceptions" in steps:
+            return item
+        kept = {}
+        for step, child in item.items():
+            name = _dotted((*path, step))
+            if step in _SHARED or name.startswith(names):
+                kept[step] = child
+            elif name in ancestors or len(steps) <= KEPT_GROUP_LENGTH_MAX:
+                kept[step] = reduced(child, (*path, step))
+        return kept
+
+    return reduced(document, ())
+
+
+def _dotted(path: Path) -> str:
+    """Return a string that all keys share which may have the same name: "a.b." for `.a.b`, `."a.b"` or `.flags.a.b`."""
+    name = ".".join((*path, ""))
+    while name.startswith("flags."):
+        name = name.removeprefix("flags.")
+    return name
