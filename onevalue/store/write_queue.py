@@ -122,6 +122,10 @@ class WriteQueue:
             return True
         return load <= 2 and write.options.author not in self._writes
 
+    @property
+    def is_busy(self) -> bool:
+        return self._busy
+
     def when_idle(self) -> Deferred[None]:
         return self._idle.wait() if self._busy else succeed(None)
 

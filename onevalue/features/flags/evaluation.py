@@ -1,12 +1,13 @@
 """Evaluate feature flags for a user, with flagd's library for its rules, within a CPU time limit."""
 
+import gc
 import heapq
 import json
 import logging
 import signal
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from inspect import CO_GENERATOR
 from types import FrameType
 from typing import Any
@@ -26,7 +27,12 @@ from onevalue.flags.shapes import FLAGD
 RULES_TIME_MAX_S = 0.05
 """Maximum CPU time for evaluating one flag's targeting rule. Its static bound assumes a context of ordinary size."""
 
-REQUEST_TIME_MAX_S = 0.2  # CPU time after which a bulk evaluation starts no further rule
+REQUEST_TIME_MAX_S = 0.2
+TIME_PER_RULE_S = 0.0005
+"""A request starts no further rule after the first CPU time, plus the second for each rule. Audiences have no limit."""
+
+FLAGS_PER_BATCH = 20  # flags without such rules, between two chances to pause
+BATCH_TIME_S = 0.001  # likewise for rules
 FAIR_AFTER_S = 0.01  # CPU time after which teams take turns, which is slower than running the cheapest rule first
 STEP_COST_S = 1e-7  # estimated CPU time per step or byte of a rule, until it has been measured
 TICK_S = 0.005  # interval between repeated attempts to interrupt rules that have exceeded their time limit
@@ -44,6 +50,7 @@ class Flag:
     """One flag, prepared for evaluation. Serializing a response costs more than most rules, so that is memoized.
 
     Attributes:
+        is_timed: whether it has a rule in flagd's format. An audience's work is bounded by its size.
         cost_s: the CPU time of the rule's last evaluation, or an estimate.
     """
 
@@ -51,6 +58,7 @@ class Flag:
         self.exported = exported
         self._key = exported.name
         self.static: Response | None = None
+        self.is_timed = False
         self.cost_s = 0.0
         self._by_result: dict[str, Response] = {}  # no errors, so a few entries per variant at most
         if exported.fault:
@@ -61,8 +69,9 @@ class Flag:
         self._metadata = dict(sorted({**metadata, **labels(self._definition.get("metadata"))}.items()))
         if "targeting" not in self._definition or self._definition["state"] == "DISABLED":
             self.static = self._response_for(None)
-        else:
-            rule = exported.source["targeting"] if exported.kind is FLAGD else None
+        elif exported.kind is FLAGD:
+            self.is_timed = True
+            rule = exported.source["targeting"]
             self.cost_s = max(exported.size, evaluation_steps(rule, exported.rules)) * STEP_COST_S
 
     def evaluate(self, user: EvaluationContext) -> Response:
@@ -119,36 +128,79 @@ class _TimeLimitError(BaseException):
 
 
 def evaluate_all(flags: Sequence[Flag], user: EvaluationContext) -> list[Response]:
-    """Evaluate flags for a user. A rule that uses more than RULES_TIME_MAX_S of CPU time fails only its own flag.
+    """Evaluate flags for a user, without a pause."""
+    found: dict[Flag, Response] = {}
+    for batch in evaluate_in_batches(flags, user):
+        found |= batch
+    return [found[flag] for flag in flags]
+
+
+def evaluate_in_batches(flags: Sequence[Flag], user: EvaluationContext) -> Iterator[dict[Flag, Response]]:
+    """Yield the responses for a few flags at a time, in any order. The caller may pause in between."""
+    for start in range(0, len(flags), FLAGS_PER_BATCH):
+        yield {flag: flag.evaluate(user) for flag in flags[start : start + FLAGS_PER_BATCH] if not flag.is_timed}
+    rules = _TimedRules([flag for flag in flags if flag.is_timed], user)
+    while rules.left_count:
+        yield rules.next_batch()
+
+
+class _TimedRules:
+    """The rules of one request. One that uses more than RULES_TIME_MAX_S of CPU time fails only its own flag.
 
     A signal enforces the limit. Its handler can interrupt any code in the main (reactor) thread, including a finalizer,
     which would swallow the exception, or unrelated code if the signal arrives late. The handler therefore raises only
     inside the rule interpreter, and only after the deadline.
     """
-    found: dict[Flag, Response] = {}
-    first_s = started_s = time.thread_time()
 
-    def end(_signal: int, frame: FrameType | None) -> None:
-        if frame is not None and _is_interpreter_frame(frame) and time.thread_time() >= started_s + RULES_TIME_MAX_S:
-            raise _TimeLimitError
+    def __init__(self, flags: Sequence[Flag], user: EvaluationContext) -> None:
+        self.left_count = len(flags)
+        self._flags = _in_order(flags)
+        self._user = user
+        self._left_s = REQUEST_TIME_MAX_S + len(flags) * TIME_PER_RULE_S
+        self._started_s = 0.0  # of the current rule
 
-    rules = [flag for flag in flags if flag.static is None]
-    if rules:
-        signal.signal(signal.SIGPROF, end)
+    def next_batch(self) -> dict[Flag, Response]:
+        found = {}
+        self._started_s = time.thread_time()
+        end_s = self._started_s + BATCH_TIME_S
+        with self._timer():
+            for flag in self._flags:
+                found[flag] = self._evaluate(flag)
+                self.left_count -= 1
+                if self._started_s >= end_s:
+                    break
+        return found
+
+    def _evaluate(self, flag: Flag) -> Response:
+        response = None
+        if self._left_s > 0:
+            with suppress(_TimeLimitError):
+                response = flag.evaluate(self._user)
+            flag.cost_s = time.thread_time() - self._started_s
+            self._started_s += flag.cost_s
+            self._left_s -= flag.cost_s
+        if response is None:
+            why = f"the targeting rules exceeded {RULES_TIME_MAX_S:g} s of CPU time"
+            return error_response(GeneralError(why), flag.exported.name)
+        return response
+
+    @contextmanager
+    def _timer(self) -> Iterator[None]:
+        signal.signal(signal.SIGPROF, self._interrupt)
         signal.setitimer(signal.ITIMER_PROF, RULES_TIME_MAX_S, TICK_S)
-    try:
-        for flag in _in_order(rules):
-            if started_s < first_s + REQUEST_TIME_MAX_S:
-                with suppress(_TimeLimitError):
-                    found[flag] = flag.evaluate(user)
-                flag.cost_s = time.thread_time() - started_s
-                started_s += flag.cost_s
-            if flag not in found:
-                why = f"the targeting rules exceeded {RULES_TIME_MAX_S:g} s of CPU time"
-                found[flag] = error_response(GeneralError(why), flag.exported.name)
-    finally:
-        signal.setitimer(signal.ITIMER_PROF, 0)
-    return [found.get(flag) or flag.evaluate(user) for flag in flags]
+        was_collecting = gc.isenabled()
+        gc.disable()  # with a large document, one collection can take longer than a rule may
+        try:
+            yield
+        finally:
+            signal.setitimer(signal.ITIMER_PROF, 0)
+            if was_collecting:
+                gc.enable()
+
+    def _interrupt(self, _signal: int, frame: FrameType | None) -> None:
+        is_late = time.thread_time() >= self._started_s + RULES_TIME_MAX_S
+        if is_late and frame is not None and _is_interpreter_frame(frame):
+            raise _TimeLimitError
 
 
 def _in_order(flags: Sequence[Flag]) -> Iterator[Flag]:

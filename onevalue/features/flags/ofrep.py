@@ -8,22 +8,24 @@ The protocol: https://github.com/open-feature/protocol. flagd's format: https://
 
 import hashlib
 import json
-from collections.abc import Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import suppress
+from math import inf
 
 from openfeature.evaluation_context import EvaluationContext
-from openfeature.exception import FlagNotFoundError, InvalidContextError, OpenFeatureError, ParseError
+from openfeature.exception import FlagNotFoundError, GeneralError, InvalidContextError, OpenFeatureError, ParseError
 from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.tokens import Right
-from onevalue.document.values import is_same
-from onevalue.features.flags.evaluation import Flag, Response, error_response, evaluate_all
+from onevalue.features.flags.bulk_queue import WAIT_TIME_MAX_S, BulkQueue, OverloadedError
+from onevalue.features.flags.evaluation import Flag, Response, error_response, evaluate_in_batches
 from onevalue.features.flags.health import FlagHealth
+from onevalue.features.flags.public_flags import PublicFlags, concerns_browsers
 from onevalue.flags.audiences.spellings import text_of
-from onevalue.flags.export import Export
 from onevalue.store.state import generation_of
-from onevalue.store.store import Store
+from onevalue.store.store import Change, Store
 from onevalue.web.context import Context
 from onevalue.web.event_stream import event
 from onevalue.web.last_change import LastChange
@@ -39,6 +41,9 @@ REQUEST_SIZE_MAX = 16 * 1024
 CATCH_UP_TIME_MAX_S = 3.0
 """How long a bulk request waits for the state that another member has announced to the browser."""
 
+DELIVERY_TIME_S = 0.05  # how long after a change its delivery to nodes and programs goes before bulk requests
+RETRY_AFTER_S = 5
+
 EVENTS = "/ofrep/v1/events"
 PREAMBLE = b": each event says that the value has changed\n"
 PAUSE_IN_BACKGROUND_S = 120  # time after which a hidden browser tab closes its event stream
@@ -48,11 +53,11 @@ class Refetch:
     """The event stream topic that makes browsers fetch their flags again."""
 
     def __init__(self, store: Store) -> None:
-        self._last_change = LastChange(store)
+        self._last_change = LastChange(store, concerns_browsers)
 
     @property
     def version(self) -> bytes:
-        """The tag of the last change of the value on this host."""
+        """The tag of the last change on this host that browsers can see."""
         return self._last_change.tag.encode()
 
     @property
@@ -63,15 +68,23 @@ class Refetch:
 
 
 class Ofrep:
-    """The routes below /ofrep/v1. A flag is prepared at its first request, and again once it has changed."""
+    """The routes below /ofrep/v1."""
 
     def __init__(self, context: Context, watchers: Watchers, health: FlagHealth) -> None:
         self._context = context
         self._watchers = watchers
         self._health = health
         self._topics = (Refetch(context.store),)
-        self._export: Export | None = None
-        self._flags: dict[str, Flag] = {}
+        self._flags: PublicFlags | None = None
+        self._queue = BulkQueue(context.clock, self._has_writes)
+        self._changed_s = -inf
+        context.store.observe(self._on_change)
+
+    def _on_change(self, _change: Change) -> None:
+        self._changed_s = self._context.now
+
+    def _has_writes(self) -> bool:
+        return self._context.writer.is_busy or self._context.now < self._changed_s + DELIVERY_TIME_S
 
     def routes(self) -> list[Route]:
         """Declare the routes. OFREP has its own OpenAPI description, so ours omits them."""
@@ -85,17 +98,19 @@ class Ofrep:
 
     def evaluate(self, request: LimitedRequest, key: str) -> bytes:
         try:
-            export = self._current()
-            if not export.is_public(key):
+            public = self._current()
+            if not public.export.is_public(key):
                 self._health.requested(key)
                 raise FlagNotFoundError(f"the document has no flag {key!r}")
-            [(status, text)] = _responses([self._prepared(key, export)], request.content.read())
+            flag = public.prepared(key)
+            *_, last_batch = _batches([flag], request.content.read())
+            status, text = last_batch[flag]
         except OpenFeatureError as error:
             status, text = error_response(error, key)
         request.setResponseCode(status)
         return respond_json_bytes(request, text)
 
-    def evaluate_all(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
+    def evaluate_all(self, request: LimitedRequest) -> Deferred[bytes]:
         """Respond once this node has the state of the event that caused the request.
 
         A browser fetches only once per event, and perhaps from another member than the one that sent the event.
@@ -119,16 +134,22 @@ class Ofrep:
             return False
         return generation >= store.current.generation and tag not in {store.current.tag, store.here.tag}
 
-    def _bulk_response(self, request: LimitedRequest) -> bytes:
+    def _bulk_response(self, request: LimitedRequest) -> Deferred[bytes]:
+        return self._queue.run(self._bulk_steps(request)).addErrback(_refuse, request)
+
+    def _bulk_steps(self, request: LimitedRequest) -> Generator[None, None, bytes]:
         """Evaluate all flags for the user in the request body. Respond with 304 if the client's copy is current."""
+        responses: dict[Flag, Response] = {}
         try:
-            export = self._current()
-            flags = [self._prepared(name, export) for name in export.public]
-            found = b", ".join(text for _, text in _responses(flags, request.content.read()))
+            flags = yield from self._current().prepare_all()
+            for batch in _batches(flags, request.content.read()):
+                responses |= batch
+                yield
         except OpenFeatureError as error:
             status, text = error_response(error)
             request.setResponseCode(status)
             return respond_json_bytes(request, text)
+        found = b", ".join([responses[flag][1] for flag in flags])
         text = b'{"flags": [%b], "eventStreams": %b}' % (found, json.dumps(self._streams()).encode())
         with suppress(ProblemError):  # the protocol's own example has an unquoted tag; treat it as a mismatch
             if client_has(request, hashlib.sha256(text).hexdigest()[:16]):
@@ -136,7 +157,7 @@ class Ofrep:
         return respond_json_bytes(request, text)
 
     def watch(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
-        """Send an event for each change of the value, until the client disconnects."""
+        """Send an event for each change that browsers can see, until the client disconnects."""
         return self._watchers.stream(request, PREAMBLE, self._topics, [request.getHeader(b"Last-Event-ID")])
 
     def _streams(self) -> list[dict[str, object]]:
@@ -146,39 +167,42 @@ class Ofrep:
             return []
         return [{"type": "sse", "endpoint": {"requestUri": EVENTS}, "inactivityDelaySec": PAUSE_IN_BACKGROUND_S}]
 
-    def _prepared(self, name: str, export: Export) -> Flag:
-        if name not in self._flags:
-            self._flags[name] = Flag(export.named[name], export.metadata)
-        return self._flags[name]
-
-    def _current(self) -> Export:
+    def _current(self) -> PublicFlags:
         """Return the flags of the current state. Raise ParseError if the value cannot have any."""
         state = self._context.store.here
         # An unwritten value has no flags. The web provider gives up after an error, and would miss the first ones.
         if not isinstance(state.value, dict) and state.generation > 0:
             raise ParseError("the document is not a JSON object, so it has no flags")
-        if (export := self._health.export) is not self._export:
-            self._forget_changed(export)
+        export = self._health.export
+        if self._flags is None or self._flags.export is not export:
+            self._flags = PublicFlags(export, self._flags)
         flags = export.document.get("flags", {})
         if not isinstance(flags, dict) and flags != [] and not export.public:
             raise ParseError("`flags` must be an object, or a list of flags with a `key`")
-        return export
-
-    def _forget_changed(self, export: Export) -> None:
-        if self._export is None or not is_same(self._export.metadata, export.metadata):
-            self._flags.clear()
-        else:
-            for name in export.changed_names(self._export):
-                self._flags.pop(name, None)
-        self._export = export
+        return self._flags
 
 
-def _responses(flags: Sequence[Flag], body: bytes) -> list[Response]:
+def _batches(flags: Sequence[Flag], body: bytes) -> Iterator[dict[Flag, Response]]:
     """Evaluate flags for the user in a request. An unusable context fails only the flags that depend on it."""
     try:
-        return evaluate_all(flags, user_of(body))
+        user = user_of(body)
     except InvalidContextError as error:
-        return [flag.static or error_response(error, flag.exported.name) for flag in flags]
+        for flag in flags:
+            yield {flag: flag.static or error_response(error, flag.exported.name)}
+    else:
+        yield from evaluate_in_batches(flags, user)
+
+
+def _refuse(failure: Failure, request: LimitedRequest) -> bytes:
+    failure.trap(OverloadedError)
+    why = (
+        f"this node has more requests for all flags than it can evaluate in {WAIT_TIME_MAX_S:g} s."
+        " Retry later, add nodes, or keep only the flags of browsers in `flags`"
+    )
+    _, text = error_response(GeneralError(why))
+    request.setResponseCode(429)
+    request.setHeader(b"Retry-After", b"%d" % RETRY_AFTER_S)
+    return respond_json_bytes(request, text)
 
 
 def user_of(body: bytes) -> EvaluationContext:
