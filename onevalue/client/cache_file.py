@@ -162,7 +162,7 @@ class CacheFile:
             "hidden": canonical(patch_to_json(held.hidden)),
         }
         checked = object_text(fields)
-        return b'{"checksum":%b,' % canonical(tag_of(checked)) + checked[1:]
+        return b'{"checksum":%b,' % canonical(tag_of(checked)) + memoryview(checked)[1:]
 
     def _write(self, data: bytes, current_at: float | None) -> None:
         _require_no_takeover(self.path)

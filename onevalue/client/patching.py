@@ -27,7 +27,8 @@ def patched_reading(fields: dict[str, Any], before: Reading | None) -> Reading:
         raise WrongPatchError("invalid response: a patch without a state")
     facts = dict(fields)
     try:
-        reading = reading_of({"value": apply_state_patch(before.state.whole, facts.pop("patch")), **facts})
+        whole = apply_state_patch(before.state.whole, facts.pop("patch"))
+        reading = reading_of({"value": whole, **facts}, before=before.state)
     except RemoteProtocolError as error:
         raise WrongPatchError(f"cannot apply a patch to the state {before.tag}: {error}") from None
     if reading.state.tag != reading.tag:

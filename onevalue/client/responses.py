@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
 
+from onevalue.client.value_copies import ValueCopier
 from onevalue.common.errors import (
     ClientError,
     ConditionFailedError,
@@ -85,15 +86,17 @@ class Reading:
         seen = self.state.without_stage
         return self if seen is self.state else self._with(seen, self.tag)
 
-    def copied(self) -> "Reading":
+    def copied(self, copier: ValueCopier | None = None) -> "Reading":
         """Return the same reading with a value of its own, which a caller may modify.
 
         Only such readings may reach users, because documents share their parts (document/sharing.py). The value is
         copied when `state` or `document` is first read, so a program that only checks flags never pays for that.
+        A watch passes its `copier`, so that its successive copies share what has not changed.
         """
         copy = object.__new__(Reading)
         original_state = replace(self.state)  # without its cached JSON, of which 64 waiting readings would hold 64 MB
         vars(copy).update(tag=self.tag, _original_state=original_state, _original_document=self.document)
+        vars(copy)["_copier"] = copier
         return copy
 
     if not TYPE_CHECKING:  # or else type checkers would accept any attribute
@@ -104,9 +107,17 @@ class Reading:
                 raise AttributeError(f"'Reading' object has no attribute {name!r}")
             if "state" not in fields:
                 original = fields["_original_state"]
-                fields.setdefault("state", original.with_value(json.loads(original.text), original.text))  # atomic
+                if copier := fields.get("_copier"):
+                    state = copier.copy(original)
+                else:
+                    state = original.with_value(json.loads(original.text), original.text)
+                fields.setdefault("state", state)  # atomic
             fields.setdefault("document", {**fields["_original_document"], "value": fields["state"].whole})
             return fields[name]
+
+    def __getstate__(self) -> dict[str, object]:
+        """Leave the copier, which holds other documents, out of pickles and deep copies."""
+        return {**vars(self), "_copier": None}
 
     def _with(self, state: State, tag: str) -> "Reading":
         return Reading(state, tag, {**self.document, "value": state.whole, "tag": tag})
@@ -137,10 +148,11 @@ def decode(body: bytes | str) -> Any:
         raise InvalidResponseError("invalid response: not JSON") from None
 
 
-def reading_of(obj: object, etag: str | None = None, text: bytes = b"") -> Reading:
+def reading_of(obj: object, etag: str | None = None, text: bytes = b"", before: State | None = None) -> Reading:
     """Parse a state, or raise InvalidResponseError. If the object has no tag, `etag` supplies it.
 
     `text` may be the value's JSON as it was received. If it has the tag's hash, it is canonical, and is kept.
+    Otherwise the JSON is made from that of `before`, an earlier state with which the value shares parts.
     """
     if not isinstance(obj, dict) or "value" not in obj:
         raise InvalidResponseError("invalid response: expected a JSON object with value and generation")
@@ -162,6 +174,8 @@ def reading_of(obj: object, etag: str | None = None, text: bytes = b"") -> Readi
     if text and tag == f"{generation}-{tag_of(text)}":
         state = state.with_value(state.whole, text)
     try:
+        if before is not None:
+            state = state.encoded_after(before)
         state.text  # noqa: B018  # compute it now, so that comparisons cannot fail later
     except (ValueError, RecursionError):
         raise InvalidResponseError("invalid response: the value has no canonical form") from None

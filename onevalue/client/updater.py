@@ -21,6 +21,7 @@ from onevalue.client.replica import Replica
 from onevalue.client.responses import TOKEN_ADVICE, Reading
 from onevalue.client.subscription import Disconnected, Received, Streams, Subscription
 from onevalue.client.threads import Worker, start_thread, thread_kind
+from onevalue.client.value_copies import ValueCopier
 from onevalue.common.signals import Signal
 from onevalue.document.values import Value
 
@@ -86,10 +87,11 @@ class Copy:
     is_cached: bool = False
     received_s: float = -math.inf
     current_at: float = -math.inf
+    copier: ValueCopier = field(default_factory=ValueCopier)
 
     def showing(self, held: Held, reading: Reading, *, is_cached: bool) -> "Copy":
         text = reading.state.text
-        copied = reading.copied()
+        copied = reading.copied(self.copier)
         return replace(self, held=held, reading=copied, document=reading.value, text=text, is_cached=is_cached)
 
 

@@ -80,7 +80,10 @@ def is_same(one: Value, other: Value) -> bool:
 
 def object_text(fields: Mapping[str, bytes]) -> bytes:
     """Return the canonical JSON of an object, given the canonical JSON of each field."""
-    return b"{" + b",".join(canonical(name) + b":" + fields[name] for name in sorted(fields)) + b"}"
+    pieces = []  # joined once, because a field may have a megabyte
+    for name in sorted(fields):
+        pieces += [b",", canonical(name), b":", fields[name]]
+    return b"".join([b"{", *pieces[1:], b"}"])
 
 
 def tag_of(text: bytes) -> str:

@@ -26,6 +26,7 @@ from onevalue.client.reconnection import JitteredBackoff
 from onevalue.client.replica import Replica
 from onevalue.client.responses import HostIdentity, Reading
 from onevalue.client.twisted.dialling import Race
+from onevalue.client.value_copies import ValueCopier
 from onevalue.common.caching import cached_property
 from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import RemoteProtocolError
@@ -83,6 +84,7 @@ class TwistedWatch(FlagReader):
         self._urls = list(urls)
         self._flags_document: Value = None  # the value again, where no caller can modify it
         self._text = b""  # its canonical JSON
+        self._copier = ValueCopier()
         self._failed_urls: set[str] = set()
         self._has_warned = False
         self._open_stream = open_stream
@@ -225,7 +227,7 @@ class TwistedWatch(FlagReader):
 
     def _show(self, private: Reading) -> None:
         has_changed = private.state.text != self._text
-        reading = private.copied()
+        reading = private.copied(self._copier)
         self._flags_document = private.value
         self._text = private.state.text
         self.reading = reading

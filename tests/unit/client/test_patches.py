@@ -12,6 +12,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.client.event_stream import WRONG_PATCHES_MAX, StateFollower
 from onevalue.client.patching import WrongPatchError
 from onevalue.client.responses import reading_of
+from onevalue.client.updater import Copy
+from onevalue.document import encoding
 from onevalue.document.encoding import EDITED_SIZE_MIN
 from onevalue.document.values import canonical
 from onevalue.store.crdt.local_writes import Intent
@@ -32,6 +34,33 @@ PATCH = b"event: patch\n"
 
 def damaged(events):
     return events.replace(b'{"patch": {', b'{"patch": {"stray":1,', 1).replace(b",}", b"}", 1)
+
+
+class WatchCostTests(SynchronousTestCase):
+    def setUp(self):
+        self.program = Program(LARGE)
+        self.copy = Copy()
+
+    def state_after(self, changes):
+        self.program.member_has(write(self.program.store.current, changes))
+        follower = self.program.follower
+        self.copy = self.copy.showing(follower.held, follower.reading, is_cached=False)
+        return self.copy.reading.state
+
+    def test_unchanged_groups_are_not_copied_again(self):
+        first = self.state_after(shop(k0=1))
+        second = self.state_after(shop(k0=True))
+        assert second.value["ads"] is first.value["ads"]
+        assert second.value["ads"] is not self.program.value["ads"]
+        assert second.text == canonical(second.value) == self.program.store.current.text
+
+    def test_what_a_caller_has_modified_is_copied_again(self):
+        self.state_after(shop(k0=1)).value["ads"].clear()
+        assert self.state_after(shop(k0=2)).value == self.program.store.current.value
+
+    def test_a_patch_needs_no_cache_that_other_watches_could_flush(self):
+        self.state_after(shop(k0=1))
+        assert all(document is not self.program.value for document, _ in encoding.encoded._recent)
 
 
 class SizeTests(SynchronousTestCase):
