@@ -56,6 +56,7 @@ setup(
         "prometheus-client>=0.20",
         "google-re2>=1.1",  # tag filters of queries: with Python's re, one pattern could stall the node indefinitely
         "ruamel-yaml>=0.19.1",  # YAML 1.2 files; earlier versions depend on a C extension
+        "pyyaml>=6",  # libyaml, which reads most of those files much faster
         "shtab>=1.14",  # `onevalue completion`; a single file without dependencies, imported only by that command
         "mmh3>=5",  # percentages of users; flagd-core needs it anyway, and the client also works without it
         # The next three are imported only with their options.
@@ -76,7 +77,6 @@ setup(
             "hypothesis>=6.100",
             "matplotlib>=3.8",
             "schemathesis>=4.32",
-            "pyyaml>=6",
             "selenium>=4.20",  # the live page in a real browser
             "axe-core-python>=0.1",  # accessibility checks; bundles the axe-core script
             "openfeature-provider-flagd>=0.6",  # feature flags through --flagd and --flags-file

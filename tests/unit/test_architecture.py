@@ -106,7 +106,7 @@ LIBRARIES = {
     "gossip.serf": ("re2",),
     "flags.audiences.buckets": ("mmh3",),  # optional
     "features.flags.sync_protocol": ("h2",),
-    "document.formats": ("decimal", "ruamel", "tomllib"),
+    "document.formats": ("decimal", "ruamel", "tomllib", "types", "yaml"),
     "store.schema_files": ("urllib",),  # only to parse URIs
     "store.schema": ("jsonschema_rs",),
 }

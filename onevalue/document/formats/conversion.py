@@ -21,6 +21,7 @@ SLOW_FORMAT_SIZE_MAX = 2 * VALUE_SIZE_MAX
 
 AMBIGUITIES_MAX = 10  # maximum number of warnings about the literals of one file
 _JSON_START = re.compile(rb'\s*(?:$|[{"]|\[\s*[-0-9"{])')
+_NO_JSON_START = re.compile(r"\s*(?:#|---|[\w-]+:)")
 _EXTENSION_RULE = "Only files named *.yaml, *.yml or *.toml are read as YAML or TOML, and all others as JSON"
 
 
@@ -58,6 +59,8 @@ def json_of(data: bytes, path: str, typing: Typing | None = None) -> bytes:
         return data  # `parse_json` reports where
     if is_dense(data) and not is_slow_format:  # parsing may take much memory, so the caller checks the size first
         return _converted(text, name, Typing())
+    if _NO_JSON_START.match(text):  # failing to parse a large file is slow
+        return _converted(text, name, typing or Typing())
     with suppress(RemoteProtocolError):
         if isinstance(parse_json(data), list) and name.endswith(TOML_EXTENSIONS):
             with suppress(NoJsonError):

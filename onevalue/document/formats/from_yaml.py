@@ -1,23 +1,22 @@
 """Convert YAML 1.2 to JSON.
 
-ruamel.yaml parses the syntax. The value is built here from its events, because the library's own loader drops the
-spelling and position of scalars, and does not bound aliases. Unquoted scalars follow the core schema (YAML 1.2.2,
-section 10.3), so `on`, `no` and dates are strings. Merge keys (`<<`) work as in YAML 1.1.
+Two libraries parse the syntax. ruamel.yaml is the reference, and the source of all error messages. libyaml, through
+PyYAML, is much faster but implements YAML 1.1, so it gets only the files that both read alike.
+
+The value is built here from the events of either, because the libraries' own loaders drop the spelling and position of
+scalars, and do not bound aliases. Unquoted scalars follow the core schema (YAML 1.2.2, section 10.3), so `on`, `no` and
+dates are strings. Merge keys (`<<`) work as in YAML 1.1.
 """
 
 import re
 from collections.abc import Iterator
-from itertools import count
+from contextlib import suppress
+from types import ModuleType
 from typing import Any
 
-from ruamel.yaml import YAML, events
-from ruamel.yaml.error import MarkedYAMLError
-from ruamel.yaml.reader import Reader, ReaderError
-from ruamel.yaml.scanner import Scanner
+import yaml
 
-from onevalue.common.caching import cached_property
 from onevalue.common.errors import NoJsonError
-from onevalue.common.escaping import escape_controls
 from onevalue.document.excerpts import located
 from onevalue.document.formats.literals import (
     EMPTY,
@@ -47,69 +46,64 @@ _NOT_FINITE = re.compile(r"[-+]?\.(?:inf|Inf|INF|nan|NaN|NAN)")
 _GROUPED = re.compile(r"[-+]?[0-9]{1,3}(?:_[0-9]{3})+(?:\.[0-9]+)?")
 _OLD_BOOLEAN = re.compile("y|n|yes|no|on|off|true|false", re.IGNORECASE)
 _LITERAL_KEY = re.compile(r"[-+.~\w]+", re.ASCII)  # covers every spelling of a number or a constant
-_SEPARATING_TAB = re.compile(r"(^[ \t]+|\\\t)|\t", re.MULTILINE)  # neither indentation nor an escape
 
 _ODD_SPACE = re.compile(r"(?:^|(?<=:)|(?<=^-))[^\S \t\n]|[^\S \t\n]$|[\u200b\u2060\ufeff]")
 """Unicode whitespace where it looks like indentation or a separator. YAML would make it part of a string."""
+
+_DISPUTED = (
+    re.compile("[\t\r\x85\u2028\u2029\ufeff]"),  # `text_of` has already replaced the usual line endings
+    re.compile(r"\n\.\.\."),  # the end of a document
+    re.compile(r"[|>][-+0-9]{0,2}#"),  # a comment that touches the header of a block scalar
+    re.compile(r"[&*](?<![\w*].)[-\w]++[?:%@`]"),  # in YAML 1.1, these characters end the name of an anchor
+    re.compile(r"""['"\]}]\s*+:\S"""),  # a pair without a space, as in ["a":1]
+)
+"""What libyaml accepts, but may read differently. A match inside a string only costs time."""
 
 
 def parse_yaml(text: str) -> Value:
     """Parse a YAML document. Raise NoJsonError if it is malformed or empty, or has no exact JSON form."""
     if found := re.search(r"^%YAML ++(?!1\.2\b)", text, re.MULTILINE):
         raise located(text, found.start(), "only YAML 1.2 is supported, where yes and on are strings: remove this line")
+    with suppress(NoJsonError):
+        return parse_with_libyaml(text)
+    return parse_with_reference(text)
+
+
+def parse_with_libyaml(text: str) -> Value:
+    """Return what `parse_with_reference` would, or raise NoJsonError, even if the file is valid."""
+    if not yaml.__with_libyaml__ or any(pattern.search(text) for pattern in _DISPUTED):
+        raise NoJsonError("libyaml may misread this file")
     try:
-        return _Builder(text).document()
-    except MarkedYAMLError as error:
-        raise _syntax_error(text, error) from None
-    except ReaderError as error:
-        raise located(text, error.position, "invalid YAML: remove this control character") from None
-    except (ValueError, OverflowError):  # from `chr`, in the library's scanner
-        raise NoJsonError("invalid YAML: a \\U escape is beyond the range of Unicode") from None
+        value = _Builder(text, iter(yaml.CSafeLoader(text).get_event, None), yaml.events).document()
+    except (yaml.YAMLError, UnicodeError) as error:
+        raise NoJsonError(str(error)) from None
+    if isinstance(value, str):
+        raise NoJsonError("libyaml may misread a block scalar that is the whole document")
+    return value
 
 
-class _TabReader(Reader):
-    """Shows the scanner a space for each tab that separates tokens (YAML 1.2.2, 6.2), which it would refuse.
+def parse_with_reference(text: str) -> Value:
+    from ruamel.yaml import events  # noqa: PLC0415  # slow to import
 
-    Scalars keep their tabs, because the scanner copies them with `prefix`.
-    """
+    from onevalue.document.formats.yaml_syntax import events_of  # noqa: PLC0415  # likewise
 
-    @cached_property
-    def _spaced(self) -> str:
-        return _SEPARATING_TAB.sub(lambda found: found[1] or " ", self.buffer)
-
-    def peek(self, index: int = 0) -> str:
-        return self._spaced[self.pointer + index]
-
-
-class _BlockScanner(Scanner):
-    """Accepts a block scalar whose first line holds only spaces (8.1.1.1), which the library takes for indentation."""
-
-    def scan_block_scalar_indentation(self) -> Any:
-        breaks = []
-        while True:
-            length = next(offset for offset in count() if self.reader.peek(offset) != " ")
-            if self.reader.peek(length) != "\n":
-                break
-            self.reader.forward(length)
-            breaks.append(self.scan_line_break())
-        more, indent, end = super().scan_block_scalar_indentation()
-        return breaks + more, indent, end
+    return _Builder(text, events_of(text), events).document()
 
 
 class _Builder:
-    def __init__(self, text: str) -> None:
+    """Builds a value from a library's events. `kinds` is the module that has their classes."""
+
+    def __init__(self, text: str, events: Iterator[Any], kinds: ModuleType) -> None:
         self._text = text
-        parser = YAML(typ="safe", pure=True)
-        parser.Reader = _TabReader
-        parser.Scanner = _BlockScanner
-        self._events: Iterator[Any] = parser.parse(text)
+        self._events = events
+        self._kinds = kinds
         self._anchors: dict[str, Value] = {}
         self._aliased_size = 0
         self._nodes = 0
 
     def document(self) -> Value:
         next(self._events)  # the start of the stream
-        if isinstance(next(self._events), events.StreamEndEvent):
+        if isinstance(next(self._events), self._kinds.StreamEndEvent):
             raise NoJsonError(EMPTY)
         root = next(self._events)
         if _is_unquoted(root) and not root.value:
@@ -117,7 +111,7 @@ class _Builder:
         value = self._value(root, 0)
         next(self._events)  # the end of the document
         following = next(self._events)
-        if isinstance(following, events.DocumentStartEvent):
+        if isinstance(following, self._kinds.DocumentStartEvent):
             raise self._error(following, "a second document starts here, but only one is allowed")
         if _is_unquoted(root) and isinstance(value, str):  # such as checkout=false, which would replace all keys
             raise self._error(root, "expected `key: value`. If the whole value is a string, put it in quotes")
@@ -126,18 +120,18 @@ class _Builder:
     def _value(self, event: Any, depth: int) -> Value:
         """Return the value that starts with `event`, inside `depth` lists and objects."""
         self._count(event)
-        if isinstance(event, events.AliasEvent):
+        if isinstance(event, self._kinds.AliasEvent):
             return self._aliased(event, depth)
         if event.tag is not None:
             tag = shown(event.tag.replace("tag:yaml.org,2002:", "!!"))
             raise self._error(event, f"JSON has no tags: remove {tag}. For a string, use quotes")
         self._anchors.pop(event.anchor, None)
         value: Value
-        if isinstance(event, events.ScalarEvent):
+        if isinstance(event, self._kinds.ScalarEvent):
             value = self._scalar(event)
         elif depth == VALUE_DEPTH_MAX:
             raise self._error(event, TOO_DEEP)
-        elif isinstance(event, events.SequenceStartEvent):
+        elif isinstance(event, self._kinds.SequenceStartEvent):
             value = [self._value(child, depth + 1) for child in self._children()]
         else:
             value = self._object(depth + 1)
@@ -146,7 +140,7 @@ class _Builder:
         return value
 
     def _children(self) -> Iterator[Any]:
-        while not isinstance(event := next(self._events), events.CollectionEndEvent):
+        while not isinstance(event := next(self._events), self._kinds.CollectionEndEvent):
             yield event
 
     def _object(self, depth: int) -> Value:
@@ -218,7 +212,7 @@ class _Builder:
 
 
 def _is_unquoted(event: Any) -> bool:
-    return isinstance(event, events.ScalarEvent) and event.style is None
+    return not getattr(event, "style", True)  # only a scalar has a style
 
 
 def _unquoted_value(word: str, at: int) -> Value:
@@ -226,6 +220,8 @@ def _unquoted_value(word: str, at: int) -> Value:
         return _CONSTANTS[word]
     if _OLD_BOOLEAN.fullmatch(word):
         return Ambiguous.of(word, at, f'{word} is a string in YAML 1.2: write true or false, or "{word}" for a string')
+    if word[0].isalpha() and word.isascii():  # most strings; this is only faster
+        return word
     if _NOT_FINITE.fullmatch(word):
         raise needs_quotes(word, "is not in the range of JSON numbers")
     if _GROUPED.fullmatch(word):
@@ -240,14 +236,3 @@ def _unquoted_value(word: str, at: int) -> Value:
     if found := _ODD_SPACE.search(word):
         raise InexactError(f"invisible character U+{ord(found[0]):04X}: use a plain space, or put the string in quotes")
     return word
-
-
-def _syntax_error(text: str, error: Any) -> NoJsonError:
-    """Describe a parser error. If the input ends too early, point to the construct that is still open."""
-    at = (error.problem_mark or error.context_mark).index
-    if error.context_mark is not None and (not text[at:].strip() or "simple key" in error.context):
-        at = error.context_mark.index
-    if text[at : at + 1] == "\t":
-        return located(text, at, "invalid YAML: indent with spaces, not tabs")
-    what = escape_controls(error.problem or error.context)
-    return located(text, at, f"invalid YAML: {what}")
