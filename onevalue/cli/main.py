@@ -9,11 +9,12 @@ import re
 import sys
 import textwrap
 from collections.abc import Mapping, Sequence
-from contextlib import redirect_stderr, suppress
+from contextlib import nullcontext, redirect_stderr, suppress
 from difflib import get_close_matches
 from importlib import import_module
 from typing import NoReturn
 
+from onevalue.cli.output.progress import showing_progress
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, printable
 from onevalue.common.errors import (
@@ -32,39 +33,42 @@ from onevalue.common.option_text import unabbreviated
 RUN = "run"  # The subcommand that starts a node. It shares the options of `twistd onevalue`, so Twisted parses them.
 
 SUBCOMMANDS: dict[str, tuple[str, str, str]] = {
+    "flag": ("onevalue.cli.flags.command", "FLAG", "list, evaluate or change feature flags"),
     "get": ("onevalue.cli.document.get", "GET", "print the document, or one key"),
     "set": ("onevalue.cli.document.set", "SET", "write the document, or some keys"),
-    "flag": ("onevalue.cli.flags.command", "FLAG", "list, evaluate or change feature flags"),
     "edit": ("onevalue.cli.document.edit", "EDIT", "change the document in your editor"),
     "undo": ("onevalue.cli.history.undo", "UNDO", "revert a write"),
     "status": ("onevalue.cli.status.command", "STATUS", "show the cluster's health, and which nodes are in sync"),
-    "history": ("onevalue.cli.history.command", "HISTORY", "show who changed what, when and why"),
-    "audit": ("onevalue.cli.audit.command", "AUDIT", "list the changes of each key on all nodes"),
-    "rollout": ("onevalue.cli.rollouts.command", "ROLLOUT", "roll out a change to some nodes first"),
+    "history": ("onevalue.cli.history.command", "HISTORY", "show recent writes; use it to find one to undo"),
+    "audit": ("onevalue.cli.audit.command", "AUDIT", "search by key, author or date; use it for older changes"),
     "diff": ("onevalue.cli.apply.diff", "DIFF", "compare the cluster with a file or another cluster"),
     "apply": ("onevalue.cli.apply.command", "APPLY", "write a file's changes, and keep changes made by hand"),
     "check": ("onevalue.cli.document.check", "CHECK", "validate the document in a file"),
-    "dismiss": ("onevalue.cli.status.dismiss", "DISMISS", "clear a conflict, or an alarm about a program"),
+    "rollout": ("onevalue.cli.rollouts.command", "ROLLOUT", "roll out a change to some nodes first"),
     "watch": ("onevalue.cli.watch.command", "WATCH", "print each change, or run a program for each"),
-    "once": ("onevalue.cli.once.command", "ONCE", "run a command on exactly one host"),
     RUN: ("onevalue.run", "run", "start a node on this host"),
     "init": ("onevalue.cli.cluster.init", "INIT", "secure a cluster with a key and tokens"),
     "token": ("onevalue.cli.tokens.command", "TOKEN", "create, list or revoke tokens for people and teams"),
-    "keys": ("onevalue.cli.cluster.commands", "KEYS", "list or change the encryption keys"),
+    "members": ("onevalue.cli.cluster.commands", "MEMBERS", "list the nodes of the cluster"),
+    "dismiss": ("onevalue.cli.status.dismiss", "DISMISS", "clear a conflict, or an alarm about a program"),
     "backup": ("onevalue.cli.backup.command", "BACKUP", "save the document, tokens and audit trail in a file"),
     "restore": ("onevalue.cli.backup.command", "RESTORE", "fill a cluster from such a file"),
-    "members": ("onevalue.cli.cluster.commands", "MEMBERS", "list the nodes of the cluster"),
+    "keys": ("onevalue.cli.cluster.commands", "KEYS", "list or change the encryption keys"),
     "force-leave": ("onevalue.cli.cluster.commands", "FORCE_LEAVE", "remove a failed node permanently"),
-    "version": ("onevalue.cli.version", "VERSION", "print the installed version"),
-    "completion": ("onevalue.cli.completion", "COMPLETION", "print a shell completion script"),
-    "query": ("onevalue.cli.cluster.commands", "QUERY", "send a query to all members"),
-    "event": ("onevalue.cli.cluster.commands", "EVENT", "send an event to all members"),
+    "once": ("onevalue.cli.once.command", "ONCE", "run a command on exactly one host"),
+    "query": ("onevalue.cli.cluster.commands", "QUERY", "send a Serf query to all nodes"),
+    "event": ("onevalue.cli.cluster.commands", "EVENT", "send a Serf event to all nodes"),
     "simulate": ("onevalue.simulation.command", "SIMULATE", "simulate a cluster of a given size"),
+    "completion": ("onevalue.cli.completion", "COMPLETION", "print a shell completion script"),
+    "version": ("onevalue.cli.version", "VERSION", "print the installed version"),
 }
 """Module, attribute and summary of each subcommand. Only the chosen module is imported."""
 
-HEADINGS = {"get": "Daily work", RUN: "Administration", "query": "Serf's commands, and the simulator"}
+HEADINGS = {"flag": "Daily work", "diff": "Files and deployments", RUN: "Administration", "keys": "Rarely needed"}
 """The groups in the help, each by its first subcommand."""
+
+LONG_RUNNING = ("rollout", "watch", "once", "simulate")
+"""The subcommands without a progress line. They print their own progress, or leave the terminal to a program."""
 
 _OF_CHECK = dict.fromkeys(("--ch", "--che", "--chec"), "--check")
 
@@ -104,6 +108,8 @@ UNIX_MODULES = ("fcntl", "resource")
 
 HELP = """\
 OneValue: one JSON document, the same on every node.
+{verbs}
+To try it:
 
   onevalue run                       start a node; then open http://127.0.0.1:8080/
   onevalue set .shop.checkout=true   write a key
@@ -114,7 +120,7 @@ To form a cluster, run the same command on every host:
   onevalue run --join 10.0.0.1,10.0.0.2,10.0.0.3
 
 Anyone who can reach these nodes can then write. Use `onevalue init` to restrict access.
-{verbs}
+
 See `onevalue COMMAND --help` for details.
 
 {exits}"""
@@ -234,7 +240,8 @@ def _run_subcommand(name: str, subcommand: Subcommand, words: Sequence[str]) -> 
     thresholds = gc.get_threshold()
     gc.set_threshold(OBJECTS_PER_COLLECTION)
     try:
-        return subcommand.run(options, sys.stdout, sys.stderr)
+        with nullcontext() if name in LONG_RUNNING else showing_progress():
+            return subcommand.run(options, sys.stdout, sys.stderr)
     except (UsageError, ConfigError) as error:
         return _fail(error, Exit.USAGE)
     except ClientError as error:

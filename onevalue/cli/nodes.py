@@ -4,9 +4,19 @@ import argparse
 import ssl
 from pathlib import Path
 
+from onevalue.cli.output.progress import activity
 from onevalue.cli.subcommand import UsageError, path_in, seconds
+from onevalue.client.failover import Outcome, Request
 from onevalue.client.http import trusted_in
 from onevalue.client.nodes import DEFAULT_URL, TIMEOUT_S, Nodes, split, url_of, variable
+
+
+class _ReportingNodes(Nodes):
+    """Names the awaited node in the progress line."""
+
+    def send(self, url: str, request: Request, more_s: float = 0.0) -> Outcome:
+        with activity(f"waiting for {url}"):
+            return super().send(url, request, more_s)
 
 
 def add_node_options(parser: argparse.ArgumentParser) -> None:
@@ -62,7 +72,7 @@ def nodes_of(options: argparse.Namespace, *, writes: bool = False) -> Nodes:
     else:
         token = variable("ONEVALUE_TOKEN")
     try:
-        return Nodes(urls, token, options.timeout, ca_file)
+        return _ReportingNodes(urls, token, options.timeout, ca_file)
     except ValueError as error:
         raise UsageError(str(error)) from None
 

@@ -17,6 +17,7 @@ from enum import IntEnum
 from pathlib import Path as FilePath
 from typing import TextIO, TypeVar
 
+from onevalue.cli.output.progress import without_progress
 from onevalue.client.failover import TAG
 from onevalue.common.durations import duration_as_option
 from onevalue.common.escaping import escape_controls
@@ -247,7 +248,8 @@ def acks(text: str) -> str:
 
 def standard_input(size_max: int) -> bytes:
     """Read all of standard input. Raise UsageError if it exceeds `size_max` bytes."""
-    data = sys.stdin.buffer.read(size_max + 1)
+    with without_progress():
+        data = sys.stdin.buffer.read(size_max + 1)
     if len(data) > size_max:
         raise UsageError(f"standard input exceeds {size_max} bytes")
     return data

@@ -16,11 +16,12 @@ from onevalue.cli.apply.stale_base import Mark, stale_keys
 from onevalue.cli.inputs.prompts import ask
 from onevalue.cli.inputs.value_arguments import key_name
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.output.terminal import write_json
+from onevalue.cli.output.progress import without_progress
+from onevalue.cli.output.terminal import node_noun, write_json
 from onevalue.cli.processes.shell_syntax import split_command
 from onevalue.cli.rollouts.preparation import add_stage_options, prepare, require_no_rollout
 from onevalue.cli.rollouts.runner import BACK
-from onevalue.cli.status.fleet import NAMED_MAX, OTHER_HOSTS, PIPED_NOUN, QUICK_SETTLE_TIME_S, SETTLE_TIME_S, fleet_of
+from onevalue.cli.status.fleet import NAMED_MAX, OTHER_HOSTS, QUICK_SETTLE_TIME_S, SETTLE_TIME_S, fleet_of
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, key_path, printable
 from onevalue.cli.writes.conflicts import check_overwritten
 from onevalue.cli.writes.flag_effects import print_effects, warn_about_references
@@ -280,7 +281,7 @@ class _Apply:
             write = Write(patch, new, "PATCH", before.tag, message=options.message, force=options.force)
         if (status := self._validate(report, write)) is not None:
             return status
-        written, where = _deliver(write, self.nodes, self.host_count)
+        written, where = _deliver(write, self.nodes, self.host_count, node_noun(self.out))
         if notice := check_overwritten(written, before, self.nodes):
             self.err.write(f"onevalue: {notice}\n")
         warn_about_flags(shared(written.value, new), "written", self.err, written.document, before.value)
@@ -302,7 +303,8 @@ class _Apply:
         if (status := self._validate(report, running.first_write)) is not None:
             return status
         warn_about_flags(new, "rolling out", self.err, before=before.value)
-        status = running.run()
+        with without_progress():
+            status = running.run()
         summary = f"Wrote {_count(report.steps)}" if running.promoted else ""
         return self._finish(report, status, summary, running.promoted)
 
@@ -316,7 +318,7 @@ class _Apply:
         return status
 
 
-def _deliver(write: Write, nodes: Nodes, host_count: int) -> tuple[Reading, str]:
+def _deliver(write: Write, nodes: Nodes, host_count: int, noun: str) -> tuple[Reading, str]:
     """Send a write. Return the new state, and a suffix such as ", on 3 of 3 hosts" if the count is known.
 
     The health report counts only hosts whose state equals the node's, which is rare while others write.
@@ -332,7 +334,7 @@ def _deliver(write: Write, nodes: Nodes, host_count: int) -> tuple[Reading, str]
         written = replace(written, document={**written.document, "acks": error.document.get("acks")})
     with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
         fleet = fleet_of(nodes, QUICK_SETTLE_TIME_S if wants_acks else SETTLE_TIME_S).counting(written)
-        if count := fleet.count(PIPED_NOUN):
+        if count := fleet.count(noun):
             is_short = fleet.have != (fleet.expected if wants_acks else fleet.asked)
             return written, f", on {count}" + (f". {OTHER_HOSTS}" if is_short else "")
     return written, ""

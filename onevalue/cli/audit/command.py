@@ -167,7 +167,7 @@ def _gap_lines(gaps: Iterable[Document]) -> Iterator[str]:
     for alike in by_reason.values():
         if len(alike) > HOSTS_SHOWN_MAX:
             latest = max(alike, key=lambda gap: gap.get("until") or TIME_MAX_S)
-            yield f"{_gap_line(latest)}. The same holds for {len(alike) - 1} other hosts"
+            yield f"{_gap_line(latest)}. The same holds for {len(alike) - 1} other nodes"
         else:
             yield from map(_gap_line, alike)
 

@@ -11,7 +11,8 @@ from typing import Any, TextIO
 from urllib.parse import urlencode
 
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.output.terminal import Style, json_for, styled, write_json
+from onevalue.cli.output.progress import without_progress
+from onevalue.cli.output.terminal import Style, json_for, node_noun, styled, write_json
 from onevalue.cli.status.fleet import QUICK_SETTLE_TIME_S, fleet_of, print_problems
 from onevalue.cli.subcommand import Exit, Subcommand, UsageError, cell, path_in, seconds, standard_input, table, within
 from onevalue.client.responses import Document, Response, document_of
@@ -111,10 +112,10 @@ Send a query to all members, as `serf query` does, and print their responses.
   onevalue query load --node n2      query only n2"""
     parser.add_argument("name", metavar="NAME", help="name of the query")
     parser.add_argument("payload", nargs="?", default="", metavar="PAYLOAD", help=PAYLOAD_HELP)
-    parser.add_argument("--ack", action="store_true", help="also list the members that have received the query")
-    parser.add_argument("--node", action="append", metavar="NAME", help="query only this member (may be repeated)")
+    parser.add_argument("--ack", action="store_true", help="also list the nodes that have received the query")
+    parser.add_argument("--node", action="append", metavar="NAME", help="query only this node (may be repeated)")
     parser.add_argument(
-        "--tag", action="append", metavar="NAME=REGEX", help="query only members with a matching tag (may be repeated)"
+        "--tag", action="append", metavar="NAME=REGEX", help="query only nodes with a matching tag (may be repeated)"
     )
     parser.add_argument(
         "--query-timeout",
@@ -122,9 +123,7 @@ Send a query to all members, as `serf query` does, and print their responses.
         metavar="S",
         help=f"seconds to wait for responses, at most {QUERY_TIME_MAX_S:g} (default: depends on the cluster size)",
     )
-    parser.add_argument(
-        "--relay-factor", type=int, metavar="N", help="also relay each response through N other members"
-    )
+    parser.add_argument("--relay-factor", type=int, metavar="N", help="also relay each response through N other nodes")
     add_node_options(parser)
 
 
@@ -223,7 +222,7 @@ List or change the encryption keys of the cluster. Run this on the host of a nod
         "--key-file", type=path_in, metavar="FILE", help="file with the key (default: read the key from standard input)"
     )
     parser.add_argument(
-        "--force", action="store_true", help="remove the key even if some members are down and will miss the change"
+        "--force", action="store_true", help="remove the key even if some nodes are down and will miss the change"
     )
     add_node_options(parser)
 
@@ -235,7 +234,9 @@ def keys(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         err.writelines(f"{name}: {text}\n" for name, text in _messages(error.document))
         why = str(error).replace('"force": true', "--force")  # the node's message is written for HTTP clients
         raise RefusedError(why, error.status, error.document) from None
-    out.write(json_for(document, out) if options.json else _keys_text(options.action, document))
+    out.write(
+        json_for(document, out) if options.json else _keys_text(options.action, document, node_noun(out, "member"))
+    )
     return Exit.DONE
 
 
@@ -246,7 +247,7 @@ def _send_key_request(options: argparse.Namespace) -> Response:
         return nodes_of(options).read("/v1/keys", KEYS_TIME_MAX_S)
     nodes = nodes_of(options, writes=True)
     body = {"key": _key(options.key_file), "force": options.force or None}
-    return nodes.post(f"/v1/keys/{options.action}", body, "all members applied the change", KEYS_TIME_MAX_S)
+    return nodes.post(f"/v1/keys/{options.action}", body, "all nodes applied the change", KEYS_TIME_MAX_S)
 
 
 def _key(path: Path | None) -> str:
@@ -259,7 +260,8 @@ def _key(path: Path | None) -> str:
             raise UsageError(f"--key-file: {path} contains {len(found)} keys. Use a file with exactly one")
         return encode_key(found[0])
     try:
-        return encode_key(decode_key(getpass.getpass("key: ").strip() if sys.stdin.isatty() else _key_line()))
+        with without_progress():
+            return encode_key(decode_key(getpass.getpass("key: ").strip() if sys.stdin.isatty() else _key_line()))
     except ValueError as error:  # the message never contains the key
         raise UsageError(f"standard input: {error}") from None
 
@@ -276,16 +278,16 @@ def _key_line() -> str:
     return found[0] if found else ""
 
 
-def _keys_text(action: str, document: Document) -> str:
+def _keys_text(action: str, document: Document, noun: str) -> str:
     counts = document.get("keys")
     primary_counts = document.get("primary_keys")
     if not isinstance(counts, dict) or not isinstance(primary_counts, dict):
         raise RemoteProtocolError("invalid response: the keys are missing")
     if action != "list":
-        return f"done by all {cell(document.get('nodes'))} members\n"
+        return f"done by all {cell(document.get('nodes'))} {noun}s\n"
     missing = 0 if primary_counts else "unknown"  # a Serf agent may not report them
     rows = [(cell(key), cell(count), cell(primary_counts.get(key, missing))) for key, count in counts.items()]
-    return table(("KEY", f"MEMBERS (OF {cell(document.get('nodes'))})", "PRIMARY OF"), rows)
+    return table(("KEY", f"{noun.upper()}S (OF {cell(document.get('nodes'))})", "PRIMARY OF"), rows)
 
 
 def _messages(document: Document) -> list[tuple[str, str]]:

@@ -16,6 +16,7 @@ from onevalue.cli.inputs.prompts import ask
 from onevalue.cli.inputs.sources import value_from
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.output.changes import change_lines, credit, diff
+from onevalue.cli.output.progress import without_progress
 from onevalue.cli.output.terminal import indented
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, add_path
 from onevalue.cli.writes.flag_effects import review_effects
@@ -136,7 +137,9 @@ def _open_editor(file: FilePath) -> None:
         program, *arguments = shlex.split(editor)
         flag = WAIT_FLAGS.get(FilePath(program).name, "")
         waits = [flag] if flag and not {flag, flag[1:3]} & {*arguments} else []  # -w is short for --wait
-        status = subprocess.run([program, *arguments, *waits, str(file)], check=False).returncode  # noqa: S603  # user's choice
+        with without_progress():
+            # The user chooses the program.
+            status = subprocess.run([program, *arguments, *waits, str(file)], check=False).returncode  # noqa: S603
     except (OSError, ValueError) as error:
         raise CommandError(f"cannot run the editor {editor!r}: {error}. Set another, such as EDITOR=nano") from None
     if status != 0:

@@ -11,6 +11,7 @@ from onevalue.cli.document.set import add_write_options
 from onevalue.cli.flags.change import change, overrides_of
 from onevalue.cli.flags.listing import print_flags
 from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.output.progress import without_progress
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.ramps.options import add_ramp_options, is_ramp, parse_steps
 from onevalue.cli.subcommand import Exit, Subcommand, UsageError, add_path, json_text, printable
@@ -94,7 +95,8 @@ def flag(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if is_ramp(options):
         from onevalue.cli.ramps.command import ramp  # noqa: PLC0415  # a kill switch must start quickly
 
-        return ramp(options, out, err)
+        with without_progress():
+            return ramp(options, out, err)
     settings = (options.to, options.description, options.owner, options.split)
     writes = any(setting is not None for setting in settings) or bool(options.add or options.remove or options.exclude)
     evaluates = options.user is not None or bool(options.context)
@@ -154,7 +156,7 @@ def _read(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO, *
             lines += [f"{label}: {text}" for label, text in labels if text]
             notes += override_lines(overrides_of(nodes, path), time.time())
     if not is_same(find(whole.value, path), find(whole.state.newest, path)):
-        notes.append("a rollout is changing this flag, so other hosts may differ")
+        notes.append("a rollout is changing this flag, so other nodes may differ")
     if options.json:
         write_json({"name": found.name, **fields}, out)
     else:

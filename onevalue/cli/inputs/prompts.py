@@ -3,6 +3,7 @@
 import sys
 from typing import TextIO
 
+from onevalue.cli.output.progress import without_progress
 from onevalue.cli.subcommand import CommandError
 
 
@@ -10,7 +11,8 @@ def ask(question: str, err: TextIO) -> str:
     """Prompt on stderr, and return the reply's first letter in lower case, or "". Raise CommandError at EOF."""
     err.write(f"{question} ")
     err.flush()
-    response = sys.stdin.readline()
+    with without_progress():
+        response = sys.stdin.readline()
     if not response:
         raise CommandError("no reply on standard input. Nothing was written")
     return response.strip()[:1].lower()

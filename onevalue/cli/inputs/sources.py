@@ -5,6 +5,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any, TextIO
 
+from onevalue.cli.output.progress import activity, without_progress
 from onevalue.cli.subcommand import path_in
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, TooLargeError
 from onevalue.common.text_files import text_of
@@ -49,7 +50,8 @@ def value_from(
             err.write(f"onevalue: {name}, line {warning.line}: {warning.what}\n")
 
     try:
-        text = json_of(text, source, Typing(cache(stored), warn, assumes_numbers))
+        with activity(f"reading {name}"):
+            text = json_of(text, source, Typing(cache(stored), warn, assumes_numbers))
         value = parse_value(text, size_max)
     except NoJsonError as error:
         raise RemoteProtocolError(error.in_file(name)) from None
@@ -71,6 +73,7 @@ def warn_about_lost_digits(text: str, name: str, err: TextIO | None) -> None:
 def content_of(source: str, size_max: int) -> bytes:
     """Read up to `size_max` + 1 bytes from a file or standard input."""
     if source == STANDARD_INPUT:
-        return sys.stdin.buffer.read(size_max + 1)
+        with without_progress():
+            return sys.stdin.buffer.read(size_max + 1)
     with path_in(source).open("rb") as file:
         return file.read(size_max + 1)

@@ -24,6 +24,11 @@ def styled(text: str, style: Style, out: TextIO) -> str:
     return text if plain else f"\x1b[{style}m{text}\x1b[0m"
 
 
+def node_noun(out: TextIO, piped: str = "host") -> str:
+    """Return the word for a node. Scripts may depend on the `piped` one, which earlier releases printed."""
+    return "node" if out.isatty() else piped
+
+
 def json_for(value: object, out: TextIO) -> str:
     """Format a JSON value for `out`: indented on a terminal, otherwise on one line."""
     text = json_text(value)

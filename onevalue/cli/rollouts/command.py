@@ -9,12 +9,12 @@ from onevalue.cli.inputs.assignments import assignments_in, new_values, patch_of
 from onevalue.cli.inputs.sources import STANDARD_INPUT
 from onevalue.cli.inputs.value_arguments import FILE_MARK, typed_value
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.output.terminal import write_json
+from onevalue.cli.output.terminal import node_noun, write_json
 from onevalue.cli.processes.shell_syntax import split_command
 from onevalue.cli.rollouts.preparation import STAGES_DEFAULT, add_stage_options, prepare, require_no_rollout
 from onevalue.cli.rollouts.runner import BACK
 from onevalue.cli.rollouts.writes import rollback_request
-from onevalue.cli.status.fleet import OTHER_HOSTS, PIPED_NOUN, shortfall
+from onevalue.cli.status.fleet import OTHER_HOSTS, shortfall
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, printable
 from onevalue.cli.writes.flag_effects import review_effects
 from onevalue.cli.writes.flag_warnings import missed_flags, warn_about_flags
@@ -72,8 +72,9 @@ def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     assignments = assignments_in(options.value)
     nodes = nodes_of(options, writes=True)
     if options.back:
-        count = shortfall(nodes, roll_back(nodes, options.message), PIPED_NOUN)
-        out.write(f"Rolled back on {count}. {OTHER_HOSTS}\n" if count else "All hosts have the old value again\n")
+        noun = node_noun(out)
+        count = shortfall(nodes, roll_back(nodes, options.message), noun)
+        out.write(f"Rolled back on {count}. {OTHER_HOSTS}\n" if count else f"All {noun}s have the old value again\n")
         return Exit.DONE
     before = nodes.whole()
     require_no_rollout(before.state)

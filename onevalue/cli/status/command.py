@@ -13,8 +13,8 @@ from shutil import get_terminal_size
 from typing import TextIO
 
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.output.terminal import Style, styled, write_json
-from onevalue.cli.status.fleet import NAMED_MAX, PIPED_NOUN, SETTLE_TIME_S, FleetReport, fleet_of
+from onevalue.cli.output.terminal import Style, node_noun, styled, write_json
+from onevalue.cli.status.fleet import NAMED_MAX, SETTLE_TIME_S, FleetReport, fleet_of
 from onevalue.cli.subcommand import CELL_SHOWN_MAX, Exit, Subcommand, cell, json_text, pairs, utc
 from onevalue.cli.writes.ttl import override_lines
 from onevalue.client.responses import Document, document_of
@@ -88,7 +88,7 @@ def _write_all(document: Document, fleet: FleetReport, out: TextIO) -> None:
     width = get_terminal_size().columns
     _write_summary(_terminal_summary(document, fleet, out), out)
     for heading, rows in (
-        ("Programs that lack the value", fleet.lacking_programs),
+        ("Programs that lack the value", fleet.lacking_programs()),
         ("Applications", fleet.applications),
     ):
         if rows:
@@ -114,7 +114,7 @@ def _program_details(fleet: FleetReport) -> dict[str, object]:
     """Return the rows for the count of programs, those that lack the value, and the applications."""
     if not fleet.program_count:
         return {}
-    rows: dict[str, object] = {"programs": [*fleet.program_count.split("; "), *fleet.lacking_programs]}
+    rows: dict[str, object] = {"programs": [*fleet.program_count.split("; "), *fleet.lacking_programs("member")]}
     if fleet.applications:
         rows["applications"] = fleet.applications
     return rows
@@ -156,7 +156,7 @@ def _piped_summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[
         lines["mend"] = "; ".join(remedies)
     lines["value"] = _value(state)
     lines["changed"] = _changed(document.get("changed") or state)
-    lines |= _rollout(document, fleet, PIPED_NOUN)
+    lines |= _rollout(document, fleet, node_noun(out))
     lines |= _labelled("for now", override_lines(overrides, time.time()))
     lines |= _conflicts_and_stale_switches(document)
     lines["hosts"] = _hosts(document, fleet)

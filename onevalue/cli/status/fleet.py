@@ -19,7 +19,6 @@ SETTLE_TIME_S = 1.0
 QUICK_SETTLE_TIME_S = 0.3  # a shorter wait, for commands in which the report is only supplementary
 NAMED_MAX = 100  # Largest fleet whose hosts are all queried and listed. For a larger one, the node provides a summary.
 OTHER_HOSTS = "For the others, see `onevalue status`"
-PIPED_NOUN = "host"  # what released output on stdout calls a node
 UNCOUNTED = "it is unknown whether uncounted programs have the latest change"
 
 
@@ -110,14 +109,13 @@ class FleetReport:
             lines.append(f"programs not listed here: {unlisted}. Each node lists its own")
         return lines
 
-    @property
-    def lacking_programs(self) -> list[str]:
-        """A line for each program that lacks the value, such as "api on 10.2.0.7 (member m1): has not been seen"."""
+    def lacking_programs(self, noun: str = "node") -> list[str]:
+        """A line for each program that lacks the value, such as "api on 10.2.0.7 (node m1): has not been seen"."""
         lines = []
         for program in (self.document.get("programs") or {}).get("lacking") or ():
             name, address, member, why = (program.get(field) for field in ("name", "address", "member", "why"))
             pid = f" (pid {program['pid']})" if program.get("pid") else ""
-            who = f"{name} on {program.get('host') or address} (member {member})"
+            who = f"{name} on {program.get('host') or address} ({noun} {member})"
             if not name:
                 who = f"programs of {member}"
             lines.append(printable(f"{who}: {why}{pid}"))

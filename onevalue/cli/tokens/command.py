@@ -10,7 +10,8 @@ from typing import TextIO
 from urllib.parse import quote
 
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.output.terminal import write_json
+from onevalue.cli.output.progress import without_progress
+from onevalue.cli.output.terminal import node_noun, write_json
 from onevalue.cli.subcommand import (
     Exit,
     Subcommand,
@@ -119,7 +120,7 @@ def _revoke(nodes: Nodes, options: argparse.Namespace, out: TextIO, err: TextIO)
     if options.json:
         write_json(document, out)
     elif not unreached:
-        out.write(f"{cell(document['name'])} is revoked on all hosts\n")
+        out.write(f"{cell(document['name'])} is revoked on all {node_noun(out)}s\n")
     if unreached:
         err.write(
             f"onevalue: revoked, except on {cell(unreached)}. The token may work there until the node"
@@ -131,7 +132,8 @@ def _revoke(nodes: Nodes, options: argparse.Namespace, out: TextIO, err: TextIO)
 def _name_or_digest(name: str) -> str:
     """Replace a token by its digest, since proxies log URLs. For `-`, read the token from standard input."""
     if name == "-":
-        given = getpass.getpass("token: ").encode() if sys.stdin.isatty() else standard_input(INPUT_SIZE_MAX)
+        with without_progress():
+            given = getpass.getpass("token: ").encode() if sys.stdin.isatty() else standard_input(INPUT_SIZE_MAX)
         if len(given.split()) != 1:
             raise UsageError("standard input must contain exactly one token")
         return BY_DIGEST + sha256(given.strip()).hexdigest()

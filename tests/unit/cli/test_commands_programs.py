@@ -39,7 +39,7 @@ class ProgramTests(CommandTestCase):
 
     def test_a_terminal_lists_the_programs_before_the_details(self):
         out = self.at_terminal("status", "--all")[1]
-        assert out.index("not healthy") < out.index("(member n1): is frozen") < out.index("api (selects shop)")
+        assert out.index("not healthy") < out.index("(node n1): is frozen") < out.index("api (selects shop)")
         assert out.index("api (selects shop)") < out.index("uptime_s")
 
     def test_a_terminal_labels_the_nodes_and_a_pending_commit_plainly(self):

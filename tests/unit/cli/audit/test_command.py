@@ -121,7 +121,7 @@ class AuditCommandTests(CommandTestCase):
         gone = (make_member(f"h{number}", status=Status.LEFT, http="http:8080") for number in range(540))
         self.node.membership.set_members(make_member("n2", status=Status.FAILED, http="http:8080"), *gone)
         left, down = self.run_("audit", "--json")[2].splitlines()
-        assert ("539 other hosts" in left, "n2 is down" in down) == (True, True)
+        assert ("539 other nodes" in left, "n2 is down" in down) == (True, True)
 
     def test_an_export_starts_again_in_a_replaced_log(self) -> None:
         """The first host's clock was ahead, and the new log has already passed the saved position."""
