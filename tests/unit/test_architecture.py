@@ -62,7 +62,10 @@ PURE = (
     *(f"health.{name}" for name in ("node_status", "hosts", "checks", "missing_programs", "applications")),
     "programs",
     *(f"gossip.{name}" for name in ("settings", "wire", "swim", "serf")),
-    *(f"client.{name}" for name in ("responses", "failover", "event_stream", "task_attempt", "receipts")),
+    *(
+        f"client.{name}"
+        for name in ("responses", "value_copies", "failover", "event_stream", "task_attempt", "receipts")
+    ),
     *(f"client.{name}" for name in ("held_state", "reconnection", "sse", "patching")),
     "store.state_patches",
     "common.stream_ids",

@@ -106,14 +106,14 @@ class _Builder:
         if isinstance(next(self._events), self._kinds.StreamEndEvent):
             raise NoJsonError(EMPTY)
         root = next(self._events)
-        if _is_unquoted(root) and not root.value:
+        if self._is_unquoted(root) and not root.value:
             raise NoJsonError(EMPTY)
         value = self._value(root, 0)
         next(self._events)  # the end of the document
         following = next(self._events)
         if isinstance(following, self._kinds.DocumentStartEvent):
             raise self._error(following, "a second document starts here, but only one is allowed")
-        if _is_unquoted(root) and isinstance(value, str):  # such as checkout=false, which would replace all keys
+        if self._is_unquoted(root) and isinstance(value, str):  # such as checkout=false, which would replace all keys
             raise self._error(root, "expected `key: value`. If the whole value is a string, put it in quotes")
         return value
 
@@ -148,7 +148,7 @@ class _Builder:
         merged: dict[str, Value] | None = None
         for event in self._children():
             name = self._key(event, depth)
-            is_merge = name == "<<" and _is_unquoted(event)
+            is_merge = name == "<<" and self._is_unquoted(event)
             is_duplicate = (merged is not None) if is_merge else (name in fields)
             if is_duplicate:
                 raise self._error(event, f'duplicate key "{shown(name)}"')
@@ -161,7 +161,12 @@ class _Builder:
 
     def _key(self, event: Any, depth: int) -> str:
         """Return a key. One that looks like a number or a constant, such as 1001, is the string that was written."""
-        if _is_unquoted(event) and event.tag is None and event.anchor is None and _LITERAL_KEY.fullmatch(event.value):
+        if (
+            self._is_unquoted(event)
+            and event.tag is None
+            and event.anchor is None
+            and _LITERAL_KEY.fullmatch(event.value)
+        ):
             self._count(event)
             return str(event.value)
         name = self._value(event, depth)
@@ -197,7 +202,7 @@ class _Builder:
 
     def _scalar(self, event: Any) -> Value:
         try:
-            if _is_unquoted(event):
+            if self._is_unquoted(event):
                 return _unquoted_value(event.value, event.start_mark.index)
             return str(event.value).encode("utf-16", "surrogatepass").decode("utf-16")  # joins "\ud83d\ude00"
         except InexactError as error:
@@ -210,9 +215,8 @@ class _Builder:
     def _error(self, event: Any, what: str) -> NoJsonError:
         return located(self._text, event.start_mark.index, what)
 
-
-def _is_unquoted(event: Any) -> bool:
-    return not getattr(event, "style", True)  # only a scalar has a style
+    def _is_unquoted(self, event: Any) -> bool:
+        return isinstance(event, self._kinds.ScalarEvent) and not event.style
 
 
 def _unquoted_value(word: str, at: int) -> Value:

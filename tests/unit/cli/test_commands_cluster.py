@@ -198,7 +198,7 @@ class KeysTests(CommandTestCase):
         assert (status, err.startswith("onevalue: 504 only 1 of 2 members")) == (1, True)
         self.script = {"POST /v1/keys/use": [Response(504, None, b"<html>")]}
         status, _, err = self.run_("keys", "use", stdin=encode_key(KEY).encode())
-        assert (status, "unknown whether all members applied" in err) == (5, True)
+        assert (status, "unknown whether all nodes applied" in err) == (5, True)
 
     def test_the_advice_names_the_force_option(self) -> None:
         self.node.membership.set_members(make_member("n1"), make_member("n3", status=Status.FAILED))
