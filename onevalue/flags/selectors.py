@@ -38,6 +38,10 @@ def listed_selections(selector: str) -> list[Selection]:
     return [selection_of(item) for item in items or [selector]]
 
 
+def selects_all(selector: str) -> bool:
+    return any(not selection.root for selection in selections(selector))
+
+
 @lru_cache(PARSED_CACHED_MAX)
 def selections(selector: str) -> frozenset[Selection]:
     """Return all that a selector may mean: its items, and the whole, because a key's name may contain a comma."""

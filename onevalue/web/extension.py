@@ -44,6 +44,7 @@ class Extension:
         reserved: see `Router`.
         warnings: returns the problems that a value would cause the feature's clients, without full stops. It also
             receives the previous value. Never raises.
+        notes: like `warnings`, for what may harm no client. A note never fails a command.
         newest: waits until this node has the cluster's newest write, or raises NotReadyError.
         gauges: returns the help text and the value of each of the feature's metrics, by name.
         written: returns a Deferred that fires when the feature's exported files contain the newest state. If the files
@@ -54,6 +55,7 @@ class Extension:
     reserved: Mapping[bytes, Level] = field(default_factory=dict)
     description: Callable[[], Description] = Description
     warnings: Callable[[Value, Value], Sequence[str]] | None = None
+    notes: Callable[[Value, Value], Sequence[str]] | None = None
     calls: Mapping[str, CallHandler] = field(default_factory=dict)
     newest: Callable[[], Awaitable[object]] | None = None
     status: Callable[[], Mapping[str, object]] = dict

@@ -28,11 +28,13 @@ class Writes:
     Attributes:
         warning_checks: functions that return the problems that a value would cause clients. They also receive the
             value at the start of the request. The response lists these problems as warnings.
+        note_checks: likewise, for its notes.
     """
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self.warning_checks: list[Callable[[Value, Value], Sequence[str]]] = []
+        self.note_checks: list[Callable[[Value, Value], Sequence[str]]] = []
 
     def execute(self, request: IRequest, write: Write, options: WriteOptions = DEFAULTS) -> Deferred[bytes]:
         """Call `write` on behalf of the client, and respond when enough nodes have acknowledged the new state."""
@@ -106,6 +108,8 @@ class Writes:
         facts = {"node": self._context.name, "last_contact_s": self._context.membership.last_contact_s()}
         if warnings := self._warnings(state, base):
             more = {**more, "warnings": warnings}
+        if notes := [note for check in self.note_checks for note in check(state.newest, base.newest)]:
+            more = {**more, "notes": notes}
         if (changes := self._context.writer.timer_changes.get(state)) is not None:
             more = {**more, "timers": serialize_timer_changes(changes, self._context.countdown)}
         return respond_json_bytes(request, state_text(state, {**facts, **more}))

@@ -15,7 +15,7 @@ from onevalue.common.escaping import ellipsized
 from onevalue.document.diffs import differences
 from onevalue.document.paths import ABSENT, Path, command_for, path_text
 from onevalue.document.values import Value
-from onevalue.flags.findings import Finding, Level
+from onevalue.flags.findings import Finding, Level, note
 from onevalue.flags.shapes import Kind, is_audience_flag, resembles_flagd_flag
 from onevalue.flags.surroundings import around_changes
 from onevalue.store.crdt.registers import leaves
@@ -36,6 +36,9 @@ def warn_about_flags(
             are configured.
     """
     print_findings([*_findings(value, before, response), *_replacements(before, value)], done, err)
+    notes = (response or {}).get("notes")
+    if isinstance(notes, list):
+        print_findings([note(str(text)) for text in notes], done, err)
 
 
 def warn_about_plan(
@@ -80,7 +83,7 @@ def _findings(value: Value, before: Value, response: Document | None) -> list[Fi
     found = [by_text.get(text, Finding(text, is_invalid=True)) for text in map(str, reported)]
     if before is None:  # only the node knows which mistakes are new
         return found
-    # A node sends no notes, and an older one knows fewer slips.
+    # A node sends no notes about slips, and an older one knows fewer of them.
     return found + [finding for finding in own if not finding.is_invalid and finding not in found]
 
 

@@ -1,16 +1,20 @@
 """The `--ofrep`, `--flagd` and `--flags-file` feature. Each part imports its libraries only if its option is set."""
 # ruff: noqa: PLC0415
 
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any
 
 from twisted.application.service import MultiService
 from twisted.logger import Logger
 
+from onevalue.common.problems import Problem
 from onevalue.common.scheduler import cancel
+from onevalue.common.services import RepeatingService
 from onevalue.features.flags.freshness import Freshness
-from onevalue.features.flags.health import FlagHealth
+from onevalue.features.flags.health import FlagHealth, room_problems
 from onevalue.flags.export import export
+from onevalue.flags.selectors import selects_all
 from onevalue.node.assembly import Parts, join_targets
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
@@ -19,6 +23,7 @@ from onevalue.node.world import World
 from onevalue.store.state import State
 from onevalue.web.context import Context
 
+RECORD_INTERVAL_S = 600.0
 WITHHELD_HELP = "1 while the node exports no flags, because its value may be older than what programs have."
 
 
@@ -33,17 +38,23 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     if config.flagd is None and config.flags_file is None:
         return built
     gate = ExportGate(parts, has_peers=bool(join_targets(config, world)), join_timeout_s=config.join_timeout_s)
+    recorder = UseRecorder(parts)
+    recorder.setServiceParent(gate)
+    built = replace(built, notes=health.notes)
     gauges = {"onevalue_flags_withheld": lambda: (WITHHELD_HELP, not gate.freshness.is_fresh)}
     if config.flags_file is not None:
         file = FlagsFile(reactor=world.reactor, store=parts.store, path=config.flags_file)
         gate.freshness.became_fresh.connect(lambda: file.setServiceParent(gate))  # which starts it
         parts.health.checks.append(file.problems)
+        parts.health.checks.append(lambda: _file_problems(health))
+        recorder.uses.append(lambda: True)
         gauges["onevalue_flags_file_healthy"] = lambda: (HEALTHY_HELP, file.problem is None)
         built = replace(built, written=file.written)
     if config.flagd is not None:
         from onevalue.features.flags.sync_server import SyncService
 
         server = SyncService(config, world, parts, health, gate.freshness)
+        recorder.uses.append(lambda: any(map(selects_all, server.selectors())))
         built = replace(built, services=[server], clients=server.figures, exposure=server.exposure)
         built = replace(built, connections_max=server.connections_max - world.spare_files)
         if config.flagd_proxied is not None:
@@ -51,6 +62,29 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
 
             built = replace(built, services=[server, ProxiedPort(server, config.flagd_proxied)])
     return replace(built, copies=[gate], gauges=lambda: {name: read() for name, read in gauges.items()})
+
+
+def _file_problems(health: FlagHealth) -> Iterator[Problem]:
+    return room_problems(health.export.flagd_document(), "the readers of --flags-file", "use --flagd with selectors")
+
+
+class UseRecorder(RepeatingService):
+    """Renews the cluster's record that flagd's document is used without a selector, while any of `uses` is true."""
+
+    name = "recorder of flagd's readers"
+
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts.clock, RECORD_INTERVAL_S)
+        self.uses: list[Callable[[], bool]] = []
+        self._unselected_use = parts.unselected_use
+
+    def startService(self) -> None:
+        super().startService()
+        self._tick()
+
+    def _tick(self) -> None:
+        if any(is_used() for is_used in self.uses):
+            self._unselected_use.record()
 
 
 class ExportGate(MultiService):

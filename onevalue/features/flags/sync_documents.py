@@ -18,21 +18,17 @@ RECENT_WRITES_MAX: Final = 16
 
 
 class Document(NamedTuple):
+    flags: FlagdDocument
     message: bytes
     unmatched: tuple[str, ...] = ()  # the selector if it matches no flag, or else those of its items that match none
-
-
-class _Cached(NamedTuple):
-    flags: FlagdDocument
-    document: Document
 
 
 class Documents:
     """The response messages of one series of exports, by selector. A message lasts until one of its flags changes."""
 
     def __init__(self) -> None:
-        self._by_selector: dict[str, _Cached] = {}
-        self._previous: dict[str, _Cached] = {}  # those of the last export
+        self._by_selector: dict[str, Document] = {}
+        self._previous: dict[str, Document] = {}  # those of the last export
         self._export: Export | None = None
         self._size = 0
 
@@ -40,7 +36,7 @@ class Documents:
         if export is not self._export:
             self._begin(export)
         if (cached := self._by_selector.get(selector)) is not None:
-            return cached.document
+            return cached
         if self._size > CACHED_SIZE_MAX:
             self._by_selector.clear()
             self._size = 0
@@ -48,10 +44,10 @@ class Documents:
         cached = self._previous.pop(selector, None)
         if cached is None or not cached.flags.is_same(flags):
             unmatched = [selector] if selector and not flags.names else export.unmatched(selector)
-            cached = _Cached(flags, Document(encode_response(flags.text), tuple(unmatched)))
+            cached = Document(flags, encode_response(flags.text), tuple(unmatched))
         self._by_selector[selector] = cached
-        self._size += len(cached.document.message) + len(selector) + _ENTRY_SIZE
-        return cached.document
+        self._size += len(cached.message) + len(selector) + _ENTRY_SIZE
+        return cached
 
     def _begin(self, export: Export) -> None:
         self._export = export

@@ -115,7 +115,6 @@ class Call:
 
 
 class Server(Protocol):
-    requests: dict[str, int]
     programs: Programs
 
     def may_export(self) -> bool:
@@ -129,6 +128,9 @@ class Server(Protocol):
 
     def sends_away(self, name: str, address: str) -> bool:
         """Return whether a program should try another member first."""
+
+    def admitted(self, method: str, selector: str) -> None:
+        """Record a call that will get flags."""
 
     def report(self, event: str, peer: str, why: str, status: Status | None = None) -> None:
         """Count and log a refusal."""
@@ -321,7 +323,7 @@ class SyncConnection:
             self._refuse(call, Status.UNAVAILABLE, _IN_MINORITY, now, "withheld")
             self._go_away(ErrorCodes.NO_ERROR, now)  # so that the load balancer chooses again
         elif call.method in METHODS:
-            self._server.requests[call.method] += 1
+            self._server.admitted(call.method, call.selector)
 
     def _begin_document(self, call: Call, now: float) -> None:
         """Begin the call's next response message, if one is due."""

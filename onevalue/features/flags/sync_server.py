@@ -20,23 +20,26 @@ from onevalue.common.services import ClientConnection, ClientsService, readable_
 from onevalue.common.silent_hosts import shorten_keepalive, silence_s
 from onevalue.common.wording import and_more, counted
 from onevalue.features.flags.freshness import Freshness
-from onevalue.features.flags.health import FlagHealth
+from onevalue.features.flags.health import FlagHealth, room_problems
 from onevalue.features.flags.sync_callers import Origin
 from onevalue.features.flags.sync_documents import RecentWrites, StagedDocuments
 from onevalue.features.flags.sync_protocol import METHODS, READ_TIME_MAX_S, Status, SyncConnection
 from onevalue.flags.flagd.rules import shown
+from onevalue.flags.selectors import selects_all
 from onevalue.health.minority import MinorityGate
+from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.http_endpoint import endpoint_of
 from onevalue.node.world import World
 from onevalue.programs.registry import REFUSAL_SHOWN_S
 from onevalue.programs.streams import Ending
-from onevalue.web.context import Context
 
 TICK_S: Final = 0.25  # the precision of deadlines. Only connections that have one are checked
 CLOSE_TIME_MAX_S: Final = 1.0  # time for a closing connection to flush
 
 HOST_CHECK_INTERVAL_S: Final = 5.0  # TCP keepalive does not work while data is unacknowledged
+
+FETCHED_SELECTORS_MAX: Final = 32
 
 EVENTS: Final = ("refused", "withheld", "malformed", "clients_refused", "clients_too_slow")
 
@@ -46,7 +49,7 @@ class SyncService(ClientsService):
     name = "flagd"
     meaning = "flagd sync protocol"
 
-    def __init__(self, config: NodeConfig, world: World, parts: Context, health: FlagHealth, gate: Freshness) -> None:
+    def __init__(self, config: NodeConfig, world: World, parts: Parts, health: FlagHealth, gate: Freshness) -> None:
         assert config.flagd is not None, "the option is set"
         endpoint = endpoint_of(EarlyPorts(world.reactor), config.flagd.description)
         super().__init__(world.reactor, endpoint, share_of(world.connections_max) + world.spare_files, EVENTS)
@@ -58,6 +61,8 @@ class SyncService(ClientsService):
         self.sends_away = minority.sends_away
         self.recent_writes = RecentWrites()
         self.document = StagedDocuments(parts.store, lambda: health.export).document
+        self._unselected_use = parts.unselected_use
+        self._fetched_s: dict[str, float] = {}  # the last `FetchAllFlags` with each of the latest selectors
         self._addresses = [config.flagd]
         if config.flagd_proxied is not None:
             self._addresses.append(http_at(*config.flagd_proxied))
@@ -71,6 +76,7 @@ class SyncService(ClientsService):
         self._refused_s: dict[Status | None, float] = {}  # the last refusal with each status
         parts.health.checks.append(self._problems)
         parts.health.checks.append(self._unmatched_selectors)
+        parts.health.checks.append(self._overfull_documents)
         parts.store.observe(lambda _: self._fan_out.notify() if self.connections else None)
         gate.became_fresh.connect(self._fan_out.notify)
         world.access.changed.connect(self._tokens_changed)
@@ -80,6 +86,36 @@ class SyncService(ClientsService):
 
     def may_read(self, authorization: Sequence[bytes]) -> bool:
         return self._anonymous or self._access.may_read(authorization)
+
+    def admitted(self, method: str, selector: str) -> None:
+        self.requests[method] += 1
+        if selects_all(selector):
+            self._unselected_use.record()
+        if method == "FetchAllFlags":
+            self._fetched_s.pop(selector, None)
+            self._fetched_s[selector] = self.reactor.seconds()
+            if len(self._fetched_s) > FETCHED_SELECTORS_MAX:
+                del self._fetched_s[next(iter(self._fetched_s))]
+
+    def selectors(self) -> set[str]:
+        """Return the selectors of the open streams, and of the programs that poll."""
+        since_s = self.reactor.seconds() - REFUSAL_SHOWN_S
+        polled = {selector for selector, fetched_s in self._fetched_s.items() if fetched_s > since_s}
+        return polled | {call.selector for sync in self.connections for call in sync.calls.values() if call.listing}
+
+    def _overfull_documents(self) -> Iterator[Problem]:
+        """Report providers that lack flags. They confirm each write, so the receipts would look complete."""
+        problems: list[Problem] = []
+        for selector in sorted(self.selectors()):
+            readers = "flagd's providers without a selector"
+            if selector:
+                readers = f"flagd's providers with the selector {shown(selector)}"
+            problems += room_problems(
+                self.document(selector, None).flags, readers, "set a narrower FLAGD_SOURCE_SELECTOR"
+            )
+        yield from problems[:NAMED_MAX]
+        if rest := and_more(len(problems) - NAMED_MAX, "{} more of flagd's documents are too large"):
+            yield Problem(rest, here=True)
 
     def report(self, event: str, peer: str, why: str, status: Status | None = None) -> None:
         self.events[event] += 1

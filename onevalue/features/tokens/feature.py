@@ -32,6 +32,7 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
             lambda: [member.name for member in fleet.up()],
             parts.programs.table,
         ),
+        is_room_shared=parts.unselected_use.is_recent,
         is_enabled=world.envelope.requires_encryption,
         changed=partial(replicator.digests.__setitem__, FEATURE),
     )

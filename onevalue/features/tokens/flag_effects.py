@@ -1,15 +1,16 @@
 """Find what a write does to flags elsewhere in the document, through the names and the room that all teams share.
 
-The results depend only on the document and the grants, never on the options of the node that takes the write.
+The results never depend on the options of the node that takes the write.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 
 from onevalue.document.paths import Path, find
 from onevalue.document.sharing import Incremental
 from onevalue.document.values import Value
 from onevalue.flags.export import Export, export
-from onevalue.flags.exported_flag import ascii_json
+from onevalue.flags.flagd_document import FlagdDocument
+from onevalue.flags.growth import grown_flags, needs_more_room
 from onevalue.flags.key_tree import PATH_LENGTH_MAX
 from onevalue.flags.room import largest_to_export
 from onevalue.flags.shapes import is_entry, keys_in, name_of
@@ -65,20 +66,53 @@ def keys_beside_flags(old: Value, new: Value) -> list[Path]:
     return [(key,) for key in sorted(old.keys() & new.keys() - {"$evaluators", "metadata"})]
 
 
-def lost_flags(old: Value, new: Value) -> tuple[list[Path], list[Path]]:
-    """Return the flags that no longer fit in flagd's document, and the keys that become hidden as segments.
+def newly_hidden_segments(old: Value, new: Value) -> list[Path]:
+    before = _largest_export(old)
+    return sorted(_largest_export(new).segments_hidden_by_use - before.segments_hidden_by_use)
 
-    This compares the exports before and after a write, each with all switches in their larger position.
+
+def flags_losing_room(
+    old: Value, new: Value, scopes: Callable[[], Collection[Path]], is_room_shared: Callable[[], bool]
+) -> tuple[str, list[Path]]:
+    """Return a selector whose document a write overfills, and the flags that no longer fit in it; often none.
+
+    This compares the exports before and after the write, each with all switches in their larger position.
+
+    Args:
+        scopes: returns those of all tokens. Each team's programs are taken to select its scope.
+        is_room_shared: returns whether any program needs the document without a selector.
     """
     before = _largest_export(old)
     after = _largest_export(new)
-    hidden = sorted(after.segments_hidden_by_use - before.segments_hidden_by_use)
     # An overfull export must not block its own repair.
-    if not _needs_more_room(before, after) or not _without_room(after):
-        return [], hidden
-    pushed_out = _without_room(after) - _without_room(before)
-    pushed_out |= _oversized(after) - _oversized(before)
-    return sorted(pushed_out), hidden
+    grown = grown_flags(before, after) if needs_more_room(before, after) else []
+    if not grown:
+        return "", []
+    selectors = _team_selectors(grown, scopes())
+    if is_room_shared():
+        selectors.append("")
+    for selector in selectors:
+        document = after.flagd_document(selector)
+        if not (document.oversized or document.shortened):
+            continue
+        if names := _pushed_out(before.flagd_document(selector), document):
+            return selector, sorted({after.flags[name].path for name in names})
+    return "", []
+
+
+def _team_selectors(flags: list[Path], scopes: Collection[Path]) -> list[str]:
+    """Return the name of the widest scope around each flag, or else of its top-level key."""
+    # A write also changes the value of the groups around its scope, which are not the selector of any team.
+    around_scopes = {scope[:end] for scope in scopes for end in range(len(scope))}.difference(scopes)
+    roots = set()
+    for path in set(flags) - around_scopes:
+        enclosing = (path[: end + 1] for end in range(len(path)))
+        roots.add(next((root for root in enclosing if root in scopes), path[:1]))
+    return sorted(map(name_of, roots))
+
+
+def _pushed_out(before: FlagdDocument, after: FlagdDocument) -> frozenset[str]:
+    return (after.oversized | (after.shortened - before.shortened)) - before.oversized
 
 
 def _export_largest(document: Value, before: Export | None) -> Export:
@@ -92,22 +126,3 @@ def _export_largest(document: Value, before: Export | None) -> Export:
 
 
 _largest_export = Incremental(_export_largest)
-
-
-def _needs_more_room(before: Export, after: Export) -> bool:
-    growth = 0
-    extra_growth = 0
-    for name in after.changed_names(before):
-        for sign, flags in ((-1, before.flags), (1, after.flags)):
-            if name in flags:
-                growth += sign * (len(ascii_json(name)) + flags[name].size)
-                extra_growth += sign * flags[name].extra_size
-    return growth > 0 or extra_growth > 0
-
-
-def _without_room(flags: Export) -> set[Path]:
-    return _oversized(flags) | {flags.flags[name].path for name in flags.shortened}
-
-
-def _oversized(flags: Export) -> set[Path]:
-    return {flags.flags[name].path for name in flags.oversized}

@@ -181,6 +181,7 @@ def _value(value_size_max: int) -> Part:
                 "superseded_by": ref("State"),
                 "timers": ref("TimerChanges"),
                 "warnings": listed(TEXT, description="problems that clients would have with the value"),
+                "notes": listed(TEXT, description="what only some setups would have a problem with"),
             },
         ),
         "Undo": record(

@@ -57,14 +57,6 @@ class ProblemTests(SynchronousTestCase):
             health.requested(name)
         assert [*health._hidden] == names[HIDDEN_MAX:]
 
-    def test_flags_that_are_too_large_for_providers_are_reported(self):
-        nav = {"enabled": True, "enabled_for": {"segments": {"all": True}}}
-        value = {"segments": {"all": {"users": {"x" * 30_000: True}}}, "ads": {f"f{n}": nav for n in range(200)}}
-        node = node_with(json.loads(json.dumps(value)))
-        assert problems(node) == []
-        FlagHealth(node.context, has_ofrep=False, has_flagd=True)
-        check_wording(problems(node)[0])
-
 
 class FutureCondition(conditions.Listed):
     release = (9, 0)

@@ -37,7 +37,9 @@ ANN = {"plan": "pro", "groups": ["beta"]}
 
 
 def node_with(value, **more):
-    return SecuredNode(hosts=4, state=State(Generation(1), value), **more)
+    node = SecuredNode(hosts=4, state=State(Generation(1), value), **more)
+    node.context.unselected_use.record()
+    return node
 
 
 def patch(node, token, fields, query=""):

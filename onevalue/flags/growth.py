@@ -1,0 +1,94 @@
+"""Find the flags that take more room in flagd's document after a write.
+
+Giving a flag to fewer users can take room too: at 100% it is a constant, but at 10% it is a rule with all its segments.
+That is how a team limits an incident, so such growth is never a reason to refuse a write.
+"""
+
+from functools import cache
+
+from onevalue.document.diffs import Difference, differences
+from onevalue.document.paths import ABSENT, Path
+from onevalue.document.values import is_same
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.spellings import percent_of
+from onevalue.flags.export import Export
+from onevalue.flags.exported_flag import ExportedFlag, ascii_json
+from onevalue.flags.shapes import SPLIT, VARIANT, is_switch
+
+
+def growth_size(before: Export, after: Export) -> int:
+    """Return how many more bytes of EXPORT_SIZE_MAX the document without a selector needs."""
+    return sum(_size(after, name) - _size(before, name) for name in after.changed_names(before))
+
+
+def grown_flags(before: Export, after: Export) -> list[Path]:
+    """Return the flags that need more room, except those that a write only takes away from some users."""
+    narrowing = _Narrowing(before, after)
+    grown = []
+    for name in after.changed_names(before):
+        has_grown = _size(after, name) > _size(before, name) or _extra_size(after, name) > _extra_size(before, name)
+        if has_grown and not narrowing.explains(after.flags[name]):
+            grown.append(after.flags[name].path)
+    return grown
+
+
+def needs_more_room(before: Export, after: Export) -> bool:
+    """Return whether the flags have grown in total, in their short or their full rules."""
+    extra_size = sum(_extra_size(after, name) - _extra_size(before, name) for name in after.changed_names(before))
+    return extra_size > 0 or growth_size(before, after) > 0
+
+
+def _size(exported: Export, name: str) -> int:
+    flag = exported.flags.get(name)
+    if flag is None or flag.is_in_user_list:  # such keys get only the room that is left
+        return 0
+    return len(ascii_json(name)) + flag.size + len(":,")
+
+
+def _extra_size(exported: Export, name: str) -> int:
+    flag = exported.flags.get(name)
+    return 0 if flag is None else flag.extra_size
+
+
+class _Narrowing:
+    """Recognizes lower percentages and further exclusions. Many flags may list one segment, which is compared once."""
+
+    def __init__(self, before: Export, after: Export) -> None:
+        self._before = before
+        self._after = after
+        self._segments = after.listed_segments
+        self._is_no_wider = cache(_is_no_wider)
+
+    def explains(self, flag: ExportedFlag) -> bool:
+        if any(flag.path[: end + 1] in self._segments for end in range(len(flag.path))):
+            return True  # the flags that list the segment are judged instead
+        path = flag.path[:-1] if flag.kind is VARIANT else flag.path
+        old = self._before.at(path)
+        new = self._after.at(path)
+        if old is None or new is None or new.audience is None:
+            return False
+        included = new.audience.included
+        if is_switch(old.source):
+            return new.split is None and included.written.keys() <= {"percent"}
+        if old.audience is None or not is_same(old.source.get(SPLIT), new.source.get(SPLIT)):
+            return False
+        for name, segment in included.segments.items():
+            old_segment = old.audience.included.segments.get(name)
+            if old_segment is not None and not self._is_no_wider(old_segment, segment):
+                return False
+        return _is_no_wider(old.audience.included, included)
+
+
+def _is_no_wider(old: Audience, new: Audience) -> bool:
+    return all(map(_narrows, differences(old.entries, new.entries)))
+
+
+def _narrows(change: Difference) -> bool:
+    match change.path:
+        case ("rules", _, _) if change.old is ABSENT:  # all conditions of a rule must hold
+            return True
+        case ("rules", _, _, "not", *_):
+            return True
+        case ("percent",) | ("rules", _, "percent") if change.old is not ABSENT and change.new is not ABSENT:
+            return (percent_of(change.new) or 0) <= (percent_of(change.old) or 0)
+    return change.new is ABSENT or change.new is False

@@ -1,0 +1,162 @@
+"""Teams share the room in flagd's document only while some program reads it without a selector."""
+
+import io
+import json
+from dataclasses import replace
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.cli.writes.flag_warnings import warn_about_flags
+from onevalue.features.flags.feature import RECORD_INTERVAL_S, UseRecorder
+from onevalue.flags import flagd_document
+from onevalue.flags.export import export
+from onevalue.flags.growth import growth_size
+from onevalue.node.unselected_use import REMEMBERED_HOURS
+from onevalue.store.journal.sqlite_tables import read_contents
+from tests.support.fakes import make_member
+from tests.support.flags.flagd_node import Client, SyncTestCase, message, state
+from tests.support.flags.prepared import segment_users
+from tests.support.golden import check_wording
+from tests.support.web.node import WebNode
+from tests.support.web.secured_node import SecuredNode
+
+TEAM = segment_users(50, 40_000)  # two thirds of the room
+LONG_AFTER_S = (REMEMBERED_HOURS + 1) * 3600
+
+
+def patch(node, scope, fields):
+    token = node.create(f"token{len(node.registry.grants)}", write=[scope])
+    return node.call(token, "PATCH /v1/value", fields).status
+
+
+def start_recorder(node):
+    for feature in node.features:
+        for gate in feature.copies:
+            gate.getServiceNamed(UseRecorder.name).startService()
+
+
+def is_guarded(node):
+    return node.context.unselected_use.is_recent()
+
+
+class GuardTests(SynchronousTestCase):
+    def test_each_team_has_the_room_of_its_own_selector(self):
+        node = SecuredNode(state=state(1, {"shop": TEAM}))
+        assert patch(node, ".ads", {"ads": TEAM}) == 200
+        assert patch(node, ".pay", {"pay": {"kill": True}}) == 200
+        assert patch(node, ".ads", {"ads": segment_users(100, 40_000)}) == 403
+
+    def test_teams_may_be_in_one_group(self):
+        node = SecuredNode(state=state(1, {"teams": {"shop": TEAM}}))
+        assert patch(node, ".teams.ads", {"teams": {"ads": TEAM}}) == 200
+
+    def test_a_shared_segment_cannot_overfill_the_document_of_a_team_that_uses_it(self):
+        shop = segment_users(100, 1)
+        node = SecuredNode(state=state(1, {"segments": shop.pop("segments"), "shop": shop}))
+        node.create("support", write=[".shop.banner"])
+        assert patch(node, ".segments", {"segments": TEAM["segments"]}) == 403
+
+    def test_the_whole_document_is_guarded_for_a_day_after_its_use(self):
+        node = SecuredNode(state=state(1, {"shop": TEAM}))
+        node.context.unselected_use.record()
+        assert patch(node, ".ads", {"ads": TEAM}) == 403
+        node.clock.advance(LONG_AFTER_S)
+        assert patch(node, ".ads", {"ads": TEAM}) == 200
+
+
+class NarrowingTests(SynchronousTestCase):
+    def status_of(self, flag, change):
+        """Change the keys of a team while the document has not one byte to spare."""
+        segments = {"staff": {"users": ["ann"]}, "all": {"percent": 100}, "banned": {"plan": {"trial": True}}}
+        value = {"shop": {"nav": flag, "segments": segments}}
+        self.patch(flagd_document, "EXPORT_SIZE_MAX", growth_size(export({}), export(value)))
+        node = SecuredNode(state=state(1, value))
+        node.context.unselected_use.record()
+        return patch(node, ".shop", {"shop": change})
+
+    def test_a_lower_percentage_is_accepted(self):
+        lower = {"nav": {"enabled": True, "enabled_for": {"percent": 10}}}
+        assert self.status_of(on_for(percent=100, segments=["staff"]), lower) == 200
+        assert self.status_of(on_for(percent=100) | {"split": {"a": 1, "b": 1}}, lower) == 200
+        assert self.status_of(True, lower) == 200
+        assert self.status_of(on_for(segments=["all"]), {"segments": {"all": {"percent": 10}}}) == 200
+
+    def test_an_exclusion_is_accepted(self):
+        assert self.status_of(on_for(percent=100), {"nav": {"disabled_for": {"users": ["bob"]}}}) == 200
+        flag = on_for(percent=100) | {"disabled_for": {"segments": ["banned"]}}
+        assert self.status_of(flag, {"segments": {"banned": {"plan": {"free": True}}}}) == 200
+
+    def test_a_wider_audience_is_refused(self):
+        assert self.status_of(on_for(percent=0), {"nav": on_for(percent=10)}) == 403
+        assert self.status_of(on_for(percent=50), {"nav": on_for(percent=10, users=["bob"])}) == 403
+        assert self.status_of(on_for(segments=["staff"]), {"segments": {"staff": {"users": ["ann", "bob"]}}}) == 403
+
+
+def on_for(**audience):
+    return {"enabled": True, "enabled_for": audience}
+
+
+class UseTests(SyncTestCase):
+    def test_a_provider_counts_only_without_a_selector(self):
+        self.start()
+        self.stream(request=message(selector="shop"))
+        assert not is_guarded(self.node)
+        self.stream()
+        assert is_guarded(self.node)
+
+    def test_a_provider_counts_for_as_long_as_it_is_connected(self):
+        self.start()
+        start_recorder(self.node)
+        self.stream()
+        self.reactor.pump([LONG_AFTER_S, RECORD_INTERVAL_S])
+        assert is_guarded(self.node)
+
+    def test_another_node_learns_of_a_flags_file_and_remembers_it_after_a_restart(self):
+        with_file = WebNode(options=["--flags-file=unused"])
+        start_recorder(with_file)
+        other = WebNode()
+        other.replicator.sync_messages.send(with_file.replicator.sync_message())
+        assert is_guarded(other)
+        other.journal.contents = self.successResultOf(other.journal.read(read_contents))
+        restarted = WebNode(journal=other.journal)
+        assert is_guarded(restarted)
+        assert restarted.replicator.digests == with_file.replicator.digests
+
+    def test_an_impossible_hour_is_ignored(self):
+        node = WebNode()
+        for hour in ("999999999", "-1", "soon"):
+            node.replicator.sync_messages.send(replace(node.replicator.sync_message(), digests={"unselected": hour}))
+        assert not is_guarded(node)
+
+    def test_an_older_node_keeps_the_guard_and_gets_no_hour_until_it_is_upgraded(self):
+        node = SecuredNode(hosts=2)
+        assert is_guarded(node)
+        node.context.unselected_use.record()
+        assert "unselected" not in node.replicator.digests
+        node.set_members(make_member("n1"), make_member("n2", http="http:8080", ov="0.7.0"))
+        node.replicator.sync_messages.send(WebNode().replicator.sync_message())
+        assert "unselected" in node.replicator.digests
+
+
+class ReportTests(SyncTestCase):
+    def test_only_a_provider_that_lacks_flags_is_reported(self):
+        self.start(first=state(1, {"shop": TEAM, "ads": TEAM}))
+        self.stream(request=message(selector="shop"))
+        assert self.problems() == []
+        self.stream(request=message(selector="shop,ads"))
+        Client(self.service).call("FetchAllFlags")
+        assert len(self.problems()) == 2
+        check_wording(self.problems())
+
+    def test_a_flags_file_that_lacks_flags_is_reported(self):
+        node = WebNode(state=state(1, {"shop": TEAM, "ads": TEAM}), options=["--flags-file=unused"])
+        [problem] = node.health.here().problems
+        check_wording([problem.text, problem.remedy])
+
+    def test_only_the_write_that_overfills_the_document_gets_a_note(self):
+        node = WebNode(options=["--flags-file=unused"])
+        responses = [node.put(json.dumps(dict.fromkeys(teams, TEAM)).encode()).json for teams in ("a", "ab", "abc")]
+        assert ["notes" in response for response in responses] == [False, True, False]
+        printed = io.StringIO()
+        warn_about_flags({}, "written", printed, {"notes": responses[1]["notes"]})
+        check_wording(printed.getvalue())
