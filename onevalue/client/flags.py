@@ -2,13 +2,14 @@
 
 import logging
 import marshal
-import re
+import os
+import threading
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping, Sized
+from collections.abc import Callable
 from copy import deepcopy
-from enum import Enum
-from typing import TYPE_CHECKING, Any, TypeGuard, TypeVar, overload
+from typing import TYPE_CHECKING, Any, TypeVar, overload
 
+from onevalue.client.contexts import ProgramCaller, Warned
 from onevalue.client.lookup import (
     NoDocumentError,
     UnusableFlagError,
@@ -20,19 +21,19 @@ from onevalue.client.lookup import (
     json_type_of,
 )
 from onevalue.document.values import Value
+from onevalue.flags.audiences.callers import Attributes
 from onevalue.flags.audiences.flag_audience import FlagAudience
 from onevalue.flags.export import Export, export
-from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.exported_flag import ExportedFlag, SettingWithExceptions
 
 NAMES_MAX = 10_000  # maximum number of flag names that are cached, and for which a warning is logged
 _LOG = logging.getLogger("onevalue")
-_ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+>")  # as in <shop.User object at 0x7f5c>
-_FIELD = re.compile(r"([\w.<>]+\()?\w+=[^=]")
-_JSON_SCALARS = {str, int, float, bool, type(None)}
 
 _Result = TypeVar("_Result")
-_Check = bool | FlagAudience | None  # None selects the caller's default
+_Check = bool | tuple[FlagAudience, ProgramCaller] | None  # None selects the caller's default
 _Prepared = tuple[Value, Export, dict[str, _Check]]
+
+_preparation_locks: dict[int, "threading.RLock"] = {}  # by pid, because a fork may copy a lock that is held
 
 
 class FlagReader(ABC):
@@ -50,7 +51,7 @@ class FlagReader(ABC):
     def __init__(self, selector: str | None = None) -> None:
         self._selector = selector
         self._prepared: _Prepared = None, export(None), {}
-        self._warned: set[tuple[str, str]] = set()
+        self._warned = Warned(NAMES_MAX)
 
     @abstractmethod
     def _document(self) -> Value:
@@ -82,55 +83,69 @@ class FlagReader(ABC):
             return default
         if isinstance(check, bool):
             return check
+        audience, caller = check
         if user is None:
             user = attributes.get("targetingKey")
         if type(user) is not str:
-            user = self._user(user)
-        return check.matches(user, attributes, self._attribute)
+            user = caller.user(user)
+        return audience.matches(user, attributes, caller)
 
     def variant(self, name: str, /, user: object = None, *, default: str = "off", **attributes: object) -> str:
         """Return a user's variant of a flag that has a `split`, or "off" if they do not get the flag. Experimental.
 
         The arguments are those of `enabled`. Return `default`, and log a warning once, if the flag has no valid split.
         """
-        self.enabled(name)  # brings `_prepared` up to date, and warns of a missing flag
-        _, flags, _ = self._prepared
-        flag = flags.flags.get(exported_name(name, flags))
-        if flag is None or flag.variant_flag is None:
-            if flag is not None and self._is_first_warning(name, "has no split"):
+        try:
+            flag = self._look_up(name, self._export(), lambda flag: flag)
+        except UnusableFlagError:
+            return default
+        if flag.variant_flag is None:
+            if self._warned.is_first(name, "has no split"):
                 _LOG.warning("using the default variant of flag %r, which has no valid split", name)
             return default
-        if user is None:
-            user = attributes.get("targetingKey")
-        return flag.variant_flag.variant_of(self._user(user), attributes, self._attribute)
+        return flag.variant_flag.variant_of(*self._context(name, user, attributes))
 
     @overload
-    def get(self, name: str, /, default: bool) -> bool: ...  # as in `dict.get`
+    def get(
+        self, name: str, /, default: bool, *, user: object = None, **attributes: object
+    ) -> bool: ...  # as in `dict.get`
     @overload
-    def get(self, name: str, /, default: int) -> int: ...
+    def get(self, name: str, /, default: int, *, user: object = None, **attributes: object) -> int: ...
     @overload
-    def get(self, name: str, /, default: float) -> float: ...
+    def get(self, name: str, /, default: float, *, user: object = None, **attributes: object) -> float: ...
     @overload
-    def get(self, name: str, /, default: str) -> str: ...
+    def get(self, name: str, /, default: str, *, user: object = None, **attributes: object) -> str: ...
     @overload
-    def get(self, name: str, /, default: list[Any]) -> list[Any]: ...
+    def get(self, name: str, /, default: list[Any], *, user: object = None, **attributes: object) -> list[Any]: ...
     @overload
-    def get(self, name: str, /, default: dict[str, Any]) -> dict[str, Any]: ...
+    def get(
+        self, name: str, /, default: dict[str, Any], *, user: object = None, **attributes: object
+    ) -> dict[str, Any]: ...
     @overload
-    def get(self, name: str, /, default: None = None) -> Any: ...
+    def get(self, name: str, /, default: None = None, *, user: object = None, **attributes: object) -> Any: ...
 
-    def get(self, name: str, /, default: object = None) -> object:
+    def get(self, name: str, /, default: object = None, *, user: object = None, **attributes: object) -> object:
         """Return a setting such as "shop.limits.rps", which has the type of `default` unless that is None.
 
-        Return `default`, and log a warning once, if the key is missing, has another type, or depends on the user.
+        `user` and the attributes are those of `enabled`, and select among the setting's exceptions (experimental).
+
+        Return `default`, and log a warning once, if the key is missing, has another type, or is a flag that only some
+        users get.
         A list or an object is a copy, whose elements are not checked.
 
         Raises:
             TypeError: `default` has no JSON type.
         """
         wanted = json_type_of(default)
+
+        def evaluate(flag: ExportedFlag) -> object:
+            if not isinstance(flag, SettingWithExceptions):
+                return converted(constant_of(flag), wanted)
+            exception = flag.exception_for(*self._context(name, user, attributes))
+            return converted(flag.value if exception is None else exception.value, wanted)
+
         try:
-            return self._look_up(name, self._export(), lambda flag: converted(constant_of(flag), wanted))
+            return self._look_up(name, self._export(), evaluate)
         except UnusableFlagError:
             return default
 
@@ -159,67 +174,41 @@ class FlagReader(ABC):
         return None if current is None else flags
 
     def _prepare_document(self, document: Value) -> _Prepared:
-        _, before, _ = self._prepared
-        prepared: _Prepared = (document, export(document, before), {})
-        self._prepared = prepared
-        return prepared
+        with _preparation_locks.setdefault(os.getpid(), threading.RLock()):  # the other threads reuse the result
+            prepared = self._prepared
+            last_document, before, _ = prepared
+            if document is not last_document:
+                prepared = self._prepared = (document, export(document, before), {})
+            return prepared
 
-    def _user(self, user: object) -> object:
-        if type(user) in _JSON_SCALARS:
-            return user
-        if getattr(user, "is_anonymous", False) is True:  # all of Django's visitors print as "AnonymousUser"
-            return None
-        class_name = type(user).__qualname__
-        if _is_record(user) and self._is_first_warning(class_name, "is a record"):
-            _LOG.warning("a %s as `user` gets other flags whenever one of its fields changes. Pass its id", class_name)
-        return self._scalar(user)
-
-    def _attribute(self, attribute: object) -> object:
-        if type(attribute) in _JSON_SCALARS:
-            return attribute
-        if _is_collection(attribute):
-            return [self._scalar(_unwrapped(element)) for element in attribute]
-        return self._scalar(attribute)
-
-    def _scalar(self, given: object) -> object:
-        """Convert a user or an attribute. One that would differ from request to request counts as absent."""
-        if isinstance(given, Enum):
-            given = given.value
-        if type(given) in _JSON_SCALARS:
-            return given
-        if isinstance(given, bytes | bytearray):
-            return given.decode(errors="backslashreplace")
-        if not _ADDRESS.search(str(given)):
-            return given
-        class_name = type(given).__qualname__
-        if self._is_first_warning(class_name, "prints as an address"):
-            _LOG.warning("ignoring a %s in a flag's context: it prints as its memory address. Pass its id", class_name)
-        return None
-
-    def _is_first_warning(self, subject: str, problem: str) -> bool:
-        if (subject, problem) in self._warned or len(self._warned) >= NAMES_MAX:
-            return False
-        self._warned.add((subject, problem))
-        return True
+    def _context(self, name: str, user: object, attributes: Attributes) -> tuple[object, Attributes, ProgramCaller]:
+        """Return the arguments for evaluating the flag with this name."""
+        caller = ProgramCaller(name, self._warned)
+        if user is None:
+            user = attributes.get("targetingKey")
+        return caller.user(user), attributes, caller
 
     def _warn_if_unselected(self, name: str, flags: Export) -> None:
         name = exported_name(name, flags)
         if not self._selector or name not in flags.flags or flags.is_selected(name, self._selector):
             return
-        if self._is_first_warning(name, "is not selected"):
+        if self._warned.is_first(name, "is not selected"):
             _LOG.warning(
                 "flag %r is outside select=%r, so its rollouts do not watch this program", name, self._selector
             )
 
     def _prepare(self, name: str, flags: Export | None) -> _Check:
         try:
-            return self._look_up(name, flags, check_of)
+            check = self._look_up(name, flags, check_of)
         except UnusableFlagError:
             return None
+        if isinstance(check, bool):
+            return check
+        return check, ProgramCaller(name, self._warned)
 
     def _warn_of_default(self, name: str, error: UnusableFlagError) -> None:
         problem = str(error)
-        if not self._is_first_warning(name, problem):
+        if not self._warned.is_first(name, problem):
             return
         if isinstance(error, NoDocumentError) and (reason := self._why_no_document()):
             problem += f": {reason}"
@@ -252,22 +241,3 @@ def _fingerprint(value: Any) -> bytes:
         return marshal.dumps(value, 2)  # later versions depend on reference counts
     except ValueError:  # it has a subclass, such as OrderedDict
         return ascii(value).encode()
-
-
-def _is_collection(given: object) -> TypeGuard[Iterable[object]]:
-    """Django's query sets lack `__contains__`, so they are no `Collection`. Its lazy strings are no `str`."""
-    if isinstance(given, bytes | bytearray | Mapping | Enum) or hasattr(given, "casefold"):
-        return False
-    return isinstance(given, Iterable) and isinstance(given, Sized)
-
-
-def _unwrapped(element: object) -> object:
-    """Return the only column of a row, as `values_list("name")` yields it without `flat=True`."""
-    if isinstance(element, tuple) and len(element) == 1:
-        return element[0]
-    return element
-
-
-def _is_record(given: object) -> bool:
-    """Return whether an object prints its fields, as in `User(id=7, visits=3)` or pydantic's `id=7 visits=3`."""
-    return isinstance(given, Mapping) or _FIELD.match(str(given)) is not None

@@ -55,7 +55,7 @@ def check_of(flag: ExportedFlag) -> bool | FlagAudience:
         return flag.audience if flag.enabled else False
     if flag.kind is GROUP and (mistakes := near_misses(flag.source, flag.path)):
         raise UnusableFlagError(f"is not a flag: {mistakes[0]}")
-    value = None if flag.kind is VARIANT else constant_of(flag)
+    value = None if flag.kind is VARIANT or flag.exceptions else constant_of(flag)
     if not isinstance(value, bool):
         raise WrongTypeError("is not a boolean")
     return value

@@ -28,7 +28,8 @@ from onevalue.client.uwsgi_master import is_loading_application
 from onevalue.document.paths import find
 from onevalue.document.values import Value
 from onevalue.flags.export import Export
-from onevalue.flags.exported_flag import ExportedFlag, VariantFlag
+from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.shapes import FLAGD
 
 try:
     from openfeature.contrib.tools.flagd.core import FlagdCore
@@ -161,17 +162,11 @@ class Provider(AbstractProvider):
         return details
 
     def _match_audience(self, flag: ExportedFlag, context: EvaluationContext) -> FlagResolutionDetails[Any] | None:
-        """Return None unless the flag has an audience or a split, and its value depends on the user."""
-        if "targeting" not in flag.definition:
+        """Return None unless the flag's value depends on the user through an audience or a split."""
+        if flag.kind is FLAGD or "targeting" not in flag.definition:
             return None
-        user = self._flags._user(context.targeting_key)
-        if isinstance(flag, VariantFlag):
-            variant = flag.variant_of(user, context.attributes, self._flags._attribute)
-            return FlagResolutionDetails(variant, variant=variant, reason=Reason.TARGETING_MATCH)
-        if flag.audience is None:
-            return None
-        is_on = flag.audience.matches(user, context.attributes, self._flags._attribute)
-        return FlagResolutionDetails(is_on, variant="on" if is_on else "off", reason=Reason.TARGETING_MATCH)
+        variant = flag.variant_of(*self._flags._context(flag.name, context.targeting_key, context.attributes))
+        return FlagResolutionDetails(variant, variant=variant, reason=Reason.TARGETING_MATCH)
 
     def _apply_rule(self, flag: ExportedFlag, context: EvaluationContext | None) -> FlagResolutionDetails[Any]:
         if flag not in self._evaluators:

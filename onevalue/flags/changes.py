@@ -10,9 +10,10 @@ from typing import Any, NamedTuple
 from onevalue.document.diffs import differing_names
 from onevalue.document.paths import ABSENT, Path, find
 from onevalue.document.values import Value
+from onevalue.flags.exceptions import ExceptionEntry, exceptions_in
 from onevalue.flags.export import export
 from onevalue.flags.key_tree import changed_segment_names
-from onevalue.flags.shapes import FLAGD, Kind, is_entry, keys_in, kind_of
+from onevalue.flags.shapes import EXCEPTIONS, FLAGD, Kind, is_entry, keys_in, kind_of
 
 
 class AffectedKey(NamedTuple):
@@ -57,6 +58,18 @@ def _flags_naming(document: Value, segment_names: set[str]) -> dict[Path, Any]:
             key = ("flags", find(entries, (path[1], "key")), *path[2:])
         flags[key] = find(document, path)
     return flags
+
+
+def changed_exceptions(old: Value, new: Value) -> tuple[list[ExceptionEntry], list[ExceptionEntry]]:
+    """Return the exceptions that count only in the old document, and those that count only in the new one."""
+    ended: list[ExceptionEntry] = []
+    started: list[ExceptionEntry] = []
+    for path, *sides in (((), old, new), *changed_keys(old, new)):
+        if any(isinstance(side, dict) and EXCEPTIONS in side for side in sides):
+            before, after = (set(exceptions_in(keys_in(side, path), path)) for side in sides)
+            ended += sorted(before - after)
+            started += sorted(after - before)
+    return ended, started
 
 
 def flags_below(document: Value, group: Path, kind: Kind) -> dict[Path, Any]:

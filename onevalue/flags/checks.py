@@ -15,7 +15,7 @@ from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.findings import WARNINGS_MAX, Finding, note
 from onevalue.flags.flagd.definitions import faults_of
-from onevalue.flags.flagd.rules import SHOWN_LENGTH_MAX, shown
+from onevalue.flags.flagd.rules import SHOWN_LENGTH_MAX, shown, shown_name
 from onevalue.flags.near_misses import near_misses
 from onevalue.flags.shapes import (
     FLAGD,
@@ -27,6 +27,7 @@ from onevalue.flags.shapes import (
 )
 from onevalue.flags.slips.entries import slips_in_audience
 from onevalue.flags.slips.fields import slips_in_flag
+from onevalue.flags.slips.settings import new_slips_in_settings
 
 FLAG_FIELDS: Mapping[str, tuple[type, ...]] = {
     "state": (str,),
@@ -56,6 +57,7 @@ def flag_findings(value: Value, exported: Export | None = None, before: Value = 
     for finding in chain(
         _new_faults(value, exported, before, old_flags, changed),
         _new_slips(value, exported, before, old_flags, changed),
+        new_slips_in_settings(old_flags, exported, changed),
     ):
         if not finding.is_warning:
             notes.append(finding)
@@ -80,7 +82,7 @@ def _new_faults(
             yield Finding(text, is_invalid=True)
     for name, why in exported.unreadable.items():
         if old_flags.unreadable.get(name) != why:
-            yield Finding(f"flagd's providers do not get flag {shown(name)}: it {why}", is_invalid=True)
+            yield Finding(f"flagd's providers do not get flag {shown_name(name)}: it {why}", is_invalid=True)
     for flag in changed:
         if not isinstance(flag.source, dict):
             continue
@@ -88,7 +90,7 @@ def _new_faults(
         for mistake in _mistakes(flag):
             old = old_flags.named.get(flag.name)
             if old is None or old.source != flag.source or mistake not in _mistakes(old):
-                yield Finding(f"programs cannot use {what} {shown(flag.name)}: {mistake}", is_invalid=True)
+                yield Finding(f"programs cannot use {what} {shown_name(flag.name)}: {mistake}", is_invalid=True)
 
 
 def _faults_of_document(value: Value, exported: Export) -> Iterator[str]:
@@ -143,7 +145,7 @@ def _of_changed_flag(flag: ExportedFlag, slips: list[Finding], old_flags: Export
         return []
     old = old_flags.at(flag.path)
     known = set(slips_in_flag(old_flags, old)) if old else set()
-    return [slip.within(f"flag {shown(flag.name)}:") for slip in slips if slip not in known]
+    return [slip.within(f"flag {shown_name(flag.name)}:") for slip in slips if slip not in known]
 
 
 def _of_segment(path: Path, segment: Value, before: Value) -> Iterator[Finding]:
@@ -154,7 +156,7 @@ def _of_segment(path: Path, segment: Value, before: Value) -> Iterator[Finding]:
     known = set(slips_in_audience(Audience(old, ""))) if slips else set()
     for slip in slips:
         if slip not in known:
-            yield slip.within(f"in the segment {shown(path_text(path))},")
+            yield slip.within(f"in the segment {shown_name(path_text(path))},")
 
 
 def _without_old_users(segment: Value, old: Value) -> Value:
@@ -172,7 +174,7 @@ def _without_old_users(segment: Value, old: Value) -> Value:
 
 
 def _of_changed_group(group: ExportedFlag, old: Value) -> Iterator[str]:
-    name = shown(group.name)
+    name = shown_name(group.name)
     if _is_kubernetes_resource(group.source) and not _is_kubernetes_resource(old):
         yield f"{name} is {_kubernetes_advice(f'{name}.')}"
     elif not near_misses(old, group.path):

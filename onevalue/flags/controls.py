@@ -10,27 +10,34 @@ false, and it needs no field that flagd would reject.
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from math import isclose
 from typing import Any
 
 from onevalue.common.errors import InputError, RemoteProtocolError
-from onevalue.document.paths import Path, find, path_text
-from onevalue.document.values import Value, canonical, parse_json
+from onevalue.common.wording import first_few
+from onevalue.document.paths import Path, find, path_text, with_key
+from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, parse_json
 from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.conditions import Condition
 from onevalue.flags.audiences.spellings import percent_of
 from onevalue.flags.audiences.splits import split_problem
 from onevalue.flags.export import Export
-from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.exported_flag import ExportedFlag, SettingWithExceptions
 from onevalue.flags.findings import first_warnings
 from onevalue.flags.flagd.definitions import faults_of
 from onevalue.flags.flagd.limits import unwrapped_rules
+from onevalue.flags.flagd.rules import PERCENT, shown, shown_name
 from onevalue.flags.near_misses import near_misses
 from onevalue.flags.shapes import Kind
 from onevalue.flags.slips.fields import slips_in_flag
-from onevalue.flags.slips.names import COMPARISON, entry_mistake
+from onevalue.flags.slips.names import entry_mistake
 
 Entry = tuple[str, str]
 """A list of an audience and a name in it, such as ("users", "acme"); or an attribute and its value."""
 
+EXCEPTIONS_SHOWN_MAX = 10
+
+_ROUNDING_PERCENT = 1.001  # three times 33% means thirds
 _WEIGHT = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9})?%?")
 
 
@@ -46,7 +53,7 @@ def entry(text: str) -> Entry:
     """Parse `users=acme`, or raise InputError. The name is literal, whatever its characters."""
     kind, _, name = (part.strip() for part in text.partition("="))
     if not name and re.search("[<>]", kind):
-        raise InputError(f"{text!r} cannot be listed: {COMPARISON}")
+        raise InputError(f"{text!r} cannot be listed. Only a rule compares, with >= or <")
     if not (kind and name) or re.search("[\ud800-\udfff]", text):
         raise InputError(f"{text!r} is not of the form users=acme, segments=staff or plan=pro")
     return kind, name
@@ -55,6 +62,7 @@ def entry(text: str) -> Entry:
 def weights(text: str) -> dict[str, Value]:
     """Parse `light=50,dark=50`, or raise InputError. An empty text has no variants."""
     found: dict[str, Value] = {}
+    total = 0.0
     for item in text.split(",") if text.strip() else ():
         name, _, weight = (part.strip() for part in item.partition("="))
         if not _WEIGHT.fullmatch(weight):
@@ -62,9 +70,14 @@ def weights(text: str) -> dict[str, Value]:
         if name in found:
             raise InputError(f"the variant {name!r} appears twice")
         number = float(weight.removesuffix("%"))
+        total += number
         found[name] = int(number) if number.is_integer() else number
     if problem := split_problem(found):
         raise InputError(problem)
+    if "%" in text and not isclose(total, PERCENT, abs_tol=_ROUNDING_PERCENT):
+        raise InputError(
+            f"the percentages add up to {total:g}%, not 100%. Name every variant, as in light=90%,dark=10%"
+        )
     return found
 
 
@@ -74,16 +87,37 @@ def require_literal(added: Entry) -> None:
         raise InputError(mistake)
 
 
-def attributes(entries: Iterable[Entry]) -> dict[str, Value]:
-    """Return a user's attributes. A value is a string, unless it is JSON that keeps its spelling, unlike 1.10."""
-    found: dict[str, Value] = {}
+def attributes(entries: Iterable[Entry], flag: ExportedFlag) -> dict[str, Value]:
+    """Return a user's attributes, nested as programs pass them: `org.id=7` is `{"org": {"id": 7}}`.
+
+    One that the flag compares as a string stays one, so that `app_version=5.1` is a version.
+    """
+    strings = {condition.attribute for condition in conditions_of(flag) if condition.needs_string}
+    found: Any = {}
     for name, text in entries:
-        found[name] = text
-        with suppress(RemoteProtocolError):
-            value = parse_json(text.encode())
-            if not isinstance(value, int | float) or canonical(value).decode() == text:
-                found[name] = value
-    return found
+        value = _attribute_value(text)
+        if name in strings and isinstance(value, int | float):
+            value = text
+        found = with_key(found, tuple(name.split(".", VALUE_DEPTH_MAX)), value)
+    return dict(found)
+
+
+def conditions_of(flag: ExportedFlag) -> Iterator[Condition]:
+    """Yield the conditions that read the context of a flag or a setting. Each has the `attribute` that it needs."""
+    if flag.audience is not None:
+        for condition in (*flag.audience.included.conditions, *flag.audience.excluded.conditions):
+            yield from condition.leaves()
+    for exception in flag.exceptions:
+        yield from conditions_of(exception.flag)
+
+
+def _attribute_value(text: str) -> Value:
+    """Return a string, unless it is JSON that keeps its spelling, unlike 1.10."""
+    with suppress(RemoteProtocolError):
+        value = parse_json(text.encode())
+        if not isinstance(value, int | float) or canonical(value).decode() == text:
+            return value
+    return text
 
 
 def flag_at(flags: Export, path: Path) -> ExportedFlag:
@@ -149,14 +183,28 @@ def problems_of(flags: Export, flag: ExportedFlag) -> list[str]:
     return found
 
 
-def explain(flag: ExportedFlag, user: str | None, context: Mapping[str, Value]) -> tuple[bool, str]:
-    """Return the value of a flag with an audience for a user, and the reason."""
+def explain(flag: ExportedFlag, user: str | None, context: Mapping[str, Value]) -> tuple[Value, str]:
+    """Return a user's value of a flag with an audience or a setting with exceptions, and the reason."""
+    if isinstance(flag, SettingWithExceptions):
+        return _explain_setting(flag, user, context)
     audience: Any = flag.audience
     is_match = audience.matches(user, context)
     reason = audience.reason(user, context)
     if flag.enabled:
         return is_match, reason
     return False, f"the flag is off; when on, {'true' if is_match else 'false'}: {reason}"
+
+
+def _explain_setting(
+    setting: SettingWithExceptions, user: str | None, context: Mapping[str, Value]
+) -> tuple[Value, str]:
+    misses = []
+    for flag, value in setting.exceptions:
+        applies, reason = explain(flag, user, context)
+        if applies:
+            return value, f"the exception for {shown_name(flag.name)} applies: {reason}"
+        misses.append(f"{shown_name(flag.name)}: {reason}")
+    return setting.value, f"no exception applies ({first_few(misses, EXCEPTIONS_SHOWN_MAX, '; ')})"
 
 
 def portability_notes(flag: ExportedFlag, user: str | None) -> Iterator[str]:
@@ -197,26 +245,40 @@ def _default_value(flag: ExportedFlag) -> Any:
     return find(flag.definition, ("variants",)).get(flag.definition["defaultVariant"])
 
 
-def describe(flag: ExportedFlag) -> str:
-    """Say what programs get, as in `off; when on: 25% of users`."""
+def describe(flag: ExportedFlag, on: str = "on:") -> str:
+    """Say what programs get, as in `off; when on: 25% of users`. `on` precedes who gets a flag that is on."""
     source = flag.source
     if flag.audience is not None:
         when_on = flag.audience.describe()
         if flag.split is not None:
             when_on += f"; variants: {flag.split.describe()}"
+    elif flag.exceptions:
+        return _describe_setting(flag)
     elif flag.kind is Kind.VARIANT:
         return f"the variant of {path_text(flag.path[:-1])}"
     elif flag.definition["state"] != "ENABLED":
         return "disabled: programs use the default in their code"
     elif flag.kind is Kind.FLAGD and unwrapped_rules(source)[0]:
         when_on = "its targeting rules decide"
-    elif (value := _default_value(flag)) is None:
-        return "without a value: programs use the default in their code"
-    elif isinstance(value, bool):
-        return "on" if value else "off"
     else:
-        return f"{canonical(value).decode()} for everyone"
-    return f"on: {when_on}" if is_on(flag) else f"off; when on: {when_on}"
+        return _describe_constant(_default_value(flag))
+    return f"{on} {when_on}" if is_on(flag) else f"off; when on: {when_on}"
+
+
+def _describe_constant(value: Value) -> str:
+    if value is None:
+        return "without a value: programs use the default in their code"
+    if isinstance(value, bool):
+        return "on" if value else "off"
+    return f"{canonical(value).decode()} for everyone"
+
+
+def _describe_setting(setting: ExportedFlag) -> str:
+    phrases = [
+        f"{shown(value)} with {shown_name(flag.name)} ({describe(flag, 'on for')})"
+        for flag, value in setting.exceptions
+    ]
+    return f"{shown(setting.value)}, but {first_few(phrases, EXCEPTIONS_SHOWN_MAX)}"
 
 
 def switch(flag: ExportedFlag, *, on: bool, pending: Value = None) -> Value:

@@ -5,13 +5,15 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from onevalue.common.errors import InputError
-from onevalue.document.paths import Path, find, patched, path_text
+from onevalue.document.paths import Path, find, patched, path_text, with_key
 from onevalue.document.values import Value, type_name
+from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.conditions import NameList
 from onevalue.flags.controls import Entry, flag_at, flag_to_turn_off, switch, written_audience
 from onevalue.flags.export import export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.flagd.rules import PERCENT, shown
+from onevalue.flags.rule_edits import RuleEdit, check_rule_edit
 from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, SPLIT, Kind, is_switch
 
 
@@ -32,15 +34,18 @@ class Edit:
     description: str | None = None
     owner: str | None = None
     split: Mapping[str, Value] | None = None
+    rule: RuleEdit | None = None
 
     @property
     def selects_users(self) -> bool:
-        return self.percent is not None or any(self.entries.values())
+        adds_rule = self.rule is not None and self.rule.field == ENABLED_FOR
+        return adds_rule or self.percent is not None or any(self.entries.values())
 
     @property
     def needs_object(self) -> bool:
         """Whether a plain switch cannot hold the result."""
-        return self.selects_users or any(self.exclusions.values()) or bool(self.description or self.owner or self.split)
+        has_fields = bool(self.description or self.owner or self.split or self.rule)
+        return has_fields or self.selects_users or any(self.exclusions.values())
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,15 +56,41 @@ class EditPlan:
         patch: the change that was asked for.
         creation: the flag that replaces a missing key or a plain switch.
         conversion: puts the edited lists into object form. `patch` includes it.
+        is_conditional: whether `patch` may be written only if the flag is still as it was read. Otherwise a late edit
+            of a removed rule would create a part of it.
     """
 
     patch: Value
     creation: dict[str, Value] = field(default_factory=dict)
     conversion: dict[str, Value] = field(default_factory=dict)
+    is_conditional: bool = False
 
 
 def plan_edit(document: Value, path: Path, edit: Edit, pending: Value = None) -> EditPlan:
     """Plan the edit of a flag, or raise InputError. `pending` is the flag in a running rollout."""
+    plan = _unchecked_plan(document, path, edit, pending)
+    if edit.rule is not None:
+        old = plan.creation or find(document, path)
+        before, after = (
+            _audience_at(document, path, flag, edit.rule.field) for flag in (old, patched(old, plan.patch))
+        )
+        _require_no_new_problem(before, after)
+    return plan
+
+
+def _audience_at(document: Value, path: Path, flag: Value, field: str) -> Audience:
+    audience = flag_at(export(with_key(document, path, flag)), path).audience
+    assert audience is not None
+    return audience.included if field == ENABLED_FOR else audience.excluded
+
+
+def _require_no_new_problem(before: Audience, after: Audience) -> None:
+    for problem in after.problems:
+        if problem not in before.problems:
+            raise InputError(problem)
+
+
+def _unchecked_plan(document: Value, path: Path, edit: Edit, pending: Value) -> EditPlan:
     old = find(document, path, None)
     if creation := _creation(old, edit):
         return replace(_audience_plan(creation, edit), creation=creation)
@@ -71,12 +102,15 @@ def plan_edit(document: Value, path: Path, edit: Edit, pending: Value = None) ->
 
 
 def plan_segment_edit(segment: Value, edit: Edit) -> EditPlan:
-    if edit.exclusions:
+    if edit.exclusions or (edit.rule is not None and edit.rule.field != ENABLED_FOR):
         raise InputError("a segment cannot keep anyone out. Do that in each flag")
     if edit.split is not None:
         raise InputError("a segment has no variants. Give them to a flag")
     plan = _audience_plan({ENABLED_FOR: segment}, edit)
-    return EditPlan(find(plan.patch, (ENABLED_FOR,), {}), conversion=find(plan.conversion, (ENABLED_FOR,), {}))
+    patch = find(plan.patch, (ENABLED_FOR,), {})
+    if edit.rule is not None:
+        _require_no_new_problem(Audience(segment, ""), Audience(patched(segment, patch), ""))
+    return replace(plan, patch=patch, conversion=find(plan.conversion, (ENABLED_FOR,), {}))
 
 
 def _creation(old: Value, edit: Edit) -> dict[str, Value]:
@@ -98,7 +132,11 @@ def _audience_plan(flag: Value, edit: Edit) -> EditPlan:
         patch["enabled"] = edit.on
     if edit.split is not None:
         patch[SPLIT] = _split_patch(find(flag, (SPLIT,)), edit.split)
-    return EditPlan(patch, conversion=conversion_patch(flag, edit.entries, edit.exclusions))
+    conversion = conversion_patch(flag, edit.entries, edit.exclusions)
+    if edit.rule is None:
+        return EditPlan(patch, conversion=conversion, is_conditional=edit.split is not None)
+    check_rule_edit(flag, edit.rule)
+    return EditPlan(with_key(patch, edit.rule.path, edit.rule.patch), conversion=conversion, is_conditional=True)
 
 
 def _split_patch(old: Value, weights: Mapping[str, Value]) -> Value:
@@ -112,7 +150,7 @@ def _split_patch(old: Value, weights: Mapping[str, Value]) -> Value:
 def _patch_without_audience(flag: ExportedFlag, edit: Edit, pending: Value) -> Value:
     labels = _labels_patch(flag.kind, edit.description, edit.owner)
     what = "a flag in flagd's format" if flag.kind is Kind.FLAGD else type_name(flag.source)
-    if edit.percent is not None or edit.entries or edit.exclusions:
+    if edit.percent is not None or edit.entries or edit.exclusions or edit.rule:
         raise InputError(f"{path_text(flag.path)} is {what}, and has no audience. `onevalue edit` changes it")
     if edit.split is not None:
         raise InputError(f"{path_text(flag.path)} is {what}, and has no split. Only a flag with an audience can")

@@ -15,13 +15,14 @@ from onevalue.common.wording import abridged, first_few
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.flags.audiences.audience import Audience
-from onevalue.flags.audiences.conditions import InSegment, Listed, Percent
+from onevalue.flags.audiences.conditions import Listed, Percent
 from onevalue.flags.audiences.flag_audience import FlagAudience
+from onevalue.flags.audiences.rules import Rule
 from onevalue.flags.changes import affected_keys
 from onevalue.flags.controls import describe, is_on
 from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag
-from onevalue.flags.flagd.rules import shown
+from onevalue.flags.flagd.rules import shown, shown_name
 from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, FLAGD, GROUP, is_segment, name_of, segment_path
 
 EFFECTS_SHOWN_MAX = 50
@@ -47,7 +48,7 @@ class Effect:
 
     @property
     def text(self) -> str:
-        return f"{shown(self.name)}: {'; '.join(self.clauses)}"
+        return f"{shown_name(self.name)}: {'; '.join(self.clauses)}"
 
     @property
     def is_side_effect(self) -> bool:
@@ -66,7 +67,7 @@ class Effect:
     @property
     def is_obvious(self) -> bool:
         """Whether a diff says it all, as for a setting that goes from 5 to 10."""
-        has_rules = any(flag.kind in {AUDIENCE, FLAGD} for flag in (self.old, self.new) if flag)
+        has_rules = any(flag.kind in {AUDIENCE, FLAGD} or flag.exceptions for flag in (self.old, self.new) if flag)
         return not (has_rules or self.is_side_effect)
 
 
@@ -77,6 +78,10 @@ def flag_effects(old: Value, new: Value) -> list[Effect]:
         return []
     before = _Flags(old, export(old))
     after = _Flags(new, export(new, before.exported))
+    for name, flag in after.exported.changed_since(before.exported):
+        was = before.exported.named.get(name)
+        if flag.exceptions or (was is not None and was.exceptions):
+            names.add(flag.name)
     effects = []
     for name in sorted(names):
         clauses = tuple(_clauses(name, before, after))
@@ -99,26 +104,26 @@ class _Members:
     Attributes:
         names: the listed names, by attribute or "users".
         percents: by the path of their segment, or () for the flag's own. Each selects different users.
-        others: the description of every other condition, by its rules.
+        rules: by that path and their name.
     """
 
     def __init__(self) -> None:
         self.names: dict[str, set[str]] = {}
         self.percents: dict[Path, float] = {}
-        self.others: dict[bytes, str] = {}
+        self.rules: dict[tuple[Path, str], Rule] = {}
 
     def add(self, audience: Audience, segment: Path) -> None:
         for condition in audience.conditions:
-            if type(condition) is Listed:  # a subclass may match its names in another way
+            if isinstance(condition, Listed):
                 self.names.setdefault(condition.key, set()).update(condition.names)
-            elif type(condition) is Percent:
+            elif isinstance(condition, Percent):
                 self.percents[segment] = condition.percent
-            elif not isinstance(condition, InSegment):
-                self.others[canonical(condition.tests())] = condition.describe()
+        for name, rule in audience.rules.items():
+            self.rules[segment, name] = rule
 
     def beyond(self, other: "_Members") -> list[str]:
-        """Describe the members that `other` lacks, apart from percentages."""
-        phrases = [phrase for rules, phrase in self.others.items() if rules not in other.others]
+        """Describe the members that `other` lacks, apart from percentages and rules."""
+        phrases = []
         for key, names in sorted(self.names.items()):
             if added := sorted(names.difference(other.names.get(key, ()))):
                 phrases.append(_quoted(key, added))
@@ -126,7 +131,8 @@ class _Members:
 
     def describe(self) -> str:
         shares = [_share(percent, segment) for segment, percent in self.percents.items()]
-        return first_few(shares + self.beyond(_Members()), MEMBERS_SHOWN_MAX)
+        rules = [rule.describe() for rule in self.rules.values() if not rule.is_void]
+        return first_few(shares + self.beyond(_Members()) + rules, MEMBERS_SHOWN_MAX, ", or ")
 
 
 def _quoted(key: str, names: list[str]) -> str:
@@ -138,7 +144,7 @@ def _quoted(key: str, names: list[str]) -> str:
 
 def _share(percent: float, segment: Path) -> str:
     if segment:
-        return f"{percent:g}% of users through {shown(path_text(segment))}"
+        return f"{percent:g}% of users through {shown_name(path_text(segment))}"
     return f"{percent:g}% of users"
 
 
@@ -168,7 +174,7 @@ class _Flags(NamedTuple):
         return members
 
     def describe(self, flag: ExportedFlag) -> str:
-        """Say who gets a flag, as in `on for 10% of users, "ann", except "bob"`."""
+        """Say who gets a flag, as in `on for 10% of users, or "ann", except "bob"`."""
         if flag.audience is None:
             return ellipsized(describe(flag), PHRASE_LENGTH_MAX)
         if not flag.enabled:
@@ -198,7 +204,7 @@ def _clauses(name: str, before: _Flags, after: _Flags) -> Iterator[str]:
     elif old is not new:  # the export reuses a flag if nothing that it depends on has changed
         clauses = _of_change(old, new, before, after)
         if clauses and old.path != new.path:
-            yield f"now means {shown(path_text(new.path))}"
+            yield f"now means {shown_name(path_text(new.path))}"
         yield from clauses
 
 
@@ -211,6 +217,8 @@ def _of_loss(remnant: ExportedFlag | None) -> str:
 
 
 def _of_change(old: ExportedFlag, new: ExportedFlag, before: _Flags, after: _Flags) -> list[str]:
+    if old.kind is new.kind and (old.exceptions or new.exceptions):
+        return [*_of_setting(old, new, before, after)]
     if old.audience is None or new.audience is None:
         return _of_definitions(old, new, before, after)
     if new.audience.is_blocked and not old.audience.is_blocked:
@@ -227,6 +235,18 @@ def _of_change(old: ExportedFlag, new: ExportedFlag, before: _Flags, after: _Fla
     if clauses and not (old.enabled or new.enabled):
         clauses.append("is still off")
     return clauses
+
+
+def _of_setting(old: ExportedFlag, new: ExportedFlag, before: _Flags, after: _Flags) -> Iterator[str]:
+    if not is_same(old.value, new.value):
+        yield f"is {shown(new.value)} instead of {shown(old.value)}"
+    earlier = {exception.flag.name: exception for exception in old.exceptions}
+    for flag, value in new.exceptions:
+        was = earlier.pop(flag.name, None)
+        if was is None or not is_same(was.value, value) or _of_change(was.flag, flag, before, after):
+            yield f"is {shown(value)} with {shown_name(flag.name)}, which is {after.describe(flag)}"
+    for flag, value in earlier.values():
+        yield f"is no longer {shown(value)} with {shown_name(flag.name)}"
 
 
 def _of_splits(old: ExportedFlag, new: ExportedFlag) -> Iterator[str]:
@@ -258,6 +278,31 @@ def _of_members(verb: str, old: _Members, new: _Members) -> Iterator[str]:
         yield f"no longer {verb} {first_few(removed, MEMBERS_SHOWN_MAX)}"
     if added := new.beyond(old):
         yield f"{verb} {first_few(added, MEMBERS_SHOWN_MAX)}"
+    clauses = []
+    for segment, name in sorted(old.rules.keys() | new.rules.keys()):
+        rule = f"the rule {shown_name(name)}"
+        if segment:
+            rule += f" of {shown_name(path_text(segment))}"
+        clauses.append(_of_rule(verb, rule, old.rules.get((segment, name)), new.rules.get((segment, name))))
+    yield from abridged([*filter(None, clauses)], MEMBERS_SHOWN_MAX, "{} more rules change")
+
+
+def _of_rule(verb: str, rule: str, old: Rule | None, new: Rule | None) -> str:
+    """Return "" if the rule matches the same users. `rule` is how to call it."""
+    if new is None:
+        return "" if old is None or old.is_void else f"no longer {verb} {old.describe()}, by {rule}"
+    if old is None:
+        return f"{verb} {new.describe()}, by {rule}"
+    is_wider = old.is_within(new)
+    is_narrower = new.is_within(old)
+    if is_wider and is_narrower:
+        return ""
+    change = "changes"
+    if is_wider or is_narrower:
+        change = "widens" if is_wider else "narrows"
+    if old.describe() == new.describe():  # a segment or a long list has changed
+        return f"{change} {rule}, which {verb} {new.describe()}"
+    return f"{change} {rule}, which {verb} {new.describe()} instead of {old.describe()}"
 
 
 def _of_definitions(old: ExportedFlag, new: ExportedFlag, before: _Flags, after: _Flags) -> list[str]:

@@ -1,14 +1,16 @@
 """One flag of an export (export.py): its kind, its definition in flagd's format, and the room that it needs."""
 
 import json
+from collections.abc import Mapping, Sequence
 from copy import copy
-from typing import Any
+from types import MappingProxyType
+from typing import Any, NamedTuple
 
 from onevalue.common.caching import cached_property
 from onevalue.document.paths import Path
 from onevalue.document.values import Value
 from onevalue.flags.audiences.audience import Audience
-from onevalue.flags.audiences.conditions import Attributes, Convert, unchanged
+from onevalue.flags.audiences.callers import PLAIN_CALLER, Attributes, Caller
 from onevalue.flags.audiences.flag_audience import FlagAudience
 from onevalue.flags.audiences.splits import OFF, Split
 from onevalue.flags.flagd.definitions import definition_of, faults_of, missing_variant
@@ -25,6 +27,17 @@ _DISABLED: dict[str, Value] = {"state": "DISABLED", "variants": {"value": False}
 _PLAIN_WRAPPER_SIZE = len('{"defaultVariant":"value","state":"ENABLED","variants":{"value":}}')
 
 
+class SettingException(NamedTuple):
+    """The value that a setting has for the users of a flag."""
+
+    flag: "ExportedFlag"
+    value: Value
+
+    @property
+    def variant(self) -> str:
+        return f"for {self.flag.name}"
+
+
 class ExportedFlag:
     """One flag.
 
@@ -34,11 +47,14 @@ class ExportedFlag:
         exceeded_limit: which limit of limits.py it exceeds. That is also its `fault`, unless it is turned off.
         variant_flag: the string flag of its `split`.
         flag_set: the `flagSetId` in the metadata of a flag in flagd's format.
-        is_in_user_list: whether it is a segment with `users`, or a key of one.
+        segments: those that a flag with an audience lists, and that exist.
+        exceptions: those of a setting, in the order in which they apply.
+        is_in_user_list: whether browsers must not get it (privacy.py), like a segment with `users` and its keys.
     """
 
     enabled = False
-    audience: FlagAudience | None = None
+    segments: Mapping[str, Audience] = MappingProxyType({})
+    exceptions: Sequence[SettingException] = ()
     split: Split | None = None
     variant_flag: "VariantFlag | None" = None
     rules = Rules({})
@@ -53,6 +69,19 @@ class ExportedFlag:
         self.source: Any = source
         self.value = source
         self.is_in_user_list = is_in_user_list
+
+    @cached_property
+    def audience(self) -> FlagAudience | None:
+        """Parsed on first use, because a program checks few of a company's flags."""
+        return FlagAudience(self.source, self.name, self.segments) if self.kind is AUDIENCE else None
+
+    def is_on_for(self, user: object, attributes: Attributes, caller: Caller = PLAIN_CALLER) -> bool:
+        """Return whether a user gets a flag that has an audience."""
+        return self.enabled and self.audience is not None and self.audience.matches(user, attributes, caller)
+
+    def variant_of(self, user: object, attributes: Attributes, caller: Caller = PLAIN_CALLER) -> str:
+        """Return what the `targeting` of its definition gives a user, unless the flag is in flagd's format."""
+        return "on" if self.is_on_for(user, attributes, caller) else "off"
 
     @cached_property
     def definition(self) -> dict[str, Value]:
@@ -167,9 +196,8 @@ class VariantFlag(ExportedFlag):
         self._switch = copy(switch)  # the original will refer to this flag
         self._split = split
 
-    def variant_of(self, user: object, attributes: Attributes, convert: Convert = unchanged) -> str:
-        audience = self._switch.audience
-        if self._switch.enabled and audience is not None and audience.matches(user, attributes, convert):
+    def variant_of(self, user: object, attributes: Attributes, caller: Caller = PLAIN_CALLER) -> str:
+        if self._switch.is_on_for(user, attributes, caller):
             return self._split.variant_of(user)
         return OFF
 
@@ -205,6 +233,55 @@ class VariantFlag(ExportedFlag):
         return self._switch.extra_size
 
 
+class SettingWithExceptions(ExportedFlag):
+    """A string or number that has other values for the users of some flags (exceptions.py)."""
+
+    def exception_for(
+        self, user: object, attributes: Attributes, caller: Caller = PLAIN_CALLER
+    ) -> SettingException | None:
+        for exception in self.exceptions:
+            if exception.flag.is_on_for(user, attributes, caller):
+                return exception
+        return None
+
+    def variant_of(self, user: object, attributes: Attributes, caller: Caller = PLAIN_CALLER) -> str:
+        exception = self.exception_for(user, attributes, caller)
+        return "value" if exception is None else exception.variant
+
+    def _build_definition(self, *, is_short: bool = False) -> dict[str, Value]:
+        definition = super()._build_definition()
+        variants = {"value": self.value}
+        branches: list[Value] = []
+        for exception in self.exceptions:
+            audience = exception.flag.audience
+            if exception.flag.enabled and audience is not None and not audience.is_nobody:
+                variants[exception.variant] = exception.value
+                test: Value = audience.is_everyone or {"==": [audience.rule(is_short=is_short), "on"]}
+                branches += [test, exception.variant]
+        if not branches:
+            return definition
+        return {**definition, "variants": variants, "targeting": {"if": [*branches, "value"]}}
+
+    @property
+    def off_text(self) -> str:
+        return ascii_json(super()._build_definition())
+
+    @cached_property
+    def short_text(self) -> str:
+        return ascii_json(self._build_definition(is_short=True))
+
+    @cached_property
+    def size(self) -> int:
+        size = len(self.off_text)
+        for exception in self.exceptions:
+            size += exception.flag.size + len(ascii_json([exception.variant, exception.variant, exception.value]))
+        return size
+
+    @cached_property
+    def extra_size(self) -> int:
+        return sum(exception.flag.extra_size for exception in self.exceptions)
+
+
 def _steps_of_segments(audience: Audience) -> int:
     """Return the work of loading the full rules of an audience's segments, which have a loop for each attribute."""
-    return LOOP_STEPS * sum(segment.loop_count for segment in audience.segments.values())
+    return LOOP_STEPS * sum(segment.loop_count for segment in audience.segment_uses)

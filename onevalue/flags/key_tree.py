@@ -1,8 +1,8 @@
 """Parse a document's keys into flags, by path. export.py gives them their names.
 
 A tree starts as a copy of an earlier one, and visits only the keys whose values are other objects than they were there.
-Then it updates what depends on those: the flags that use a changed segment or shared rule, and the enclosing groups.
-A finished tree never changes, so threads can share it.
+Then it updates what depends on those: the flags that use a changed segment or shared rule, the settings that have
+exceptions for a changed flag, and the enclosing groups. A finished tree never changes, so threads can share it.
 """
 # ruff: noqa: SLF001  # a tree reads the earlier one
 
@@ -14,14 +14,17 @@ from typing import Any, NamedTuple, TypeVar
 from onevalue.document.paths import ABSENT, Path, find
 from onevalue.document.values import Value, is_same
 from onevalue.flags.audiences.audience import Audience
-from onevalue.flags.audiences.flag_audience import FlagAudience, segments_named_by
+from onevalue.flags.audiences.flag_audience import segments_named_by
 from onevalue.flags.audiences.splits import split_of
-from onevalue.flags.exported_flag import ExportedFlag, VariantFlag
+from onevalue.flags.exceptions import ExceptionEntry, exceptions_in
+from onevalue.flags.exported_flag import ExportedFlag, SettingException, SettingWithExceptions, VariantFlag
 from onevalue.flags.flagd.definitions import faults_of, labels
 from onevalue.flags.flagd.limits import constant_when_off, exceeded_limit
 from onevalue.flags.flagd.rules import Rules
+from onevalue.flags.privacy import private_keys
 from onevalue.flags.shapes import (
     AUDIENCE,
+    EXCEPTIONS,
     FLAGD,
     GROUP,
     Kind,
@@ -54,10 +57,12 @@ class _Parent(NamedTuple):
     Attributes:
         key: all that its children inherit is here.
         children: a copy, because a program may modify the document that its client gave it.
+        private: the children that browsers must not get.
     """
 
     key: _Key
     children: dict[str, Value]
+    private: frozenset[str]
 
 
 class _SegmentUse(NamedTuple):
@@ -90,6 +95,7 @@ class KeyTree:
         self._parents: dict[Path, _Parent] = {}
         self._group_values: dict[Path, dict[str, Value]] = {}
         self._uses: dict[Path, tuple[_SegmentUse, ...]] = {}  # of each flag that names segments
+        self._exceptions: dict[Path, list[ExceptionEntry]] = {}  # of each group that has some
         self._visited: dict[Path, _Key | None] = {}  # None for a key that is gone
         self._changed_segments: set[str] = set()
         if before is not None:
@@ -99,7 +105,7 @@ class KeyTree:
             self._revisit(path for path, flag in self.flags.items() if flag.kind is FLAGD)
         self._revisit(self.flags_naming(self._changed_segments))
         toggled_segments = self._update_segments()
-        self._update_leaves()
+        self._update_leaves(self._revisit_settings(before))
         self._update_groups([*self._visited, *toggled_segments])
         self._visited = {}
 
@@ -113,6 +119,7 @@ class KeyTree:
         self._parents = before._parents.copy()
         self._group_values = before._group_values.copy()
         self._uses = before._uses.copy()
+        self._exceptions = before._exceptions.copy()
 
     def flags_naming(self, segment_names: set[str]) -> list[Path]:
         """Return the flags that name any of these segments, in whichever `segments` they would find it."""
@@ -128,6 +135,7 @@ class KeyTree:
         old = self._parents.pop(path, None)
         if old is not None:
             self.user_lists.discard(path)
+            self._exceptions.pop(path, None)
         if key is not None and (key.kind is GROUP or path == ("flags",)):
             self._visit_children(path, key, old)
         elif old is not None:
@@ -137,17 +145,19 @@ class KeyTree:
 
     def _visit_children(self, path: Path, key: _Key, old: _Parent | None) -> None:
         children = _children_of(key.item)
-        self._parents[path] = _Parent(key, children)
+        self._parents[path] = parent = _Parent(key, children, private_keys(children, path))
+        if EXCEPTIONS in parent.private:
+            self._exceptions[path] = exceptions_in(children, path)
         if key.is_in_user_list and is_segment_with_users(key.item, path):
             self.user_lists.add(path)
         old_children = {} if old is None else old.children
         self._note_segments(old_children, children)
         steps: Iterable[str] = replaced_keys(old_children, children)
-        if old is not None and not _pass_on_the_same(old.key, key):
+        if old is not None and not (_pass_on_the_same(old.key, key) and old.private == parent.private):
             steps = old_children | children
         for step in steps:
             child_path = (*path, step)
-            self._visit(child_path, _child(key, child_path, children[step]) if step in children else None)
+            self._visit(child_path, _child(parent, child_path) if step in children else None)
 
     def _note_segments(self, old_children: dict[str, Value], children: dict[str, Value]) -> None:
         self._changed_segments.update(changed_segment_names(old_children.get("segments"), children.get("segments")))
@@ -156,8 +166,20 @@ class KeyTree:
         """Record flags that are unchanged themselves, but refer to something that has changed."""
         for path in paths:
             if path not in self._visited:
-                parent = self._parents[path[:-1]]
-                self._visited[path] = _child(parent.key, path, parent.children[path[-1]])
+                self._visited[path] = _child(self._parents[path[:-1]], path)
+
+    def _revisit_settings(self, before: "KeyTree | None") -> dict[Path, list[ExceptionEntry]]:
+        """Record the settings whose exceptions may have changed, and return the exceptions that they have now."""
+        settings: dict[Path, list[ExceptionEntry]] = {}
+        old_exceptions = {} if before is None else before._exceptions
+        if not (old_exceptions or self._exceptions):
+            return settings
+        for group in dict.fromkeys(path[:-1] for path in self._visited if path):
+            self._revisit(entry.setting_path for entry in old_exceptions.get(group, ()))
+            for entry in self._exceptions.get(group, ()):
+                settings.setdefault(entry.setting_path, []).append(entry)
+        self._revisit(settings)
+        return settings
 
     # Updating what depends on it --------------------------------------------------------------------------------------
 
@@ -198,12 +220,30 @@ class KeyTree:
             return old
         return Audience(source, name_of(path))
 
-    def _update_leaves(self) -> None:
+    def _update_leaves(self, exceptions: Mapping[Path, list[ExceptionEntry]]) -> None:
         for path, key in self._visited.items():
             if key is None or key.name is None:
                 self._put(path, None)
-            elif key.kind is not GROUP:
+            elif key.kind is not GROUP and path not in exceptions:
                 self._put(path, self._leaf(key.name, path, key))
+        for path, entries in exceptions.items():  # last, because they refer to flags
+            key = self._visited[path]
+            if key is not None and key.name is not None:
+                self._put(path, self._setting(key.name, path, key, entries))
+
+    def _setting(self, name: str, path: Path, key: _Key, entries: list[ExceptionEntry]) -> ExportedFlag:
+        own_type = type(key.item)  # typed providers reject 500.0 for an integer, and some reject 1 for a float
+        exceptions = []
+        for entry in entries:
+            flag = self.flags.get(entry.flag_path)
+            if flag is not None and len(flag.name) <= PATH_LENGTH_MAX:  # a variant is named after it
+                exceptions.append(SettingException(flag, own_type(entry.value)))
+        old = self.flags.get(path)
+        if old is not None and _is_made_from(old, key) and old.exceptions == exceptions:
+            return old
+        setting = SettingWithExceptions(name, path, key.kind, key.item, is_in_user_list=key.is_in_user_list)
+        setting.exceptions = exceptions
+        return setting
 
     def _leaf(self, name: str, path: Path, key: _Key) -> ExportedFlag:
         item = key.item
@@ -214,12 +254,12 @@ class KeyTree:
         old = self.flags.get(path)
         if old is not None and _is_made_from(old, key):
             has_same_rules = key.kind is not FLAGD or old.rules is self.rules
-            if has_same_rules and (old.audience is None or old.audience.segments == segments):
+            if has_same_rules and old.segments == segments and not old.exceptions:
                 return old
         flag = ExportedFlag(name, path, key.kind, item, is_in_user_list=key.is_in_user_list)
         if key.kind is AUDIENCE:
             flag.enabled = item.get("enabled") is True
-            flag.audience = FlagAudience(item, name, segments)
+            flag.segments = segments
             if split := split_of(item, name):
                 flag.split = split
                 flag.variant_flag = VariantFlag(flag, split)
@@ -301,10 +341,15 @@ def _children_of(item: Value) -> dict[str, Value]:
     return {step: flag for step, _, flag in entries_of_flags(item)}
 
 
-def _child(parent: _Key, path: Path, item: Any) -> _Key:
+def _child(parent: _Parent, path: Path) -> _Key:
+    item = parent.children[path[-1]]
     kind = kind_of(item, path)
-    is_in_user_list = parent.is_in_user_list or (kind is GROUP and is_segment_with_users(item, path))
-    return _Key(_child_name(parent, path, item), kind, item, is_in_user_list)
+    is_in_user_list = (
+        parent.key.is_in_user_list
+        or path[-1] in parent.private
+        or (kind is GROUP and is_segment_with_users(item, path))
+    )
+    return _Key(_child_name(parent.key, path, item), kind, item, is_in_user_list)
 
 
 def _child_name(parent: _Key, path: Path, item: Any) -> str | None:

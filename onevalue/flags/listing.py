@@ -83,7 +83,7 @@ def state_of(flag: ExportedFlag) -> FlagState:
     if flag.audience is not None:
         if flag.audience.is_nobody:
             return FlagState.OFF
-        return FlagState.ON if flag.audience.is_everyone else FlagState.PARTLY_ON
+        return FlagState.ON if _is_for_everyone(flag) else FlagState.PARTLY_ON
     if _has_rules(flag):
         return FlagState.PARTLY_ON
     return FlagState.ON
@@ -102,7 +102,8 @@ def _audience_of(flag: ExportedFlag) -> str:
     if _is_for_everyone(flag):
         return "everyone"
     if flag.audience is not None:
-        return flag.audience.describe()
+        who = "everyone" if flag.audience.is_everyone else flag.audience.describe()
+        return who if flag.split is None else f"{who}, as {flag.split.describe()}"
     return "its targeting rules decide" if _has_rules(flag) else describe(flag)
 
 
@@ -115,9 +116,9 @@ def _current_audience_of(flag: ExportedFlag) -> str:
 
 
 def _is_for_everyone(flag: ExportedFlag) -> bool:
-    """Return whether a flag's switch alone decides between true and false."""
+    """Return whether a flag's switch alone decides what programs get."""
     if flag.audience is not None:
-        return flag.audience.is_everyone
+        return flag.audience.is_everyone and flag.split is None
     if _has_rules(flag) or not is_boolean(flag):
         return False
     return flag.definition["state"] == "ENABLED" and flag.definition["defaultVariant"] is not None

@@ -1,6 +1,6 @@
 """Recognize a group that is almost a flag, and show the right form.
 
-These are guesses about what the author meant. They never change what programs get.
+These are guesses about what the author meant. They never change a value, but keep names from browsers (privacy.py).
 """
 
 from collections.abc import Mapping
@@ -10,7 +10,7 @@ from onevalue.document.paths import Path
 from onevalue.document.values import Value
 from onevalue.flags.flagd.rules import PERCENT, shown
 from onevalue.flags.shapes import ENABLED_FOR, GROUP, kind_of
-from onevalue.flags.slips.words import AUDIENCE_FIELDS, ENTRIES, LABELS, fold
+from onevalue.flags.slips.words import AUDIENCE_FIELDS, ENTRIES, LABELS, audience_field_like, fold
 
 FIELDS_MAX = 100  # a group with more keys was not meant as one flag
 
@@ -31,6 +31,8 @@ def is_almost_flag(group: Mapping[str, Value]) -> bool:
         return True
     if "enabled" not in names or len(names) == 1:
         return False
+    if any(audience_field_like(fold(name), given) for name, given in group.items() if isinstance(given, dict | list)):
+        return True
     describes_audience = not names.isdisjoint(ENTRIES) and not names.isdisjoint(LABELS)
     return describes_audience or has_only_flag_fields(group)
 
@@ -44,7 +46,7 @@ def not_a_flag(group: Mapping[str, Value]) -> str:
     problem = f"without {ENABLED_FOR} it is a group of keys, so programs use their default"
     entries: dict[str, Value] = {}
     for name, given in group.items():
-        if AUDIENCE_FIELDS.get(fold(name)) == ENABLED_FOR:
+        if audience_field_like(fold(name), given) == ENABLED_FOR:
             return f"{problem}. Rename {shown(name)} to {ENABLED_FOR}"
         if fold(name) in ENTRIES:
             entries[ENTRIES[fold(name)]] = given

@@ -15,7 +15,7 @@ from onevalue.flags.audiences.spellings import segment_names
 from onevalue.flags.changes import flags_below
 from onevalue.flags.expiries import Expiry, by_deadline, expired
 from onevalue.flags.findings import Finding
-from onevalue.flags.flagd.rules import shown
+from onevalue.flags.flagd.rules import shown_name
 from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, ENABLED_FOR, name_of, segment_path
 
 REFERENCE_WARNINGS_MAX = 10
@@ -94,7 +94,7 @@ def _targets(document: Value) -> _Targets:
 
 
 def _describe(reference: _Reference, was: Path, target: Path | None) -> str:
-    flag = f"flag {shown(name_of(reference.flag))}"
+    flag = f"flag {shown_name(name_of(reference.flag))}"
     if target is not None:
         return f"{flag} uses the segment {path_text(target)} instead of {path_text(was)}"
     if reference.field == DISABLED_FOR:

@@ -6,16 +6,20 @@ segment    segments: {staff: {users: [ann]}}
 group      any other object, whose keys are flags of their own
 """
 
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterable, Iterator
 from enum import Enum
 from typing import Any, TypeGuard
 
-from onevalue.document.paths import Path, find
+from onevalue.common.errors import InputError
+from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value
 
 ENABLED_FOR = "enabled_for"
 DISABLED_FOR = "disabled_for"
 SPLIT = "split"
+RULES = "rules"
+PERCENT_BY = "percent_by"
+EXCEPTIONS = "exceptions"
 STATES = ("ENABLED", "DISABLED")
 
 
@@ -53,6 +57,11 @@ def is_flag(item: Value, path: Path) -> bool:
 def may_have_flags(text: bytes) -> bool:
     """Return False if no key in a document's canonical JSON can satisfy `is_flag`. Visiting them is slower."""
     return b'"enabled_for":' in text or b'"variants":' in text
+
+
+def may_have_rules(text: bytes) -> bool:
+    """Like `may_have_flags`, for rules and exceptions."""
+    return b'"rules":{' in text or b'"exceptions":{' in text
 
 
 def is_audience_flag(item: object) -> TypeGuard[dict[str, Value]]:
@@ -106,7 +115,51 @@ def is_segment_with_users(item: Any, path: Path) -> bool:
 
 
 def _names_users(group: dict[str, Value]) -> bool:
-    return not isinstance(group.get("users"), bool | None)
+    for entries in (group, *rules_in(group).values()):
+        if not isinstance(find(entries, ("users",), None), bool | None):
+            return True
+    return False
+
+
+def are_rules(key: str, given: Value) -> bool:
+    """Return whether an entry of an audience holds rules. `rules: [a]` and `rules: {a: true}` test an attribute."""
+    if key != RULES:
+        return False
+    if isinstance(given, dict):
+        return any(isinstance(rule, dict) for rule in given.values())
+    return isinstance(given, list) and bool(given) and all(isinstance(rule, dict) for rule in given)
+
+
+def rules_in(audience: Any) -> dict[str, Value]:
+    """Return the rules of `enabled_for`, `disabled_for` or a segment as they were written, by name."""
+    given = audience.get(RULES) if isinstance(audience, dict) else None
+    return given if isinstance(given, dict) and are_rules(RULES, given) else {}
+
+
+def is_rule_path(path: Path) -> bool:
+    """Return whether a path is like `.nav.enabled_for.rules.germany` or `.segments.staff.rules.by_email`."""
+    if path[-2:-1] != (RULES,):
+        return False
+    return path[-3:-2] in {(ENABLED_FOR,), (DISABLED_FOR,)} or path[-4:-3] == ("segments",)
+
+
+def rule_around(path: Path) -> Path | None:
+    """Return the path of the rule that a key is a part of, whether or not that rule exists."""
+    if RULES not in path:
+        return None
+    return next(filter(is_rule_path, (path[:end] for end in range(len(path)))), None)
+
+
+def require_existing_rules(document: Value, keys: Iterable[Path]) -> None:
+    """Raise InputError if setting these keys would create a part of a rule, such as one that someone has removed."""
+    for rule in filter(None, map(rule_around, keys)):
+        audience = rule[:-2]
+        is_of_flag = is_audience_flag(find(document, audience[:-1])) or audience[-1] == ENABLED_FOR
+        if find(document, rule, None) is None and (is_of_flag or has_segment_form(find(document, audience), audience)):
+            raise InputError(
+                f"there is no rule {path_text(rule)}, and a part of one would match more users."
+                ' Write the whole rule, as in {"plan": "pro", "percent": 10}'
+            )
 
 
 def is_inside_segment(path: Path) -> bool:

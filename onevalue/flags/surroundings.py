@@ -9,7 +9,7 @@ from collections.abc import Collection
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
-from onevalue.flags.shapes import GROUP, kind_of
+from onevalue.flags.shapes import EXCEPTIONS, GROUP, kind_of
 
 KEPT_GROUP_LENGTH_MAX = 12  # a group this small keeps all its keys, because it may be a misspelt flag
 KEYS_MAX = 100  # for more keys, the whole document is used
@@ -54,7 +54,7 @@ def _around(document: Value, keys: Collection[Path], other: Value = None) -> Val
             return item
         counterpart = find(other, path)
         steps = item.keys() | counterpart if isinstance(counterpart, dict) else item.keys()
-        if _dotted(path) in ancestors and "exceptions" in steps:
+        if _dotted(path) in ancestors and EXCEPTIONS in steps:
             return item
         kept = {}
         for step, child in item.items():

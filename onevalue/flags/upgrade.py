@@ -1,58 +1,70 @@
-"""Find the flags with a condition that the previous release cannot read (`Condition.release`)."""
+"""Find the rules and exceptions that release 0.6 cannot read."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from onevalue.common.problems import NAMED_MAX
 from onevalue.common.wording import first_few
-from onevalue.document.values import Value
-from onevalue.flags.audiences.conditions import Form, Release
-from onevalue.flags.export import Export, export
+from onevalue.document.paths import Path
+from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
-from onevalue.flags.flagd.rules import shown
+from onevalue.flags.flagd.rules import shown_name
+from onevalue.flags.shapes import segment_path
+
+RULES_RELEASE = (0, 7)  # the first that reads rules and exceptions
 
 
-def with_new_forms(flags: Export) -> list[ExportedFlag]:
-    return [flag for _, flag in flags.having(_has_new_forms)]
+def misread(flags: Export) -> list[ExportedFlag]:
+    """Return the flags and settings for which an older release gives some users another result."""
+    return [flag for _, flag in flags.having(_has_new_forms) if _is_active(flag)]
 
 
-def _has_new_forms(name: str, flag: ExportedFlag) -> bool:
-    return name == flag.name and bool(new_forms(flag))
-
-
-def newly_misread(flags: Export, before: Value) -> list[ExportedFlag]:
+def newly_misread(flags: Export, previous: Export) -> list[ExportedFlag]:
     """Return the flags that an older release misreads and that a write has changed, other than by turning them off."""
-    previous = export(before, flags)  # it shares the flags that the write left alone
     changed = []
     for name, flag in flags.changed_since(previous):
         if not _has_new_forms(name, flag):
             continue
         old = previous.named.get(name)
-        if flag.enabled or old is None or new_forms(flag) != new_forms(old):
+        if _is_active(flag) or old is None or not _has_new_forms(name, old):
             changed.append(flag)
     return changed
 
 
-def about_older_members(older_than: Callable[[Release], Sequence[str]], flags: Sequence[ExportedFlag]) -> list[str]:
-    """Return warnings that name older members and what they ignore. `older_than` lists the members before a release."""
-    ignored: dict[Release, dict[str, str]] = {}  # the first form of each flag that needs a release
-    for flag in flags:
-        for form in new_forms(flag):
-            ignored.setdefault(form.release, {}).setdefault(flag.name, form.text)
-    warnings = []
-    for release, forms in sorted(ignored.items()):
-        members = older_than(release)
-        if not members:
-            continue
-        first, *others = forms
-        text = f"the older release on {first_few(members, NAMED_MAX)} ignores {forms[first]} in flag {shown(first)}"
-        if others:
-            text += f", and parts of {first_few([*map(shown, others)], NAMED_MAX)}"
-        warnings.append(f"{text}, so programs there get other results")
-    return warnings
-
-
-def new_forms(flag: ExportedFlag) -> list[Form]:
-    """Return the parts of a flag that have an effect, but that a supported release ignores."""
+def _has_new_forms(name: str, flag: ExportedFlag) -> bool:
+    if name != flag.name:
+        return False
     if flag.audience is None:
-        return []
-    return [*flag.audience.excluded.new_forms(), *flag.audience.included.new_forms()]
+        return bool(flag.exceptions)
+    return any(audience.rules for audience in (flag.audience.included, flag.audience.excluded, *flag.segments.values()))
+
+
+def _is_active(flag: ExportedFlag) -> bool:
+    return flag.enabled or any(exception.flag.enabled for exception in flag.exceptions)
+
+
+def describe_misreading(flags: Sequence[ExportedFlag]) -> str:
+    """Complete the sentence "the older release on n2 "."""
+    first, *others = flags
+    name = shown_name(first.name)
+    if first.audience is None:
+        text = f"ignores the exceptions of {name}, and gives everyone its plain value"
+    elif any(audience.rules for audience in (first.audience.excluded, *first.audience.excluded.segments.values())):
+        text = f"cannot read the rules that keep users out of {name}, and gives it to nobody"
+    else:
+        text = f"ignores the rules of {name}, and lets nobody in by them"
+    if others:
+        text += f". It also misreads {first_few([shown_name(flag.name) for flag in others], NAMED_MAX)}"
+    return text
+
+
+def exposed_segments(flags: Export, changed: Sequence[ExportedFlag]) -> list[Path]:
+    """Return the segments that an older node may send to browsers: they lack `users`, and only a rule names them."""
+    paths = set()
+    for flag in changed:
+        if flag.audience is None:
+            continue
+        outside_rules = flag.audience.included.segments | flag.audience.excluded.segments
+        for name, segment in flag.segments.items():
+            if name not in outside_rules and "users" not in segment.written:
+                paths.add(segment_path(flags.document, flag.path, name))
+    return sorted(filter(None, paths))

@@ -8,7 +8,7 @@ from onevalue.document.paths import find
 from onevalue.document.values import Value
 from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag
-from onevalue.flags.flagd.rules import shown
+from onevalue.flags.flagd.rules import shown_name
 from onevalue.flags.shapes import may_have_flags
 from onevalue.store.crdt.registers import is_broken_flag
 from onevalue.store.state import State
@@ -41,7 +41,7 @@ def _invalid(exported: Export, value: Value) -> Iterator[str]:
         if is_broken_flag(find(value, flag.path), flag.path):  # document.py reports a missing default variant
             continue
         what = "invalid and not served" if flag.fault else "partly invalid"
-        yield f"flag {shown(name)} is {what}: {flag.problems[0]}"
+        yield f"flag {shown_name(name)} is {what}: {flag.problems[0]}"
 
 
 def first_problems(texts: Sequence[str], remedy: str) -> Iterator[Problem]:

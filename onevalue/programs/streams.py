@@ -64,6 +64,11 @@ class Traits(NamedTuple):
     gives_proof: bool = True
     entry_point: str = ""
 
+    @property
+    def is_older_watch(self) -> bool:
+        """Whether it is a Python client of release 0.6. Only watches send a pid."""
+        return self.can_be_canary and bool(self.pid) and not self.entry_point
+
 
 NO_TRAITS: Final = Traits()
 

@@ -15,10 +15,11 @@ from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value, is_same
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.flag_audience import FlagAudience, segments_named_by
+from onevalue.flags.audiences.rules import Rule
 from onevalue.flags.changes import affected_keys, changed_keys
 from onevalue.flags.flagd.definitions import faults_of, missing_variant
 from onevalue.flags.flagd.limits import constant_when_off, exceeded_limit, unwrapped_rules
-from onevalue.flags.flagd.rules import Rules, shown
+from onevalue.flags.flagd.rules import Rules, shown_name
 from onevalue.flags.key_tree import rules_of
 from onevalue.flags.near_misses import has_only_flag_fields, is_almost_flag, not_a_flag
 from onevalue.flags.shapes import (
@@ -124,7 +125,7 @@ def hidden_by_flags(base: State, state: State) -> str | None:
 
 
 def _shown(path: Path) -> str:
-    return shown(path_text(path))
+    return shown_name(path_text(path))
 
 
 def check_flags(base: State, state: State) -> None:
@@ -220,12 +221,15 @@ def _have_same_audiences(before: dict[str, Value], after: dict[str, Value]) -> b
     return all(is_same(before.get(field), after.get(field)) for field in (ENABLED_FOR, DISABLED_FOR))
 
 
-def _exclusion_pairs(before: FlagAudience, after: FlagAudience) -> Iterator[tuple[Audience, Audience]]:
-    """Yield the old and new form of `disabled_for`, and of each segment that it keeps out."""
-    yield before.excluded, after.excluded
+def _exclusion_pairs(before: FlagAudience, after: FlagAudience) -> Iterator[tuple[Audience | Rule, Audience | Rule]]:
+    """Yield the old and new form of `disabled_for`, of each segment that it keeps out, and of the rules of those."""
+    pairs = [(before.excluded, after.excluded)]
     for name, segment in before.excluded.segments.items():
         if name in after.excluded.segments:
-            yield segment, after.excluded.segments[name]
+            pairs.append((segment, after.excluded.segments[name]))
+    for old, new in pairs:
+        yield old, new
+        yield from ((rule, new.rules[name]) for name, rule in old.rules.items() if name in new.rules)
 
 
 def _added_problems(before: FlagAudience, after: FlagAudience) -> list[str]:

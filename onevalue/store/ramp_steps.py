@@ -1,4 +1,4 @@
-"""The steps that ramps have on trial. A step is a backdated override of a flag's percentage.
+"""The steps that ramps have on trial. A step is a backdated override of the percentage of a flag or a rule.
 
 Its id follows from the flag and the percentage, so a step keeps it when the override is renewed.
 """
@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from onevalue.document.paths import Path, find, with_key
 from onevalue.document.values import Value, canonical, tag_of
 from onevalue.flags.audiences.spellings import percent_of
-from onevalue.flags.shapes import ENABLED_FOR
+from onevalue.flags.shapes import ENABLED_FOR, is_rule_path
 from onevalue.store.crdt.local_writes import is_backdated
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.stamps import TICK_S, Override
@@ -46,8 +46,17 @@ class RampStep(NamedTuple):
         return (percent_of(find(later.value, self.path, None)) or 0) >= self.percent
 
 
-def percent_path(flag: Path) -> Path:
-    return (*flag, *_PERCENT)
+def flag_of_target(target: Path) -> Path:
+    """A ramp's target is a flag, or a rule in its `enabled_for`. Release 0.6 rejects the latter, as it is no flag."""
+    return target[:-3] if is_rule_path(target) and target[-3] == ENABLED_FOR else target
+
+
+def percent_path(target: Path) -> Path:
+    return (*target, *_PERCENT) if flag_of_target(target) == target else (*target, "percent")
+
+
+def _is_percent_path(path: Path) -> bool:
+    return path[-2:] == _PERCENT or (path[-1:] == ("percent",) and is_rule_path(path[:-1]))
 
 
 def ramp_id(path: Path) -> str:
@@ -66,7 +75,7 @@ def steps_in(state: State) -> list[RampStep]:
     """Return all steps. A failover can leave two of one flag."""
     steps = []
     for override in context_of(state).overrides:
-        if override.path[-2:] == _PERCENT and is_backdated(state.view, override):
+        if _is_percent_path(override.path) and is_backdated(state.view, override):
             percent = percent_of(json.loads(override.text or b"0")) or 0
             steps.append(RampStep(override.path, percent, override))
     return sorted(steps)

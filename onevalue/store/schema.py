@@ -5,13 +5,15 @@
 returns `.percent must be at most 100, not 250 (schema). To write it anyway, add --force`.
 """
 
+from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from onevalue.common.escaping import ellipsized
-from onevalue.document.paths import Path, path_text
+from onevalue.document.paths import Path, path_text, with_key
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, tag_of
+from onevalue.flags.changes import changed_exceptions
 from onevalue.flags.switches import switched_off
 from onevalue.store.schema_files import BASE_URI, ReferencedFiles, parse_schema
 from onevalue.store.stage import plain, stage_of
@@ -116,6 +118,8 @@ class Schema:
         sides = [("", plain(value))]
         if stage is not None:
             sides = [("", dict(stage.next)), ("the value before the rollout: ", plain(value))]
+        for excepted in _with_new_exceptions(sides[0][1], earlier):
+            sides.append(("with an exception, ", excepted))
         for prefix, side in sides:
             if found := self._violations(side):
                 known = {key for document in earlier for key in self._violations(document)}
@@ -181,6 +185,18 @@ class Schema:
         except self._error as error:
             return _faults(error, path)[0]
         return None
+
+
+def _with_new_exceptions(value: Value, earlier: tuple[Value, ...]) -> list[Value]:
+    """Return a few documents in which settings have the values of their new exceptions, so that each appears once."""
+    _, started = changed_exceptions(earlier[0] if earlier else {}, value)
+    documents: dict[int, Value] = {}
+    counts = Counter[Path]()
+    for entry in started:
+        index = counts[entry.setting_path]
+        counts[entry.setting_path] += 1
+        documents[index] = with_key(documents.get(index, value), entry.setting_path, entry.value)
+    return [*documents.values()]
 
 
 def _with_opaque_unions(schema: Any) -> Any:

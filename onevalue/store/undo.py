@@ -26,6 +26,7 @@ from onevalue.store.crdt.registers import (
     changed_registers,
     is_within,
     json_at,
+    overlay,
     register_text,
     restored,
     with_register,
@@ -35,6 +36,7 @@ from onevalue.store.crdt.undo_layers import before_newest, changes_overrides, un
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HistoryEntry
 from onevalue.store.reversal import Reversal, is_passed_step, is_same_rollout, step_reversal
+from onevalue.store.rule_guards import partly_undone_rule
 from onevalue.store.stage import STAGE_PATH, is_same_stage
 from onevalue.store.state import EPOCH_SIZE, State, context_of, generation_of
 from onevalue.store.store import Store
@@ -226,6 +228,7 @@ class Undo:
             who = current.view.stamp(path).author or "someone"
             why = f"{who} wrote {path_text(path)} again after {write.tag}"
             raise CannotUndoError(why, history, untouched, undoes=write, before=before)
+        _require_whole_rules(before, current, layers, history, is_layered=is_layered)
         return Reversal(current, write, before, layers.visible, layers if is_layered else None)
 
     async def _reasserted_key(self, paths: Iterable[Path], write: State, current: State) -> Path | None:
@@ -271,6 +274,7 @@ class Undo:
         if layers.overrides == now.overrides and is_same(layers.permanent, now.permanent):
             raise CannotUndoError("the newest write changed nothing; name a key or a tag", history)
         is_layered = bool(old.overrides or now.overrides)
+        _require_whole_rules(before, current, layers, history, is_layered=is_layered)
         return Reversal(current, credited_to(current, newest), before, layers.visible, layers if is_layered else None)
 
     async def _last_change(self, current: State, history: Sequence[State]) -> tuple[State, State]:
@@ -306,6 +310,18 @@ class Undo:
             return state_before(history, tag)
         own = next((state for state in history if state == before), before)
         return before if before.context is not None else before.changed(context=own.context)
+
+
+def _require_whole_rules(
+    before: State, current: State, undone: Layers, history: Sequence[State], *, is_layered: bool
+) -> None:
+    now = Layers.of(current)
+    if not is_layered:  # it will be an ordinary permanent write
+        rest, patch = now.edit(undone.visible)
+        undone = Layers(overlay(rest.permanent, patch), rest.overrides)
+    if rule := partly_undone_rule(Layers.of(before), now, undone):
+        why = f"that would leave only a part of the rule {path_text(rule)}, which matches more users; edit or remove it"
+        raise CannotUndoError(why, history)
 
 
 def _require_one_write(before: State, write: State, history: Sequence[State]) -> None:

@@ -10,6 +10,7 @@ from twisted.web.iweb import IRequest
 from onevalue.common.errors import BusyError
 from onevalue.document.json_patch import json_patch_warnings
 from onevalue.document.values import Value
+from onevalue.health.older_readers import OlderReaders
 from onevalue.replication.acknowledgements import Confirmed
 from onevalue.store.crdt.merging import is_intact
 from onevalue.store.state import State
@@ -33,7 +34,8 @@ class Writes:
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self.warning_checks: list[Callable[[Value, Value], Sequence[str]]] = []
+        older_readers = OlderReaders(context.store, context.fleet, context.programs.table)
+        self.warning_checks: list[Callable[[Value, Value], Sequence[str]]] = [older_readers.warnings]
         self.note_checks: list[Callable[[Value, Value], Sequence[str]]] = []
 
     def execute(self, request: IRequest, write: Write, options: WriteOptions = DEFAULTS) -> Deferred[bytes]:

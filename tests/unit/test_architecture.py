@@ -90,6 +90,7 @@ PURE = (
     *(f"features.tokens.{name}" for name in ("grants", "ledger", "scopes", "flag_effects")),
     "store.authorization",
     "store.flag_guards",
+    "store.rule_guards",
     "store.write_messages",
     "common.problems",
 )
@@ -97,6 +98,7 @@ PURE = (
 
 STANDARD = (
     *("abc", "bisect", "collections", "contextlib", "copy", "dataclasses", "enum", "functools", "hashlib", "heapq"),
+    "numbers",
     *("hmac", "ipaddress", "itertools", "json", "math", "operator", "re", "struct", "types", "typing", "zlib"),
     "bisect",
     *("array", "base64", "binascii", "codecs", "difflib", "marshal", "shlex", "string", "unicodedata", "weakref"),

@@ -14,7 +14,7 @@ from onevalue.cli.apply.audiences import respelled
 from onevalue.document.paths import ABSENT, Path, patched, replacing_patch, with_key
 from onevalue.document.values import Value, is_same
 from onevalue.flags.audiences.spellings import percent_of
-from onevalue.flags.shapes import is_flag, is_segment_with_users, merges_as_group
+from onevalue.flags.shapes import is_flag, is_rule_path, is_segment_with_users, merges_as_group
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within, value_at
 
@@ -149,7 +149,9 @@ def _write_action(live: Any, file: Any) -> Action:
 
 
 def _may_leave_fragment(path: Path, live: Any, file: Any, base: Any) -> bool:
-    """Return whether one side has removed a flag or segment. The other's edits must not remain as a part of it."""
+    """Return whether one side has removed a flag, segment or rule. The other's edits must not leave a part of it."""
+    if is_rule_path(path):
+        return file is ABSENT or live is ABSENT
     if not (is_flag(base, path) or is_segment_with_users(base, path)):
         return False
     return file is ABSENT or (live is ABSENT and not is_same(file, base))

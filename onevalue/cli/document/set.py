@@ -43,6 +43,7 @@ from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.limits import ACK_TIMEOUT_MAX_S, ACK_TIMEOUT_MIN_S, ACK_TIMEOUT_S
 from onevalue.document.paths import ABSENT, Path, find, patched, path_text, take_path, with_key
 from onevalue.document.values import Value, is_same
+from onevalue.flags.shapes import rule_around
 
 
 def add_set_options(parser: argparse.ArgumentParser) -> None:
@@ -215,11 +216,11 @@ def _check_usage(options: argparse.Namespace) -> None:
 
 
 def _patch_write(keys: dict[Path, Value], before: Reading) -> Write:
-    """Return the write that sets these keys. A list is sent whole, so it must not have changed since it was read."""
+    """Return the write that sets these keys. A list or a rule around them must not have changed since it was read."""
     patch = patch_of(keys, {} if before.state.is_placeholder else before.value)
     method = "PATCH" if isinstance(patch, dict) else "PUT"  # the whole value is a list
     write = Write(patch, patched(before.value, patch), method=method)
-    if sets_list_element(keys, before.value):
+    if sets_list_element(keys, before.value) or any(map(rule_around, keys)):
         return write.depending_on(write.named, before)
     return write
 

@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import TextIO
 
 from onevalue.cli.document.set import with_options
+from onevalue.cli.flags.rules import refuse_bare_percentage, rule_edit
 from onevalue.cli.inputs.assignments import patch_of, sets_list_element
 from onevalue.cli.inputs.prompts import confirm
 from onevalue.cli.inputs.value_arguments import key_name
@@ -29,7 +30,8 @@ from onevalue.flags.expiries import turning_on
 from onevalue.flags.export import export
 from onevalue.flags.findings import first_warnings
 from onevalue.flags.flagd.rules import PERCENT
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, SPLIT
+from onevalue.flags.listing import FlagState, state_of
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
 from onevalue.flags.slips.fields import slips_in_flag
 from onevalue.flags.surroundings import around_key
 
@@ -69,7 +71,7 @@ def change(given: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO) ->
 
 def _with_default_audience(options: argparse.Namespace, old: Value) -> argparse.Namespace:
     """Let a split create a missing flag for everyone, unless the command names other users."""
-    if old is None and options.split and options.to is None and not options.add:
+    if old is None and options.split and options.to is None and not (options.add or options.rule):
         return argparse.Namespace(**{**vars(options), "to": PERCENT})
     return options
 
@@ -115,6 +117,10 @@ def _edit_of(options: argparse.Namespace, flag: Value) -> Edit:
     edit = replace(edit, split=options.split)
     if isinstance(options.to, bool):
         return replace(edit, on=options.to)
+    if options.rule is not None:
+        return replace(edit, rule=rule_edit(options, flag))
+    if options.to and not options.force:
+        refuse_bare_percentage(options.path, flag, (options.to,))
     return replace(edit, percent=options.to)
 
 
@@ -134,7 +140,7 @@ def _planned_write(before: Reading, path: Path, plan: EditPlan) -> Write:
     if plan.creation:
         return _write(before, path, patched(plan.creation, plan.patch), is_new=True)
     write = _write(before, path, plan.patch)
-    return write.depending_on([path], before) if plan.conversion else write
+    return write.depending_on([path], before) if plan.conversion or plan.is_conditional else write
 
 
 def _write(before: Reading, path: Path, patch: Value, *, is_new: bool = False) -> Write:
@@ -147,7 +153,7 @@ def _write(before: Reading, path: Path, patch: Value, *, is_new: bool = False) -
     if sets_list_element({path: patch}, before.value):
         raise CommandError(f"{key_name(path)} is inside a list. `onevalue edit` changes it")
     sent = patch_of({path: patch}, before.value) if is_new else patch_at(path, patch)
-    is_conditional = is_new or any(find(patch, (field,)) is not ABSENT for field in ("targeting", SPLIT))
+    is_conditional = is_new or find(patch, ("targeting",)) is not ABSENT
     write = Write(sent, patched(before.value, sent), method="PATCH")
     return write.depending_on([path], before) if is_conditional else write
 
@@ -205,17 +211,21 @@ def _report(options: argparse.Namespace, old: Value, new: Value, nodes: Nodes, o
     if found is None:
         return
     is_shown = out.isatty() and not options.json
-    state = controls.describe(found)
+    state = controls.describe(found, on="on for" if found.audience else "on:")
     if is_shown:
         out.write(f"{key_name(path)} is {printable(state)}\n")
     notes = [*key_warnings({path: True}, old, new_keys=not is_shown)]
     reported = first_warnings(slips_in_flag(flags, found))  # `send_and_report` has warned about the new ones
     notes += [problem for problem in controls.problems_of(flags, found) if problem not in reported]
-    selects_users = options.to is not False and (options.to is not None or options.add or options.remove)
+    selects_users = options.to is not False and (
+        options.to is not None or options.add or options.remove or options.rule
+    )
     if selects_users and not controls.is_on(found):
         notes.append(_while_off(new, path, nodes))
     elif found.audience is None and found.definition["state"] != "ENABLED" and not is_shown:
         notes.append(f"{key_name(path)} is {state}")
+    elif options.to == 0 and not (is_shown or options.where) and state_of(found) is not FlagState.OFF:
+        notes.append(f"{key_name(path)} is still {state}")
     notes += _entry_notes(options, find(old, path, None), found.source)
     err.writelines(f"onevalue: written, and {printable(note)}\n" for note in notes)
 

@@ -10,6 +10,7 @@ from onevalue.cli.document.get import key_in
 from onevalue.cli.document.set import add_write_options
 from onevalue.cli.flags.change import change, overrides_of
 from onevalue.cli.flags.listing import print_flags
+from onevalue.cli.flags.rules import check_rule_options
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.output.progress import without_progress
 from onevalue.cli.output.terminal import write_json
@@ -24,6 +25,7 @@ from onevalue.flags import controls
 from onevalue.flags.export import export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.near_misses import near_misses
+from onevalue.flags.rule_edits import parse_where
 from onevalue.flags.shapes import Kind, kind_of
 from onevalue.flags.slips.names import entry_mistake
 
@@ -44,16 +46,33 @@ List feature flags, or show, evaluate or change one. Only `on` turns a flag on a
   onevalue flag .shop.theme --split light=75,dark=25  divide its users among variants (experimental)
   onevalue flag .shop.nav off -m INC-412              false for everyone; keeps the audience or the rules
   onevalue flag .shop.nav                             whether it is on, and for whom
-  onevalue flag .shop.nav --user 7 --with plan=pro    true or false for this user, and why"""
+  onevalue flag .shop.nav --user 7 --with plan=pro    true or false for this user, and why
+
+Each --add is an alternative. A rule combines conditions, all of which must hold (experimental):
+
+  onevalue flag .shop.nav 10% --rule germany --where plan=pro --where country=DE
+  onevalue flag .shop.nav 50% --rule germany          change that rule's percentage, or ramp it with 50%,100%
+
+  plan=pro,team    'plan!=free'    'seats>=50'    'seats<100'    'app_version>=2.10.0'
+  'email=*@shop.example'    'locale=de-*'    segments=staff    percent_by=org"""
     add_path(parser, "a flag, such as .shop.nav, or a group to list")
     parser.add_argument("to", nargs="?", type=_typed(_setting), metavar="on|off|PERCENT", help="the new setting")
     entries: dict[str, Any] = {"action": "append", "default": [], "type": _typed(controls.entry)}
     parser.add_argument("--add", metavar="LIST=NAME", help="add one name to the audience; repeatable", **entries)
     parser.add_argument("--exclude", metavar="LIST=NAME", help="keep one name out of it; repeatable", **entries)
     parser.add_argument("--remove", metavar="LIST=NAME", help="undo an --add or an --exclude; repeatable", **entries)
+    parser.add_argument("--rule", metavar="NAME", help="create or change this rule; a percentage then applies to it")
+    parser.add_argument(
+        "--where",
+        action="append",
+        default=[],
+        type=_typed(parse_where),
+        metavar="CONDITION",
+        help="set one condition of that rule, and keep the others; repeatable",
+    )
     parser.add_argument(
         "--split",
-        type=_typed(controls.weights),
+        action="append",
         metavar="VARIANT=WEIGHT,...",
         help='experimental: replace the variants and their weights; "" removes them',
     )
@@ -81,6 +100,13 @@ def _typed(parse: Callable[[str], object]) -> Callable[[str], object]:
     return parsed
 
 
+def _weights(texts: list[str]) -> dict[str, Value]:
+    try:
+        return controls.weights(",".join(texts))
+    except InputError as error:
+        raise UsageError(f"argument --split: {error}") from None
+
+
 def _setting(text: str) -> "Value | tuple[float, ...]":
     if "," in text:
         return parse_steps(text)
@@ -92,12 +118,15 @@ def _setting(text: str) -> "Value | tuple[float, ...]":
 
 
 def flag(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    check_rule_options(options)
+    if options.split is not None:
+        options.split = _weights(options.split)
     if is_ramp(options):
         from onevalue.cli.ramps.command import ramp  # noqa: PLC0415  # a kill switch must start quickly
 
         with without_progress():
             return ramp(options, out, err)
-    settings = (options.to, options.description, options.owner, options.split)
+    settings = (options.to, options.description, options.owner, options.split, options.rule)
     writes = any(setting is not None for setting in settings) or bool(options.add or options.remove or options.exclude)
     evaluates = options.user is not None or bool(options.context)
     if not options.path and (writes or evaluates):
@@ -140,7 +169,7 @@ def _read(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO, *
     found = controls.flag_at(flags, path)
     notes = controls.problems_of(flags, found)
     if evaluates:
-        attributes = controls.attributes(options.context)
+        attributes = controls.attributes(options.context, found)
         value, reason = _evaluate(found, options.user, attributes)
         fields = {"value": value, "reason": reason}
         lines = [f"{json_text(value)}: {reason}"]
@@ -171,7 +200,7 @@ def _is_group(item: Value, path: Path) -> bool:
 
 
 def _evaluate(found: ExportedFlag, user: str | None, attributes: dict[str, Any]) -> tuple[Value, str]:
-    if found.kind is Kind.AUDIENCE:
+    if found.kind is Kind.AUDIENCE or found.exceptions:
         return controls.explain(found, user, attributes)
     if found.kind is Kind.PLAIN and found.source is not None:
         return found.source, "it is the same for everyone"

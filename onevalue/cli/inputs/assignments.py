@@ -10,6 +10,7 @@ from onevalue.cli.subcommand import CELL_SHOWN_MAX, CommandError, UsageError, pr
 from onevalue.common.escaping import ellipsized
 from onevalue.document.paths import ABSENT, Path, find, patched, replacing_patch, take_path
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, type_name
+from onevalue.flags.shapes import require_existing_rules
 
 _ASSIGNMENT = re.compile(r"""\.(?!\.?/|[0-9]+$)|[^\s"{}\[\]=]+(?:["\[][^=]*|\s*)=""")
 _INDEX = re.compile(r"\[[0-9]+\]")
@@ -71,6 +72,8 @@ def new_values(assignments: Sequence[Assignment], value: Value, err: TextIO) -> 
 
 def patch_of(keys: Mapping[Path, Value], old: Value, at: Path = ()) -> Value:
     """Return the merge patch (RFC 7396) that sets `keys` in `old`, the value at `at`. It has changed lists whole."""
+    if not at:
+        require_existing_rules(old, (path for path, new in keys.items() if new is not None))
     if at in keys:
         return replacing_patch(old, keys[at])
     children: dict[str, dict[Path, Value]] = {}

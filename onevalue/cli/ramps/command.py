@@ -4,13 +4,16 @@ import argparse
 import shlex
 from collections.abc import Mapping, Sequence
 from functools import partial
+from io import StringIO
 from typing import TextIO
 
+from onevalue.cli.flags.change import change
+from onevalue.cli.flags.rules import refuse_bare_percentage, rule_path
 from onevalue.cli.inputs.value_arguments import key_name
 from onevalue.cli.nodes import nodes_of
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.processes.shell_syntax import split_command
-from onevalue.cli.ramps.options import steps_of
+from onevalue.cli.ramps.options import RampTarget, steps_of
 from onevalue.cli.ramps.runner import RunningRamp
 from onevalue.cli.ramps.writes import RampWrites
 from onevalue.cli.rollouts.checks import Checks
@@ -22,11 +25,12 @@ from onevalue.cli.rollouts.runner import say
 from onevalue.cli.subcommand import CommandError, Exit, printable
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import InputError
-from onevalue.document.paths import ABSENT, Path, find, similar_path, with_key
+from onevalue.document.paths import ABSENT, Path, find, patched, similar_path, with_key
 from onevalue.document.values import Value
 from onevalue.features.rollouts.selections import Selection
 from onevalue.flags import controls
 from onevalue.flags.export import export
+from onevalue.flags.rule_edits import conditions_patch
 from onevalue.flags.shapes import Kind
 from onevalue.health.node_status import HostStatus
 from onevalue.programs.trials import RampTrial
@@ -47,31 +51,51 @@ def ramp(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     options.check_every = options.check_every or CHECK_EVERY_DEFAULT_S
     nodes = nodes_of(options, writes=True)
     flag = options.path
+    target = RampTarget(flag, options.rule)
+    if options.where:
+        _create_rule(options, nodes, err)
     # The position comes first, so that the ramp's first write fails if the flag changes after the checks below.
-    writes = RampWrites(nodes, flag, min(TTL_MAX_S, max(TTL_MIN_S, 2 * options.every)))
+    writes = RampWrites(nodes, target.path, min(TTL_MAX_S, max(TTL_MIN_S, 2 * options.every)))
     value = nodes.whole().value
     _require_flag(value, flag)
+    if options.rule is None:
+        refuse_bare_percentage(flag, find(value, flag), steps)
     if writes.known.refusal:
         raise CommandError(f"{printable(writes.known.refusal)}. Nothing was written")
     before = writes.known.percent or 0
     served = max([before, *writes.known.trials.values()])  # a killed command leaves its step
     if before >= steps[-1] and served > steps[-1]:
         raise CommandError(
-            f"{key_name(flag)} is at {served:g}%, and a ramp only raises it, so nothing was written."
-            f" To lower it: onevalue flag {shlex.quote(key_name(flag))} {steps[-1]:g}%"
+            f"{target.name} is at {served:g}%, and a ramp only raises it, so nothing was written."
+            f" To lower it: {target.command(steps[-1])}"
         )
     percents = [percent for percent in steps if percent > before]
     if percents:
         if len(percents) < len(steps):
-            say(err, f"{key_name(flag)} is at {before:g}%, so the ramp continues from there")
+            say(err, f"{target.name} is at {before:g}%, so the ramp continues from there")
         running = _prepare(nodes, value, percents, writes, checks, options, err)
         if (status := running.run()) != Exit.DONE:
             return status
     else:
-        say(err, f"{key_name(flag)} is at {before:g}% already, so nothing was written")
+        say(err, f"{target.name} is at {before:g}% already, so nothing was written")
     if options.json:
         write_json(nodes.whole().document, out)
     return Exit.DONE
+
+
+def _create_rule(options: argparse.Namespace, nodes: Nodes, err: TextIO) -> None:
+    """Write a new rule with a permanent 0%. Without that, it would take everyone who matches once a step expires."""
+    value = nodes.whole().value
+    _require_flag(value, options.path)
+    rule = find(value, rule_path(options), None)
+    if rule is None:
+        change(argparse.Namespace(**{**vars(options), "to": 0}), nodes, StringIO(), err)
+        say(err, f"Created the rule {options.rule} at 0%")
+    elif patched(rule, conditions_patch(rule, options.where)) != rule:
+        raise CommandError(
+            f"the rule {printable(options.rule)} has other conditions, and a ramp changes only its percentage."
+            " Nothing was written. Change them first, or omit --where"
+        )
 
 
 def _require_flag(value: Value, path: Path) -> None:
@@ -123,7 +147,8 @@ def _prepare(
     """Raise UsageError if nothing would notice a failure."""
     statuses = _statuses(nodes, err)
     hosts = tuple(sorted(statuses))
-    path = percent_path(options.path)
+    target = RampTarget(options.path, options.rule)
+    path = percent_path(target.path)
     before = writes.known.percent or 0
     judge = FleetJudge(
         trial=RampTrial(with_key(value, path, before), with_key(value, path, percents[-1])),
@@ -147,7 +172,7 @@ def _prepare(
         checks=checks,
         options=options,
         err=err,
-        flag=options.path,
+        target=target,
         before=before,
         failing=_failing(statuses),
     )

@@ -1,12 +1,17 @@
 """The arguments that make `onevalue flag` a ramp. Every `flag` command loads this module, so it imports little."""
 
 import argparse
+import shlex
 from itertools import pairwise
+from typing import NamedTuple
 
+from onevalue.cli.inputs.value_arguments import key_name
 from onevalue.cli.rollouts.options import add_check_options
-from onevalue.cli.subcommand import UsageError
+from onevalue.cli.subcommand import UsageError, printable
 from onevalue.common.errors import InputError
+from onevalue.document.paths import Path
 from onevalue.flags.audiences.spellings import percent_of
+from onevalue.flags.shapes import ENABLED_FOR, RULES
 
 STEPS_MAX = 32
 
@@ -14,6 +19,29 @@ _RAMP_OPTIONS = ("every", "check", "check_every", "ignore")
 _OTHER_CHANGES = ("add", "exclude", "remove", "description", "owner", "split", "user", "context")
 _WRITE_OPTIONS = ("for_s", "ack", "ack_timeout", "if_match", "if_none_match", "force")
 _OPTION_NAMES = {"for_s": "for", "context": "with"}
+
+
+class RampTarget(NamedTuple):
+    """Whose percentage a ramp raises: a flag's own, or that of one of its rules."""
+
+    flag: Path
+    rule: str | None
+
+    @property
+    def path(self) -> Path:
+        return self.flag if self.rule is None else (*self.flag, ENABLED_FOR, RULES, self.rule)
+
+    @property
+    def name(self) -> str:
+        name = key_name(self.flag)
+        return name if self.rule is None else f"{name} (rule {printable(self.rule)})"
+
+    def command(self, percent: float) -> str:
+        """Return the command that sets the percentage at once."""
+        words = ["onevalue", "flag", key_name(self.flag), f"{percent:g}%"]
+        if self.rule is not None:
+            words += ["--rule", printable(self.rule)]
+        return shlex.join(words)
 
 
 def add_ramp_options(parser: argparse.ArgumentParser) -> None:

@@ -1,6 +1,5 @@
 """Run a ramp from the command line, with the plan, the checks and the oversight of a rollout."""
 
-import shlex
 import time
 from collections.abc import Collection
 from contextlib import suppress
@@ -8,13 +7,13 @@ from dataclasses import dataclass
 
 from onevalue.cli.inputs.value_arguments import key_name
 from onevalue.cli.ramps.older_release import with_step
+from onevalue.cli.ramps.options import RampTarget
 from onevalue.cli.ramps.writes import RampWrites
 from onevalue.cli.rollouts.hosts import failure_of
 from onevalue.cli.rollouts.runner import Runner
 from onevalue.cli.status.fleet import OTHER_HOSTS, shortfall
 from onevalue.cli.subcommand import CommandError, Exit, printable
 from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError
-from onevalue.document.paths import Path
 from onevalue.features.ramps.position import Position
 from onevalue.features.rollouts.selections import Selection
 from onevalue.health.node_status import HostStatus
@@ -31,14 +30,14 @@ class RunningRamp(Runner):
         failing: the hosts whose programs reported a failure before the ramp.
     """
 
-    flag: Path
+    target: RampTarget
     before: float
     writes: RampWrites
     failing: Collection[str]
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._name = key_name(self.flag)
+        self._name = self.target.name
         self._begun = 0
         self._step_generation = 0
 
@@ -72,7 +71,11 @@ class RunningRamp(Runner):
         self._print(f"{what} on {count}{why}. {OTHER_HOSTS}" if count else f"{what} on all nodes{why}")
 
     def _check_variables(self) -> dict[str, str]:
-        return {**super()._check_variables(), "ONEVALUE_FLAG": self._name, "ONEVALUE_PERCENT": f"{self._percent:g}"}
+        return {
+            **super()._check_variables(),
+            "ONEVALUE_FLAG": key_name(self.target.flag),
+            "ONEVALUE_PERCENT": f"{self._percent:g}",
+        }
 
     def _wait(self, duration_s: float) -> None:
         time.sleep(duration_s)
@@ -100,14 +103,10 @@ class RunningRamp(Runner):
             raise CommandError(
                 f"{why}. The ramp could not be rolled back: {error}\n"
                 "The step on trial expires by itself. To restore the percentage from before the ramp:\n"
-                f"  {self._command} {self.before:g}%"
+                f"  {self.target.command(self.before)}"
             ) from None
         with suppress(OSError):  # the terminal may be closed
             self._report_spread(f"Rolled back to {self.before:g}%", f": {why}")
-
-    @property
-    def _command(self) -> str:
-        return f"onevalue flag {shlex.quote(self._name)}"
 
     def _report_ending(self, _error: ConditionFailedError) -> int:
         if self._step_generation and self.writes.adopt_rollback():

@@ -41,10 +41,10 @@ class RampWrites:
         needs_rollback: whether the flag may differ from before the ramp, and the ramp has not finished.
     """
 
-    def __init__(self, nodes: Nodes, flag: Path, ttl_s: float) -> None:
-        self.run_id = ramp_id(percent_path(flag))
+    def __init__(self, nodes: Nodes, target: Path, ttl_s: float) -> None:
+        self.run_id = ramp_id(percent_path(target))
         self._nodes = nodes
-        self._path = f"/v1/ramp?{urlencode({'flag': path_text(flag)})}"
+        self._path = f"/v1/ramp?{urlencode({'flag': path_text(target)})}"
         self._ttl_s = ttl_s
         self.known = self._read()
         self.ending: Position | None = None

@@ -83,8 +83,8 @@ def _findings(value: Value, before: Value, response: Document | None) -> list[Fi
     found = [by_text.get(text, Finding(text, is_invalid=True)) for text in map(str, reported)]
     if before is None:  # only the node knows which mistakes are new
         return found
-    # A node sends no notes about slips, and an older one knows fewer of them.
-    return found + [finding for finding in own if not finding.is_invalid and finding not in found]
+    # A node sends no notes about slips, and an older one knows fewer of them. One that serves no flags checks none.
+    return found + [finding for finding in own if finding not in found]
 
 
 def _replacements(before: Value, value: Value) -> list[Finding]:

@@ -32,7 +32,7 @@ from onevalue.document.key_tags import key_tags
 from onevalue.document.paths import ABSENT, Path, patched, with_key
 from onevalue.document.sharing import shared
 from onevalue.document.values import Value, canonical, is_same
-from onevalue.flags.shapes import is_audience_flag
+from onevalue.flags.shapes import is_audience_flag, rule_around
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.registers import leaves
 from onevalue.store.state import MESSAGE_SIZE_MAX, author_named
@@ -99,10 +99,14 @@ class Write:
         return [path for path, _ in leaves(self.sent)] if self.method == "PATCH" else []
 
     def depending_on(self, paths: Collection[Path], base: Reading) -> "Write":
-        """Return the write, conditional on these keys of `base`. A PUT depends on all keys."""
+        """Return the write, conditional on these keys of `base`. A PUT depends on all keys.
+
+        A part of a rule stands for the whole rule, which must not have been removed meanwhile.
+        """
         if self.method != "PATCH":
             return replace(self, if_match=base.tag)
-        return replace(self, if_match=base.tag, if_keys=key_tags(base.value, paths))
+        keys = dict.fromkeys(rule_around(path) or path for path in paths)
+        return replace(self, if_match=base.tag, if_keys=key_tags(base.value, keys))
 
     def narrowed(self, base: Reading) -> "Write":
         """Turn a PUT into a patch that depends only on the keys that it changes, if a merge patch can express it."""

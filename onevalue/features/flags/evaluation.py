@@ -18,11 +18,12 @@ from openfeature.exception import ErrorCode, GeneralError, OpenFeatureError, Par
 
 from onevalue.document.values import Value
 from onevalue.flags.controls import is_boolean, is_on
-from onevalue.flags.exported_flag import ExportedFlag, VariantFlag, ascii_json
+from onevalue.flags.exported_flag import ExportedFlag, ascii_json
 from onevalue.flags.flagd.definitions import labels
 from onevalue.flags.flagd.limits import evaluation_steps
 from onevalue.flags.flagd.rules import shown
-from onevalue.flags.shapes import FLAGD
+from onevalue.flags.privacy import public_value
+from onevalue.flags.shapes import FLAGD, GROUP
 
 RULES_TIME_MAX_S = 0.05
 """Maximum CPU time for evaluating one flag's targeting rule. Its static bound assumes a context of ordinary size."""
@@ -66,6 +67,9 @@ class Flag:
             self.static = error_response(ParseError(why), self._key)
             return
         self._definition: Mapping[str, Any] = exported.definition
+        if exported.kind is GROUP:
+            value = public_value(exported.value, exported.source, exported.path)
+            self._definition = {**self._definition, "variants": {"value": value}}
         self._metadata = dict(sorted({**metadata, **labels(self._definition.get("metadata"))}.items()))
         if "targeting" not in self._definition or self._definition["state"] == "DISABLED":
             self.static = self._response_for(None)
@@ -80,12 +84,10 @@ class Flag:
             return self.static
         try:
             result: object
-            if isinstance(self.exported, VariantFlag):
-                result = self.exported.variant_of(user.targeting_key, user.attributes)
-            elif (audience := self.exported.audience) is None:
+            if self.exported.kind is FLAGD:
                 result = targeting(self._key, self._definition["targeting"], user)
             else:
-                result = "on" if audience.matches(user.targeting_key, user.attributes) else "off"
+                result = self.exported.variant_of(user.targeting_key, user.attributes)
             if result and isinstance(result, list | dict):  # printing it could take long, and cannot be interrupted
                 return error_response(GeneralError("the targeting rule returned a list or an object"), self._key)
             memo_key = repr(result)  # distinguishes 1 from True

@@ -11,9 +11,11 @@ from onevalue.flags.exported_flag import ExportedFlag
 
 def evaluation(document: Value, path: Path, user: str, text: str) -> dict[str, object]:
     """Return a flag's value for a user, and the reason. `text` has one attribute per line, such as `plan=pro`."""
-    attributes = controls.attributes(controls.entry(line) for line in text.splitlines() if line.strip())
     flag = controls.flag_at(export(document), path)
-    if flag.audience is None:
+    attributes = controls.attributes((controls.entry(line) for line in text.splitlines() if line.strip()), flag)
+    if flag.exceptions:
+        value, reason = controls.explain(flag, user, attributes)
+    elif flag.audience is None:
         value, reason = _by_rules(flag, user, attributes)
     else:
         value, reason = controls.explain(flag, user, attributes)

@@ -9,7 +9,7 @@ from onevalue.web.openapi.builders import OBJECT, TEXT, Description, fields
 from onevalue.web.openapi.components import CREDIT, response
 from onevalue.web.router import Level, Route
 
-_FLAG = {"name": "flag", "in": "query", "required": True, "schema": TEXT, "description": "a path such as .shop.nav"}
+_FLAG = {"name": "flag", "in": "query", "required": True, "schema": TEXT, "description": "the path of a flag or a rule"}
 _TRIAL = {"name": "trial", "in": "query", "schema": TEXT, "description": "the id of the step on trial"}
 
 

@@ -16,7 +16,7 @@ from onevalue.flags.shapes import ENABLED_FOR, Kind, kind_of
 from onevalue.store.countdown import timer_id
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.stamps import Override
-from onevalue.store.ramp_steps import RampStep, percent_path, steps_in
+from onevalue.store.ramp_steps import RampStep, flag_of_target, percent_path, steps_in
 from onevalue.store.state import State
 
 STRICT: Final = "a strict cluster has no overrides, so a ramp could not fall back by itself"
@@ -65,18 +65,18 @@ def position_from_json(obj: object) -> Position:
     raise RemoteProtocolError("invalid response: expected the position of a ramp")
 
 
-def trials_of(state: State, flag: Path) -> list[RampStep]:
-    return [step for step in steps_in(state) if step.path == percent_path(flag)]
+def trials_of(state: State, target: Path) -> list[RampStep]:
+    return [step for step in steps_in(state) if step.path == percent_path(target)]
 
 
-def position_of(state: State, flag: Path) -> Position:
+def position_of(state: State, target: Path) -> Position:
     view = state.view
-    keys = [percent_path(flag), (*flag, "enabled")]
+    keys = [percent_path(target), (*flag_of_target(target), "enabled")]
     percent_stamp, switch_stamp = map(view.stamp, keys)
-    trials = trials_of(state, flag)
+    trials = trials_of(state, target)
     overrides = view.context.overrides.difference(trial.override for trial in trials)
     others = sorted(other for other in overrides if overlaps(keys, [other.path]))
-    refusal = _refusal(state, flag, keys, others)
+    refusal = _refusal(state, target, keys, others)
     surroundings = tag_of(canonical([*switch_stamp.dot, refusal, *(timer_id(other.timer) for other in others)]))
     stamps = [percent_stamp, switch_stamp, *(other.stamp for other in others)]
     last = max(stamps, key=lambda stamp: (not stamp.clock, stamp.time))
@@ -92,7 +92,8 @@ def position_of(state: State, flag: Path) -> Position:
     )
 
 
-def _refusal(state: State, flag: Path, keys: list[Path], other_overrides: list[Override]) -> str:
+def _refusal(state: State, target: Path, keys: list[Path], other_overrides: list[Override]) -> str:
+    flag = flag_of_target(target)
     item = find(state.value, flag, None)
     name = path_text(flag)
     if state.is_strict:
@@ -105,4 +106,13 @@ def _refusal(state: State, flag: Path, keys: list[Path], other_overrides: list[O
         return f"{path_text(other_overrides[0].path)} has an override"
     if overlaps(keys, [change.path for change in state.pending]):
         return f"a rollout is changing {name}"
+    return "" if target == flag else _refusal_of_rule(state, target)
+
+
+def _refusal_of_rule(state: State, path: Path) -> str:
+    rule = find(state.view.permanent, path)
+    if not isinstance(rule, dict):
+        return f"{path_text(flag_of_target(path))} has no rule {path[-1]}"
+    if "percent" not in rule:
+        return f"the rule {path[-1]} has no percentage, so it already takes everyone who matches"
     return ""

@@ -5,30 +5,31 @@ flag's two audiences.
 """
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 
 from onevalue.common.caching import cached_property
 from onevalue.document.values import Value
+from onevalue.flags.audiences.callers import PLAIN_CALLER, Attributes, Caller
+from onevalue.flags.audiences.comparisons import COMPARISONS
 from onevalue.flags.audiences.conditions import (
-    Attributes,
     Condition,
-    Convert,
-    Form,
     InSegment,
     Listed,
     NameList,
     Percent,
     Surroundings,
     parse_condition,
-    unchanged,
 )
+from onevalue.flags.audiences.rules import AnyRule, Rule
 from onevalue.flags.audiences.spellings import text_of
+from onevalue.flags.flagd.rules import PERCENT, shown
+from onevalue.flags.shapes import RULES, are_rules
 
 # The place of each key. Other keys have place 0, and stay in alphabetical order.
 _MATCHING_ORDER = {"percent": -1, "segments": 1}
 _EXPORT_ORDER = {"percent": 1, "segments": 2}
 _REASON_ORDER = {"segments": 1, "percent": 2}  # the most specific reason comes first
-_DESCRIPTION_ORDER = {"percent": -3, "users": -2, "segments": -1}
+_DESCRIPTION_ORDER = {"percent": -3, "users": -2, "segments": -1, RULES: 1}
 
 
 class Audience:
@@ -38,6 +39,7 @@ class Audience:
         name: the name of the flag or segment. It seeds the percentage, so that different flags select different users.
         segments: the segments that `entries` names and that exist. None for a segment, which cannot name others.
         is_exclusion: whether this is a `disabled_for`, which has no percentage.
+        keeps_out: whether it is that, or a segment that is used there.
 
     Attributes:
         written: the condition of each entry, by key, even if it is empty or invalid.
@@ -45,16 +47,24 @@ class Audience:
     """
 
     def __init__(
-        self, entries: Value, name: str, segments: Mapping[str, "Audience"] | None = None, *, is_exclusion: bool = False
+        self,
+        entries: Value,
+        name: str,
+        segments: Mapping[str, "Audience"] | None = None,
+        *,
+        is_exclusion: bool = False,
+        keeps_out: bool = False,
     ) -> None:
         self.entries = entries
+        self.keeps_out = keeps_out
+        self._name = name
         self.written: dict[str, Condition] = {}
         self.problems: list[str] = []
         self._known_segments = segments or {}
         if isinstance(entries, dict):
-            surroundings = Surroundings(name, segments, is_exclusion)
+            surroundings = Surroundings(name, segments, is_exclusion, keeps_out)
             for key, given in sorted(entries.items()):
-                self.written[key] = parse_condition(key, given, surroundings)
+                self.written[key] = _parse_entry(key, given, surroundings)
                 self.problems += self.written[key].problems
         else:
             example = '{"users": ["ann"]}' if is_exclusion or isinstance(entries, list) else '{"percent": 10}'
@@ -72,6 +82,27 @@ class Audience:
         condition = self.written.get("percent")
         return condition.percent if isinstance(condition, Percent) else 0
 
+    @property
+    def rules(self) -> dict[str, Rule]:
+        """By name, including empty and invalid ones."""
+        condition = self.written.get(RULES)
+        return condition.rules if isinstance(condition, AnyRule) else {}
+
+    @property
+    def has_percentage(self) -> bool:
+        """Whether a result can depend on a hash, apart from its segments."""
+        percents = [rule.share.percent for rule in self.rules.values() if rule.share is not None]
+        return any(0 < percent < PERCENT for percent in (self.percent, *percents))
+
+    @property
+    def when_kept_out(self) -> "Audience":
+        """This segment as `disabled_for` reads it."""
+        return self._keeping_out if self.rules else self
+
+    @cached_property
+    def _keeping_out(self) -> "Audience":
+        return Audience(self.entries, self._name, keeps_out=True)
+
     @cached_property
     def lists(self) -> dict[str, frozenset[str]]:
         """The names that match, by attribute or "users"."""
@@ -79,22 +110,27 @@ class Audience:
 
     @cached_property
     def segments(self) -> dict[str, "Audience"]:
-        """The segments that are listed and exist."""
+        """The segments that are listed outside rules, and exist."""
         condition = self.written.get("segments")
         if not isinstance(condition, InSegment):
             return {}
         return {name: self._known_segments[name] for name in condition.segments}
+
+    @property
+    def segment_uses(self) -> list["Audience"]:
+        """Each segment, as often as `tests` repeats it."""
+        return [self._known_segments[name] for condition in self.conditions for name in condition.segment_uses()]
 
     def written_names(self) -> dict[str, list[str]]:
         """Return the sorted names of each list, for editing. That includes segments that do not exist."""
         lists = [condition for condition in self.written.values() if isinstance(condition, NameList)]
         return {condition.key: sorted(condition.names) for condition in lists if condition.names}
 
-    def matches(self, user: object, attributes: Attributes, convert: Convert = unchanged) -> bool:
+    def matches(self, user: object, attributes: Attributes, caller: Caller = PLAIN_CALLER) -> bool:
         """Return whether a user is in the audience. Numbers match as strings."""
         user = user if type(user) is str else text_of(user)
         for condition in self.conditions:  # noqa: SIM110  # a generator would slow every check of a flag
-            if condition.matches(user, attributes, convert):
+            if condition.matches(user, attributes, caller):
                 return True
         return False
 
@@ -102,17 +138,16 @@ class Audience:
         """Say why a user is in the audience, or return None."""
         name = text_of(user)
         for condition in self._in_order(_REASON_ORDER):
-            if condition.matches(name, attributes, unchanged):
+            if condition.matches(name, attributes, PLAIN_CALLER):
                 return condition.reason(name, attributes)
         return None
 
     def tests(self, *, is_short: bool) -> list[Value]:
         """Return the audience as JsonLogic rules, any one of which suffices."""
-        return _tests_of(self._in_order(_EXPORT_ORDER), is_short=is_short)
-
-    def new_forms(self) -> Iterator[Form]:
-        for condition in self.conditions:
-            yield from condition.new_forms()
+        tests: list[Value] = []
+        for condition in self._in_order(_EXPORT_ORDER):
+            tests += condition.short_tests() if is_short else condition.tests()
+        return tests
 
     @cached_property
     def loop_count(self) -> int:
@@ -125,37 +160,40 @@ class Audience:
     @cached_property
     def extra_size(self) -> int:
         """How many bytes longer the full tests are than the short ones. Each segment is measured only once."""
-        return self.own_extra_size + sum(segment.extra_size for segment in self.segments.values())
+        return self.own_extra_size + sum(segment.extra_size for segment in self.segment_uses)
 
     @property
     def own_short_size(self) -> int:
         """`short_size` without the segments."""
-        return _size_of(_tests_of(self._own_conditions(), is_short=True))
+        return _size_of(self._own_tests(is_short=True))
 
     @cached_property
     def own_extra_size(self) -> int:
         """`extra_size` without the segments."""
-        full = _tests_of(self._own_conditions(), is_short=False)
-        short = _tests_of(self._own_conditions(), is_short=True)
+        full = self._own_tests(is_short=False)
+        short = self._own_tests(is_short=True)
         return 0 if full == short else _size_of(full) - _size_of(short)
 
-    def _own_conditions(self) -> list[Condition]:
-        return [condition for condition in self.conditions if not isinstance(condition, InSegment)]
+    def _own_tests(self, *, is_short: bool) -> list[Value]:
+        return [test for condition in self.conditions for test in condition.own_tests(is_short=is_short)]
 
     def describe(self) -> str:
-        """Return a phrase such as "25% of users, and the user acme"."""
-        return ", and ".join(condition.describe() for condition in self._in_order(_DESCRIPTION_ORDER)) or "nobody"
+        """Return a phrase such as "25% of users, or the user acme"."""
+        return ", or ".join(condition.describe() for condition in self._in_order(_DESCRIPTION_ORDER)) or "nobody"
 
     def summary(self) -> str:
         """Return a label such as "25% + 2 users"."""
         return " + ".join(condition.summary() for condition in self._in_order(_DESCRIPTION_ORDER)) or "nobody"
 
 
-def _tests_of(conditions: list[Condition], *, is_short: bool) -> list[Value]:
-    tests: list[Value] = []
-    for condition in conditions:
-        tests += condition.short_tests() if is_short else condition.tests()
-    return tests
+def _parse_entry(key: str, given: Value, surroundings: Surroundings) -> Condition:
+    if are_rules(key, given):
+        return AnyRule(key, given, surroundings)
+    condition = parse_condition(key, given, surroundings)
+    if condition.problems and isinstance(given, dict) and not COMPARISONS.keys().isdisjoint(given):
+        form = f'"{RULES}": {{"NAME": {{"{shown(key)}": {shown(given)}}}}}'
+        condition.problems = [f"{shown(key)} can be compared only inside a rule, as in {form}"]
+    return condition
 
 
 def _size_of(rule: Value) -> int:

@@ -51,10 +51,9 @@ def bucket_of(seed: str, user: str) -> int:
     return (_hash(encoded) & _MASK) * BUCKETS >> 32
 
 
-def in_first_buckets(seed: str, count: int) -> Value:
-    """Return a rule that is true if `bucket_of` the user is below `count`."""
-    bucket = _fractional(seed, {"in": count, "out": BUCKETS - count})
-    return {"and": [as_text(USER), {"==": [bucket, "in"]}]}
+def in_first_buckets(seed: str, count: int, attribute: str = USER) -> Value:
+    """Return a rule that is true if `bucket_of` an attribute, which must be present, is below `count`."""
+    return {"==": [_fractional(seed, {"in": count, "out": BUCKETS - count}, attribute), "in"]}
 
 
 def label_of_bucket(seed: str, counts: Mapping[str, int], without_user: str) -> Value:
@@ -62,8 +61,8 @@ def label_of_bucket(seed: str, counts: Mapping[str, int], without_user: str) -> 
     return {"if": [as_text(USER), _fractional(seed, counts), without_user]}
 
 
-def _fractional(seed: str, counts: Mapping[str, int]) -> Value:
-    user: Value = {"substr": [{"cat": ["." * USER_LENGTH, {"var": USER}]}, -USER_LENGTH]}
+def _fractional(seed: str, counts: Mapping[str, int], attribute: str = USER) -> Value:
+    user: Value = {"substr": [{"cat": ["." * USER_LENGTH, {"var": attribute}]}, -USER_LENGTH]}
     buckets: list[Value] = [[label, count] for label, count in counts.items()]
     return {"fractional": [{"cat": [_PROBE, seed, user]}, *buckets]}
 

@@ -7,12 +7,15 @@ could mean anyone, so it excludes everyone. Exclusions are always exported as fu
 from collections.abc import Mapping
 
 from onevalue.common.caching import cached_property
+from onevalue.common.wording import abridged
 from onevalue.document.values import Value
 from onevalue.flags.audiences.audience import Audience
-from onevalue.flags.audiences.conditions import Convert, unchanged
+from onevalue.flags.audiences.callers import PLAIN_CALLER, Caller
+from onevalue.flags.audiences.rules import RULES_SHOWN_MAX
 from onevalue.flags.audiences.spellings import segment_names, text_of
-from onevalue.flags.flagd.rules import PERCENT
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, RULES
+
+_NOBODY = Audience({}, "")
 
 
 class FlagAudience:
@@ -29,7 +32,10 @@ class FlagAudience:
         self.segments = segments
         self.included = Audience(flag[ENABLED_FOR], name, segments)
         exclusions = flag.get(DISABLED_FOR)
-        self.excluded = Audience({} if exclusions is None else exclusions, name, segments, is_exclusion=True)
+        self.excluded = _NOBODY
+        if exclusions is not None:
+            kept_out = {key: segment.when_kept_out for key, segment in segments.items()}
+            self.excluded = Audience(exclusions, name, kept_out, is_exclusion=True, keeps_out=True)
         self.is_blocked = bool(self.excluded.problems)
         self.has_exclusions = self.is_blocked or not self.excluded.is_nobody
 
@@ -49,13 +55,12 @@ class FlagAudience:
     @property
     def has_percentage(self) -> bool:
         """Whether the result can depend on the hash of the user."""
-        return any(0 < audience.percent < PERCENT for audience in (self.included, *self.segments.values()))
+        return any(audience.has_percentage for audience in (self.included, *self.segments.values()))
 
-    def matches(self, user: object, attributes: Mapping[str, object], convert: Convert = unchanged) -> bool:
-        """Return whether a user gets the flag. `convert` receives each attribute that is read and is not a string."""
-        if self.has_exclusions and (self.is_blocked or self.excluded.matches(user, attributes, convert)):
+    def matches(self, user: object, attributes: Mapping[str, object], caller: Caller = PLAIN_CALLER) -> bool:
+        if self.has_exclusions and (self.is_blocked or self.excluded.matches(user, attributes, caller)):
             return False
-        return self.included.matches(user, attributes, convert)
+        return self.included.matches(user, attributes, caller)
 
     def reason(self, user: object, attributes: Mapping[str, object]) -> str:
         """Say why `matches` is true or false."""
@@ -65,6 +70,12 @@ class FlagAudience:
             return f"excluded: {exclusion}"
         if inclusion := self.included.reason(user, attributes):
             return inclusion
+        failures = [rule.failure(text_of(user), attributes) for rule in self.included.rules.values()]
+        if not failures or any(condition.key != RULES for condition in self.included.conditions):
+            failures.insert(0, self._failure_outside_rules(user))
+        return "; ".join(abridged(failures, RULES_SHOWN_MAX, "{} more rules do not match"))
+
+    def _failure_outside_rules(self, user: object) -> str:
         if not self.included.percent:
             return "not listed"
         if text_of(user):
@@ -84,8 +95,8 @@ class FlagAudience:
     @cached_property
     def segments_size(self) -> int:
         """How many bytes the segments add to the short rule."""
-        included_size = sum(segment.short_size for segment in self.included.segments.values())
-        excluded_size = sum(segment.short_size + segment.extra_size for segment in self.excluded.segments.values())
+        included_size = sum(segment.short_size for segment in self.included.segment_uses)
+        excluded_size = sum(segment.short_size + segment.extra_size for segment in self.excluded.segment_uses)
         return included_size + excluded_size
 
     @cached_property
@@ -117,7 +128,4 @@ class FlagAudience:
 
 def segments_named_by(flag: Mapping[str, Value]) -> dict[str, bool]:
     """Return the segments that a flag names, and whether either of its audiences lists each."""
-    named = segment_names(flag.get(ENABLED_FOR))
-    for name, is_listed in segment_names(flag.get(DISABLED_FOR)).items():
-        named[name] = is_listed or named.get(name, False)
-    return named
+    return segment_names(flag.get(ENABLED_FOR), flag.get(DISABLED_FOR))

@@ -1,4 +1,4 @@
-"""JsonLogic that tests whether an attribute of the context is listed, with the same result in every provider.
+"""JsonLogic that tests an attribute of the context, with the same result in every provider.
 
 JsonLogic leaves type coercion unspecified, and the evaluators differ:
 
@@ -22,10 +22,11 @@ _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,19}")  # 20 digits hold any 64-bit id
 def any_element_listed(attribute: str, names: Collection[str]) -> Value:
     """Return a rule that is true if an attribute is among `names`, or is a list with such an element."""
     elements: Value = {"merge": [{"var": attribute}, []]}  # with one argument, Java would flatten nested lists too
-    tests = list(_element_tests(names))
-    if len(tests) == 1:
-        return {"some": [elements, tests[0]]}
-    return {"some": [elements, {"or": tests}]}
+    return {"some": [elements, any_of([*_element_tests(names)])]}
+
+
+def any_of(tests: list[Value]) -> Value:
+    return tests[0] if len(tests) == 1 else {"or": tests}
 
 
 def text_listed(attribute: str, names: Collection[str]) -> Value:
@@ -35,6 +36,52 @@ def text_listed(attribute: str, names: Collection[str]) -> Value:
 
 def as_text(attribute: str) -> Value:
     return {"cat": [{"var": [attribute, ""]}]}
+
+
+def is_present(attribute: str) -> Value:
+    """Return a rule that is false if an attribute is missing, null or an empty string."""
+    return {"and": [_is_not(attribute, None), _is_not(attribute, "")]}
+
+
+def is_text(attribute: str) -> Value:
+    return {"and": [_is_string(attribute), _is_not(attribute, "")]}
+
+
+def is_id(attribute: str) -> Value:
+    """Return a rule that is true for a number, or a string that is not empty."""
+    return {"if": [_is_string(attribute), _is_not(attribute, ""), _is_number(attribute)]}
+
+
+def is_numeric(attribute: str) -> Value:
+    """Return a rule that is true for a number, or a string of digits.
+
+    Unguarded, a missing attribute is below 100 in three providers, and "abc" is an error in Node.js. JsonLogic has no
+    patterns, but only digits can be both the first and the last number of a version.
+    """
+    as_first: Value = {"cat": [{"var": attribute}, ".0.0"]}
+    as_last: Value = {"cat": ["0.0.", {"var": attribute}]}
+    is_digits: Value = {"and": [_parses_as_version(as_first), _parses_as_version(as_last)]}
+    return {"if": [_is_string(attribute), is_digits, _is_number(attribute)]}
+
+
+def is_version(attribute: str) -> Value:
+    return {"and": [_is_string(attribute), _parses_as_version({"var": attribute})]}
+
+
+def _parses_as_version(text: Value) -> Value:
+    return {"sem_ver": [text, ">=", "0.0.0-0"]}
+
+
+def _is_string(attribute: str) -> Value:
+    return {"starts_with": [{"var": attribute}, ""]}
+
+
+def _is_number(attribute: str) -> Value:
+    return _is_not(attribute, None)
+
+
+def _is_not(attribute: str, literal: Value) -> Value:
+    return {"!==": [{"var": attribute}, literal]}
 
 
 def numbers_among(names: Collection[str]) -> set[float]:

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from onevalue.document.values import Value
 from onevalue.flags.flagd.rules import PERCENT, shown
+from onevalue.flags.shapes import rules_in
 
 BUILT_IN_LISTS = ("users", "segments")  # every other list is named after an attribute of the context
 
@@ -67,9 +68,20 @@ def _name_of(key: str, item: Value) -> str:
     return ""
 
 
-def segment_names(entries: Value) -> dict[str, bool]:
-    """Return the segments that an audience names, and whether each is listed, unlike in `{"staff": false}`."""
+def segment_names(*audiences: Value) -> dict[str, bool]:
+    """Return the segments that audiences or their rules name, and whether any lists each, unlike `{"staff": false}`."""
+    named: dict[str, bool] = {}
+    for audience in audiences:
+        for entries in (audience, *rules_in(audience).values()):
+            for name, is_listed in _own_segment_names(entries).items():
+                named[name] = is_listed or named.get(name, False)
+    return named
+
+
+def _own_segment_names(entries: Value) -> dict[str, bool]:
     given = entries.get("segments") if isinstance(entries, dict) else None
+    if given is None:
+        return {}
     if isinstance(given, dict):
         return {name: is_listed is True for name, is_listed in given.items()}
     return dict.fromkeys(sorted(names_of("segments", given).listed), True)

@@ -15,6 +15,7 @@ from onevalue.document.values import Value, canonical
 from onevalue.flags.flagd.rule_cost import CONTEXT, NO_CONTEXT, Estimator
 
 SHOWN_LENGTH_MAX = 40
+NAME_SHOWN_MAX = 240
 
 WEIGHTS_MAX = 2**31 - 1  # maximum sum of the weights in `fractional`
 PERCENT = 100  # the sum of weights that users assume when they write a weight such as 10 to mean 10 %
@@ -169,6 +170,13 @@ class Rules:
             outcomes = frozenset[str]() if fault or fatal else alone.outcomes(rule)
             self._cache[name, fatal] = (fault, outcomes)
         return self._cache[name, fatal]
+
+
+def shown_name(name: str) -> str:
+    """Format the name or path of a flag. Long names often differ only at the end, so only absurd ones are cut."""
+    if name and name.isprintable():
+        return ellipsized(name, NAME_SHOWN_MAX)
+    return _json(name)
 
 
 def shown(name: Value) -> str:

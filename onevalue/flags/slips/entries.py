@@ -5,12 +5,14 @@ from collections.abc import Callable, Iterator
 
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.buckets import USER
+from onevalue.flags.audiences.comparisons import Not
 from onevalue.flags.audiences.conditions import NameList
 from onevalue.flags.audiences.spellings import BUILT_IN_LISTS, percent_of, text_of
 from onevalue.flags.findings import Finding, note
 from onevalue.flags.flagd.rules import PERCENT, shown
 from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
-from onevalue.flags.slips.names import slip_in_name
+from onevalue.flags.slips.names import in_a_rule, slip_in_name
+from onevalue.flags.slips.rules import slips_beside_rules, slips_in_rule
 from onevalue.flags.slips.words import AUDIENCE_FIELDS, ENTRIES, EXCLUSIONS, fold, resembles
 
 HasSegment = Callable[[str], bool]
@@ -28,7 +30,21 @@ _PROPERTY = re.compile(r"(is|has)[_A-Z].*|[a-z_]{4,}ed|active|admin|beta|enterpr
 
 def slips_in_audience(audience: Audience, has_segment: HasSegment = lambda _name: False) -> Iterator[Finding]:
     """Yield what looks wrong in `enabled_for`, `disabled_for` or a segment, which cannot use other segments."""
-    for entry in _lists_of(audience):
+    yield from _slips_in_lists(_lists_of(audience), has_segment, keeps_out=audience.keeps_out)
+    yield from slips_beside_rules(audience)
+    for name, rule in audience.rules.items():
+        lists = [entry for entry in rule.conditions if isinstance(entry, NameList) and not entry.is_empty]
+        negated: list[NameList] = [entry.listed for entry in rule.conditions if isinstance(entry, Not)]
+        for slip in (
+            *slips_in_rule(rule),
+            *_slips_in_lists(lists, has_segment, keeps_out=audience.keeps_out),
+            *_slips_in_lists(negated, has_segment, keeps_out=not audience.keeps_out),
+        ):
+            yield slip.within(f"in the rule {shown(name)},")
+
+
+def _slips_in_lists(entries: list[NameList], has_segment: HasSegment, *, keeps_out: bool) -> Iterator[Finding]:
+    for entry in entries:
         if mistake := _wrong_key(entry, has_segment):
             yield Finding(f"{shown(entry.key)} is read as an attribute of the context. {mistake}")
             continue
@@ -37,7 +53,7 @@ def slips_in_audience(audience: Audience, has_segment: HasSegment = lambda _name
         if entry.given is None:
             yield Finding(f"{shown(entry.key)} is empty. Indent its names, or write []")
         for name in sorted(entry.names):
-            if slip := slip_in_name(entry.key, name):
+            if slip := slip_in_name(entry.key, name, is_whole_exclusion=keeps_out and isinstance(entry.given, str)):
                 yield slip
             elif entry.key in _LIKE_SEGMENTS and has_segment(name):
                 yield note(f"{entry.key} has the name {shown(name)}. For the segment of that name, write segments")
@@ -97,7 +113,7 @@ def _doubtful_key(entry: NameList) -> str:
 
 def _unsupported_key(entry: NameList) -> str:
     if _OPERATOR.fullmatch(entry.key):
-        return "An audience has no operators"
+        return in_a_rule("seats", "at_least", 50)
     if fold(entry.key) in _DATES and any(map(_DATE.fullmatch, entry.names)):
         return "An audience has no schedule. For a temporary change, use --for"
     return ""

@@ -1,6 +1,7 @@
 """Slips in a flag as a whole. A flag has known fields, and programs ignore all others.
 
-An unknown field gets a note. It gets a warning if it seems to switch the flag, or to say who gets it.
+An unknown field gets a warning if it seems to switch the flag, or to say who gets it. Otherwise it gets a note,
+unless it is a label such as `ticket`.
 """
 
 import re
@@ -14,9 +15,16 @@ from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.findings import Finding, note
 from onevalue.flags.flagd.limits import constant_when_off
 from onevalue.flags.flagd.rules import shown
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, FLAGD, SPLIT
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, FLAGD, SPLIT, are_rules
 from onevalue.flags.slips.entries import ineffective_exclusions, slips_in_audience
-from onevalue.flags.slips.words import AUDIENCE_FIELDS, ENTRIES, EXCLUSIONS, LABELS, fold, resembles
+from onevalue.flags.slips.words import (
+    ENTRIES,
+    EXCLUSIONS,
+    LABELS,
+    audience_field_like,
+    fold,
+    resembles,
+)
 
 _KNOWN = {"enabled", ENABLED_FOR, DISABLED_FOR, SPLIT, "key", *LABELS}  # `key` names a flag in the list `flags`
 _KNOWN_TO_FLAGD = {
@@ -51,7 +59,10 @@ def slips_in_flag(flags: Export, flag: ExportedFlag) -> Iterator[Finding]:
     if flag.audience is None:
         return
     for name in sorted(flag.source.keys() - _KNOWN):
-        yield _of_unknown_field(name, flag.source[name], is_on=flag.enabled)
+        given = flag.source[name]
+        slip = _of_unknown_field(name, given, is_on=flag.enabled)
+        if slip.is_warning or isinstance(given, dict | bool):
+            yield slip
     if problem := split_problem(flag.source.get(SPLIT)):
         yield Finding(f"{SPLIT} is invalid, so programs get no variant: {problem}", is_invalid=True)
     has_segment = partial(flags.has_segment, flag.path)
@@ -64,9 +75,9 @@ def slips_in_flag(flags: Export, flag: ExportedFlag) -> Iterator[Finding]:
 def _of_unknown_field(name: str, given: Value, *, is_on: bool) -> Finding:
     folded = fold(name)
     no_effect = f"{shown(name)} has no effect"
-    if folded in ENTRIES:
-        return Finding(f"{no_effect} beside {ENABLED_FOR}. Move it to {ENABLED_FOR}.{ENTRIES[folded]}")
-    if meant := _audience_field_like(folded, given):
+    if folded in ENTRIES or are_rules(name, given):
+        return Finding(f"{no_effect} beside {ENABLED_FOR}. Move it to {ENABLED_FOR}.{ENTRIES.get(folded, name)}")
+    if meant := audience_field_like(folded, given):
         return Finding(f"{no_effect}. Write {meant}")
     if folded in EXCLUSIONS or _keeps_out(folded, given):
         return Finding(f'{no_effect}. To keep a user out, write "{DISABLED_FOR}": {{"users": ["acme"]}}')
@@ -85,22 +96,12 @@ def _of_flagd_flag(flag: ExportedFlag) -> Iterator[Finding]:
         no_effect = f"{shown(name)} has no effect in flagd's format"
         if is_on and _contradicts(folded, given, is_on=True):
             yield Finding(f"{no_effect}, so the flag is on. `onevalue flag` turns it off")
-        elif given and (_audience_field_like(folded, given) or _keeps_out(folded, given) or _restricts(folded, given)):
+        elif given and (audience_field_like(folded, given) or _keeps_out(folded, given) or _restricts(folded, given)):
             yield Finding(f"{no_effect}. Only targeting says who gets the flag")
         else:
             yield note(f"{no_effect}. Labels belong in metadata")
     if len(flag.path) == 1 and flag.source.get("targeting"):
         yield note("at the top level, concurrent changes of its rules can merge into invalid ones. Put it in a group")
-
-
-def _audience_field_like(folded: str, given: Value) -> str:
-    if folded in AUDIENCE_FIELDS:
-        return AUDIENCE_FIELDS[folded]
-    typos_max = 2 if isinstance(given, dict | list) else 1  # `enabled_on: 2026-01-31` is a label
-    for field in (ENABLED_FOR, DISABLED_FOR):
-        if given and resembles(folded, fold(field), typos_max):
-            return field
-    return ""
 
 
 def _keeps_out(folded: str, given: Value) -> bool:

@@ -4,10 +4,13 @@ import json
 import re
 
 from onevalue.common.escaping import ellipsized
+from onevalue.document.values import Value
 from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.rules import Rule
 from onevalue.flags.audiences.spellings import BUILT_IN_LISTS
 from onevalue.flags.findings import Finding, note
 from onevalue.flags.flagd.rules import SHOWN_LENGTH_MAX, shown
+from onevalue.flags.shapes import RULES
 
 _PATTERN = re.compile(r"\*|^@[^@:]+\.[a-z]+$")  # but @carl:matrix.org is a user
 _QUOTED = re.compile(r"""(["']).*\1|\[.*\]""")
@@ -32,15 +35,40 @@ _EXPRESSION = re.compile(
 _WORD_SEPARATOR = re.compile(r"[\s,;|/]")
 _PADDING = f" \u00a0\"'[]{_TYPOGRAPHIC_QUOTES}{_INVISIBLE}"
 
-_USE_ATTRIBUTE = "Have programs pass an attribute such as {example}, or write a rule in flagd's format"
-COMPARISON = f"an audience cannot compare or negate. {_USE_ATTRIBUTE.format(example='adult=true')}"
+_COMPARISONS = (
+    (re.compile(r"(?:!=?|not\s)\s*(.+)"), "not"),
+    (re.compile(r"(?:[*%]|(?=@))([^*]+)"), "ends_with"),
+    (re.compile(r"([^*]+)\*"), "starts_with"),
+    (re.compile(r">=\s*([0-9]{1,15})|([0-9]{1,15})\+"), "at_least"),
+    (re.compile(r"<\s*([0-9]{1,15})"), "below"),
+    (re.compile(r">=\s*([0-9]+\.[0-9.]+)"), "version_at_least"),
+    (re.compile(r"<\s*([0-9]+\.[0-9.]+)"), "version_below"),
+)
+"""Names that people write for a comparison, with its operator. The group is the operand."""
 
 
-def slip_in_name(key: str, name: str) -> Finding | None:
+def in_a_rule(key: str, operator: str, operand: Value) -> str:
+    condition = f'{_quoted(key)}: {{"{operator}": {_quoted(operand) if isinstance(operand, str) else operand}}}'
+    return f'Compare it in a rule, as in "{RULES}": {{"NAME": {{{condition}}}}}'
+
+
+def _right_form(key: str, name: str) -> str:
+    """Return the comparison that a name such as "!free" was probably meant to be, or ""."""
+    for pattern, operator in _COMPARISONS:
+        if found := pattern.fullmatch(name):
+            operand = found[found.lastindex or 0]
+            return in_a_rule(key, operator, int(operand) if operator in {"at_least", "below"} else operand)
+    return ""
+
+
+def slip_in_name(key: str, name: str, *, is_whole_exclusion: bool = False) -> Finding | None:
+    """Check one name. `is_whole_exclusion` says that it keeps users out, and was written without a list around it."""
     if mistake := entry_mistake(key, name):
         return Finding(mistake)
     if damage := _damage(name):
         return Finding(f"{shown(key)} has {_quoted(name)}, which matches only with its {damage}. Type it again")
+    if is_whole_exclusion and _LIST_SEPARATOR.search(name):
+        return Finding(f"{shown(key)} keeps out only the single name {_quoted(name)}. Write a list, as in [a, b]")
     return _doubt_about_name(key, name)
 
 
@@ -52,7 +80,8 @@ def _doubt_about_name(key: str, name: str) -> Finding | None:
     if name.strip(_TYPOGRAPHIC_QUOTES) != name:
         return note(f"{shown(key)} has {_quoted(name)}, whose quotation mark is a part of the name")
     if _EXPRESSION.fullmatch(name):
-        return note(f"{shown(key)} has {_quoted(name)}, which matches only that exact string")
+        text = f"{shown(key)} has {_quoted(name)}, which matches only that exact string"
+        return note(f"{text}. {form}" if (form := _right_form(key, name)) else text)
     return None
 
 
@@ -68,7 +97,7 @@ def _damage(name: str) -> str:
     return ""
 
 
-def swallowed_exclusion(before: Audience, after: Audience) -> str:
+def swallowed_exclusion(before: Audience | Rule, after: Audience | Rule) -> str:
     """Return a refusal if an excluded name has become a part of a new one, as `initech` in "initech, acme". Or ""."""
     for key, old_names in before.lists.items():
         new_names = after.lists.get(key, frozenset())
@@ -101,9 +130,10 @@ def entry_mistake(key: str, name: str) -> str:
     if name.startswith("="):
         return f"{written} would match the value {shown(name)}. Write {shown(key + '=' + name.lstrip('= '))}"
     if key.endswith(("<", ">", "~")):
-        return f"{written} is taken literally: {COMPARISON}"
+        form = _right_form(key[:-1].strip(), f"{key[-1]}={name}") or in_a_rule(key[:-1].strip(), "at_least", 50)
+        return f"{written} is taken literally. {form}"
     if name.startswith(("<", ">", "!=")):
-        return f"{shown(name)} is taken literally: {COMPARISON}"
+        return f"{shown(name)} is taken literally. {_right_form(key, name) or in_a_rule(key, 'at_least', 50)}"
     return _spelling_mistake(key, name)
 
 
@@ -113,6 +143,6 @@ def _spelling_mistake(key: str, name: str) -> str:
     if _QUOTED.fullmatch(name) and not _IPV6_ADDRESS.fullmatch(name):
         return f"{shown(name)} would include its quotes or brackets. Write each name without them"
     if _PATTERN.search(name):
-        advice = _USE_ATTRIBUTE.format(example="domain=example.com")
-        return f"{shown(name)} is taken literally: an audience has no patterns. {advice}"
+        form = _right_form(key, name) or in_a_rule(key, "ends_with", "@example.com")
+        return f"{shown(name)} is taken literally. {form}"
     return ""

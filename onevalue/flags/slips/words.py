@@ -2,6 +2,7 @@
 
 import re
 
+from onevalue.document.values import Value
 from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
 
 # The names in these tables are folded: in lower case, and without separators.
@@ -42,3 +43,14 @@ def resembles(typed: str, known: str, typos_max: int = 1) -> bool:
     if typed[:2] == known[1::-1]:
         remainders.append((typed[2:], known[2:]))
     return any(resembles(rest, known_rest, typos_max - 1) for rest, known_rest in remainders)
+
+
+def audience_field_like(folded: str, given: Value) -> str:
+    """Return the audience that a field was probably meant to be, or ""."""
+    if folded in AUDIENCE_FIELDS:
+        return AUDIENCE_FIELDS[folded]
+    typos_max = 2 if isinstance(given, dict | list) else 1  # `enabled_on: 2026-01-31` is a label
+    for field in (ENABLED_FOR, DISABLED_FOR):
+        if given and resembles(folded, fold(field), typos_max):
+            return field
+    return ""

@@ -38,7 +38,7 @@ class EnabledTests(TestCase):
         with self.assertLogs("onevalue", logging.WARNING) as logs:
             users = [object() for _ in range(20)]
             assert not any(flags.enabled("nav", user, plan=user) for user in users)
-        (line,) = logs.output
+        (line,) = [line for line in logs.output if "address" in line]
         assert "memory address" in line
 
     def test_any_collection_is_a_list(self):
@@ -95,8 +95,8 @@ class EnabledTests(TestCase):
             assert reason in line
 
     def test_names_from_user_input_do_not_grow_the_cache_or_the_log(self):
-        flags = onevalue.FixedFlags({"on": True})
         with mock.patch.object(module, "NAMES_MAX", 3), self.assertLogs("onevalue") as logs:
+            flags = onevalue.FixedFlags({"on": True})
             assert not any(flags.enabled(f"name{number}") for number in range(10))
             assert flags.enabled("on")
         assert len(logs.output) == len(flags._prepared[2]) == 3

@@ -13,7 +13,7 @@ from onevalue.features.tokens.flag_effects import lost_flags
 from onevalue.flags import key_tree, room
 from onevalue.flags.checks import flag_warnings
 from onevalue.flags.export import Export, export
-from onevalue.flags.upgrade import with_new_forms
+from onevalue.flags.upgrade import misread
 from tests.support.skips import takes_long
 
 STEPS = (
@@ -29,6 +29,8 @@ STEPS = (
     "0",
     "$evaluators",
     "metadata",
+    "exceptions",
+    "enabled",
     "x" * 120,
 )
 SELECTORS = ("", "a", "flags", "segments", "flagSetId=a", "flagSetId=web")
@@ -46,6 +48,10 @@ ITEMS = (
     {"enabled": False, "enabled_for": {"segments": {"s": False, "a": True}}},
     {"enabled": True, "enabled_for": {"percent": 100}, "disabled_for": {"segments": ["s"]}},
     {"enabled": True, "enabled_for": {"percent": 50, "segments": ["s"]}, "split": {"a": 1, "b": 2}},
+    {"enabled": True, "enabled_for": {"rules": {"r": {"segments": ["s"], "plan": "pro"}}}},
+    {"a": 1, "b": {"enabled": True, "enabled_for": {"segments": ["s"]}}, "exceptions": {"a": {"b": 2}}},
+    {"a": 1, "b": {"enabled": True, "enabled_for": {"percent": 5}}, "exceptions": {"a": {"b": 2}, "s": {"b": 3}}},
+    {"enabled": True, "disabled_for": {"users": ["ann"]}},
     {"users": {"ann": True}},
     {"s": {"users": ["bob"]}},
     {"s": {"plan": ["pro"]}},
@@ -102,7 +108,7 @@ def facts_of(flags):
         "hidden": flags.segments_hidden_by_use,
         "unused": flags.unused_user_lists,
         "listed": {path: segment.entries for path, segment in flags.listed_segments.items()},
-        "new forms": [flag.path for flag in with_new_forms(flags)],
+        "new forms": [flag.path for flag in misread(flags)],
         "documents": [flags.flagd_json(selector) for selector in SELECTORS],
     }
 

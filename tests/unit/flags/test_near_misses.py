@@ -60,4 +60,4 @@ class NearMissTests(SynchronousTestCase):
         keys, _ = generate(1, flags_count=200, contexts_count=0)
         for name, generated in keys.items():
             warnings = flag_warnings({name: generated, "segments": keys["segments"]})
-            assert [text for text in warnings if "keeps nobody out" not in text] == []
+            assert [text for text in warnings if "keeps nobody out" not in text and '"a,b"' not in text] == []

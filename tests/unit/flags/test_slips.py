@@ -61,11 +61,6 @@ class SlipTests(SynchronousTestCase):
         assert flag_findings({**broken, "other": 1}, before=broken) == []
         assert flag_findings({"nav": {**broken["nav"], "enabled": False}}, before=broken)
 
-    def test_a_harmless_field_gets_a_note(self):
-        self.check(
-            Level.NOTE, with_fields(NAV, jira="A-1", owners=["ann"], disabled=False, constraints=[], enabled_on="May 1")
-        )
-
     def test_an_attribute_that_may_be_real_gets_a_note(self):
         self.check(Level.NOTE, with_entries(segment={"smb": True}, user="ann", all=True, userId=7, user_ids=[7]))
 
@@ -81,7 +76,17 @@ class SlipTests(SynchronousTestCase):
         self.check(Level.WARNING, excluding("initech\nacme", "acme ", "\u201cacme\u201d", "\ufeffacme"))
 
     def test_a_name_with_a_separator_gets_a_note(self):
-        self.check(Level.NOTE, excluding("Acme, Inc.", ["initech - acme"], "a;b", "1001 1002"))
+        self.check(Level.NOTE, excluding(["Acme, Inc."], ["initech - acme"], "1001 1002"))
+
+    def test_a_string_of_several_excluded_names_gets_a_warning(self):
+        self.check(Level.WARNING, excluding("acme, initech", "a;b"))
+
+    def test_a_label_gets_no_note(self):
+        for document in with_fields(NAV, ticket="A-1", owners=["ann"], constraints=[], enabled_on="May 1"):
+            assert flag_findings(document) == []
+
+    def test_an_unknown_switch_or_object_gets_a_note(self):
+        self.check(Level.NOTE, with_fields(NAV, disabled=False, when={"plan": "pro"}))
 
     def test_an_old_slip_does_not_hide_a_new_one(self):
         before, after = excluding(["a*"], ["a*", "b*"])

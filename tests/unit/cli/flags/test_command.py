@@ -72,7 +72,7 @@ class AudienceTests(FlagTestCase):
         assert self.flag(".shop.nav --user acme") == ("true: the user is listed\n", "")
         self.flag(".shop.nav off -m INC-412")
         assert self.node.store.current.message == "INC-412"
-        assert self.flag(".shop.nav") == ("off; when on: 25% of users, and the user acme\n", "")
+        assert self.flag(".shop.nav") == ("off; when on: 25% of users, or the user acme\n", "")
         assert self.flag(".shop.nav --user 7 --with plan=pro")[0].startswith("false: the flag is off")
         assert self.permanent == {**NAV, "enabled": False}
         check_wording(self.at_terminal("flag", ".shop.nav", "on")[1])
@@ -183,7 +183,7 @@ class EntryTests(FlagTestCase):
         self.hold(NAV)
         typed = ["plan!=free", "age>=18", "plan==pro", "Users=carl", 'users="carl"', "email=*@a.com", "email=@a.com"]
         check_wording("".join(self.refused(f".shop.nav --add '{entry}'", 2) for entry in typed))
-        assert "cannot compare" in self.refused(".shop.nav --exclude 'age>18'", 2)
+        assert "Only a rule compares" in self.refused(".shop.nav --exclude 'age>18'", 2)
         self.flag(".shop.nav --add 'plan!=free' --force")
         self.flag(".shop.nav --remove 'plan!=free'")
         assert self.nav["enabled_for"]["plan!"] == {}
@@ -410,7 +410,7 @@ class SplitTests(FlagTestCase):
     def test_a_split_creates_a_flag_for_everyone_unless_the_command_names_users(self):
         for options, audience in (("", {"percent": 100}), ("5%", {"percent": 5}), ("--add a=b", {"a": {"b": True}})):
             self.hold(None)
-            self.flag(f".shop.nav {options} --split light=50,dark=12.5%")
+            self.flag(f".shop.nav {options} --split light=50,dark=12.5")
             assert self.nav == {"enabled": True, "enabled_for": audience, "split": {"light": 50, "dark": 12.5}}
 
     def test_a_split_replaces_all_weights_and_says_who_moves(self):

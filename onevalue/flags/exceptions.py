@@ -1,0 +1,68 @@
+"""Exceptions: another value of a setting for the users of a flag, as in `exceptions: {upload_mb: {big_uploads: 500}}`.
+
+The table, the setting and the flag are keys of one group. Any other key named `exceptions` is an ordinary key.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple, TypeGuard
+
+from onevalue.document.paths import Path
+from onevalue.document.values import Value, type_name
+from onevalue.flags.flagd.rules import shown
+from onevalue.flags.shapes import ENABLED_FOR, EXCEPTIONS, is_audience_flag
+
+
+class ExceptionEntry(NamedTuple):
+    """`setting` and `flag` are keys of the group at the path `group`."""
+
+    group: Path
+    setting: str
+    flag: str
+    value: Any
+
+    @property
+    def path(self) -> Path:
+        return (*self.group, EXCEPTIONS, self.setting, self.flag)
+
+    @property
+    def setting_path(self) -> Path:
+        return (*self.group, self.setting)
+
+    @property
+    def flag_path(self) -> Path:
+        return (*self.group, self.flag)
+
+
+def can_have_exceptions(setting: object) -> TypeGuard[str | float]:
+    """A boolean cannot, so that nothing overrides a kill switch."""
+    return type(setting) in {str, int, float}
+
+
+def written_exceptions(group: Mapping[str, Value], path: Path) -> Iterator[ExceptionEntry]:
+    """Yield the entries of a group's table by name, whether or not they count."""
+    table = group.get(EXCEPTIONS)
+    if not isinstance(table, dict) or is_audience_flag(table):
+        return
+    for setting, values in sorted(table.items()):
+        if isinstance(values, dict):
+            for flag, value in sorted(values.items()):
+                yield ExceptionEntry(path, setting, flag, value)
+
+
+def exceptions_in(group: Mapping[str, Value], path: Path) -> list[ExceptionEntry]:
+    """Return the entries that count. Of a setting's entries, the first whose flag a user gets applies."""
+    return [entry for entry in written_exceptions(group, path) if not why_ignored(entry, group)]
+
+
+def why_ignored(entry: ExceptionEntry, group: Mapping[str, Value]) -> str:
+    """Return why an entry does not count, or ""."""
+    setting = group.get(entry.setting)
+    if not can_have_exceptions(setting):
+        return f"its group has no string or number {shown(entry.setting)}"
+    if not is_audience_flag(group.get(entry.flag)) or entry.flag_path == ("flags",):
+        return f"its group has no flag {shown(entry.flag)} with {ENABLED_FOR}"
+    if not can_have_exceptions(entry.value) or isinstance(setting, str) != isinstance(entry.value, str):
+        return f"it is {type_name(entry.value)}, but the setting is {type_name(setting)}"
+    if isinstance(setting, int) and entry.value % 1:  # a program that reads an integer would use its default
+        return f"it is a fraction, but the setting is an integer. To allow fractions, write the setting as {setting}.0"
+    return ""

@@ -1,0 +1,43 @@
+"""The keys that programs get but browsers do not, besides audiences and segments, because they may name customers."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from onevalue.document.paths import Path
+from onevalue.document.values import Value
+from onevalue.flags.audiences.spellings import BUILT_IN_LISTS, names_of
+from onevalue.flags.exceptions import exceptions_in
+from onevalue.flags.near_misses import FIELDS_MAX, near_misses
+from onevalue.flags.shapes import EXCEPTIONS, GROUP, is_flag, kind_of
+from onevalue.flags.slips.words import ENTRIES, audience_field_like, fold
+
+
+def private_keys(group: Mapping[str, Value], path: Path) -> frozenset[str]:
+    """Return a group's table of exceptions, and its lists of names if the group is almost a flag."""
+    keys = []
+    if len(group) <= FIELDS_MAX:
+        containers = [key for key, given in group.items() if _is_container(given, (*path, key))]
+        if containers and near_misses(group, path):
+            keys = [key for key in containers if _lists_names(key, group[key])]
+    if EXCEPTIONS in group and exceptions_in(group, path):
+        keys.append(EXCEPTIONS)
+    return frozenset(keys)
+
+
+def _is_container(given: Value, path: Path) -> bool:
+    return isinstance(given, dict | list) and not is_flag(given, path)
+
+
+def _lists_names(key: str, given: Any) -> bool:
+    folded = fold(key)
+    if audience_field_like(folded, given):
+        return any(entry != "percent" for entry in given)
+    return ENTRIES.get(folded) in BUILT_IN_LISTS and bool(names_of(key, given).listed)
+
+
+def public_value(value: Any, source: Any, path: Path) -> Any:
+    """Return a group's exported value without private keys, at any depth. `source` is the group as it was written."""
+    if kind_of(source, path) is not GROUP:
+        return value
+    private = private_keys(source, path)
+    return {key: public_value(child, source[key], (*path, key)) for key, child in value.items() if key not in private}

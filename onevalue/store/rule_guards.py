@@ -1,0 +1,79 @@
+"""Keep an expiry or an undo from leaving a part of a rule, which would match more users than the whole.
+
+A merge cannot do that: removing a rule discards all concurrent changes of it.
+"""
+
+from collections.abc import Iterable
+
+from onevalue.document.paths import Path, path_text
+from onevalue.document.values import Value
+from onevalue.flags.audiences.comparisons import COMPARISONS
+from onevalue.flags.shapes import rule_around
+from onevalue.store.crdt.overrides import Layers
+from onevalue.store.crdt.rebasing import overlaps
+from onevalue.store.crdt.registers import diff, value_at
+from onevalue.store.state import State, context_of
+
+
+def partly_expiring_rule(base: State, state: State) -> str | None:
+    """Return a refusal if a write changes a temporary rule so that its conditions would not all expire together."""
+    if not context_of(state).overrides:
+        return None
+    rule = _partly_expiring(Layers.of(base), Layers.of(state))
+    if rule is None:
+        return None
+    return (
+        f"the rule {path_text(rule)} is temporary, and only a part of it would expire. The rest would match more users."
+        " Write the whole rule, or remove it"
+    )
+
+
+def _partly_expiring(old: Layers, new: Layers) -> Path | None:
+    for rule in _rules_around(override.path for override in new.overrides):
+        is_temporary = not _conditions(old.permanent, rule)
+        if is_temporary and _expires_partly(new, rule) and not _expires_partly(old, rule):
+            return rule
+    return None
+
+
+def _expires_partly(layers: Layers, rule: Path) -> bool:
+    own = frozenset(override for override in layers.overrides if overlaps([rule], [override.path]))
+    layers = Layers(layers.permanent, own)
+    whole = _conditions(layers.visible, rule)
+    for override in sorted(own, key=lambda override: (override.until, override.timer)):
+        layers = layers.without(override.timer)
+        left = _conditions(layers.visible, rule)
+        if left and not left >= whole:
+            return True
+    return False
+
+
+def partly_undone_rule(before: Layers, now: Layers, undone: Layers) -> Path | None:
+    """Return a rule of which an undo would leave or restore only a part. `before` preceded the undone write."""
+    for sides in (
+        (before.visible, now.visible, undone.visible),
+        (before.permanent, now.permanent, undone.permanent),
+    ):
+        for rule in _rules_around(diff(*sides[1:])):
+            earlier, current, result = (_conditions(side, rule) for side in sides)
+            # Undoing the addition of a condition removes it. But no undo removes what the rule has had all along.
+            kept = earlier & current if earlier and current else earlier | current
+            if result and not result >= kept:
+                return rule
+    return _partly_expiring(now, undone)
+
+
+def _rules_around(keys: Iterable[Path]) -> list[Path]:
+    return sorted({rule for rule in map(rule_around, keys) if rule is not None})
+
+
+def _conditions(document: Value, rule: Path) -> set[Path]:
+    """Return the keys of a rule that narrow it, such as ("plan",) and ("seats", "below"). A missing rule has none."""
+    entries = value_at(document, rule)
+    found: set[Path] = set()
+    if isinstance(entries, dict):
+        for key, given in entries.items():
+            found.add((key,))
+            if isinstance(given, dict):
+                found.update((key, operator) for operator in given if operator in COMPARISONS)
+    return found
