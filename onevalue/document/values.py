@@ -8,7 +8,7 @@ import hashlib
 import json
 import marshal
 import re
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from itertools import accumulate
 from math import ceil, isfinite
@@ -48,15 +48,21 @@ DENSE_CONTAINERS = 8192
 
 NAME_SHOWN_MAX = 40
 
+_PAUSING_SIZE_MIN = 16 * 1024  # the characters of a field after which `parse_value_in_steps` pauses
+_PAUSING_FIELDS_MAX = 16  # it parses an object with more fields at once, which is faster
+
 USE_STRING = "write it as a string"  # advice for a number that many programs would misread
 _INTEGER_LENGTH_MAX = 20  # digits and sign of 64 bits
 _STRINGS = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"', re.DOTALL)
+_NAME = r'[ \t\r\n]*"([a-z_]+)"[ \t\r\n]*:[ \t\r\n]*'
+_FIRST_NAME = re.compile(r"[ \t\r\n]*\{" + _NAME)
+_NEXT_NAME = re.compile(r"[ \t\r\n]*," + _NAME)
 _SURROGATE = re.compile(rb"\\u[dD][89a-fA-F]")
 _WHITESPACE = b" \t\r\n"
 _STRING_OR_ODD_SPACE = re.compile(
     r'("[^"\\]*(?:\\.[^"\\]*)*(?:"|\\?\Z))|[^\S \t\r\n]+|[\u200b\u2060\ufeff]+', re.DOTALL
 )
-_NO_BRACKETS = bytes(byte for byte in range(256) if byte not in b"[]{}")
+_NO_BRACKETS_OR_QUOTES = bytes(byte for byte in range(256) if byte not in b'[]{}"')
 _NO_ITEM_STARTS = bytes(byte for byte in range(256) if byte not in b"[{,")
 _ONE_KIND = bytes.maketrans(b"{}", b"[]")
 
@@ -101,9 +107,15 @@ def is_deeper(text: bytes, depth_max: int) -> bool:
 
     For invalid JSON, the result may already be True at exactly `depth_max`.
     """
-    if not is_dense(text, depth_max):
+    if len(text) <= depth_max:
         return False
-    brackets = _STRINGS.sub(b"", text).translate(_ONE_KIND, _NO_BRACKETS)
+    if b"\\" in text:
+        text = text.replace(b"\\\\", b"").replace(b'\\"', b"")  # each remaining quote begins or ends a string
+    marks = text.translate(_ONE_KIND, _NO_BRACKETS_OR_QUOTES)
+    if marks.count(b"[") <= depth_max:
+        return False
+    pieces = marks.replace(b'""', b"").split(b'"')  # most strings have no brackets, so few pieces remain
+    brackets = b"".join(pieces[::2])
     between = brackets.split(b"[]")  # an innermost pair is one level below the text before it
     return bool(brackets) and max(accumulate(2 * run.count(b"[") - len(run) for run in between)) >= depth_max
 
@@ -165,6 +177,39 @@ def parse_value(text: bytes, size_max: int) -> Value:
     value = parse_json(text)
     require_size(value, size_max)
     return value
+
+
+async def parse_value_in_steps(text: bytes, size_max: int, pause: Callable[[], Awaitable[None]]) -> Value:
+    """Do what `parse_value` does, but pause after each large field of an object."""
+    refuse_far_too_large(text, size_max)
+    if not is_deeper(text, VALUE_DEPTH_MAX):
+        await pause()
+        with suppress(ValueError, RecursionError, _AmbiguousError):
+            return await _parse_fields(text.decode(), size_max, pause)
+    return parse_value(text, size_max)  # it reads other encodings too, and explains errors
+
+
+async def _parse_fields(text: str, size_max: int, pause: Callable[[], Awaitable[None]]) -> Value:
+    pairs = []
+    size = len("{")
+    end = 0
+    found = _FIRST_NAME.match(text)
+    while found:
+        name = found[1]
+        value, end = _DECODER.raw_decode(text, found.end())
+        is_large = end - found.end() >= _PAUSING_SIZE_MIN
+        if is_large:
+            await pause()
+        size += len(canonical({name: value})) - len("{")  # raises for a lone surrogate
+        if is_large:
+            await pause()
+        pairs.append((name, value))
+        if len(pairs) > _PAUSING_FIELDS_MAX:
+            raise ValueError("too many fields")
+        found = _NEXT_NAME.match(text, end)
+    if not pairs or size > size_max or text[end:].strip(" \t\r\n") != "}":
+        raise ValueError("not a valid object")
+    return _object(pairs)
 
 
 def refuse_far_too_large(text: bytes, size_max: int) -> None:

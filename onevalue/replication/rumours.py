@@ -22,6 +22,7 @@ from onevalue.common.deadlines import earliest
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import OTHER_CLUSTER, Member
 from onevalue.common.types import Generation, Rng
+from onevalue.document.encoding import document_text
 from onevalue.document.patches import make_patch
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, is_deeper, object_text
 from onevalue.gossip.settings import ReplicationSettings
@@ -147,6 +148,9 @@ class OutgoingRumour:
 
     def _payload(self, state: State) -> bytes:
         base = self._bases.shared
+        if base.stage is None and state.stage is not None and len(document_text(state.newest)) > OWN_EVENT_SIZE_MAX:
+            # The patch would hold the rollout's whole document, so do not even encode it.
+            return encode_event(state, self._name, cluster=self._cluster.event_token)
         patch = canonical(make_patch(base.whole, state.whole))
         fits = min(len(state.text), len(patch)) <= OWN_EVENT_SIZE_MAX  # a bare tag needs no delta base
         basis = self._bases.basis_of(state) if fits else None

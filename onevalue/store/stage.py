@@ -22,10 +22,17 @@ from typing import NamedTuple
 from onevalue.common.errors import OneValueError, RemoteProtocolError
 from onevalue.common.wording import counted
 from onevalue.document.diffs import differences
-from onevalue.document.encoding import document_text, encoded
+from onevalue.document.encoding import Encoded, document_text, encoded, with_field
 from onevalue.document.paths import ABSENT, Path
 from onevalue.document.sharing import shared
-from onevalue.document.values import VALUE_DEPTH_MAX, WHOLE_SIZE_MAX, Value, canonical, is_deeper, require_length
+from onevalue.document.values import (
+    VALUE_DEPTH_MAX,
+    WHOLE_SIZE_MAX,
+    Value,
+    canonical,
+    is_deeper,
+    require_length,
+)
 from onevalue.store.crdt.stamps import NO_STAMP, Stamp
 
 ROLLOUT = "$rollout"  # The key that describes a rollout. Programs never see it.
@@ -188,6 +195,16 @@ def sharing_stage(whole: Value) -> Value:
     return {**whole, ROLLOUT: {**rollout, "next": next_value}}
 
 
+def encoded_whole(whole: Value) -> Encoded:
+    """Return what `encoded` does. With a rollout, join the JSON of its two documents, which is cheap to derive."""
+    rollout = stage_field_of(whole)
+    if not (isinstance(whole, dict) and isinstance(rollout, dict) and "next" in rollout):
+        return encoded(whole)
+    others = {name: item for name, item in rollout.items() if name != "next"}
+    inner = with_field(Encoded(others, canonical(others)), "next", [document_text(rollout["next"])])
+    return Encoded(whole, b"".join(with_field(encoded(plain(whole)), ROLLOUT, inner)))
+
+
 def refuse_reserved(value: Value) -> None:
     """Raise RemoteProtocolError if a client's value uses the reserved key `$rollout` for anything but a rollout.
 
@@ -222,9 +239,12 @@ def staged(value: Value, stage: Stage, size_max: int = WHOLE_SIZE_MAX, earlier_n
     if stage.canaries is not None:
         rollout["canaries"] = [*sorted(stage.canaries)]
     result = sharing_stage({**value, ROLLOUT: rollout})
-    require_length(document_text(result), size_max)
+    require_length(encoded_whole(result).text, size_max)
     depth_max = VALUE_DEPTH_MAX - 2
     for path, _, item in differences(earlier_next, rollout["next"]):
-        if item is not ABSENT and is_deeper(canonical(item), depth_max - len(path)):
+        if item is ABSENT:
+            continue
+        text = canonical(item) if path else document_text(item)
+        if is_deeper(text, depth_max - len(path)):
             raise UnfitRolloutError(f"a rollout allows at most {depth_max} levels of nesting")
     return result

@@ -12,7 +12,7 @@ from unicodedata import category
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import ConflictError, RemoteProtocolError
-from onevalue.document.values import WHOLE_SIZE_MAX, parse_value
+from onevalue.document.values import WHOLE_SIZE_MAX, Value, parse_value
 from onevalue.web.responses import ProblemError
 
 # Query parameters ---------------------------------------------------------------------------------------------------
@@ -175,9 +175,12 @@ FIELDS_SIZE_MAX = WHOLE_SIZE_MAX
 class Body:
     """Reads the fields of a POST request's JSON object. Methods raise ProblemError (400) for an invalid field."""
 
-    def __init__(self, request: IRequest, admitted: tuple[str, ...], size_max: int = FIELDS_SIZE_MAX) -> None:
+    def __init__(
+        self, request: IRequest, admitted: tuple[str, ...], size_max: int = FIELDS_SIZE_MAX, *, parsed: Value = None
+    ) -> None:
+        """`parsed` is the body, if the caller has already parsed it."""
         require_json(request)
-        fields = parse_value(request.content.read(), size_max)
+        fields = parse_value(request.content.read(), size_max) if parsed is None else parsed
         if not isinstance(fields, dict):
             raise ProblemError(400, f"the body must be a JSON object with the fields {', '.join(admitted)}")
         unknown = [name for name in fields if name not in admitted]

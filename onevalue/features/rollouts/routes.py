@@ -14,6 +14,7 @@ from onevalue.features.rollouts.fetching import StreamFetcher
 from onevalue.features.rollouts.news import FETCHED_MEMBERS_MAX, QUERY_NAME, NewsQuery, encode_news_query
 from onevalue.features.rollouts.older_release import Question, encode_question
 from onevalue.features.rollouts.plan import QUERY_TIME_S
+from onevalue.features.rollouts.stage_bodies import StageBodies
 from onevalue.features.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end_rollout, promote
 from onevalue.programs.reports import REASON_SIZE_MAX, Report
 from onevalue.store.crdt.local_writes import SETS_STAGE
@@ -43,17 +44,19 @@ class RolloutRoutes:
         self._context = context
         self._writes = writes
         self._wall_clock = wall_clock
+        self._stage_bodies = StageBodies(context.store, context.clock)
 
     async def begin_stage(self, request: IRequest) -> bytes:
         """Begin a rollout stage: give the request's new value (`next`) to programs on the listed hosts (`on`)."""
-        return await self._respond(request, self._stage_write(request, self._context.writer), force=forced(request))
+        write = await self._stage_write(request, self._context.writer)
+        return await self._respond(request, write, force=forced(request))
 
     async def dry_run_stage(self, request: IRequest) -> bytes:
-        write = self._stage_write(request, self._context.writer.dry_run())
+        write = await self._stage_write(request, self._context.writer.dry_run())
         return await self._respond(request, write, force=forced(request), is_dry_run=True)
 
-    def _stage_write(self, request: IRequest, writer: Operations) -> Write:
-        body = Body(request, ("on", "next", "id", "old", "canaries"))
+    async def _stage_write(self, request: IRequest, writer: Operations) -> Write:
+        body = await self._stage_bodies.read(request)
         context = self._context
         if not body.strings("on") or not body.has("next"):
             raise ProblemError(400, "a stage needs node names in `on`, and the new value (an object) in `next`")

@@ -74,7 +74,8 @@ async def add_hosts(
         if canaries is not None:
             stage = replace(stage, canaries=canaries.union(stage.canaries or ()))
             _check_canaries(stage)
-        return State(Generation(0), staged(base.value, replace(stage, on=tuple(sorted({*stage.on, *hosts})))))
+        stage = replace(stage, on=tuple(sorted({*stage.on, *hosts})))
+        return State(Generation(0), staged(base.value, stage, earlier_next=base.newest))
 
     return await writer.derive(make, replace(options, force=True), SETS_STAGE)
 

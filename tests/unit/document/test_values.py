@@ -5,6 +5,7 @@ import json
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError, TooLargeError
@@ -18,6 +19,7 @@ from onevalue.document.values import (
     object_text,
     parse_json,
     parse_value,
+    parse_value_in_steps,
 )
 from tests.support.golden import check_wording
 from tests.support.strategies import PROPERTY, values
@@ -101,3 +103,20 @@ class SizeTests(SynchronousTestCase):
         for text, size in [(b'"abcd"', 5), (b"1e15", 4), (b'"\\u00e9"', 3), (b"1" * 10_000_000, 100)]:
             with pytest.raises(TooLargeError, match=f"limit of {size} bytes"):
                 parse_value(text, size)
+
+
+class StepTests(SynchronousTestCase):
+    def outcome(self, parsing: Deferred[Value]) -> object:
+        return self.successResultOf(parsing.addCallbacks(canonical, lambda failure: repr(failure.value)))
+
+    def test_parsing_in_steps_gives_the_same_value_or_error(self) -> None:
+        valid = b' {"a" : {"b":[1,"}"]},\n"c":1e9} '
+        texts = [valid, b"{}", b"}", b'{"a":1,"a":2}', b'{"a":"\\ud800"}', b'{"a":NaN}', b'{"a":1,}', b'{"a":1}}']
+        texts += [valid.decode().encode("utf-16"), b'{"a":%b}' % nested(VALUE_DEPTH_MAX)]
+        texts.append(canonical(dict.fromkeys("abcdefghijklmnopqrstuvwxyz")))
+        texts += [valid[:index] + valid[index + 1 :] for index in range(len(valid))]
+        size = len(canonical(parse_json(valid)))
+        for text in texts:
+            for size_max in (size - 1, size, 1000):
+                in_steps = maybeDeferred(parse_value_in_steps, text, size_max, lambda: succeed(None))
+                assert self.outcome(in_steps) == self.outcome(maybeDeferred(parse_value, text, size_max)), text
