@@ -1,12 +1,12 @@
 """GET and POST /v1/backup: export this node's state and tokens, and restore such an export."""
 
-import json
 import zlib
 from base64 import b64decode
 
 from twisted.web.iweb import IRequest
 
-from onevalue.document.values import TEXT_SIZE_MAX, require_few_items
+from onevalue.document.encoding import document_text
+from onevalue.document.values import TEXT_SIZE_MAX, Value, canonical, object_text, require_few_items
 from onevalue.features.backup.plan import notes_on, notes_on_programs, plan_restore
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
@@ -22,7 +22,7 @@ from onevalue.web.cursor_events import Cursors
 from onevalue.web.openapi.builders import FLAG, OBJECT, TEXT, Description, fields, listed, mapped, record
 from onevalue.web.openapi.components import CREDIT, response
 from onevalue.web.requests import Body
-from onevalue.web.responses import ProblemError, respond_json
+from onevalue.web.responses import ProblemError, respond_json, respond_json_bytes
 from onevalue.web.router import Level, Route
 from onevalue.web.write_request import with_client
 
@@ -46,15 +46,16 @@ class BackupRoutes:
         if not state.count:  # a scheduled backup must not replace a good file with this
             raise ProblemError(409, "this node has only its initial value, so there is nothing to back up")
         request.setHeader(b"Cache-Control", b"no-store")
-        export = {
+        export: dict[str, Value] = {
             "cluster_name": parts.cluster_name,
             "time": parts.wall_clock(),
-            "permanent": state.view.permanent,
-            "state": json.loads(state.json_with_context),
             "deadlines": {timer_id(timer): parts.countdown.until(timer) for timer in context_of(state).timers},
             "tokens": {digest: text for feature in parts.features for digest, text in feature.export_tokens().items()},
         }
-        return respond_json(request, export)
+        texts = {name: canonical(item) for name, item in export.items()}
+        texts["permanent"] = document_text(state.view.permanent)
+        texts["state"] = state.json_with_context
+        return respond_json_bytes(request, object_text(texts))
 
     async def restore_backup(self, request: IRequest) -> bytes:
         """Restore a state, or else some tokens. A request has room for only a few hundred of those."""
