@@ -89,7 +89,7 @@ class Dissemination:
         if tags:
             tags.sort(key=lambda pair: pair[0].generation)
             announced, event = tags[-1]
-            if self.fetch(announced.tag, [announced.holder], Source.EVENT, now):
+            if self._fetch_write(announced, now):
                 self._relay(event)
 
     def changed(self, change: Change) -> None:
@@ -132,14 +132,21 @@ class Dissemination:
         outcome = self.patches.receive(patched)
         is_newest = outcome is PatchResult.NEWEST
         if outcome in {PatchResult.KEPT, PatchResult.WRONG}:
-            current = self._store.current
-            count = len(self.members)
-            kept = outcome is PatchResult.KEPT
-            holders = [patched.holder]
-            is_newest = self.fetching.announced(patched.tag, holders, Source.EVENT, current, count, now, has_patch=kept)
+            is_newest = self._fetch_write(patched, now, has_patch=outcome is PatchResult.KEPT)
         if event.relay_wanted:
             self.outgoing.relay_patch(event.raw, self.members, is_newest=is_newest)
         self._wake()
+
+    def _fetch_write(self, write: Announced | Patched, now: float, *, has_patch: bool = False) -> bool:
+        """Fetch the write that an event announces, unless this node has it. Return whether it is the newest state."""
+        current = self._store.current
+        count = len(self.members)
+        is_newest = self.fetching.announced(
+            write.tag, [write.holder], Source.EVENT, current, count, now, has_patch=has_patch, origin=write.holder
+        )
+        if self.fetching.deadline is not None:
+            self._wake()
+        return is_newest
 
     def take_whole(self, state: State) -> None:
         """Merge a state that has no causal context. The greater state wins as a whole, as the original's does."""

@@ -26,6 +26,11 @@ class PendingExchanges:
         """Return the OneValue members with which no exchange is scheduled or running."""
         return [contact for contact in self._contacts.tagged() if not self._contacts.busy(contact)]
 
+    def is_busy(self, name: str) -> bool:
+        """Return whether an exchange with this member is scheduled or running."""
+        contact = self._contacts.tagged_named(name)
+        return contact is not None and self._contacts.busy(contact)
+
     def want(self, contact: Contact, source: Source, *, confirm: bool = False) -> None:
         """Schedule an exchange with this member, unless there already is one."""
         if not self._contacts.busy(contact):

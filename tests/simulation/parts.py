@@ -5,6 +5,8 @@ Every acknowledged change must therefore be in the final value, whatever the par
 
 from onevalue.document.paths import Path
 from onevalue.document.values import Value, canonical
+from onevalue.replication.catching_up import PATCHED_SIZE_MIN
+from onevalue.replication.rumours import EVENT_SIZE_MAX
 from onevalue.simulation.cluster import Host, SimNode
 from onevalue.store.crdt.registers import overlay, value_at
 from tests.simulation.upgrade import UpgradingCluster
@@ -23,8 +25,13 @@ class Parts:
         self._number += 1
         return ("fleet", "switches", node.name), self._number
 
-    def changed(self, value: Value, path: Path, number: int) -> Value:
-        return overlay(value, {path: canonical(number)})
+    def changed(self, value: Value, path: Path, number: int, *, is_large: bool) -> Value:
+        """Set a switch. A large change fits in no event, and makes the document so large that nodes fetch patches."""
+        changes = {path: canonical(number)}
+        if is_large:
+            changes["fleet", "notes", path[-1]] = canonical(str(number).ljust(EVENT_SIZE_MAX))
+            changes["fleet", "padding"] = canonical("x" * PATCHED_SIZE_MIN)
+        return overlay(value, changes)
 
     def acknowledged(self, host: Host, path: Path, number: int) -> None:
         self._acknowledged.setdefault(host, {})[path] = number

@@ -14,7 +14,6 @@ from twisted.logger import LogLevel, globalLogPublisher
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import WriteRefusedError
-from onevalue.document.paths import Path
 from onevalue.document.values import Value
 from onevalue.replication.sync_messages import STATE_SENT_SIZE_MAX
 from onevalue.simulation.cluster import Host, SimNode
@@ -205,7 +204,8 @@ class Run:
         if node is None or not node.service.running:
             return
         known = self._checker.known(node)
-        if self._of_writes.random() < self.scenario.large:
+        is_large = self._of_writes.random() < self.scenario.large
+        if is_large:
             value = [value, LARGE]
         if self.scenario.rollouts:
             value = {"value": value}
@@ -223,7 +223,8 @@ class Run:
         # As from a client: in a turn of its own.
         condition = Condition.of(node.current.tag) if conditional else None
         if self.scenario.parts:
-            node.clock.callLater(0, self._change, node, path, number, condition, acknowledged)
+            compute = partial(self._parts.changed, path=path, number=number, is_large=is_large)
+            node.clock.callLater(0, self._change, node, compute, condition, acknowledged)
         else:
             node.clock.callLater(0, self._call, node, value, condition, acknowledged)
 
@@ -240,12 +241,10 @@ class Run:
     def _change(
         self,
         node: SimNode,
-        path: Path,
-        number: int,
+        compute: Callable[[Value], Value],
         condition: Condition | None,
         acknowledged: Callable[[State], None],
     ) -> None:
-        compute = partial(self._parts.changed, path=path, number=number)
         writing = Deferred.fromCoroutine(node.parts.writer.change(compute, WriteOptions(condition)))
         writing.addCallbacks(acknowledged, lambda failure: failure.trap(WriteRefusedError) and None)
 

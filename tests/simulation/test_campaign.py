@@ -5,10 +5,12 @@ import os
 import re
 import subprocess
 import sys
+from unittest.mock import patch
 
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.replication import catching_up
 from onevalue.simulation.cluster import Cluster, Settings
 from onevalue.simulation.network import LATENCIES, Link
 from tests.lab.releases import NO_HISTORY, PREVIOUS, is_importable
@@ -44,6 +46,12 @@ def test_a_rolling_upgrade_loses_nothing(seed: int, *, is_finished: bool) -> Non
     assert run.simulate().violation is None, f"python -m tests.simulation --seed {seed}"
     assert run.cluster.old_generation > 0
     assert any(map(is_old, run.cluster.nodes)) != is_finished
+
+
+def test_a_campaign_merges_by_differences() -> None:
+    with patch.object(catching_up, "updated_table", wraps=catching_up.updated_table) as applied:
+        assert Run(draw(44)).simulate().violation is None
+    assert applied.call_count > 10
 
 
 def test_first_writes_after_a_restart_merge_by_key() -> None:

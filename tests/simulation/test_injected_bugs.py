@@ -26,9 +26,9 @@ KNOWN = {
     "joins once, and never reconnects": 8,
     "no anti-entropy": 2,
     "forgets that packets are sealed": 10,
-    "a leave and a join intent of one time": 19,
+    "a leave and a join intent of one time": 21,
     "lives by the wall clock": 1851,
-    "a return is tried once": 11,
+    "a return is tried once": 112,
     "silence means yes": 105,
     "a stage without the hosts of the one before": 121,
     "a return ends any rollout": 38,
@@ -36,7 +36,7 @@ KNOWN = {
     "an ended rollout returns": 121,
     "programs never hear of the end": 121,
     "the larger value wins whole": 1,
-    "takes a value whole during a partition": 43,
+    "takes a value whole during a partition": 25,
 }
 SIMULATED = [draw(seed) for seed in SEEDS]
 """Scenarios that test_campaign.py runs, without any bug."""

@@ -107,11 +107,15 @@ class StampTable(dict[Path, Stamp]):
             return {path for path, stamp in self.items() if earlier.get(path) != stamp} | (earlier.keys() - self.keys())
         return {path for path in paths if earlier.get(path) != self.get(path)}
 
+    def paths_to_update(self, earlier: "StampTable") -> set[Path]:
+        """Return the `differences`, and the paths that have the same stamp but are a tombstone in only one table."""
+        return self.differences(earlier) | (self.removed ^ earlier.removed)
+
     def sharing(self, earlier: "StampTable") -> "StampTable":
         """Return an equal table that continues the checksum and log of a similar one. Call this for a parsed table."""
         if len(self) <= LOGGED_PATHS_MAX or "checksum" in vars(self):
             return self
-        paths = self.differences(earlier) | (self.removed ^ earlier.removed)
+        paths = self.paths_to_update(earlier)
         if len(paths) > LOGGED_PATHS_MAX:
             return self
         return earlier.updated({path: self.get(path) for path in sorted(paths)}, self.removed)

@@ -13,6 +13,7 @@ from onevalue.document.values import VALUE_SIZE_MAX, canonical
 from onevalue.replication.catching_up import PATCHED_SIZE_MIN
 from onevalue.replication.delta_bases import KNOWN_MAX
 from onevalue.replication.sync_messages import decode_sync_message, encode_sync_message
+from onevalue.store.crdt.stamp_table import StampTable
 from tests.support.replication.node import Node, member, state
 
 DOCUMENT = {"padding": "x" * PATCHED_SIZE_MIN, "shop": {"on": True, "hosts": ["a", "b"]}}
@@ -86,6 +87,24 @@ class CatchUpTests(SynchronousTestCase):
         self.deliver(response)
         assert self.behind.store.current.value == patched(DOCUMENT, {"shop": {"on": False}, "search": 1})
 
+    def test_concurrent_writes_exchange_neither_the_document_nor_all_stamps(self):
+        for value in (0, 1):
+            self.change({"flags": dict.fromkeys(map(str, range(500)), value)})
+        self.deliver(self.response())
+        self.change({"shop": {"on": False}})
+        self.behind.write({**self.behind.store.current.value, "search": 1})
+        response = self.response()
+        assert len(canonical(response)) < len(self.ahead.store.current.text) / 20
+        self.deliver(response)
+        assert self.behind.store.current.value == {**self.ahead.store.current.value, "search": 1}
+
+    def test_a_request_without_bases_gets_a_patch_with_all_stamps(self):
+        self.change({"shop": {"on": False}})
+        response = self.response(without="bases")
+        assert "stamps" in response["patch"]["context"]
+        self.deliver(response)
+        self.assert_in_sync()
+
     def test_a_node_of_an_earlier_release_gets_the_whole_state(self):
         self.change({"shop": {"on": False}})
         self.assert_whole(self.response(without="wants_patch"))
@@ -100,7 +119,13 @@ class CatchUpTests(SynchronousTestCase):
         self.assert_whole(self.response())
 
     def test_after_an_unusable_patch_the_whole_state_follows_and_then_patches_again(self):
-        damages = ({"changes": {"count": -1}}, {"changes": {"padding": [0, 0, []]}}, {"after": "1-0000000000000000"})
+        damages = (
+            {"changes": {"count": -1}},
+            {"changes": {"padding": [0, 0, []]}},
+            {"after": "1-0000000000000000"},
+            {"stamps": 1},
+            {"stamps": StampTable().to_json()},
+        )
         for number, damage in enumerate(damages):
             before = self.behind.store.current
             self.change({"count": number})
@@ -126,3 +151,9 @@ class CatchUpTests(SynchronousTestCase):
         for patch in (None, {"after": 1, "changes": {}, "generation": 2}, {"after": "", "changes": {}}):
             with pytest.raises(RemoteProtocolError):
                 decode_sync_message(canonical({**response, "patch": patch}))
+
+    def test_malformed_bases_are_rejected(self):
+        message = self.response()
+        for bases in ("0" * 16, [1], ["0" * 17]):
+            with pytest.raises(RemoteProtocolError):
+                decode_sync_message(canonical({**message, "bases": bases}))

@@ -26,6 +26,7 @@ from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.replication.node import Node, member, members, state
 from tests.support.skips import takes_long
+from tests.support.store.writes import EMPTY, write
 
 LARGE = "x" * (STATE_SENT_SIZE_MAX + 1)
 
@@ -268,6 +269,71 @@ class EventTests(SynchronousTestCase):
                     node.respond(name, large(3))
             assert node.store.current.value == after
             assert len(node.asked) == 1
+
+
+class ConcurrentWriteTests(SynchronousTestCase):
+    """No concurrent write waits for anti-entropy, or for the pause that follows a failure."""
+
+    def setUp(self) -> None:
+        self.base = write(EMPTY, {"padding": LARGE}, "first")
+        self.node = node_with(member("a"), member("b"), member("c"), initial=self.base)
+        self.low = write(self.base, {"a": 1}, "a")
+        self.high = write(write(self.base, {"b": 1}, "b"), {"b": 2}, "b")
+
+    def announce(self, *states: State) -> None:
+        for held in states:
+            self.node.replicator.receive_events([announcement(held)], self.node.now)
+            self.node.turn()
+        self.node.run(4 * SPACING_S)
+
+    def serve(self, held: State) -> None:
+        request = encode_sync_message(self.node.replicator.request_for(self.node.under_way[held.origin]))
+        response = Node(held.origin, initial=held).replicator.response_to(decode_sync_message(request), held)
+        self.node.replicator.responded(self.node.under_way.pop(held.origin), response, self.node.now)
+        self.node.turn()
+
+    def assert_has_both(self) -> None:
+        assert self.node.store.current.value == {"padding": LARGE, "a": 1, "b": 2}
+        assert self.node.replicator.next_deadline() is None
+
+    def test_a_write_of_a_lower_generation_is_fetched(self) -> None:
+        self.node.store.merge(self.high, Source.EVENT)
+        self.announce(self.low)
+        self.serve(self.low)
+        self.assert_has_both()
+
+    def test_a_higher_generation_does_not_cancel_the_fetch_of_a_concurrent_write(self) -> None:
+        self.announce(self.low, self.high)
+        self.serve(self.high)
+        self.serve(self.low)
+        self.assert_has_both()
+
+    def test_a_write_that_arrives_with_a_later_one_is_not_fetched(self) -> None:
+        later = write(self.low, {"b": 2}, "b")
+        self.announce(self.low, later)
+        self.serve(later)
+        self.assert_has_both()
+        assert not self.node.under_way
+
+    def test_only_its_origin_is_queried_for_an_overtaken_write(self) -> None:
+        self.node.store.merge(self.high, Source.EVENT)
+        self.announce(self.low, write(self.base, {"gone": 1}, "gone"))
+        self.node.fail("a")
+        self.node.run(GIVE_UP_S)
+        assert [name for _, name in self.node.asked] == ["a"]
+        assert self.node.replicator.next_deadline() is None
+
+    def test_a_busy_origin_is_queried_as_soon_as_it_is_idle(self) -> None:
+        self.node.replicator.compare("a", b"another digest")
+        self.announce(self.low)
+        self.node.respond("a", self.base)
+        assert list(self.node.under_way) == ["a"]
+
+    def test_others_are_queried_if_the_origin_stays_busy(self) -> None:
+        self.node.replicator.compare("a", b"another digest")
+        self.announce(self.low)
+        self.node.run(PAUSE_S)
+        assert len(self.node.under_way) == 2
 
 
 class SyncMessageTests(SynchronousTestCase):

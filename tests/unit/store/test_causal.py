@@ -74,7 +74,7 @@ class TableTests(SynchronousTestCase):
     def test_a_received_table_continues_the_log_of_the_local_one(self):
         local = write(write(EMPTY, {"gone": 1}), dict.fromkeys(map(str, range(100)), 0))
         remote = write(local, {"5": 1, "gone": None}, "bob")
-        merged = merge(local, received(remote))
+        merged = merge(local, received(remote).sharing(local))
         assert (merged.context, merged.digest) == (remote.context, remote.digest)
         assert merged.context.stamps.changed_since(local.context.stamps.checksum) == {("5",), ("gone",)}
 

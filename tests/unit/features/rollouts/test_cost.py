@@ -25,7 +25,6 @@ class CostTests(RolloutTestCase):
         assert response.status == 200
 
     def test_a_write_does_not_wait_for_the_start_of_a_rollout(self):
-        wire = self.start()
         stages = []
         decode = values._DECODER.raw_decode
 
@@ -38,8 +37,8 @@ class CostTests(RolloutTestCase):
             self.node.context.writer.write({**DOCUMENT, "search": False})
 
         self.patch(values._DECODER, "raw_decode", slow)
-        self.node.clock.callLater(0, write)
-        self.finish(wire)
+        self.node.clock.callLater(TURN_TIME_S, write)
+        self.finish(self.start())
         assert stages == [None]
         assert self.node.store.current.newest == {**NEW, "search": False}
 
