@@ -6,7 +6,7 @@ A driver takes its settings from the environment, and speaks this line protocol:
 - Each line of input is a JSON array of questions, such as `{"flag": "shop.nav", "user": "ann", "attributes": {}}`.
   It responds with `results 10-`. An empty user means none.
 - A result is 1 for true, 0 for false, and - if the program would use its default.
-- A question with `"variant": true` asks for the flag's variant. The result is its first character, or -.
+- With the `"kind"` "string" or "integer", the result is the value's first character, or -.
 - It exits at the end of its input.
 
 To run one by hand, build it with `python -m tests.conformance --build --programs go`, which prints its command. Then:

@@ -9,6 +9,7 @@ from tests.conformance import upgrade_steps as upgrading
 from tests.conformance.balancers import Haproxy, Nat
 from tests.conformance.document import BANNER, CHECKOUT, SEARCH, audience, trials
 from tests.conformance.programs import OUR_CLIENTS, PROGRAMS, PROVIDERS
+from tests.conformance.rules import evaluation_of_rules
 from tests.lab.releases import PREVIOUS, commit_of
 from tests.support.flags.audience_cases import TEAM, generate
 from tests.support.flags.company import CUSTOMERS, OUTSIDER
@@ -161,6 +162,15 @@ def generated_audiences(seed):
     )
 
 
+def generated_rules(seed):
+    keys, evaluations = evaluation_of_rules(seed)
+    return (
+        do.Write({f"{TEAM}.{name}": value for name, value in keys.items()}),
+        *switch_off(CHECKOUT, within_s=20),
+        *evaluations,
+    )
+
+
 SCALAR_ATTRIBUTES = (
     ("shop.by_plan", "ann", {"plan": "pro"}, "1"),
     ("shop.by_plan", "ann", {"plan": "free"}, "0"),
@@ -206,6 +216,7 @@ MEANING = (
     ),
     Scenario("meaning", "boolean and list attributes", (do.Evaluates(BOOLEAN_AND_LIST_ATTRIBUTES),)),
     Scenario("meaning", "generated spellings, exclusions and contexts", generated_audiences(seed=1)),
+    Scenario("meaning", "generated rules and exceptions", generated_rules(seed=1)),
     Scenario(
         "meaning",
         "a selector, and another team's invalid flag",

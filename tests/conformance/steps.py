@@ -290,9 +290,12 @@ class Evaluates:
 
     cases: tuple
     programs: tuple = PROGRAMS
+    kind: str = "boolean"
 
     def run(self, world):
-        questions = [{"flag": flag, "user": user, "attributes": given} for flag, user, given, _ in self.cases]
+        questions = [
+            {"flag": flag, "user": user, "attributes": given, "kind": self.kind} for flag, user, given, _ in self.cases
+        ]
         for program in world.programs:
             if program.name not in self.programs:
                 continue
@@ -311,7 +314,7 @@ class OfrepEvaluates:
         for flag, user, attributes, expected in self.cases:
             request = {"context": {"targetingKey": user, **attributes}}
             response = world.members["n1"].request("POST", f"/ofrep/v1/evaluate/flags/{flag}", request)
-            assert response.json().get("value") is (expected == "1"), f"OFREP: {response.text} for {request}"
+            assert result_of(response.json().get("value")) == expected, f"OFREP: {response.text} for {request}"
 
 
 @step
@@ -358,7 +361,9 @@ class Splits:
         users = ["", *(f"user-{number}" for number in range(10_000))]
         reference = onevalue.FixedFlags(world.members["n1"].value())
         expected = "".join(reference.variant(self.flag, user)[0] for user in users)
-        questions = [{"flag": self.flag, "user": user, "attributes": {}, "variant": True} for user in users]
+        questions = [
+            {"flag": f"{self.flag}.variant", "user": user, "attributes": {}, "kind": "string"} for user in users
+        ]
         for program in world.programs:
             results = _results(program, questions)
             problems = world.problems[program.name]
@@ -399,3 +404,8 @@ def _results(program, questions):
     results = program.ask(questions)
     assert results is not None, f"{program.name} does not respond"
     return results
+
+
+def result_of(value):
+    """Return the character of the line protocol."""
+    return str(int(value) if isinstance(value, bool) else value)[0]

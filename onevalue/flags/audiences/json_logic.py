@@ -56,20 +56,16 @@ def is_numeric(attribute: str) -> Value:
     """Return a rule that is true for a number, or a string of digits.
 
     Unguarded, a missing attribute is below 100 in three providers, and "abc" is an error in Node.js. JsonLogic has no
-    patterns, but only digits can be both the first and the last number of a version.
+    patterns, but only for digits is "0.0.X+b" a later version than "0.0.X-0".
     """
-    as_first: Value = {"cat": [{"var": attribute}, ".0.0"]}
-    as_last: Value = {"cat": ["0.0.", {"var": attribute}]}
-    is_digits: Value = {"and": [_parses_as_version(as_first), _parses_as_version(as_last)]}
+    release: Value = {"cat": ["0.0.", {"var": attribute}, "+b"]}
+    prerelease: Value = {"cat": ["0.0.", {"var": attribute}, "-0"]}
+    is_digits: Value = {"sem_ver": [release, ">", prerelease]}
     return {"if": [_is_string(attribute), is_digits, _is_number(attribute)]}
 
 
 def is_version(attribute: str) -> Value:
-    return {"and": [_is_string(attribute), _parses_as_version({"var": attribute})]}
-
-
-def _parses_as_version(text: Value) -> Value:
-    return {"sem_ver": [text, ">=", "0.0.0-0"]}
+    return {"and": [_is_string(attribute), {"sem_ver": [{"var": attribute}, ">=", "0.0.0-0"]}]}
 
 
 def _is_string(attribute: str) -> Value:
@@ -77,7 +73,13 @@ def _is_string(attribute: str) -> Value:
 
 
 def _is_number(attribute: str) -> Value:
-    return _is_not(attribute, None)
+    """Return a rule for an attribute that is not a string. Each test keeps the later ones from failing."""
+    found: Value = {"var": attribute}
+    is_comparable_in_go: Value = {"===": [found, found]}  # unlike a list or an object
+    is_no_list: Value = {"in": [found, {"merge": [found, []]}]}
+    is_no_boolean: Value = {"or": [{"in": [found, [0, 1]]}, {"and": [{"!==": [found, True]}, {"!==": [found, False]}]}]}
+    prints_as_number: Value = {"in": [{"substr": [{"cat": [found]}, 0, 1]}, "-0123456789"]}
+    return {"and": [_is_not(attribute, None), is_comparable_in_go, is_no_list, is_no_boolean, prints_as_number]}
 
 
 def _is_not(attribute: str, literal: Value) -> Value:

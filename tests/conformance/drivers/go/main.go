@@ -21,16 +21,21 @@ type question struct {
 	Flag       string
 	User       string
 	Attributes map[string]any
-	Variant    bool
+	Kind       string
 }
 
 func evaluate(client *openfeature.Client, questions []question) string {
 	var results strings.Builder
 	for _, asked := range questions {
 		user := openfeature.NewEvaluationContext(asked.User, asked.Attributes)
-		if asked.Variant {
-			variant, _ := client.StringValue(context.Background(), asked.Flag+".variant", "-", user)
-			results.WriteByte(variant[0])
+		if asked.Kind == "string" {
+			text, _ := client.StringValue(context.Background(), asked.Flag, "-", user)
+			results.WriteByte(text[0])
+			continue
+		}
+		if asked.Kind == "integer" {
+			number, _ := client.IntValue(context.Background(), asked.Flag, -1, user)
+			results.WriteByte(fmt.Sprint(number)[0])
 			continue
 		}
 		value, err := client.BooleanValue(context.Background(), asked.Flag, false, user)

@@ -18,15 +18,19 @@ public class Driver {
     private static final Client CLIENT = OpenFeatureAPI.getInstance().getClient();
     private static String lastSample = "";
 
-    public record Question(String flag, String user, Map<String, Object> attributes, boolean variant) {}
+    public record Question(String flag, String user, Map<String, Object> attributes, String kind) {}
 
     private static String evaluate(Question[] questions) {
         var results = new StringBuilder();
         for (var question : questions) {
             var attributes = Structure.mapToStructure(question.attributes()).asMap();
             var context = new ImmutableContext(question.user(), attributes);
-            if (question.variant()) {
-                results.append(CLIENT.getStringValue(question.flag() + ".variant", "-", context).charAt(0));
+            if ("string".equals(question.kind())) {
+                results.append(CLIENT.getStringValue(question.flag(), "-", context).charAt(0));
+                continue;
+            }
+            if ("integer".equals(question.kind())) {
+                results.append(CLIENT.getIntegerValue(question.flag(), -1, context).toString().charAt(0));
                 continue;
             }
             var details = CLIENT.getBooleanDetails(question.flag(), false, context);
@@ -54,7 +58,7 @@ public class Driver {
             System.err.println(error); // the provider retries
         }
         var followed = Arrays.stream(flags)
-                .map(flag -> new Question(flag, "", Map.of(), false))
+                .map(flag -> new Question(flag, "", Map.of(), "boolean"))
                 .toArray(Question[]::new);
         Executors.newSingleThreadScheduledExecutor()
                 .scheduleWithFixedDelay(() -> sample(followed), 0, SAMPLE_INTERVAL_MS, TimeUnit.MILLISECONDS);

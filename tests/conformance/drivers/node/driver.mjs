@@ -11,10 +11,14 @@ const client = OpenFeature.getClient();
 
 async function evaluate(questions) {
   let results = '';
-  for (const { flag, user, attributes, variant } of questions) {
+  for (const { flag, user, attributes, kind } of questions) {
     const context = user ? { ...attributes, targetingKey: user } : { ...attributes };
-    if (variant) {
-      results += (await client.getStringValue(`${flag}.variant`, '-', context))[0];
+    if (kind === 'string') {
+      results += (await client.getStringValue(flag, '-', context))[0];
+      continue;
+    }
+    if (kind === 'integer') {
+      results += String(await client.getNumberValue(flag, -1, context))[0];
       continue;
     }
     const details = await client.getBooleanDetails(flag, false, context);

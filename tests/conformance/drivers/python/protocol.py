@@ -10,14 +10,16 @@ CHARACTERS = {True: "1", False: "0", None: "-"}
 
 
 def say(word, results):
-    sys.stdout.write(f"{word} {''.join(CHARACTERS.get(result) or result[0] for result in results)}\n")
+    sys.stdout.write(f"{word} {''.join(CHARACTERS.get(result) or str(result)[0] for result in results)}\n")
     sys.stdout.flush()
 
 
-def evaluate_with(flags, flag, user, attributes, variant=False):
+def evaluate_with(flags, flag, user, attributes, kind="boolean"):
     """Answer a question with one of our clients."""
-    check = flags.variant if variant else flags.enabled
-    return check(flag, user or None, default=None, **attributes)
+    check = flags.enabled if kind == "boolean" else flags.get
+    if flag.endswith(".variant"):
+        check = flags.variant
+    return check(flag.removesuffix(".variant"), user=user or None, default=None, **attributes)
 
 
 def serve(evaluate):

@@ -6,10 +6,12 @@ from openfeature.evaluation_context import EvaluationContext
 client = api.get_client()
 
 
-def evaluate(flag, user, attributes, variant=False):
+def evaluate(flag, user, attributes, kind="boolean"):
     context = EvaluationContext(user or None, attributes)
-    if variant:
-        details = client.get_string_details(f"{flag}.variant", "", context)
+    if kind == "string":
+        details = client.get_string_details(flag, "", context)
+    elif kind == "integer":
+        details = client.get_integer_details(flag, -1, context)
     else:
         details = client.get_boolean_details(flag, False, context)
     return None if details.error_code else details.value
