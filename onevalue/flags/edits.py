@@ -14,7 +14,7 @@ from onevalue.flags.export import export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.flagd.rules import PERCENT, shown
 from onevalue.flags.rule_edits import RuleEdit, check_rule_edit
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, SPLIT, Kind, is_switch
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, RULES, SPLIT, Kind, is_switch
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +55,7 @@ class EditPlan:
     Attributes:
         patch: the change that was asked for.
         creation: the flag that replaces a missing key or a plain switch.
-        conversion: puts the edited lists into object form. `patch` includes it.
+        conversion: puts the edited lists into object form, and adds a new rule at 0%. `patch` includes it.
         is_conditional: whether `patch` may be written only if the flag is still as it was read. Otherwise a late edit
             of a removed rule would create a part of it.
     """
@@ -70,11 +70,10 @@ def plan_edit(document: Value, path: Path, edit: Edit, pending: Value = None) ->
     """Plan the edit of a flag, or raise InputError. `pending` is the flag in a running rollout."""
     plan = _unchecked_plan(document, path, edit, pending)
     if edit.rule is not None:
-        old = plan.creation or find(document, path)
-        before, after = (
-            _audience_at(document, path, flag, edit.rule.field) for flag in (old, patched(old, plan.patch))
-        )
-        _require_no_new_problem(before, after)
+        old = find(document, path, None)
+        old = _creation(old, edit) or old
+        before = _audience_at(document, path, old, edit.rule.field)
+        _require_no_new_problem(before, _audience_at(document, path, patched(old, plan.patch), edit.rule.field))
     return plan
 
 
@@ -93,7 +92,9 @@ def _require_no_new_problem(before: Audience, after: Audience) -> None:
 def _unchecked_plan(document: Value, path: Path, edit: Edit, pending: Value) -> EditPlan:
     old = find(document, path, None)
     if creation := _creation(old, edit):
-        return replace(_audience_plan(creation, edit), creation=creation)
+        plan = _audience_plan(creation, edit)
+        converted: Any = patched(creation, plan.conversion)
+        return replace(plan, creation=converted, conversion={})
     look_up = flag_to_turn_off if edit.on is False else flag_at
     flag = look_up(export(document), path)
     if flag.kind is Kind.AUDIENCE:
@@ -132,11 +133,15 @@ def _audience_plan(flag: Value, edit: Edit) -> EditPlan:
         patch["enabled"] = edit.on
     if edit.split is not None:
         patch[SPLIT] = _split_patch(find(flag, (SPLIT,)), edit.split)
-    conversion = conversion_patch(flag, edit.entries, edit.exclusions)
+    conversion: dict[str, Any] = conversion_patch(flag, edit.entries, edit.exclusions)
     if edit.rule is None:
         return EditPlan(patch, conversion=conversion, is_conditional=edit.split is not None)
     check_rule_edit(flag, edit.rule)
-    return EditPlan(with_key(patch, edit.rule.path, edit.rule.patch), conversion=conversion, is_conditional=True)
+    rule = edit.rule.patch
+    if rule is not None and edit.rule.field == ENABLED_FOR and find(flag, edit.rule.path, None) is None:
+        conversion.setdefault(ENABLED_FOR, {})[RULES] = {edit.rule.name: {**rule, "percent": 0}}  # see rule_guards.py
+        rule = {"percent": None, **rule}
+    return EditPlan(with_key(patch, edit.rule.path, rule), conversion=conversion, is_conditional=True)
 
 
 def _split_patch(old: Value, weights: Mapping[str, Value]) -> Value:

@@ -10,7 +10,7 @@ from onevalue.document.diffs import Difference, differences
 from onevalue.document.paths import ABSENT, Path
 from onevalue.document.values import is_same
 from onevalue.flags.audiences.audience import Audience
-from onevalue.flags.audiences.spellings import percent_of
+from onevalue.flags.audiences.spellings import percent_of, segment_names
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag, ascii_json
 from onevalue.flags.shapes import SPLIT, VARIANT, is_switch
@@ -65,18 +65,28 @@ class _Narrowing:
         path = flag.path[:-1] if flag.kind is VARIANT else flag.path
         old = self._before.at(path)
         new = self._after.at(path)
-        if old is None or new is None or new.audience is None:
+        if old is None or new is None:
+            return False
+        if new.exceptions:  # it repeats the rules of its flags, which are judged instead
+            return _values_of(old) == _values_of(new)
+        return self._explains_audience(old, new)
+
+    def _explains_audience(self, old: ExportedFlag, new: ExportedFlag) -> bool:
+        if new.audience is None:
             return False
         included = new.audience.included
         if is_switch(old.source):
             return new.split is None and included.written.keys() <= {"percent"}
         if old.audience is None or not is_same(old.source.get(SPLIT), new.source.get(SPLIT)):
             return False
-        for name, segment in included.segments.items():
-            old_segment = old.audience.included.segments.get(name)
-            if old_segment is not None and not self._is_no_wider(old_segment, segment):
+        for name in segment_names(included.entries).keys() & old.segments.keys() & new.segments.keys():
+            if not self._is_no_wider(old.segments[name], new.segments[name]):
                 return False
         return _is_no_wider(old.audience.included, included)
+
+
+def _values_of(setting: ExportedFlag) -> list[object]:
+    return [setting.value, *((exception.flag.name, exception.value) for exception in setting.exceptions)]
 
 
 def _is_no_wider(old: Audience, new: Audience) -> bool:

@@ -1,6 +1,7 @@
 """Keep an expiry or an undo from leaving a part of a rule, which would match more users than the whole.
 
-A merge cannot do that: removing a rule discards all concurrent changes of it.
+A merge cannot do that to a permanent rule, whose removal discards all concurrent changes of it. But overrides merge key
+by key, so a rule that lets users in must not consist of overrides alone.
 """
 
 from collections.abc import Iterable
@@ -8,7 +9,7 @@ from collections.abc import Iterable
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value
 from onevalue.flags.audiences.comparisons import COMPARISONS
-from onevalue.flags.shapes import rule_around
+from onevalue.flags.shapes import DISABLED_FOR, rule_around
 from onevalue.store.crdt.overrides import Layers
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import diff, value_at
@@ -16,9 +17,14 @@ from onevalue.store.state import State, context_of
 
 
 def partly_expiring_rule(base: State, state: State) -> str | None:
-    """Return a refusal if a write changes a temporary rule so that its conditions would not all expire together."""
+    """Return a refusal if the conditions of a rule might not all expire together after a write."""
     if not context_of(state).overrides:
         return None
+    if rule := _made_of_overrides(Layers.of(base), Layers.of(state)):
+        return (
+            f"the rule {path_text(rule)} cannot be temporary, because a concurrent write could end a part of it."
+            ' Write it permanently with "percent": 0, and override that. `onevalue flag --rule NAME --for` does both'
+        )
     rule = _partly_expiring(Layers.of(base), Layers.of(state))
     if rule is None:
         return None
@@ -26,6 +32,20 @@ def partly_expiring_rule(base: State, state: State) -> str | None:
         f"the rule {path_text(rule)} is temporary, and only a part of it would expire. The rest would match more users."
         " Write the whole rule, or remove it"
     )
+
+
+def _made_of_overrides(old: Layers, new: Layers) -> Path | None:
+    # A removes a rule, and creates it again for an hour. B concurrently sets its percentage. The merge discards B's
+    # write with the old rule, but that write still ends A's override of the percentage.
+    for rule in _rules_around(override.path for override in new.overrides):
+        lets_in = rule[-3] != DISABLED_FOR
+        if lets_in and _is_made_of_overrides(new, rule) and not _is_made_of_overrides(old, rule):
+            return rule
+    return None
+
+
+def _is_made_of_overrides(layers: Layers, rule: Path) -> bool:
+    return not _conditions(layers.permanent, rule) and bool(_conditions(layers.visible, rule))
 
 
 def _partly_expiring(old: Layers, new: Layers) -> Path | None:
@@ -60,7 +80,7 @@ def partly_undone_rule(before: Layers, now: Layers, undone: Layers) -> Path | No
             kept = earlier & current if earlier and current else earlier | current
             if result and not result >= kept:
                 return rule
-    return _partly_expiring(now, undone)
+    return _made_of_overrides(now, undone) or _partly_expiring(now, undone)
 
 
 def _rules_around(keys: Iterable[Path]) -> list[Path]:

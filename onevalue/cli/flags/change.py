@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import TextIO
 
 from onevalue.cli.document.set import with_options
-from onevalue.cli.flags.rules import refuse_bare_percentage, rule_edit
+from onevalue.cli.flags.rules import refuse_bare_percentage, rule_edit, rule_path
 from onevalue.cli.inputs.assignments import patch_of, sets_list_element
 from onevalue.cli.inputs.prompts import confirm
 from onevalue.cli.inputs.value_arguments import key_name
@@ -45,9 +45,14 @@ def change(given: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO) ->
     """Write the change. One that depends on what was read is conditional, and planned again after another write."""
     path = given.path
     asked: set[str] = set()
+    had_rule = False
     for attempts_left in reversed(range(ATTEMPTS_MAX)):
         before = nodes.whole()
         old = find(before.value, path, None)
+        has_rule = given.rule is not None and find(before.value, rule_path(given)) is not ABSENT
+        if had_rule and not has_rule:  # planning again would create it with only the new conditions
+            raise CommandError(f"someone has just removed the rule {printable(given.rule)}, so nothing was written")
+        had_rule = has_rule
         options = _with_default_audience(given, old)
         plan = _plan(options, before)
         write = with_options(_planned_write(before, path, plan), options)
@@ -59,7 +64,7 @@ def change(given: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO) ->
             write = replace(write, if_match=options.if_match, if_keys=())
         try:
             if options.for_s and (plan.creation or plan.conversion):
-                write.dry_run(nodes)
+                replace(write, for_s=None if options.rule else write.for_s).dry_run(nodes)  # a new rule is permanent
                 before, write = _prepare_override(options, before, plan, nodes)
             written = send_and_report(write, before, nodes, out, err, as_json=options.json)
             _report(options, before.value, written.value, nodes, out, err)
@@ -84,8 +89,8 @@ def _prepare_override(
     permanent = _write(before, path, plan.creation or plan.conversion, is_new=bool(plan.creation))
     permanent = with_options(permanent.depending_on([path], before), options)
     prepared = replace(permanent, for_s=None, ack=None).send(nodes)
-    remaining = with_options(_write(prepared, path, _plan(options, prepared).patch), options)
-    return prepared, replace(remaining, if_match=None, if_none_match=None, if_keys=())
+    options = argparse.Namespace(**{**vars(options), "where": [], "if_match": None, "if_none_match": None})
+    return prepared, with_options(_planned_write(prepared, path, _plan(options, prepared)), options)
 
 
 def _plan(options: argparse.Namespace, before: Reading) -> EditPlan:

@@ -21,6 +21,8 @@ def check_rule_options(options: argparse.Namespace) -> None:
         raise UsageError("on and off switch the whole flag. For one rule, pass 100% or 0%")
     if options.add or options.remove or options.exclude:
         raise UsageError("--add, --exclude and --remove do not change a rule. Pass its new condition with --where")
+    if options.for_s and options.to is None:
+        raise UsageError("with --for, a rule needs a percentage, such as 100%. A new rule goes back to 0% afterwards")
     if options.to is None and not options.where:
         removal = shlex.quote(printable(f"{key_name(rule_path(options))}=null"))
         raise UsageError(f"--rule needs a percentage or --where. To remove the rule: onevalue set {removal}")

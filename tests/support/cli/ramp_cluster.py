@@ -43,8 +43,9 @@ class RampTestCase(CommandTestCase):
 
     def start_cluster(self, seed=1):
         self.cluster = ProgramCluster(seed=seed)
-        self.cluster.hosts[0].disk.history = history = MemoryStorage(HISTORY_MAX_DEFAULT)
-        self.addCleanup(history.close)
+        for host in self.cluster.hosts[:2]:  # commands reach only these
+            host.disk.history = MemoryStorage(HISTORY_MAX_DEFAULT)
+            self.addCleanup(host.disk.history.close)
         self.cluster.start_all()
         self.cluster.write(0, DOCUMENT)
         self.check = lambda _: 0

@@ -1,0 +1,127 @@
+"""A setting's values for some users, and what browsers may see of them."""
+
+import json
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue import FixedFlags
+from onevalue.document.paths import patched
+from onevalue.flags import flagd_document
+from onevalue.flags.checks import flag_findings, flag_warnings
+from onevalue.flags.effects import effect_lines, flag_effects
+from onevalue.flags.export import Export, export
+from onevalue.flags.growth import grown_flags
+from onevalue.store.schema import Schema
+from tests.support.flags.examples import on_for
+from tests.support.flags.ofrep import evaluate_flag, node_with
+from tests.support.golden import check_wording
+from tests.support.web.secured_node import ADMIN, SecuredNode
+
+SHOP = {"shop": {"upload_mb": 25, "big": on_for(users=["acme"]), "exceptions": {"upload_mb": {"big": 500}}}}
+
+
+def shop(**changes):
+    return patched(SHOP, {"shop": changes})
+
+
+def with_exception(value):
+    return shop(exceptions={"upload_mb": {"big": value}})
+
+
+def upload_mb(document, user="acme", default=10):
+    return FixedFlags(document).get("shop.upload_mb", default, user=user)
+
+
+class ValueTests(SynchronousTestCase):
+    def test_only_the_users_of_the_flag_get_the_other_value(self):
+        assert upload_mb(SHOP) == 500
+        assert upload_mb(SHOP, "ann") == 25
+        assert upload_mb(SHOP, None) == 25
+        assert upload_mb(shop(big={"enabled": False})) == 25
+        assert FixedFlags(SHOP).get("shop", user="acme")["upload_mb"] == 25
+
+    def test_the_first_flag_by_name_wins_and_the_write_says_so(self):
+        document = shop(all=on_for(percent=100), exceptions={"upload_mb": {"all": 50}})
+        assert upload_mb(document) == 50
+        [finding] = flag_findings(document, before=SHOP)
+        check_wording(finding.text)
+
+    def test_an_entry_that_does_not_count_leaves_the_plain_value_with_a_warning(self):
+        for document in (with_exception("500"), with_exception(2.5), shop(big=True), shop(upload_mb=False)):
+            assert upload_mb(document, default=None) == document["shop"]["upload_mb"]
+            [warning] = flag_warnings(document, before=SHOP)
+            check_wording(warning)
+
+    def test_a_value_has_the_settings_own_type(self):
+        assert type(upload_mb(shop(upload_mb=2.5), default=None)) is float
+        assert type(upload_mb(with_exception(500.0), default=None)) is int
+
+    def test_a_provider_without_room_gets_the_plain_value(self):
+        self.patch(flagd_document, "EXPORT_SIZE_MAX", 200)
+        document = Export(SHOP, None).flagd_document("shop.upload_mb")
+        assert json.loads(document.text)["flags"]["shop.upload_mb"]["variants"] == {"value": 25}
+        assert document.oversized == {"shop.upload_mb"}
+
+    def test_flagds_rules_in_place_of_a_setting_get_a_warning(self):
+        rules = {"state": "ENABLED", "variants": {"a": 1}, "defaultVariant": "a", "targeting": {"var": "plan"}}
+        [warning] = flag_warnings({"mb": rules}, before={"mb": 1})
+        check_wording(warning)
+
+    def test_effects_name_the_setting(self):
+        for document in (shop(big={"enabled": False}), shop(upload_mb=30), shop(exceptions=None)):
+            lines = effect_lines(flag_effects(SHOP, document))
+            assert any(line.startswith("shop.upload_mb: ") for line in lines)
+            check_wording("\n".join(lines))
+
+
+class GuardTests(SynchronousTestCase):
+    def test_an_exception_must_pass_the_settings_schema(self):
+        schema = Schema(b'{"properties": {"shop": {"properties": {"upload_mb": {"maximum": 500}}}}}')
+        assert schema.refusal(SHOP) is None
+        too_large = with_exception(501)
+        check_wording(schema.refusal(too_large, SHOP))
+        assert schema.refusal(too_large, patched(too_large, {"shop": {"big": None}}))
+        assert schema.refusal(patched(too_large, {"shop": {"big": {"enabled": False}}}), too_large) is None
+
+    def test_an_exception_needs_the_right_to_write_its_setting(self):
+        node = SecuredNode()
+        assert node.call(ADMIN, "PATCH /v1/value", SHOP).status == 200
+        sales = node.create("sales", write=[".shop.big", ".shop.exceptions"])
+        for change, status in (
+            ({"exceptions": {"upload_mb": {"big": 900}}}, 403),
+            ({"exceptions": None}, 403),
+            ({"big": on_for(users=["initech"])}, 200),
+            ({"big": None}, 200),
+            ({"exceptions": {"upload_mb": {"big": 900}}}, 200),  # an ordinary key, without the flag
+            ({"big": on_for(percent=100)}, 403),
+        ):
+            assert node.call(sales, "PATCH /v1/value", {"shop": change}).status == status, change
+
+    def test_a_lower_percentage_needs_no_room_for_the_setting(self):
+        old, new = (export(shop(big=on_for(percent=percent))) for percent in (100, 10))
+        assert grown_flags(old, new) == []
+
+
+class PrivacyTests(SynchronousTestCase):
+    def for_browsers(self, document):
+        return evaluate_flag(node_with(document), body='{"context": {"targetingKey": "bob"}}').body.decode()
+
+    def test_browsers_do_not_get_the_table(self):
+        assert "500" not in self.for_browsers({"company": SHOP})
+
+    def test_another_key_of_that_name_stays_public(self):
+        assert "shop.exceptions.http.retries" in self.for_browsers({"shop": {"exceptions": {"http": {"retries": 3}}}})
+
+    def test_browsers_do_not_get_the_names_in_a_near_miss_but_programs_do(self):
+        for field, names in (
+            ("disabled_for", {"users": ["ann"]}),
+            ("enabeld_for", {"users": "ann"}),
+            ("users", ["ann"]),
+        ):
+            document = {"shop": {"nav": {"enabled": True, field: names}}}
+            text = self.for_browsers(document)
+            assert "ann" not in text
+            assert "shop.nav.enabled" in text
+            assert FixedFlags(document).get("shop.nav")[field] == names
+            [warning] = flag_warnings(document)
+            check_wording(warning)
