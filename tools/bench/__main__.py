@@ -8,8 +8,11 @@ import shutil
 import signal
 import sys
 import tempfile
+import time
+import traceback
 from collections.abc import Callable
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 from tools.bench import (
@@ -25,22 +28,23 @@ from tools.bench import (
     sync_peer,
     throughput,
 )
+from tools.bench.day.run import day
+from tools.bench.day.scenes import SCENES
 from tools.bench.tables import with_tables
 
 PAGE = Path(__file__).parents[2] / "docs/reference/benchmarks.md"
 
 BENCHMARKS: dict[str, Callable[..., str]] = {
+    "day": day,
     "reads": throughput.reads,
     "flags": throughput.flags,
     "checks": checks.checks,
     "writes": throughput.writes,
-    "cost": throughput.cost,
     "key": latency.key,
     "capacity": capacity.capacity,
     "page": page.page,
     "delivery": latency.delivery,
     "programs": flag_delivery.programs,
-    "fanout": flag_delivery.fanout,
     "receipts": receipts.receipts,
     "overhead": overhead.overhead,
     "flagd": sync_peer.flagd,
@@ -65,19 +69,37 @@ def main() -> None:
     parser.add_argument("--quick", action="store_true", help="take few samples, and leave the page as it is")
     for name, benchmark in BENCHMARKS.items():
         parser.add_argument(f"--{name}", action="store_true", help=benchmark.__doc__)
+    parser.add_argument("--scene", action="append", choices=SCENES, help="print only this scene of --day; repeatable")
     options = parser.parse_args()
     if shutil.which("wrk") is None:
         parser.error("wrk is not installed: install the Debian package wrk")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # unwind, so that child processes are stopped
     print(line := f"Machine: {machine()}.", flush=True)
-    chosen = [name for name in BENCHMARKS if getattr(options, name)]
-    for name in chosen or BENCHMARKS:
-        with tempfile.TemporaryDirectory() as directory:
-            tables = BENCHMARKS[name](Path(directory), quick=options.quick)
-        print(f"\n{tables}", flush=True)
-        text = with_tables(PAGE.read_text(encoding="utf-8"), tables)
-        if not options.quick:
-            PAGE.write_text(text if chosen else re.sub("(?m)^Machine: .*", line, text), encoding="utf-8")
+    chosen = {name: benchmark for name, benchmark in BENCHMARKS.items() if getattr(options, name)}
+    if options.scene:
+        chosen["day"] = partial(day, scenes=options.scene)
+    is_recorded = not (options.quick or options.scene)
+    if is_recorded and not chosen:
+        PAGE.write_text(re.sub("(?m)^Machine: .*", line, PAGE.read_text(encoding="utf-8")), encoding="utf-8")
+    failed = []
+    for name, benchmark in (chosen or BENCHMARKS).items():
+        try:
+            _run(name, benchmark, quick=options.quick, is_recorded=is_recorded)
+        except Exception:  # noqa: BLE001  # the other tables are still worth their time
+            traceback.print_exc()
+            failed.append(f"--{name}")
+    if failed:
+        sys.exit(f"these benchmarks failed, and their tables are unchanged: {' '.join(failed)}")
+
+
+def _run(name: str, benchmark: Callable[..., str], *, quick: bool, is_recorded: bool) -> None:
+    start_s = time.monotonic()
+    with tempfile.TemporaryDirectory() as directory:
+        tables = benchmark(Path(directory), quick=quick)
+    print(f"\n{tables}\n\n--{name} took {time.monotonic() - start_s:.0f} s", flush=True)
+    text = with_tables(PAGE.read_text(encoding="utf-8"), tables)
+    if is_recorded:
+        PAGE.write_text(text, encoding="utf-8")
 
 
 if __name__ == "__main__":

@@ -5,7 +5,6 @@ All setups run at the same time and get their writes in turn, so that the machin
 """
 
 import json
-import os
 import selectors
 import shutil
 import statistics
@@ -19,7 +18,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 from onevalue.flags.export import export
-from tests.lab.releases import PREVIOUS, ROOT, VERSIONS, code_of
 from tools.bench import peers
 from tools.bench.documents import TEAM_COUNT, described_flags
 from tools.bench.flag_delivery import FLAGD_PORT, arrivals_s, install_node_packages
@@ -62,13 +60,11 @@ ACCEPTING, OTHER, WATCHING, TO_PYTHON, TO_NODE = COLUMNS
 class Workload(NamedTuple):
     flag_count: int
     group_count: int = TEAM_COUNT
-    is_previous: bool = False
 
     @property
     def label(self) -> str:
         groups = " in one group" if self.group_count == 1 else ""
-        release = f", release {VERSIONS[PREVIOUS]}" if self.is_previous else ""
-        return f"{self.flag_count:,} flags{groups}{release}"
+        return f"{self.flag_count:,} flags{groups}"
 
     def document(self, *, is_on: bool = True) -> dict[str, dict[str, dict[str, object]]]:
         document: dict[str, dict[str, dict[str, object]]] = defaultdict(dict)
@@ -79,24 +75,25 @@ class Workload(NamedTuple):
 
 
 LARGEST = Workload(5000)
-WORKLOADS = (Workload(50, is_previous=True), Workload(50), Workload(500), LARGEST)
-WORKLOADS_IN_ONE_GROUP = (Workload(50, 1), Workload(500, 1), Workload(5000, 1))
+WORKLOADS = (Workload(50), Workload(500), LARGEST)
+IN_ONE_GROUP = Workload(5000, 1)
+BATCH_SIZE = 5  # flags per write: the largest workloads then fill the history
 
 
 class Setup:
     """Two nodes with a workload's flags, and their programs."""
 
-    def __init__(self, stack: ExitStack, workload: Workload, directory: Path, code: Path, batch_size: int) -> None:
+    def __init__(self, stack: ExitStack, workload: Workload, directory: Path, batch_size: int) -> None:
         self.workload = workload
         self.samples: dict[str, list[float]] = defaultdict(list)
-        self._nodes = stack.enter_context(cluster(2, directory, flagd_port=FLAGD_PORT, code=code))
+        self._nodes = stack.enter_context(cluster(2, directory, flagd_port=FLAGD_PORT))
         accepting, other = self._nodes
         self._empty_mib = accepting.rss_mib()
         self._data = directory / accepting.host
         self._write_count = create_flags(accepting, workload, batch_size)
         self._outputs = stack.enter_context(selectors.DefaultSelector())
         command = [sys.executable, "-c", WATCH, f"http://{other.host}:8080"]
-        self._watch = stack.enter_context(reporting_program(command, directory, self._outputs, TO_PYTHON, code))
+        self._watch = stack.enter_context(reporting_program(command, directory, self._outputs, TO_PYTHON))
         if (directory / "node_modules").exists():
             stack.enter_context(
                 reporting_program(_provider(other.host, FLAGD_PORT, GROUP), directory, self._outputs, TO_NODE)
@@ -115,21 +112,8 @@ class Setup:
             self.samples[name].append(1000 * (process.cpu_s() - before_s[name]))
         self._write_count += 1
 
-    def begin_rollout(self) -> None:
-        """Roll out another key to the second node."""
-        accepting, other = self._nodes
-        value = json.loads(accepting.request("GET", "/v1/value.json"))
-        stage = {"id": "bench", "on": ["n1"], "next": {**value, "release": "v2"}}
-        accepting.request("PUT", "/v1/rollout?ack=all", json.dumps(stage).encode())
-        other.wait_for("/v1/value.json", b'"release"')
-        time.sleep(1)
-        for key, _ in self._outputs.select(0):  # the programs report the stage too
-            os.read(key.fd, 1 << 16)
-
     def medians(self) -> list[float | None]:
-        """Return the median of each column, and begin again."""
-        samples, self.samples = self.samples, defaultdict(list)
-        return [statistics.median(samples[name]) if samples[name] else None for name in COLUMNS]
+        return [statistics.median(self.samples[name]) if self.samples[name] else None for name in COLUMNS]
 
     def footprint(self) -> tuple[str, float, float, float]:
         memory_mib = max(node.rss_mib() for node in self._nodes)
@@ -162,40 +146,35 @@ def _provider(host: str, port: int, selector: str) -> list[str]:
 
 
 def capacity(directory: Path, *, quick: bool) -> str:
-    """One changed boolean among 50, 500 and 5,000 described flags, against the previous release, Consul and flagd."""
+    """One changed boolean among 50, 500 and 5,000 described flags, against Consul and flagd."""
     has_node = install_node_packages(directory)
-    previous_code = Path(code_of(PREVIOUS))
-    positions = [False, True] * (4 if quick else 20)
+    positions = [False, True] * (4 if quick else 8)
     with ExitStack() as stack:
         setups = [
-            Setup(stack, workload, directory, previous_code if workload.is_previous else ROOT, 100 if quick else 1)
-            for workload in (*WORKLOADS, *WORKLOADS_IN_ONE_GROUP)
+            Setup(stack, workload, directory, 100 if quick else BATCH_SIZE) for workload in (*WORKLOADS, IN_ONE_GROUP)
         ]
-        rows = _measure(setups, positions, "")
+        rows = _measure(setups, positions)
         largest = [setup for setup in setups if setup.workload.flag_count == LARGEST.flag_count]
         footprints = [setup.footprint() for setup in largest]
-        for setup in largest:
-            setup.begin_rollout()
-        rows += _measure(largest, positions, ", during a rollout")
     rows += _consul_rows(directory, positions)
     if has_node and shutil.which("flagd"):
-        rows.append(_flagd_row(directory, positions))
-    header = ("After writing each flag", "Memory, MiB", "Ratio to an empty node", "Disk per kept version, KB")
+        rows.append(_flagd_row(directory, positions[:4]))
+    header = ("After 1,000 writes", "Memory, MiB", "Ratio to an empty node", "Disk per kept version, KB")
     return table(("One boolean changes", *COLUMNS), rows) + "\n\n" + table(header, footprints)
 
 
-def _measure(setups: list[Setup], positions: list[bool], suffix: str) -> list[tuple[object, ...]]:
+def _measure(setups: list[Setup], positions: list[bool]) -> list[tuple[object, ...]]:
     for is_on in positions:
         for setup in setups:
             setup.flip(is_on=is_on)
-    return [(setup.workload.label + suffix, *setup.medians()) for setup in setups]
+    return [(setup.workload.label, *setup.medians()) for setup in setups]
 
 
 def _consul_rows(directory: Path, positions: list[bool]) -> Iterator[tuple[object, ...]]:
     """Store the document as one key of a single server, where it fits."""
     with peers.consul(directory) as server:
         for workload in WORKLOADS:
-            if server is None or workload.is_previous or len(json.dumps(workload.document())) > CONSUL_SIZE_MAX:
+            if server is None or len(json.dumps(workload.document())) > CONSUL_SIZE_MAX:
                 continue
             costs_ms = []
             for is_on in positions:

@@ -1,6 +1,5 @@
-"""Latency of flagd's sync stream (`--flagd`): to real providers, and to many streams."""
+"""Latency of flagd's sync stream (`--flagd`) to real providers."""
 
-import json
 import os
 import random
 import selectors
@@ -14,15 +13,12 @@ from contextlib import ExitStack, contextmanager
 from importlib.metadata import packages_distributions
 from pathlib import Path
 
-from onevalue.flags.export import export
 from tools.bench.documents import SMALL
-from tools.bench.latency import NODES, WRITE_INTERVAL_S, fan_out_ms, streams, watchers
+from tools.bench.latency import NODES, WRITE_INTERVAL_S, watchers
 from tools.bench.processes import TIMEOUT_S, cluster, piped
-from tools.bench.sync_clients import sync_request
 from tools.bench.tables import table
 
 FLAGD_PORT = 8015
-STREAMS = 1000
 NPM_PACKAGES = ("@openfeature/server-sdk@1.23.0", "@openfeature/flagd-provider@0.16.1")
 
 PYTHON = """
@@ -65,7 +61,7 @@ def programs(directory: Path, *, quick: bool) -> str:
         arrivals_s(selector, 0)
         [watcher] = stack.enter_context(watchers(node, 1)).get_map()
         selector.register(watcher, selectors.EVENT_READ, ("the node (`/v1/watch`)", b'"counter":%d,'))
-        for value in range(1, 6 if quick else 61):
+        for value in range(1, 6 if quick else 41):
             time.sleep(WRITE_INTERVAL_S)
             start_s = time.monotonic()
             random.choice(writers).request("PATCH", "/v1/value", b'{"counter": %d}' % value)
@@ -75,25 +71,6 @@ def programs(directory: Path, *, quick: bool) -> str:
     medians = {name: statistics.median(samples) for name, samples in times_ms.items()}
     rows = [(name, median, max(times_ms[name]), median / node_ms) for name, median in medians.items()]
     return table((f"`PATCH` at one of {NODES} nodes to a receiver on another, ms", "Median", "Worst", "Ratio"), rows)
-
-
-def fanout(directory: Path, *, quick: bool) -> str:
-    """One change to 1,000 sync streams of one node, compared with as many watchers."""
-    size = len(export(json.loads(SMALL)).flagd_json())
-    with cluster(1, directory) as [plain], cluster(1, directory, flagd_port=FLAGD_PORT) as [node]:
-        for server in (plain, node):
-            server.request("PUT", "/v1/value", SMALL)
-        with watchers(plain, STREAMS) as watching, streams(node, FLAGD_PORT, sync_request(), STREAMS, size) as syncing:
-            rounds = [  # alternate, so that other load on the machine affects both
-                (fan_out_ms(plain, watching, value, len(SMALL)), fan_out_ms(node, syncing, value, size))
-                for value in range(1, 4 if quick else 16)
-            ]
-            watch_ms, sync_ms = map(statistics.median, zip(*rounds, strict=True))
-            rows = [
-                ("`/v1/watch`", watch_ms, 1.0, plain.rss_mib()),
-                ("`--flagd`", sync_ms, sync_ms / watch_ms, node.rss_mib()),
-            ]
-    return table((f"One change of 60 flags to {STREAMS:,} streams", "Median, ms", "Ratio", "Memory, MiB"), rows)
 
 
 def _installed_programs(directory: Path) -> Iterator[tuple[str, list[str]]]:

@@ -18,8 +18,8 @@ IP_UDP_HEADERS_SIZE = 28
 
 def footprint(directory: Path, *, quick: bool) -> str:
     """Start time of a node, and its memory, CPU and traffic in an idle cluster."""
-    figures = {"start until `/readyz`, s": [_start_s(directory) for _ in range(1 if quick else 7)]}
-    duration_s = 2.0 if quick else 20.0
+    figures = {"start until `/readyz`, s": [_start_s(directory) for _ in range(1 if quick else 5)]}
+    duration_s = 2.0 if quick else 10.0
     with cluster(NODES, directory) as nodes:
         nodes[0].request("PUT", "/v1/value", SMALL)
         time.sleep(SETTLE_TIME_S)

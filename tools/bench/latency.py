@@ -33,7 +33,7 @@ def key(directory: Path, *, quick: bool) -> str:
     documents = {"a document with one key": b'{"counter": 0}', describe(LARGE): LARGE}
     times_ms: dict[str, list[float]] = {name: [] for name in documents}
     with cluster(NODES, directory) as nodes:
-        for _ in range(1 if quick else 6):  # alternate, so that other load on the machine affects both
+        for _ in range(1 if quick else 3):  # alternate, so that other load on the machine affects both
             for name, document in documents.items():
                 times_ms[name] += _propagation_ms(nodes, document, WRITES_PER_ROUND)
     rows = [(name, statistics.median(samples), max(samples)) for name, samples in times_ms.items()]

@@ -12,7 +12,7 @@ from tests.lab.http_client import HTTP_PORT
 from tools.bench.processes import TIMEOUT_S, Server
 
 CONNECTIONS = 32
-ROUNDS = 7
+ROUNDS = 3
 DURATION_S = 1
 
 COUNTER = "<n>"

@@ -1,28 +1,29 @@
-"""The CPU time of a write to many programs, against the previous release.
+"""The cost of reads, of a write to many programs, and of many flags, against the previous release.
 
 A shared machine's speed varies by more than the difference. So both clusters run at the same time, on the same core,
-and get each write together.
+and get their requests together.
 """
 
 import multiprocessing
 import os
-import statistics
 import time
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from multiprocessing.synchronize import Event
 from pathlib import Path
 
-from onevalue.common.version import RELEASE
-from tests.lab.releases import PREVIOUS, ROOT, VERSIONS, code_of
+from tests.lab.releases import PREVIOUS, ROOT, code_of
+from tools.bench.capacity import LARGEST, create_flags
 from tools.bench.documents import SMALL
 from tools.bench.flag_delivery import FLAGD_PORT
+from tools.bench.load import Load
 from tools.bench.processes import TIMEOUT_S, Server, cluster
 from tools.bench.sync_clients import read_for, sync_request, sync_streams
-from tools.bench.tables import table
+from tools.bench.tables import Ratio, ratio_table
 
-STREAMS = 10_000
-HEADER = ("10,000 streams on 1 of 3 nodes", f"Release {RELEASE}", f"Release {VERSIONS[PREVIOUS]}", "Ratio")
+STREAMS = 3000
+RATIO_MAX = 1.05
 
 IDLE_SHARE_MAX = 0.05
 """A node that uses less of a core than this has finished sending a write."""
@@ -31,14 +32,42 @@ SHARING_TIME_S = 2.0  # members share and save the receipts within a second
 
 
 def overhead(directory: Path, *, quick: bool) -> str:
-    """CPU time of a write to 10,000 sync streams, in this release and the previous one."""
-    older_code = Path(code_of(PREVIOUS))
+    """Reads, fan-out and memory, in this release and the previous one."""
+    codes = (ROOT, Path(code_of(PREVIOUS)))
+    rounds = range(2 if quick else 7)
     with ExitStack() as stack:
-        clusters = [stack.enter_context(_serving(directory, code)) for code in (ROOT, older_code)]
-        rounds_ms = [_write_cpu_ms(clusters, value) for value in range(2 if quick else 12)]
-    this_ms, previous_ms = (statistics.median(column) for column in zip(*rounds_ms, strict=True))
-    ratio = statistics.median(newer_ms / older_ms for newer_ms, older_ms in rounds_ms)
-    return table(HEADER, [("CPU per write, ms", this_ms, previous_ms, ratio)])
+        clusters = [stack.enter_context(_serving(directory, code)) for code in codes]
+        writes_ms = [_write_cpu_ms(clusters, number + 1) for number in rounds]
+        with_streams_mib = [nodes[0].rss_mib() for nodes in clusters]
+        with ThreadPoolExecutor(len(clusters)) as pool:
+            reads_us = [[*pool.map(_read_cpu_us, [nodes[1] for nodes in clusters])] for _ in rounds]
+    with_flags_mib = [_memory_with_flags_mib(directory, code) for code in codes]
+    ratios = [
+        _median_ratio("a read of 60 flags, CPU µs", reads_us),
+        _median_ratio(f"a write to {STREAMS:,} streams on 1 of 3 nodes, CPU ms", writes_ms),
+        _median_ratio("the memory of that node, MiB", [with_streams_mib]),
+        _median_ratio(f"the memory of a single node with {LARGEST.label}, MiB", [with_flags_mib]),
+    ]
+    return ratio_table("Against the previous release", ratios)
+
+
+def _median_ratio(label: str, rounds: Sequence[Sequence[float]]) -> Ratio:
+    """Return the round with the median ratio."""
+    ours, previous = sorted(rounds, key=lambda pair: pair[0] / pair[1])[len(rounds) // 2]
+    return Ratio(label, ours, previous, RATIO_MAX)
+
+
+def _read_cpu_us(node: Server) -> float:
+    result = Load(node, "GET", "/v1/value.json").run()
+    assert result is not None
+    return 1e6 / result.per_cpu_s
+
+
+def _memory_with_flags_mib(directory: Path, code: Path) -> float:
+    with cluster(1, directory, flagd_port=FLAGD_PORT, code=code) as [node]:
+        create_flags(node, LARGEST, batch_size=25)
+        node.request("GET", "/metrics")  # its health checks read all flags
+        return node.rss_mib()
 
 
 @contextmanager

@@ -49,7 +49,7 @@ def page(directory: Path, *, quick: bool) -> str:
             create_flags(node, Workload(count), batch_size=10)
         browser = stack.enter_context(closing(Browser(directory / "browser")))
         browser.driver.execute_cdp_cmd("Page.addScriptToEvaluateOnNewDocument", {"source": TIME_THE_LOAD})
-        rounds = [[_visit(browser, node) for node in nodes] for _ in range(3 if quick else 9)]
+        rounds = [[_visit(browser, node) for node in nodes] for _ in range(3 if quick else 5)]
     rows = []
     for index, step in enumerate(STEPS):
         few_ms, many_ms = (statistics.median(visit[index] for visit in visits) for visits in zip(*rounds, strict=True))

@@ -53,6 +53,12 @@ class Server(NamedTuple):
         return int(Path(f"/proc/{self.process.pid}/statm").read_text().split()[1]) * mmap.PAGESIZE / 2**20
 
 
+def loopback_size() -> int:
+    """Return the bytes that have crossed the loopback interface, with their IP headers."""
+    interfaces = dict(line.split(":") for line in Path("/proc/net/dev").read_text("ascii").splitlines()[2:])
+    return next(int(counters.split()[0]) for name, counters in interfaces.items() if name.strip() == "lo")
+
+
 def addresses(count: int) -> list[str]:
     return [reserve_address() for _ in range(count)]
 
@@ -91,10 +97,10 @@ def piped(command: Sequence[str], environ: Mapping[str, str], directory: Path) -
 
 @contextmanager
 def reporting_program(
-    command: Sequence[str], directory: Path, outputs: selectors.BaseSelector, name: str, code: Path = ROOT
+    command: Sequence[str], directory: Path, outputs: selectors.BaseSelector, name: str
 ) -> Iterator[Server]:
     """Run a program that prints a number per line, and register its output under a name."""
-    with piped(command, {"PYTHONPATH": str(code)}, directory) as (process, output):
+    with piped(command, {"PYTHONPATH": str(ROOT)}, directory) as (process, output):
         outputs.register(output, selectors.EVENT_READ, (name, b"%d\n"))
         yield Server("", process)
 

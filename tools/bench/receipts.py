@@ -14,7 +14,7 @@ from typing import NamedTuple
 from onevalue.common.silent_hosts import KEEPALIVE_IDLE_S
 from tools.bench.documents import SMALL
 from tools.bench.flag_delivery import FLAGD_PORT
-from tools.bench.processes import TIMEOUT_S, Server, cluster
+from tools.bench.processes import TIMEOUT_S, Server, cluster, loopback_size
 from tools.bench.sync_clients import read_for, sync_request, sync_streams
 from tools.bench.tables import table
 
@@ -24,14 +24,13 @@ HEADER = (
 )
 LAYOUTS = (
     ("3,000 on 3 nodes", (1000, 1000, 1000)),
-    ("10,000 on a single node", (10_000,)),
     ("10,000 on 1 of 3 nodes", (10_000, 0, 0)),
 )
 
 
 def receipts(directory: Path, *, quick: bool) -> str:
     """Receipts of 3,000 sync streams on three nodes, and of 10,000 on one."""
-    writes = 2 if quick else 14
+    writes = 2 if quick else 6
     idle_s = 3 if quick else KEEPALIVE_IDLE_S
     return table(HEADER, [(name, *_row(directory, streams, writes, idle_s)) for name, streams in LAYOUTS])
 
@@ -42,7 +41,7 @@ def _row(directory: Path, streams: Sequence[int], writes: int, idle_s: float) ->
     with cluster(len(streams), directory, flagd_port=FLAGD_PORT) as nodes, ExitStack() as stack:
         nodes[0].request("PUT", "/v1/value?ack=all", SMALL)
         empty_mib = sum(node.rss_mib() for node in nodes)
-        empty = _idle(nodes, idle_s / 3)
+        empty = _idle(nodes, idle_s / 6)
         for node, length in zip(nodes, streams, strict=True):
             if length:
                 selector = stack.enter_context(sync_streams(node.host, FLAGD_PORT, [sync_request()] * length))
@@ -89,15 +88,9 @@ class Idle(NamedTuple):
 
 def _idle(nodes: Sequence[Server], time_s: float) -> Idle:
     cpu_s = _cpu_s(nodes)
-    size = _loopback_size()
+    size = loopback_size()
     time.sleep(time_s)
-    return Idle(100 * (_cpu_s(nodes) - cpu_s) / time_s, (_loopback_size() - size) / time_s)
-
-
-def _loopback_size() -> int:
-    """Return the bytes that have crossed the loopback interface, with their IP headers."""
-    interfaces = dict(line.split(":") for line in Path("/proc/net/dev").read_text("ascii").splitlines()[2:])
-    return next(int(counters.split()[0]) for name, counters in interfaces.items() if name.strip() == "lo")
+    return Idle(100 * (_cpu_s(nodes) - cpu_s) / time_s, (loopback_size() - size) / time_s)
 
 
 def _wait_for_status(node: Server, count: int) -> None:

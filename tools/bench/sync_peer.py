@@ -95,10 +95,9 @@ def _sources(directory: Path) -> Iterator[list[Source]]:
 
 
 def flagd(directory: Path, *, quick: bool) -> str:
-    """One node compared with flagd: a change to a Python program, and to 1,000 and 10,000 streams."""
-    figures = {"a change to a Python program, ms": _to_program_ms(directory, writes=3 if quick else 40)}
-    for count in (1000,) if quick else (1000, 10_000):
-        figures |= _to_streams(directory, count, writes=1 if quick else 3)
+    """One node compared with flagd: a change to a Python program, and to 1,000 streams."""
+    figures = {"a change to a Python program, ms": _to_program_ms(directory, writes=3 if quick else 20)}
+    figures |= _to_streams(directory, 1000, writes=1 if quick else 5)
     rows = []
     for label, by_server in figures.items():
         ours = by_server["OneValue"]
@@ -159,7 +158,7 @@ def idle(directory: Path, *, quick: bool) -> str:
         "one selector": [sync_request("team0")] * IDLE_STREAMS,
         f"{IDLE_STREAMS:,} selectors": [sync_request(f"team{number}") for number in range(IDLE_STREAMS)],
     }
-    time_s = 1 if quick else 15
+    time_s = 1 if quick else 10
     with ExitStack() as stack:
         nodes = []
         for requests in cases.values():

@@ -2,6 +2,24 @@
 
 import re
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+
+class Ratio(NamedTuple):
+    """A figure, what it is compared with, and the highest acceptable quotient."""
+
+    label: str
+    figure: float
+    base: float
+    target: float
+
+
+def ratio_table(heading: str, ratios: Iterable[Ratio]) -> str:
+    rows = []
+    for label, figure, base, target in ratios:
+        verdict = "met" if figure / base <= target else "missed"
+        rows.append((label, figure, base, figure / base, f"{target:g}, {verdict}"))
+    return table((heading, "Figure", "Compared with", "Ratio", "Target"), rows)
 
 
 def table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:

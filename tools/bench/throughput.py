@@ -106,21 +106,6 @@ def _patches(node: Server, document: bytes, *, quick: bool) -> Result | None:
     return measure([_patch_load(node)], quick=quick)[0]
 
 
-def cost(directory: Path, *, quick: bool) -> str:
-    """The CPU time of a write to one key of a large document, compared with a `PUT` of an integer."""
-    (directory / "large").mkdir()
-    with cluster(1, directory) as [plain], cluster(1, directory / "large") as [node]:
-        _write_each_flag(node, LARGE)
-        put, patch = map(
-            _per_cpu_s, measure([Load(plain, "PUT", "/v1/value", COUNTER.encode()), _patch_load(node)], quick=quick)
-        )
-    rows = (
-        ("`PUT` of an integer", put, "1.0"),
-        (f"`PATCH` of one key in {describe(LARGE)}", patch, f"{put / patch:.1f}" if put and patch else None),
-    )
-    return table(("Durable writes per CPU second", "OneValue", "Relative cost"), rows)
-
-
 def _patch_load(node: Server) -> Load:
     return Load(node, "PATCH", "/v1/value", f'{{"counter": {COUNTER}}}'.encode())
 
