@@ -2,7 +2,8 @@
 
 - `FanOut` calls a function for many items, for example to send a change to thousands of watchers.
 - `Scheduler` interleaves the steps of long tasks, such as large HTTP requests and RPC commands.
-- `RequestTime` divides a time budget per turn among HTTP connections.
+- `TimeSlices` lets a coroutine pause within a long loop.
+- `RequestTime` divides a time budget per turn among connections.
 - `Worker` uses a thread for work that cannot be split.
 """
 
@@ -12,6 +13,7 @@ from typing import Generic, TypeVar
 
 from twisted.internet.defer import Deferred, DeferredSemaphore
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 from twisted.python.failure import Failure
@@ -29,6 +31,8 @@ The pause roughly equals the time spent notifying, which leaves half of the time
 """
 
 TURN_TIME_S = 0.005  # the budget per reactor turn for one kind of work: task steps, or HTTP requests
+
+SLICE_PAUSE_S = 0.001  # lets the journal's thread have the GIL
 
 HALF_TURN_S = TURN_TIME_S / 2
 """The HTTP time budget is reset only once this much is used: most turns are short, and a reset needs a timer."""
@@ -161,6 +165,19 @@ def next_turn(turns: Scheduler) -> Deferred[None]:
 
     turns.begin(step)
     return reached
+
+
+class TimeSlices:
+    """Divides the work of one coroutine into slices of TURN_TIME_S. Work that fits into one is never delayed."""
+
+    def __init__(self, reactor: IReactorTime) -> None:
+        self._reactor = reactor
+        self._began_s = reactor.seconds()
+
+    async def pause_if_due(self) -> None:
+        if self._reactor.seconds() - self._began_s >= TURN_TIME_S:
+            await deferLater(self._reactor, SLICE_PAUSE_S, lambda: None)
+            self._began_s = self._reactor.seconds()
 
 
 class RequestTime:

@@ -13,6 +13,7 @@ from onevalue.common.scheduler import cancel
 from onevalue.common.services import RepeatingService
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.health import FlagHealth, room_problems
+from onevalue.features.flags.warm_up import WarmUp
 from onevalue.flags.export import export
 from onevalue.flags.selectors import selects_all
 from onevalue.node.assembly import Parts, join_targets
@@ -38,6 +39,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     if config.flagd is None and config.flags_file is None:
         return built
     gate = ExportGate(parts, has_peers=bool(join_targets(config, world)), join_timeout_s=config.join_timeout_s)
+    WarmUp(world.reactor, parts.store).setServiceParent(gate)
     recorder = UseRecorder(parts)
     recorder.setServiceParent(gate)
     built = replace(built, notes=health.notes)

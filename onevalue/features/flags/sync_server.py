@@ -2,7 +2,7 @@
 
 import socket
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from math import inf
 from typing import Final
 
@@ -15,7 +15,7 @@ from onevalue.common.addresses import HttpAddress, http_at
 from onevalue.common.early_ports import EarlyPorts
 from onevalue.common.host_counts import program_address
 from onevalue.common.problems import NAMED_MAX, Problem
-from onevalue.common.scheduler import FanOut, cancel
+from onevalue.common.scheduler import FanOut, RequestTime, cancel
 from onevalue.common.services import ClientConnection, ClientsService, readable_address, share_of
 from onevalue.common.silent_hosts import shorten_keepalive, silence_s
 from onevalue.common.wording import and_more, counted
@@ -40,6 +40,7 @@ CLOSE_TIME_MAX_S: Final = 1.0  # time for a closing connection to flush
 HOST_CHECK_INTERVAL_S: Final = 5.0  # TCP keepalive does not work while data is unacknowledged
 
 FETCHED_SELECTORS_MAX: Final = 32
+POSTPONED_SIZE_MAX: Final = 2048  # input of a new connection that may wait for a later reactor turn
 
 EVENTS: Final = ("refused", "withheld", "malformed", "clients_refused", "clients_too_slow")
 
@@ -69,6 +70,7 @@ class SyncService(ClientsService):
         self._freshness = gate
         self._access = world.access
         self._anonymous = config.flagd_anonymous
+        self._time = RequestTime(world.reactor)
         self._deadlines_s: dict[Connection, float] = {}
         self._next_tick: IDelayedCall | None = None
         self._fan_out: FanOut[Connection] = FanOut(world.reactor, self.connections.values, Connection.flush)
@@ -167,6 +169,15 @@ class SyncService(ClientsService):
         """Return the protocol for a new client. It enforces the limits itself, since TLS cannot wrap None."""
         return Connection(self)
 
+    def when_there_is_time(self, work: Callable[[], None]) -> None:
+        """Do some work now, or in a later turn. Hundreds of programs that connect at once must not delay a write."""
+        if self._time.over and self.running:
+            self._time.wait(work)
+            return
+        self._time.begin_work()
+        work()
+        self._time.count_work()
+
     def set_deadline(self, connection: "Connection", deadline_s: float) -> None:
         """Call the connection's `handle_timer` at this time, if it is finite. This replaces its last deadline."""
         if deadline_s == inf:
@@ -179,6 +190,7 @@ class SyncService(ClientsService):
     async def _stop(self) -> None:
         await super()._stop()
         self._fan_out.stop()
+        self._time.stop()
         self._timers.stop()
         cancel(self._next_tick)
 
@@ -206,6 +218,7 @@ class Connection(ClientConnection):
         self._service = service
         self._blocked_s = inf  # since when the client has not read, or the connection has been closing
         self._is_gone = False  # lost or aborted
+        self._input = b""  # not yet handled
 
     def connectionMade(self) -> None:
         service, peer = self._service, self.transport.getPeer()
@@ -223,8 +236,18 @@ class Connection(ClientConnection):
     def dataReceived(self, data: bytes) -> None:
         if self._sync.is_closed:
             self.abort()
-        self._sync.receive_data(data, self._service.reactor.seconds())
-        self.flush()
+        is_waiting = bool(self._input)
+        self._input += data
+        if self._sync.calls or len(self._input) > POSTPONED_SIZE_MAX:
+            self._handle_input()
+        elif not is_waiting:
+            self._service.when_there_is_time(self._handle_input)
+
+    def _handle_input(self) -> None:
+        data, self._input = self._input, b""
+        if data:
+            self._sync.receive_data(data, self._service.reactor.seconds())
+            self.flush()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:  # noqa: ARG002  # Protocol's signature
         # The node aborts a connection only after recording why, except when it stops.
@@ -248,7 +271,7 @@ class Connection(ClientConnection):
 
     def resumeProducing(self) -> None:
         self._blocked_s = inf
-        self.flush()
+        self._service.when_there_is_time(self.flush)
 
     def flush(self) -> None:
         """Write as much as the socket accepts, and close it after the protocol's last output."""
@@ -275,6 +298,7 @@ class Connection(ClientConnection):
         return deadline_s
 
     def handle_timer(self) -> None:
+        self._handle_input()  # our own delay must not count against the client
         if self._is_gone:
             return
         now = self._service.reactor.seconds()

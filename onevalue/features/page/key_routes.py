@@ -5,10 +5,10 @@ from math import inf
 from secrets import token_hex
 
 from twisted.internet.defer import DeferredLock
-from twisted.internet.task import deferLater
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import InputError, NoJsonError, SchemaError
+from onevalue.common.scheduler import TimeSlices
 from onevalue.document.diffs import Difference, differences, within_lists
 from onevalue.document.key_tags import KeyTag
 from onevalue.document.paths import ABSENT, Path, PathError, patched, path_of, path_text
@@ -77,16 +77,19 @@ class KeyRoutes:
             listed = await self._update_rows()
         is_strict = self._context.writer.voters is not None or listed.state.is_strict
         cursor = query_text(request.args, "since")
-        batch = await self._all_rows(listed.log) if cursor is None else listed.log.batch(cursor, first)
+        slices = TimeSlices(self._context.clock)
+        if cursor is None:
+            batch = await self._all_rows(listed.log, slices)
+        else:
+            batch = await listed.log.batch(slices, cursor, first)
         return respond_json(request, {"generation": listed.state.generation, "strict": is_strict, **batch._asdict()})
 
-    async def _all_rows(self, log: RowLog) -> Batch:
+    async def _all_rows(self, log: RowLog, slices: TimeSlices) -> Batch:
         """Join all batches. A row that changes meanwhile is listed twice."""
-        batch = log.batch("")
+        batch = await log.batch(slices, "")
         groups = batch.groups
         while batch.has_more:
-            await deferLater(self._context.clock, 0, lambda: None)
-            batch = log.batch(batch.cursor)
+            batch = await log.batch(slices, batch.cursor)
             groups += batch.groups
         return batch._replace(groups=groups)
 
@@ -104,6 +107,7 @@ class KeyRoutes:
             log.update(rows)
         else:
             log = RowLog(token_hex(8), rows)
+            await log.load(TimeSlices(clock))
         self._listed = _Listed(state, schema, log, until)
         return self._listed
 

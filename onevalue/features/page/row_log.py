@@ -7,6 +7,7 @@ same request without a cursor, so no page has state on the node.
 from itertools import islice
 from typing import NamedTuple
 
+from onevalue.common.scheduler import TimeSlices
 from onevalue.document.paths import Path, path_text
 from onevalue.features.page.flag_rows import Row
 from onevalue.features.page.rows import Rows, Source
@@ -39,24 +40,25 @@ class RowLog:
         self._run = run
         self._rows = rows
         self._revision = 0
-        self._begin_again()
-
-    def _begin_again(self) -> None:
-        self._oldest_cursor = self._revision
+        self._oldest_cursor = 0
         self._entries: dict[Path, _Entry] = {}
         self._removed: set[Path] = set()
-        for path, source in self._rows.sources().items():
-            self._append(path, source)
+
+    async def load(self, slices: TimeSlices) -> None:
+        """List the first rows. Call this once, before any other method."""
+        for source in self._rows.sources():
+            self._append(source.path, source)
+            await slices.pause_if_due()
 
     def update(self, rows: Rows) -> None:
         scope = rows.changes_since(self._rows)
-        sources = rows.sources(scope)
+        sources = {source.path: source for source in rows.sources(scope)}
         for path, source in sources.items():
             old = self._entries.get(path)
             if old is None or old.source is None or old.source.fingerprint != source.fingerprint:
                 self._append(path, source)
                 self._removed.discard(path)
-        for path in self._rows.sources(scope):
+        for path, *_ in self._rows.sources(scope):
             if path not in sources:
                 self._append(path, None)
                 self._removed.add(path)
@@ -64,12 +66,19 @@ class RowLog:
         if len(self._removed) > REMOVED_MAX:
             self._begin_again()
 
+    def _begin_again(self) -> None:
+        self._oldest_cursor = self._revision
+        self._entries = {}
+        self._removed = set()
+        for source in self._rows.sources():
+            self._append(source.path, source)
+
     def _append(self, path: Path, source: Source | None) -> None:
         self._revision += 1
         self._entries.pop(path, None)
         self._entries[path] = _Entry(self._revision, source)
 
-    def batch(self, cursor: str, first: Path = ()) -> Batch:
+    async def batch(self, slices: TimeSlices, cursor: str, first: Path = ()) -> Batch:
         """Return the changes after a cursor. With an unknown one, begin again, and include the rows around `first`."""
         since = self._revision_of(cursor)
         newer = ((path, entry) for path, entry in self._entries.items() if entry.revision > (since or 0))
@@ -80,11 +89,13 @@ class RowLog:
         if since is None:
             wanted = (item for item in self._entries.items() if self._is_urgent(item[0], first))
             entries.update(islice(wanted, BATCH_LENGTH_MAX))
+        sources = [entry.source for entry in entries.values() if entry.source is not None]
+        has_more = revision < self._revision
         return Batch(
             cursor=f"{self._run}:{revision}",
             is_first=since is None,
-            has_more=revision < self._revision,
-            groups=self._groups([entry.source for entry in entries.values() if entry.source is not None]),
+            has_more=has_more,
+            groups=await _groups(self._rows, sources, slices),
             removed=[path_text(path) for path, entry in entries.items() if entry.source is None],
         )
 
@@ -100,10 +111,13 @@ class RowLog:
         revision = int(digits)
         return revision if self._oldest_cursor < revision <= self._revision else None
 
-    def _groups(self, sources: list[Source]) -> list[Row]:
-        rows: dict[Path, list[Row]] = {}
-        abouts: dict[Path, Row] = {}
-        for source in sources:
-            rows.setdefault(source.path[:-1], []).append(self._rows.row(source))
-            abouts[source.path[:-1]] = source.group.about
-        return [{"path": path_text(path), **abouts[path], "rows": members} for path, members in rows.items()]
+
+async def _groups(rows: Rows, sources: list[Source], slices: TimeSlices) -> list[Row]:
+    """Make the rows of one state. If the log is updated during a pause, a later batch has the changed rows again."""
+    groups: dict[Path, list[Row]] = {}
+    abouts: dict[Path, Row] = {}
+    for source in sources:
+        groups.setdefault(source.path[:-1], []).append(rows.row(source))
+        abouts[source.path[:-1]] = source.group.about
+        await slices.pause_if_due()
+    return [{"path": path_text(path), **abouts[path], "rows": members} for path, members in groups.items()]

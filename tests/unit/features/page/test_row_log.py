@@ -88,6 +88,23 @@ class RowLogTests(SynchronousTestCase):
         page.load()
         assert visited == {("ads", "f7")}
 
+    def test_a_slow_batch_is_made_in_several_turns(self):
+        node = PageNode(many_flags())
+        made = []
+        make_row = rows.Rows.row
+
+        def make_slowly(all_rows, source):
+            node.clock.rightNow += 0.001
+            made.append(source)
+            return make_row(all_rows, source)
+
+        self.patch(rows.Rows, "row", make_slowly)
+        wire = node.start_request("GET", "/v1/page/keys?since=")
+        assert 0 < len(made) < 10
+        node.clock.pump([0.002] * 200)
+        [response] = wire.take_responses()
+        assert len(response.json["groups"][0]["rows"]) == BATCH_LENGTH_MAX
+
     def test_the_first_batch_has_the_key_of_a_link(self):
         sent, has_more = Page(PageNode(many_flags())).load_batch(key=".shop.pay.enabled")
         assert has_more
