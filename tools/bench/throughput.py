@@ -8,6 +8,7 @@ from pathlib import Path
 
 from tests.support.waiting import until
 from tools.bench import peers
+from tools.bench.day import company
 from tools.bench.documents import ALL_RULES, LARGE, SMALL, describe
 from tools.bench.load import COUNTER, Load, Result, measure
 from tools.bench.processes import TIMEOUT_S, Server, cluster
@@ -66,11 +67,23 @@ def flags(directory: Path, *, quick: bool) -> str:
             Load(klein, "GET", "/get"),
         )
         bulk, single, bare = map(_per_cpu_s, measure(loads, quick=quick))
+        many = [(f"all of {count:,} flags with audiences", _bulk(node, count, quick=quick)) for count in (250, 5000)]
     rows = (
+        *((label, per_cpu_s, None, None) for label, per_cpu_s in many),
         ("all of 60 flags with rules", bulk, None, None),
         ("one flag with a rule", single, bare, _ratio(single, bare, "Klein")),
     )
     return table(("OFREP requests per CPU second", "OneValue", "Bare Klein route", "Ratio"), rows)
+
+
+def _bulk(node: Server, count: int, *, quick: bool) -> float | None:
+    """Return the requests per CPU second for so many of the busy day's flags."""
+    public = {name: flag for _, name, flag in company.company_flags(count)}
+    document = {"flags": public, "segments": {"staff": company.STAFF}}
+    node.request("PUT", "/v1/value?force=true", json.dumps(document).encode())
+    user = json.dumps({"context": USER | company.USER}).encode()
+    node.request("POST", "/ofrep/v1/evaluate/flags", user)  # the first request prepares the flags
+    return _per_cpu_s(measure([Load(node, "POST", "/ofrep/v1/evaluate/flags", user)], quick=quick)[0])
 
 
 def writes(directory: Path, *, quick: bool) -> str:
