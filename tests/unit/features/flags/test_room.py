@@ -65,10 +65,10 @@ class GuardTests(SynchronousTestCase):
 
 
 class NarrowingTests(SynchronousTestCase):
-    def status_of(self, flag, change):
+    def status_of(self, flag, change, **more_keys):
         """Change the keys of a team while the document has not one byte to spare."""
         segments = {"staff": {"users": ["ann"]}, "all": {"percent": 100}, "banned": {"plan": {"trial": True}}}
-        value = {"shop": {"nav": flag, "segments": segments}}
+        value = {"shop": {"nav": flag, "segments": segments, **more_keys}}
         self.patch(flagd_document, "EXPORT_SIZE_MAX", growth_size(export({}), export(value)))
         node = SecuredNode(state=state(1, value))
         node.context.unselected_use.record()
@@ -85,6 +85,23 @@ class NarrowingTests(SynchronousTestCase):
         assert self.status_of(on_for(percent=100), {"nav": {"disabled_for": {"users": ["bob"]}}}) == 200
         flag = on_for(percent=100) | {"disabled_for": {"segments": ["banned"]}}
         assert self.status_of(flag, {"segments": {"banned": {"plan": {"free": True}}}}) == 200
+
+    def test_a_narrower_rule_is_accepted(self):
+        flag = on_for(rules={"pro": {"plan": "pro", "country": {"not": "FR"}, "percent": 100}, "eu": {"region": "eu"}})
+        for rules in ({"pro": {"percent": 10}}, {"eu": {"percent": 10}}, {"pro": {"country": {"not": ["FR", "DE"]}}}):
+            assert self.status_of(flag, {"nav": on_for(rules=rules)}) == 200
+        assert self.status_of(flag, {"nav": {"disabled_for": {"rules": {"old": {"age": {"below": 18}}}}}}) == 200
+
+    def test_a_wider_rule_is_refused(self):
+        flag = on_for(rules={"pro": {"plan": "pro", "segments": ["staff"]}})
+        assert self.status_of(flag, {"nav": on_for(rules={"eu": {"region": "eu"}})}) == 403
+        assert self.status_of(flag, {"nav": on_for(rules={"pro": {"plan": ["pro", "team"]}})}) == 403
+        assert self.status_of(flag, {"segments": {"staff": {"users": ["ann", "bob"]}}}) == 403
+
+    def test_a_flag_that_gives_an_exception_can_be_lowered(self):
+        keys = {"upload_mb": 25, "exceptions": {"upload_mb": {"nav": 500}}}
+        assert self.status_of(on_for(percent=100), {"nav": on_for(percent=10)}, **keys) == 200
+        assert self.status_of(on_for(percent=100), {"exceptions": {"upload_mb": {"nav": 50000}}}, **keys) == 403
 
     def test_a_wider_audience_is_refused(self):
         assert self.status_of(on_for(percent=0), {"nav": on_for(percent=10)}) == 403
