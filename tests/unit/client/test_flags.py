@@ -1,13 +1,16 @@
 """`enabled`, through the stand-in that evaluates flags as a watch does."""
 
 import logging
+import threading
 from collections import OrderedDict, UserString, deque
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 from unittest import TestCase, mock
 from uuid import UUID
 
 import onevalue
 from onevalue.client import flags as module
+from onevalue.flags import exported_flag
 
 VARIANTS = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 RULE = {"fractional": [["on", 50], ["off", 50]]}
@@ -116,3 +119,24 @@ class FixedFlagsTests(TestCase):
         assert flags.get("limit") == 1
         flags.value["limit"] = True
         assert flags.get("limit") is True
+
+
+class PreparationTests(SynchronousTestCase):
+    def test_concurrent_first_checks_prepare_one_document_and_only_their_flag(self):
+        document = {f"f{number}": {"enabled": True, "enabled_for": {"percent": 100}} for number in range(20)}
+        all_have_read = threading.Barrier(4, timeout=60)
+
+        class Reader(onevalue.FlagReader):
+            def _document(self):
+                all_have_read.wait()
+                return document
+
+        flags = Reader()
+        with (
+            mock.patch.object(module, "export", wraps=module.export) as export,
+            mock.patch.object(exported_flag, "FlagAudience", wraps=exported_flag.FlagAudience) as parse,
+            ThreadPoolExecutor(4) as pool,
+        ):
+            assert all(pool.map(flags.enabled, ["f7"] * 4))
+        assert export.call_count == 1
+        assert {call.args[1] for call in parse.call_args_list} == {"f7"}

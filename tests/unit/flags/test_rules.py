@@ -11,6 +11,7 @@ from openfeature.evaluation_context import EvaluationContext
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue import FixedFlags
+from onevalue.cli.ramps.options import RampTarget
 from onevalue.document.paths import patched
 from onevalue.flags import controls
 from onevalue.flags.audiences.comparisons import AFFIXES_MAX
@@ -26,6 +27,7 @@ from tests.support.flags.prepared import flags_of
 from tests.support.flags.rule_cases import generate_rules, random_context, random_rule
 from tests.support.golden import check_wording
 from tests.support.skips import takes_long
+from tests.support.store.writes import EMPTY, write
 
 USERS = [f"user-{number}" for number in range(200)]
 INVALID_RULES = [
@@ -118,6 +120,13 @@ class OlderReleaseTests(SynchronousTestCase):
                 assert client.get(case.name, "default") == served == "plain"
             elif not case.expected:
                 assert by_client(client, case) is served is False
+
+    def test_its_nodes_reject_the_ramp_of_a_rule(self):
+        written = write(EMPTY, {"nav": with_rule(plan="pro", percent=0)})
+        state = self.older("store.state").state_from_json(json.loads(written.json_with_context))
+        position_of = self.older("features.ramps.position").position_of
+        assert not position_of(state, RampTarget(("nav",), None).path).refusal
+        assert position_of(state, RampTarget(("nav",), "r").path).refusal
 
 
 class MeaningTests(SynchronousTestCase):
