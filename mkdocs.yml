@@ -26,6 +26,7 @@ nav:
       - All pages: docs/README.md
   - Developers:
       - docs/guides/feature-flags.md
+      - docs/guides/targeting.md
       - docs/guides/git.md
       - docs/guides/rollouts.md
       - docs/guides/schemas.md
