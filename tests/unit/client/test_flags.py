@@ -121,7 +121,7 @@ class FixedFlagsTests(TestCase):
         assert flags.get("limit") is True
 
 
-class PreparationTests(SynchronousTestCase):
+class PreparationTests(TestCase):
     def test_concurrent_first_checks_prepare_one_document_and_only_their_flag(self):
         document = {f"f{number}": {"enabled": True, "enabled_for": {"percent": 100}} for number in range(20)}
         all_have_read = threading.Barrier(4, timeout=60)
