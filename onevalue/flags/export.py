@@ -141,6 +141,8 @@ class Export:
         """Return at least the names that only one of two exports has, or whose flags they do not share."""
         if other._identity in self._changed_names:
             return self._changed_names[other._identity]
+        if self._identity in other._changed_names:
+            return other._changed_names[self._identity]
         return replaced_keys(other.named, self.named)
 
     def changed_since(self, other: "Export") -> list[tuple[str, ExportedFlag]]:

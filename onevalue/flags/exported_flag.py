@@ -87,6 +87,11 @@ class ExportedFlag:
     def definition(self) -> dict[str, Value]:
         return self._build_definition()
 
+    def outline(self) -> dict[str, Value]:
+        """Return `definition` with an empty rule, for callers of `variant_of`. Kept rules slow garbage collection."""
+        definition = self._build_definition()
+        return {**definition, "targeting": {}} if "targeting" in definition else definition
+
     def _build_definition(self) -> dict[str, Value]:
         if self.exceeded_limit:
             return definition_of({**self.source, **(constant_when_off(self.source) or {}), "targeting": {}}, self.rules)

@@ -66,7 +66,7 @@ class Flag:
             why = f"{self._key} is not a valid flag in flagd's format: {exported.fault}"
             self.static = error_response(ParseError(why), self._key)
             return
-        self._definition: Mapping[str, Any] = exported.definition
+        self._definition: Mapping[str, Any] = exported.definition if exported.kind is FLAGD else exported.outline()
         if exported.kind is GROUP:
             value = public_value(exported.value, exported.source, exported.path)
             self._definition = {**self._definition, "variants": {"value": value}}

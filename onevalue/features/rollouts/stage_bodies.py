@@ -5,7 +5,7 @@ from functools import partial
 from twisted.internet.interfaces import IReactorTime
 from twisted.web.iweb import IRequest
 
-from onevalue.common.scheduler import Scheduler, next_turn
+from onevalue.common.scheduler import Scheduler, TimeSlices, next_turn
 from onevalue.document.sharing import shared
 from onevalue.document.values import Value, is_dense, parse_value_in_steps
 from onevalue.store.store import Store
@@ -17,6 +17,7 @@ _FIELDS = ("on", "next", "id", "old", "canaries")
 class StageBodies:
     def __init__(self, store: Store, clock: IReactorTime) -> None:
         self._store = store
+        self._clock = clock
         self._pause = partial(next_turn, Scheduler(clock))
 
     async def read(self, request: IRequest) -> Body:
@@ -31,6 +32,16 @@ class StageBodies:
         fields = await parse_value_in_steps(text, FIELDS_SIZE_MAX, self._pause)
         for name in ("old", "next"):
             if isinstance(fields, dict) and name in fields:
-                fields[name] = shared(fields[name], self._store.current.value)
+                fields[name] = await self._shared(fields[name])
                 await self._pause()
         return fields
+
+    async def _shared(self, document: Value) -> Value:
+        """Do what `shared` does, one team at a time."""
+        current = self._store.current.value
+        if isinstance(document, dict) and isinstance(current, dict):
+            slices = TimeSlices(self._clock)
+            for name in document.keys() & current.keys():
+                document[name] = shared(document[name], current[name])
+                await slices.pause_if_due()
+        return shared(document, current)
