@@ -18,7 +18,7 @@ def ratio_table(heading: str, ratios: Iterable[Ratio]) -> str:
     rows = []
     for label, figure, base, target in ratios:
         verdict = "met" if figure / base <= target else "missed"
-        rows.append((label, figure, base, figure / base, f"{target:g}, {verdict}"))
+        rows.append((label, figure, base, f"{figure / base:#.3g}", f"{target:g}, {verdict}"))
     return table((heading, "Figure", "Compared with", "Ratio", "Target"), rows)
 
 

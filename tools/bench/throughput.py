@@ -76,14 +76,18 @@ def flags(directory: Path, *, quick: bool) -> str:
     return table(("OFREP requests per CPU second", "OneValue", "Bare Klein route", "Ratio"), rows)
 
 
-def _bulk(node: Server, count: int, *, quick: bool) -> float | None:
-    """Return the requests per CPU second for so many of the busy day's flags."""
+def _bulk(node: Server, count: int, *, quick: bool) -> float:
+    """Return the requests per CPU second for so many of the busy day's flags. wrk would leave too many unfinished."""
     public = {name: flag for _, name, flag in company.company_flags(count)}
     document = {"flags": public, "segments": {"staff": company.STAFF}}
     node.request("PUT", "/v1/value?force=true", json.dumps(document).encode())
     user = json.dumps({"context": USER | company.USER}).encode()
     node.request("POST", "/ofrep/v1/evaluate/flags", user)  # the first request prepares the flags
-    return _per_cpu_s(measure([Load(node, "POST", "/ofrep/v1/evaluate/flags", user)], quick=quick)[0])
+    request_count = 10 if quick else 100
+    before_s = node.cpu_s()
+    for number in range(request_count):
+        node.request("POST", "/ofrep/v1/evaluate/flags", user.replace(COUNTER.encode(), b"%d" % number))
+    return request_count / (node.cpu_s() - before_s)
 
 
 def writes(directory: Path, *, quick: bool) -> str:
