@@ -34,7 +34,7 @@ CONSUL_SIZE_MAX = 512 * 1024
 WATCH = f"""
 import sys, onevalue
 
-flags = onevalue.Nodes([sys.argv[1]]).watch(cache_dir=".")
+flags = onevalue.Nodes([sys.argv[1]]).watch(cache_dir=sys.argv[2])
 for _ in flags:
     print(int(flags.enabled("{GROUP}.{FLAG}", user="ann")), flush=True)
 """
@@ -89,10 +89,10 @@ class Setup:
         self._nodes = stack.enter_context(cluster(2, directory, flagd_port=FLAGD_PORT))
         accepting, other = self._nodes
         self._empty_mib = accepting.rss_mib()
-        self._data = directory / accepting.host
+        self._data = directory / accepting.host / "n0"
         self._write_count = create_flags(accepting, workload, batch_size)
         self._outputs = stack.enter_context(selectors.DefaultSelector())
-        command = [sys.executable, "-c", WATCH, f"http://{other.host}:8080"]
+        command = [sys.executable, "-c", WATCH, f"http://{other.host}:8080", other.host]
         self._watch = stack.enter_context(reporting_program(command, directory, self._outputs, TO_PYTHON))
         if (directory / "node_modules").exists():
             stack.enter_context(

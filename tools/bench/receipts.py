@@ -22,17 +22,13 @@ HEADER = (
     *("Streams that confirm, with 60 flags", "`/v1/fleet` counts all, ms", "`status` has printed it, ms"),
     *("Memory per stream, KiB", "CPU per write, ms", "Idle CPU per 1,000 streams, %", "Idle traffic, KB/s"),
 )
-LAYOUTS = (
-    ("3,000 on 3 nodes", (1000, 1000, 1000)),
-    ("10,000 on 1 of 3 nodes", (10_000, 0, 0)),
-)
 
 
 def receipts(directory: Path, *, quick: bool) -> str:
-    """Receipts of 3,000 sync streams on three nodes, and of 10,000 on one."""
+    """Receipts of 10,000 sync streams on one of three nodes."""
     writes = 2 if quick else 6
     idle_s = 3 if quick else KEEPALIVE_IDLE_S
-    return table(HEADER, [(name, *_row(directory, streams, writes, idle_s)) for name, streams in LAYOUTS])
+    return table(HEADER, [("10,000 on 1 of 3 nodes", *_row(directory, (10_000, 0, 0), writes, idle_s))])
 
 
 def _row(directory: Path, streams: Sequence[int], writes: int, idle_s: float) -> Sequence[float]:
