@@ -205,16 +205,6 @@ class Export:
         """Why `flagd_json` leaves out each flag that would make a provider's parser reject it, by name."""
         return {name: _why_unreadable(name, flag) for name, flag in self.having(_why_unreadable)}
 
-    @property
-    def oversized(self) -> frozenset[str]:
-        """The names that do not fit in the document of a provider without a selector."""
-        return self._whole_document.oversized
-
-    @property
-    def shortened(self) -> frozenset[str]:
-        """The names that have room only for their short rules there."""
-        return self._whole_document.shortened
-
     @cached_property
     def _whole_document(self) -> FlagdDocument:
         return self._document_of(self._index.sorted_names)

@@ -104,7 +104,7 @@ class SizeTests(SynchronousTestCase):
             found = export(own | other)
             assert len(found.flagd_json()) <= EXPORT_SIZE_MAX + 100
             assert served(found, "shop") == served(export(own))
-            assert found.oversized
+            assert found.flagd_document().oversized
 
     @takes_long
     def test_the_oversized_flags_are_those_left_out_at_any_limit(self):
@@ -115,13 +115,13 @@ class SizeTests(SynchronousTestCase):
             for limit in range(size - 200, size + 200):
                 with mock.patch("onevalue.flags.flagd_document.EXPORT_SIZE_MAX", limit):
                     found = Export(document, None)
-                    assert found.oversized == found.flags.keys() - served(found).keys()
-                    counts.add(len(found.oversized))
+                    assert found.flagd_document().oversized == found.flags.keys() - served(found).keys()
+                    counts.add(len(found.flagd_document().oversized))
             assert min(counts) == 0 < max(counts)
 
     def test_the_size_check_serializes_no_plain_flag_separately(self):
         found = export({"team": {f"key{n}": n for n in range(6000)}})
-        assert not found.oversized
+        assert not found.flagd_document().oversized
         assert [flag.name for flag in found.flags.values() if "text" in vars(flag)] == []
 
     def test_flags_that_fit_only_with_short_rules_keep_them_and_leave_other_teams_alone(self):
@@ -129,15 +129,15 @@ class SizeTests(SynchronousTestCase):
         ads = {"segments": segments, **{f"f{n}": nav(segments={"s": True}) for n in range(480)}}
         shop = {"nav": nav(groups={"beta": True})}
         found = export({"ads": ads, "shop": shop})
-        assert not found.oversized
+        assert not found.flagd_document().oversized
         assert len(found.flagd_json()) < 4 * 1024 * 1024
         assert served(found, "shop") == served(export({"shop": shop}))
-        assert jsonLogic(served(found)[min(found.shortened)]["targeting"], {"attribute7": "x"}) == "on"
+        assert jsonLogic(served(found)[min(found.flagd_document().shortened)]["targeting"], {"attribute7": "x"}) == "on"
 
     def test_a_selector_has_all_the_room_for_its_own_flags(self):
         team = {f"f{n}": nav(segments={"s": True}) for n in range(60)}
         found = export({"ads": team, "shop": team, "segments": {"s": {"users": ["x" * 30_000]}}})
-        assert any(name.startswith("shop.") for name in found.oversized)
+        assert any(name.startswith("shop.") for name in found.flagd_document().oversized)
         assert all("targeting" in served(found, "shop")[f"shop.{name}"] for name in team)
 
     def test_the_keys_of_a_segment_make_room_for_flags(self):
@@ -145,14 +145,14 @@ class SizeTests(SynchronousTestCase):
         assert "segments.s.users" in served(export(document))
         with mock.patch("onevalue.flags.flagd_document.EXPORT_SIZE_MAX", 2000):
             found = Export(document, None)
-            assert not found.oversized
+            assert not found.flagd_document().oversized
             assert [*served(found)] == ["nav", "segments"]
 
     def test_a_flag_whose_audience_does_not_fit_is_false(self):
         flags = {f"f{n}": nav(segments={"s": True}) for n in range(200)}
         found = export({**flags, "segments": {"s": {"users": {"x" * 30_000: True}}}})
         assert flags.keys() <= served(found).keys()
-        assert served(found)[min(found.oversized)] == {**ON, "defaultVariant": "off"}
+        assert served(found)[min(found.flagd_document().oversized)] == {**ON, "defaultVariant": "off"}
 
 
 class SelectorTests(SynchronousTestCase):

@@ -141,7 +141,9 @@ class ExclusionTests(SynchronousTestCase):
             with mock.patch.multiple("onevalue.flags.flagd_document", EXPORT_SIZE_MAX=size_max, EXTRA_SIZE_MAX=0):
                 exported = Export(document, None)
                 definition = json.loads(exported.flagd_json())["flags"]["nav"]
-                outcomes.add(("nav" in exported.oversized, "nav" in exported.shortened))
+                outcomes.add(
+                    ("nav" in exported.flagd_document().oversized, "nav" in exported.flagd_document().shortened)
+                )
             for attributes in ({"groups": ["staff", "banned"]}, {"beta": True}):
                 assert not by_rule(definition, "ann", {"plan": "pro", **attributes})
         assert outcomes == {(True, False), (False, True), (False, False)}

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.document.paths import ABSENT, find, patched, with_key
 from onevalue.document.values import canonical
 from onevalue.features.flags.sync_documents import Documents
-from onevalue.features.tokens.flag_effects import lost_flags
+from onevalue.features.tokens.flag_effects import flags_losing_room
 from onevalue.flags import key_tree, room
 from onevalue.flags.checks import flag_warnings
 from onevalue.flags.export import Export, export
@@ -154,10 +154,10 @@ class CostTests(SynchronousTestCase):
     def keys_parsed_for(self, patch):
         """Return the paths that a node parses for a write with a scoped token."""
         old = company()
-        lost_flags(old, old)
+        flags_losing_room(old, old, set, lambda: True)
         new = patched(old, patch)
         with mock.patch.object(key_tree, "_child", wraps=key_tree._child) as child:
-            lost_flags(old, new)
+            flags_losing_room(old, new, set, lambda: True)
             flag_warnings(new, before=old)
         return {call.args[1] for call in child.call_args_list}
 
