@@ -21,7 +21,7 @@ pytestmark = pytest.mark.clients
 FOLLOWED = [page for page in PAGES if marks_of(page).exists()]
 
 NEEDED = {
-    "docs/guides/production.md": ["haproxy", "nginx", "prometheus"],
+    "docs/guides/production.md": ["haproxy", "prometheus"],
     "docs/extras/serf-tools.md": ["serf"],
     "docs/guides/ofrep.md": ["nginx"],
     "docs/extras/redis.md": ["redis-cli"],

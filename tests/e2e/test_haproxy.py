@@ -1,7 +1,10 @@
 """The shipped HAProxy configuration, in front of scripted nodes."""
 
+import os
+import re
 import shutil
 import socket
+import ssl
 import subprocess
 from contextlib import ExitStack, suppress
 
@@ -10,7 +13,8 @@ import pytest
 from onevalue.client.failover import Request
 from onevalue.client.http import exchange
 from onevalue.client.responses import Response
-from tests.support.client.scripted_node import raw_response, scripted_node
+from tests.lab.certificates import Authority
+from tests.support.client.scripted_node import certified, raw_response, scripted_node
 from tests.support.project.manifests import DEPLOY
 from tests.support.skips import skip_if_missing
 
@@ -22,6 +26,7 @@ TIMEOUT_S = 20.0
 CONNECTIONS_MAX = 20
 PROGRAMS_MAX = 15
 STREAM = b"GET /v1/watch HTTP/1.1\r\nHost: flags\r\n\r\n"
+WRITE = b"PATCH /v1/value HTTP/1.1\r\nHost: flags\r\nContent-Length: 2\r\n\r\n{}"
 
 
 def respond(connection, _request):
@@ -36,21 +41,24 @@ def stack():
         yield stack
 
 
-def start_proxy(stack, directory, ports, check_port):
+def start_proxy(stack, directory, ports, check_port, *, pem=None, ca_file=None):
     """Return the ports that stand for 8080 and 8015. All checks pass, as they do just after a node has died."""
     listeners = {port: stack.enter_context(socket.create_server(("127.0.0.1", 0))) for port in (8080, 8015)}
     text = (DEPLOY / "haproxy.cfg").read_text()
     text = text.replace("maxconn 8000", f"maxconn {CONNECTIONS_MAX}").replace("7500", str(PROGRAMS_MAX))
-    text = text.replace("check port 8080", f"check port {check_port}").replace(":8016 send-proxy-v2", ":8080")
+    text = text.replace("check port 8080", f"check port {check_port}").replace("/etc/onevalue.crt", str(ca_file))
     for port, listener in listeners.items():
         text = text.replace(f"bind :{port}", f"bind fd@{listener.fileno()}")
     for number, port in enumerate(ports, 1):
-        text = text.replace(f"10.0.0.{number}:8080", f"127.0.0.1:{port}")
+        text = re.sub(rf"10\.0\.0\.{number}:.*", f"127.0.0.1:{port}", text)
     assert "10.0.0." not in text
     file = directory / "haproxy.cfg"
     file.write_text(text)
     descriptors = [listener.fileno() for listener in listeners.values()]
-    proxy = stack.enter_context(subprocess.Popen(["haproxy", "-db", "-f", file], pass_fds=descriptors))
+    environ = dict(os.environ)
+    if pem:
+        environ["ONEVALUE_PROXY_PEM"] = str(pem)
+    proxy = stack.enter_context(subprocess.Popen(["haproxy", "-db", "-f", file], pass_fds=descriptors, env=environ))
     stack.callback(proxy.kill)
     return {port: listener.getsockname()[1] for port, listener in listeners.items()}
 
@@ -82,3 +90,40 @@ def test_programs_leave_room_for_a_kill_switch(stack, tmp_path, used):
             served += len(program.recv(1))
     check_write(ports[8080])
     assert served == PROGRAMS_MAX
+
+
+def start_tls_proxy(stack, directory, *, trusts_node=True):
+    """Return a function that sends a request to the proxy's port 8080 or 8015, and returns whether a node responds."""
+    (directory / "node").mkdir()
+    node_context, node_ca = certified(directory / "node")
+    node = stack.enter_context(scripted_node(respond, node_context))
+    authority = Authority.new(directory)
+    pair = authority.pair("proxy", "127.0.0.1")
+    pem = directory / "both.pem"
+    pem.write_bytes(pair.certificate.read_bytes() + pair.key.read_bytes())
+    ca_file = node_ca if trusts_node else authority.file
+    ports = start_proxy(stack, directory, [node.port] * 3, node.port, pem=pem, ca_file=ca_file)
+    context = ssl.create_default_context(cafile=authority.file)
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as in our clients
+
+    def is_served(port, request):
+        with suppress(ConnectionError, ssl.SSLEOFError):
+            plain = stack.enter_context(socket.create_connection(("127.0.0.1", ports[port]), TIMEOUT_S))
+            client = stack.enter_context(context.wrap_socket(plain, server_hostname="127.0.0.1"))
+            client.sendall(request)
+            return bool(client.recv(1))
+        return False
+
+    return is_served
+
+
+@pytest.mark.parametrize("used", [(8080,), (8015,)])
+def test_programs_leave_that_room_with_tls_too(stack, tmp_path, used):
+    is_served = start_tls_proxy(stack, tmp_path)
+    assert sum(is_served(port, STREAM) for port in used * CONNECTIONS_MAX) == PROGRAMS_MAX
+    assert is_served(8080, WRITE)
+
+
+@pytest.mark.parametrize("port", [8080, 8015])
+def test_a_node_with_an_unknown_certificate_gets_no_request(stack, tmp_path, port):
+    assert not start_tls_proxy(stack, tmp_path, trusts_node=False)(port, WRITE)

@@ -46,6 +46,8 @@ def test_all_examples_and_the_types_of_get_pass_strict_mypy(tmp_path):
             code = example.code
             if "twisted.application" in code:  # Twisted has not annotated its services
                 code = f"# mypy: allow-untyped-calls\n{code}"
+            if "import grpc" in code:  # it has no annotations
+                code = code.replace("import grpc", "import grpc  # type: ignore[import-untyped]")
             (tmp_path / f"{re.sub('[^a-zA-Z]', '_', page)}_{number}.py").write_text(code, "utf-8")
     assert (tmp_path / "docs_guides_python_client_md_1.py").exists()
     options = [

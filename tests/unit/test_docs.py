@@ -139,16 +139,6 @@ class OptionTests(SynchronousTestCase):
         assert re.findall(r"^\| `--.*", page, re.MULTILINE) == rows, "\n".join(advice)
 
 
-class WalkThroughTests(SynchronousTestCase):
-    def test_its_deploy_script_is_that_of_the_guide_to_git(self):
-        """Only the guide's copy is tested with failed, cancelled and retried jobs."""
-        [script] = [
-            block.code for block in blocks_of("docs/guides/production.md") if block.code.startswith("cat > deploy.sh")
-        ]
-        [pipeline] = [block.code for block in blocks_of("docs/guides/git.md") if "cat > deploy.sh" in block.code]
-        assert script.removesuffix("chmod +x deploy.sh\n") in pipeline
-
-
 class ProxyTests(SynchronousTestCase):
     def test_nginx_accepts_each_body_that_a_node_does(self):
         """Its default is 1 MiB, which 5,000 indented flags exceed."""

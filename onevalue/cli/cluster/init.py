@@ -40,7 +40,7 @@ order to write. Run this on one host, and follow the printed steps. Existing fil
   onevalue init --digests --join 10.0.0.1,10.0.0.2,10.0.0.3     for a cluster: list all its nodes
   onevalue init                                                 for a single node
 
-For nodes behind one address, as in docs/guides/production.md, add --proxy."""
+For nodes behind a proxy without TLS, add --proxy. docs/guides/production.md sets up a proxy with TLS."""
     parser.add_argument(
         "--digests",
         action="store_true",

@@ -114,9 +114,8 @@ class InitTests(CommandTestCase):
         assert f"{settings}    systemctl restart onevalue\n" in etc
         assert "systemctl" not in elsewhere
 
-    def test_with_a_proxy_it_prints_the_commands_of_the_walk_through(self):
-        """tests/e2e/test_doc_examples.py runs that page."""
-        blocks = [block.code for block in blocks_of("docs/guides/production.md")]
+    def test_with_a_proxy_it_prints_the_commands_of_the_manual(self):
+        blocks = [block.code for block in blocks_of("docs/guides/providers.md")]
         [command] = [code for code in blocks if code.startswith("onevalue init")]
         [service] = [code for code in blocks if "systemctl restart onevalue" in code]
         with patch.object(init, "SERVICE_DIRECTORY", self.directory):

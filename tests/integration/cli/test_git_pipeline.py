@@ -21,6 +21,7 @@ from onevalue.document.paths import patched
 from onevalue.store.state import State
 from tests.support.cli.command_in_memory import CommandTestCase
 from tests.support.manual.blocks import blocks_of
+from tests.support.project.manifests import DEPLOY
 from tests.support.skips import takes_long
 from tests.support.web.node import WebNode
 
@@ -57,6 +58,7 @@ class PipelineTests(CommandTestCase):
         self.addCleanup(directory.cleanup)
         self.root = Path(directory.name)
         (self.root / "origin").mkdir()
+        (self.root / "origin" / "deploy").symlink_to(DEPLOY)
         (self.root / "onevalue").write_text(RELAY)
         (self.root / "onevalue").chmod(0o755)
         (self.root / ".gitconfig").write_text("[user]\nname = ann\nemail = ann@example.com\n")

@@ -5,9 +5,10 @@ a node, and compares them after each block.
 """
 
 import json
+import os
 import time
 from http import HTTPStatus
-from http.client import HTTPConnection
+from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
 from typing import Any
 
@@ -93,13 +94,21 @@ def _request(method: str, path: str, body: Any = None) -> Any:
 
 
 def _send(method: str, path: str, body: Any, headers: dict[str, str]) -> tuple[int, str]:
-    connection = HTTPConnection("127.0.0.1", 8080, timeout=PATIENCE_S)
+    connection = _connection()
     try:
         connection.request(method, path, None if body is None else json.dumps(body), headers)
         response = connection.getresponse()
         return response.status, response.read().decode()
     finally:
         connection.close()
+
+
+def _connection() -> HTTPConnection:
+    """Connect to port 8080 of this host. If the page has given it TLS, use the name in its certificate."""
+    scheme, _, address = os.environ.get("ONEVALUE_URL", "").partition("://")
+    if scheme == "https":
+        return HTTPSConnection(address, timeout=PATIENCE_S)
+    return HTTPConnection("127.0.0.1", 8080, timeout=PATIENCE_S)
 
 
 def _admin_token() -> str:
