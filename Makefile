@@ -23,10 +23,10 @@ run: $(VENV)/installed ## start one node in the foreground: http://127.0.0.1:808
 demo: $(VENV)/installed ## start three nodes with example settings on 127.0.0.1: http://127.0.0.1:8080 to 8082
 	$(BIN)/python tools/demo.py
 
-drills: $(VENV)/installed ## failure drills (docs/internals/drills.md); ARGS="kill stop" or ARGS=all, without ARGS a list
+drills: $(VENV)/installed ## failure drills (docs/internals/testing.md); ARGS="kill stop" or ARGS=all, without ARGS a list
 	$(BIN)/python -m tests.drills $(ARGS)
 
-soak: $(VENV)/installed ## a large cluster under writes and faults (docs/internals/drills.md); ARGS="--nodes 30 --minutes 30"; needs root
+soak: $(VENV)/installed ## a large cluster under writes and faults (docs/internals/testing.md); ARGS="--nodes 30 --minutes 30"; needs root
 	$(BIN)/python -m tests.drills.soak $(ARGS)
 
 # CI passes --cov, and so also runs the property tests and other costly unit tests.
@@ -68,10 +68,10 @@ format: $(VENV)/installed-lint $(VENV)/javascript/installed
 	$(BIN)/ruff check --fix .
 	$(BIN)/python tools/lint_javascript.py --format
 
-promises: $(VENV)/installed-test ## record the current public interface as promised (docs/reference/promises.md)
+promises: $(VENV)/installed-test ## record the current public interface as promised (docs/reference/guarantees.md)
 	RECORD=yes $(BIN)/python -m pytest tests/e2e/test_promises.py
 
-figures: $(VENV)/installed-plot ## the experiments of docs/internals/simulation.md; ARGS="spread detect" for some of them; takes an hour
+figures: $(VENV)/installed-plot ## the experiments of docs/internals/testing.md; ARGS="spread detect" for some of them; takes an hour
 	$(BIN)/python -m tools.simulation_figures $(ARGS)
 
 bench: $(VENV)/installed-test ## the tables of docs/reference/benchmarks.md; needs wrk

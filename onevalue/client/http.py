@@ -214,7 +214,7 @@ def trusted_in(ca_file: str) -> str:
 def _tls(ca_file: str | None) -> ssl.SSLContext:
     context = ssl.create_default_context(cadata=None if ca_file is None else trusted_in(ca_file))
     # From Python 3.13, this flag rejects a CA without the keyUsage extension. The OpenSSL commands in
-    # docs/operations/access.md create such CAs, and nodes accept them.
+    # docs/operations/security.md create such CAs, and nodes accept them.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # allow trusting an intermediate CA
     return context

@@ -162,7 +162,8 @@ def choose_keys(given: tuple[bytes, ...], kept: tuple[bytes, ...] | None) -> tup
     if not given:
         return kept, (
             "there is no --key-file, but the node uses its saved keyring (primary key:"
-            f" {fingerprint(kept[0])}). To disable encryption, follow docs/operations/keys.md and remove keyring.json"
+            f" {fingerprint(kept[0])}). To disable encryption, follow docs/operations/security.md"
+            " and remove keyring.json"
         )
     if given[0] in kept:
         return kept, None

@@ -233,7 +233,7 @@ class SerfSettings:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicationSettings:
-    """Settings of replication (docs/internals/design-notes.md, "Replication")."""
+    """Settings of replication (docs/internals/architecture.md, "Replication")."""
 
     members_to_notify: int = 2
     """Number of random members with which each round of anti-entropy exchanges states, from 0 to 64.

@@ -141,18 +141,18 @@ class NodeConfig:
     )
     voters: tuple[str, ...] = option_list(
         "--voters NAME: the nodes that decide each write by majority; three or five, comma-separated"
-        " ([strict.md](../extras/strict.md)). Use it when exactly one of several writers must win,"
+        " ([consensus.md](../extras/consensus.md)). Use it when exactly one of several writers must win,"
         " but not for kill switches,"
         " which must work without a majority",
         node_name,
         VOTERS_MAX,
-        verbatim="The list must be the same on all hosts. To change the voters, see docs/extras/strict.md",
+        verbatim="The list must be the same on all hosts. To change the voters, see docs/extras/consensus.md",
         beside_agent=False,
         feature="consensus",
     )
     forget_voters: bool = option(
-        "--forget-voters: turn strict mode off, starting from this node's state ([strict.md](../extras/strict.md)). All"
-        " other nodes must be stopped",
+        "--forget-voters: turn strict mode off, starting from this node's state"
+        " ([consensus.md](../extras/consensus.md)). All other nodes must be stopped",
         yes_or_no,
         False,
         beside_agent=False,
@@ -160,11 +160,12 @@ class NodeConfig:
     )
     task_voters: tuple[str, ...] = option_list(
         "--task-voters NAME: the nodes that decide which host runs a `onevalue once` task; three or five,"
-        " comma-separated, or one for development ([once.md](../extras/once.md)). Writes of the value do not need them",
+        " comma-separated, or one for development ([consensus.md](../extras/consensus.md))."
+        " Writes of the value do not need them",
         node_name,
         VOTERS_MAX,
         words="same as `--voters`",
-        verbatim="The list must be the same on all hosts. To change the voters, see docs/extras/once.md",
+        verbatim="The list must be the same on all hosts. To change the voters, see docs/extras/consensus.md",
         beside_agent=False,
         feature="tasks",
     )
@@ -185,7 +186,7 @@ class NodeConfig:
     http: HttpAddress = option(
         "--http WHERE: the HTTP port, an address such as `10.0.0.1:8080`, or a"
         " [strports description](https://docs.twisted.org/en/stable/core/howto/endpoints.html): `ssl:...` for"
-        " [TLS](../operations/access.md#tls),"
+        " [TLS](../operations/security.md#tls),"
         " `systemd:...` for [socket activation](../operations/systemd.md#socket-activation)",
         read_http,
         read_http(str(HTTP_PORT_DEFAULT)),
@@ -193,7 +194,7 @@ class NodeConfig:
     )
     token_file: TokenFile | None = option(
         "--token-file FILE: client tokens, one `write TOKEN` or `read TOKEN` per line, preferably as digests"
-        " ([access.md](../operations/access.md#tokens)). Reloaded on SIGHUP",
+        " ([tokens.md](../operations/tokens.md#the-token-file)). Reloaded on SIGHUP",
         file_unless_none(token_file),
         None,
         words="none: anyone can read and write",
@@ -206,7 +207,7 @@ class NodeConfig:
     )
     host_names: tuple[str, ...] = option_list(
         "--host-names NAME: additional names of this host, comma-separated, for"
-        " [browsers](../operations/access.md#host-names-and-cors)",
+        " [browsers](../operations/security.md#host-names-and-cors)",
         host_name,
         HOST_NAMES_MAX,
     )
@@ -224,7 +225,7 @@ class NodeConfig:
     )
     flagd: HttpAddress | None = option(
         "--flagd [HOST:]PORT: push feature flags to flagd's in-process providers"
-        " ([flag-delivery.md](../guides/flag-delivery.md)), on loopback unless HOST is given."
+        " ([providers.md](../guides/providers.md#flag-delivery)), on loopback unless HOST is given."
         " Also takes a description, as"
         " `--http` does",
         partial(read_local_http, default_port=FLAGD_PORT_DEFAULT),
@@ -267,7 +268,7 @@ class NodeConfig:
     )
     schema: SchemaFile | None = option(
         "--schema FILE: a JSON Schema that values written by clients must match"
-        " ([schemas.md](../guides/schemas.md)). Reloaded on SIGHUP",
+        " ([git.md](../guides/git.md#schema-validation)). Reloaded on SIGHUP",
         schema_file,
         None,
         words="none: clients may write any value",
@@ -287,7 +288,7 @@ class NodeConfig:
     )
     flags_file: Path | None = option(
         "--flags-file FILE: a file that holds the feature flags in flagd's format"
-        " ([flag-delivery.md](../guides/flag-delivery.md#the-flags-file))",
+        " ([providers.md](../guides/providers.md#the-flags-file))",
         check_path,
         None,
         feature="flags",
@@ -364,7 +365,7 @@ class NodeConfig:
 
     # Serf
     rpc: Address | None = option(
-        "--rpc HOST[:PORT]: serve Serf's RPC protocol, for Serf's own tools ([serf-tools.md](../extras/serf-tools.md))."
+        "--rpc HOST[:PORT]: serve Serf's RPC protocol, for Serf's own tools ([serf.md](../extras/serf.md))."
         f" Keep it on loopback. The default port is {RPC_PORT_DEFAULT}",
         _rpc_address,
         None,
@@ -380,7 +381,7 @@ class NodeConfig:
         beside_agent=False,
     )
     engine: str = option(
-        "--engine agent: use a Serf agent on this host for membership ([agent.md](../extras/agent.md))",
+        "--engine agent: use a Serf agent on this host for membership ([serf.md](../extras/serf.md))",
         one_of("gossip", "agent"),
         "gossip",
         words="`gossip`: the built-in engine",

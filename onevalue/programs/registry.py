@@ -54,7 +54,7 @@ REFUSAL_SHOWN_S: Final = 120.0  # providers may wait that long before they retry
 
 _RESTORE_FIRST = "this node has no value: run `onevalue restore FILE`. A program that restarts first loses its flags"
 _WRITE_AGAIN = "bring back the node that accepted those writes. If they are lost, write these keys again"
-_MAKE_ROOM = "add nodes, or raise the node's limit of open files (docs/reference/limits.md)"
+_MAKE_ROOM = "add nodes, or raise the node's limit of open files (docs/reference/http.md)"
 _V = TypeVar("_V")
 
 

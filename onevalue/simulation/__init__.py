@@ -1,4 +1,4 @@
-"""A deterministic simulator: clusters of real nodes in one process, in virtual time (docs/internals/simulation.md).
+"""A deterministic simulator: clusters of real nodes in one process, in virtual time (docs/internals/testing.md).
 
 `onevalue simulate` predicts how a cluster of a given size behaves, and `tests/simulation` searches for bugs. Only
 sockets, HTTP, threads and the disk are replaced. All randomness derives from one seed, so runs are reproducible.

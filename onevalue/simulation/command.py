@@ -25,7 +25,7 @@ from onevalue.simulation.planning import CRASH_AT, WRITE_AT, Plan, SimulationRes
 NODES_MAX = 10_000
 
 BYTES_PER_PAIR = (
-    750  # the memory that one node needs per known member, across all its tables (docs/internals/simulation.md)
+    750  # the memory that one node needs per known member, across all its tables (docs/internals/testing.md)
 )
 BYTES_BASELINE = 100_000_000  # the memory that a simulation needs apart from the nodes' member tables
 PROGRESS_S = 0.5  # real seconds between progress reports

@@ -1,6 +1,6 @@
 """The capacity-planning scenario: measure one write, one crash, and the traffic of a cluster.
 
-`simulate` runs a Plan for `onevalue simulate`, and for the figures in docs/internals/simulation.md.
+`simulate` runs a Plan for `onevalue simulate`, and for the figures in docs/internals/testing.md.
 """
 
 from collections.abc import Callable, Sequence

@@ -1,4 +1,4 @@
-"""The routes of every node, in the order of docs/reference/http.md. A feature declares its own, in its api.py."""
+"""The routes of every node. A feature declares its own, in its api.py."""
 
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.web.context import Context

@@ -1,4 +1,4 @@
-"""`python -m tests.drills`: failure drills for operators (docs/internals/drills.md)."""
+"""`python -m tests.drills`: failure drills for operators (docs/internals/testing.md)."""
 
 import sys
 

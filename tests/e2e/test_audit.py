@@ -76,7 +76,7 @@ async def test_the_user_of_a_login_proxy_is_the_author(sandbox: Sandbox) -> None
     tokens.write_text(f"write {'a' * 32} ann\nread {'r' * 32}\n")
     node = await sandbox.node("n1", options=["--token-file", str(tokens)]).start()
     address = f"{free_address()}:8443"
-    [block] = [block.code for block in blocks_of("docs/operations/audit.md") if block.language == "nginx"]
+    [block] = [block.code for block in blocks_of("docs/operations/proxies.md") if "auth_basic" in block.code]
     names = {"ANNS_TOKEN": "a" * 32, "READ_TOKEN": "r" * 32, "8443": address, "http://127.0.0.1:8080": node.url}
     for name, text in names.items():
         block = block.replace(name, text)

@@ -147,7 +147,7 @@ async def test_unnamed_clusters_that_meet_report_unrelated_histories(sandbox: Sa
 @pytest.mark.without("cluster-name")
 @ensure_deferred
 async def test_renaming_a_cluster(sandbox: Sandbox) -> None:
-    """By two rolling restarts, as docs/operations/cluster-names.md describes. Writes replicate after each restart."""
+    """By two rolling restarts, as docs/operations/layouts.md describes. Writes replicate after each restart."""
     nodes = await sandbox.cluster(2, options=PRODUCTION)
     assert (await nodes[0].call("PUT", "/v1/value?ack=all", data=b"99")).status == 200
     steps = [(node, options) for options in (FAST, ("--cluster-name", "shop", *FAST)) for node in nodes]

@@ -22,8 +22,8 @@ FOLLOWED = [page for page in PAGES if marks_of(page).exists()]
 
 NEEDED = {
     "docs/guides/production.md": ["haproxy", "prometheus"],
-    "docs/extras/serf-tools.md": ["serf"],
-    "docs/guides/ofrep.md": ["nginx"],
+    "docs/extras/serf.md": ["serf"],
+    "docs/operations/proxies.md": ["nginx"],
     "docs/extras/redis.md": ["redis-cli"],
     "docs/recipes/haproxy.md": ["haproxy", "socat"],
     "docs/recipes/nginx.md": ["nginx"],
@@ -52,7 +52,7 @@ def test_documented_commands_produce_the_documented_output(page: str, tmp_path: 
             warnings.warn(f"{page}: a block was {line}", stacklevel=1)
 
 
-# The first example of docs/operations/backup.md in release 0.4, and the test of a token in docs/operations/access.md.
+# The first example of docs/operations/backup.md in release 0.4, and the test of a token in docs/operations/tokens.md.
 HARMFUL = ["""onevalue set '{"checkout": true}'""", "curl -X PUT -d 43 http://127.0.0.1:8080/v1/value"]
 
 

@@ -1,4 +1,4 @@
-"""The failure drills of docs/internals/drills.md.
+"""The failure drills of docs/internals/testing.md.
 
 Each runs three nodes under continuous reads and writes, and checks the invariants of tests/drills/invariants.py:
 convergence, durability of acknowledged writes, monotonic reads and availability. Test names state what each adds.

@@ -45,7 +45,7 @@ reactor.callWhenRunning(lambda: defer.ensureDeferred(shop()).addErrback(log.err)
 
 
 def test_an_application_embeds_a_node(tmp_path: Path) -> None:
-    page = (ROOT / "docs/internals/architecture.md").read_text("utf-8")
+    page = (ROOT / "docs/extras/twisted.md").read_text("utf-8")
     example = page.partition("```python\n")[2].partition("```")[0]
     (tmp_path / "shop.tac").write_text(BEFORE + example + AFTER)
     ports = {f"ONEVALUE_{name}": f"127.0.0.1:{reserve_port()}" for name in ("HTTP", "BIND")}

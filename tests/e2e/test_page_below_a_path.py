@@ -1,4 +1,4 @@
-"""The live page below a path of a reverse proxy, with the configuration of docs/operations/access.md."""
+"""The live page below a path of a reverse proxy, with the configuration of docs/operations/tokens.md."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -23,7 +23,9 @@ async def proxied(sandbox: Sandbox, node: Node, more_locations: str = "") -> Asy
     assert NGINX is not None
     host = free_address()
     directories = "".join(f"{kind}_temp_path {kind};\n" for kind in KINDS_OF_UPSTREAMS)
-    [location] = [block.code for block in blocks_of("docs/operations/access.md") if block.language == "nginx"]
+    [location] = [
+        block.code for block in blocks_of("docs/operations/proxies.md") if "location /onevalue/" in block.code
+    ]
     server = f"server {{ listen {host}:8080; {location.replace('http://127.0.0.1:8080', node.url)} {more_locations} }}"
     configuration = f"pid nginx.pid;\nevents {{}}\nhttp {{ access_log off;\n{directories}{server} }}\n"
     (sandbox.directory / "nginx.conf").write_text(configuration)

@@ -1,4 +1,4 @@
-"""The interfaces of docs/reference/promises.md still exist."""
+"""The interfaces of docs/reference/guarantees.md still exist."""
 
 import os
 

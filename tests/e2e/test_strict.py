@@ -90,7 +90,7 @@ async def is_primary(sandbox: Sandbox, node: Node, lines: str) -> bool:
 @ensure_deferred
 async def test_one_host_becomes_the_primary(sandbox: Sandbox) -> None:
     nodes = await strict_cluster(sandbox)
-    page = (ROOT / "docs/extras/strict.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/extras/consensus.md").read_text(encoding="utf-8")
     [lines] = re.findall(r"^    me=.*?\./be-primary\.sh$", page, re.DOTALL | re.MULTILINE)
     await decides(nodes[0], {"checkout": True})
     won = await at_once(*(is_primary(sandbox, node, lines) for node in nodes))

@@ -1,4 +1,4 @@
-"""Input that a release accepted keeps its meaning (docs/reference/promises.md).
+"""Input that a release accepted keeps its meaning (docs/reference/guarantees.md).
 
 Add the new forms of each release. Remove a line only if accepting it lost data, widened access or gave programs a wrong
 value, and say so in docs/operations/upgrading.md.

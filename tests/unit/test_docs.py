@@ -22,7 +22,7 @@ from tests.support.web.node import WebNode
 ROOT = Path(__file__).parents[2]
 GOSSIP = (ROOT / "docs/internals/gossip-wire.md").read_text(encoding="utf-8")
 HTTP = (ROOT / "docs/reference/http.md").read_text(encoding="utf-8")
-REFERENCE = GOSSIP + HTTP + (ROOT / "docs/reference/limits.md").read_text(encoding="utf-8")
+REFERENCE = GOSSIP + HTTP + (ROOT / "docs/internals/bounds.md").read_text(encoding="utf-8")
 
 _CELL = r"\|\s*([^|\n]*?)\s*"
 _ROW = re.compile(rf"^{_CELL}{_CELL}\|", re.MULTILINE)

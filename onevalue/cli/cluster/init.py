@@ -102,7 +102,7 @@ def init(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         if options.digests:
             err.write(
                 f"warning: {tokens} was kept, and has a token in clear text."
-                " docs/operations/access.md shows how to hash it\n"
+                " docs/operations/tokens.md shows how to hash it\n"
             )
     out.writelines(f"{'made' if new else 'kept'}  {path}\n" for path, new in made.items())
     out.write(_next_steps(key, tokens, own, name, hosts, elsewhere, proxy_options))

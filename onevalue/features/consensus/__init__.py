@@ -1,1 +1,1 @@
-"""Strict clusters (`--voters`): linearizable writes, decided by CASPaxos (docs/extras/strict.md)."""
+"""Strict clusters (`--voters`): linearizable writes, decided by CASPaxos (docs/extras/consensus.md)."""

@@ -1,4 +1,4 @@
-"""The service that runs CASPaxos for the reads and writes of a strict cluster (docs/extras/strict.md).
+"""The service that runs CASPaxos for the reads and writes of a strict cluster (docs/extras/consensus.md).
 
 `register` is the acceptor and `rounds` the proposer. This module drives both: it batches operations into rounds,
 retries, and completes each client's request. Only the leader normally proposes (`forwarding`).

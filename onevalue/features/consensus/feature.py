@@ -1,4 +1,4 @@
-"""The `--voters` feature: writes to the value go through consensus (docs/extras/strict.md)."""
+"""The `--voters` feature: writes to the value go through consensus (docs/extras/consensus.md)."""
 
 from onevalue.common.wording import first_few
 from onevalue.document.diffs import changed_paths

@@ -1,4 +1,4 @@
-"""`--forget-voters`: turn off a strict cluster's consensus, continuing from one node's data (docs/extras/strict.md)."""
+"""`--forget-voters`: turn off strict mode, continuing from one node's data (docs/extras/consensus.md)."""
 
 import socket
 from collections.abc import Sequence

@@ -1,6 +1,6 @@
 """The acceptor of CASPaxos (Rystsov, 2018), as a pure function.
 
-In a strict cluster, three or more named nodes, the voters, decide each write (docs/extras/strict.md). A voter's only
+In a strict cluster, three or more named nodes, the voters, decide each write (docs/extras/consensus.md). A voter's only
 persistent state is its `Vote`. `handle_call` returns the new vote and a reply, and the caller must make the vote
 durable before it sends the reply.
 

@@ -1,1 +1,1 @@
-"""Tasks that run on exactly one host: `onevalue once` (docs/extras/once.md)."""
+"""Tasks that run on exactly one host: `onevalue once` (docs/extras/consensus.md)."""

@@ -1,4 +1,4 @@
-"""The HTTP routes for tasks, used by `onevalue once` and other clients (docs/extras/once.md)."""
+"""The HTTP routes for tasks, used by `onevalue once` and other clients (docs/extras/consensus.md)."""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,4 @@
-"""The service that assigns each task to one host by consensus (docs/extras/once.md).
+"""The service that assigns each task to one host by consensus (docs/extras/consensus.md).
 
 Tasks use a second CASPaxos register, independent of the value, with its own journal, epoch and document. That document
 is never gossiped, so non-voters query a voter. Hosts that are waiting for a running task are served from a voter's

@@ -30,7 +30,7 @@ PUSHES_MAX = 64  # concurrent calls of all pushes
 RECONCILIATIONS_MAX = 4  # Concurrent reconciliations. A skipped one starts again at the next sync message.
 ROUNDS_MAX = 256  # calls in one reconciliation
 NEEDS_KEY = (
-    "tokens need a cluster key, or anyone could create them. Give all nodes --key-file (docs/operations/keys.md)"
+    "tokens need a cluster key, or anyone could create them. Give all nodes --key-file (docs/operations/security.md)"
 )
 
 

@@ -115,7 +115,7 @@ class InitTests(CommandTestCase):
         assert "systemctl" not in elsewhere
 
     def test_with_a_proxy_it_prints_the_commands_of_the_manual(self):
-        blocks = [block.code for block in blocks_of("docs/guides/providers.md")]
+        blocks = [block.code for block in blocks_of("docs/operations/proxies.md")]
         [command] = [code for code in blocks if code.startswith("onevalue init")]
         [service] = [code for code in blocks if "systemctl restart onevalue" in code]
         with patch.object(init, "SERVICE_DIRECTORY", self.directory):

@@ -1,6 +1,6 @@
 """Parse the code blocks of a documentation page, and the marks that say how to test each.
 
-Marks are kept outside the pages. Those of docs/operations/keys.md are in tests/data/pages/docs/operations/keys.txt:
+Marks are kept outside the pages. Those of docs/guides/git.md are in tests/data/pages/docs/guides/git.txt:
 
     run
         onevalue set 44
@@ -89,7 +89,7 @@ def marks_of(page: str) -> Path:
 
 
 def blocks_of(page: str) -> list[Block]:
-    """Return the blocks of a page of this repository, such as "docs/operations/keys.md".
+    """Return the blocks of a page of this repository, such as "docs/operations/security.md".
 
     Raises:
         PageError: the marks do not fit the page; the message says what to do.

@@ -1,4 +1,4 @@
-"""Run the examples of one documentation page: `python -m tests.support.manual.runner docs/operations/keys.md`.
+"""Run the examples of one documentation page: `python -m tests.support.manual.runner docs/operations/security.md`.
 
 blocks.py defines how each block is run. Blocks run in the current directory. A page may change the network and
 mounts and leave processes behind, so run this program in its own namespaces.

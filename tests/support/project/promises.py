@@ -1,4 +1,4 @@
-"""The public interface (docs/reference/promises.md) as lines of text, for comparison with tests/data/promised.txt.
+"""The public interface (docs/reference/guarantees.md) as lines of text, for comparison with tests/data/promised.txt.
 
 Each function yields one kind of line, from the code or from a node's responses. Additions to the product only add
 lines, so a missing line means a breaking change. Edit a line by hand only to strengthen a promise, such as when an
@@ -46,7 +46,7 @@ INTERNAL_ROUTES = (
 FUNCTIONS = ("get", "set", "patch", "watch")
 """Functions of `onevalue` and `onevalue.aio`."""
 
-HEAD = "# What programs rely on: docs/reference/promises.md. `make promises` adds new lines. None may go.\n"
+HEAD = "# What programs rely on: docs/reference/guarantees.md. `make promises` adds new lines. None may go.\n"
 
 
 def promised() -> set[str]:

@@ -32,7 +32,7 @@ from tests.support.web.node import WALL_TIME_S, WebNode
 ROOT = Path(__file__).parents[4]
 DEPLOY = ROOT / "deploy"
 MONITORING = ROOT / "docs/operations/monitoring.md"
-HTTP = ROOT / "docs/reference/http.md"
+METRICS = ROOT / "docs/reference/metrics.md"
 
 Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
 
@@ -228,12 +228,12 @@ class DistTests(SynchronousTestCase):
         self.names = {"up", *(name for name, _ in scrape(full_node()))}
 
     def test_every_metric_is_documented(self) -> None:
-        chapter = HTTP.read_text().partition("\n## Metrics\n")[2].partition("\n## ")[0]
+        chapter = METRICS.read_text()
         shown = {re.sub("_(bucket|sum|count)$", "", name) for name in self.names if name.startswith("onevalue_")}
         assert set(re.findall(r"`(onevalue_\w+)`", chapter)) == shown
 
     def test_the_documentation_says_what_each_counter_counts(self) -> None:
-        chapter = HTTP.read_text().partition("\n## Metrics\n")[2].partition("\n## ")[0]
+        chapter = METRICS.read_text()
         listed = re.findall(r"`(\w+)`", "".join(re.findall(r"^\| (`[^|]*) \|[^|]*\|$", chapter, re.MULTILINE)))
         counted = {*SWIM_COUNTERS, *SERF_COUNTERS, *SPREAD_COUNTERS, "agent_connections"}
         assert sorted(listed) == sorted(counted)
