@@ -13,7 +13,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # Sets iterate in the same order in every run. `make test-extended` tries other orders.
 test test-all unit: export PYTHONHASHSEED = 0
 
-.PHONY: run demo drills soak test test-all test-extended conformance rollouts unit lint format promises bench deadlines figures picture pictures simulate fuzz package deb packages lock release release-check docs clean
+.PHONY: run demo drills soak test test-all test-extended conformance rollouts unit lint format reference promises bench deadlines figures picture pictures simulate fuzz package deb packages lock release release-check docs clean
 
 # Keep the data in this clone, so that an experiment cannot become the initial value of a real fleet.
 run: export XDG_STATE_HOME = $(CURDIR)/demo
@@ -67,6 +67,9 @@ format: $(VENV)/installed-lint $(VENV)/javascript/installed
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
 	$(BIN)/python tools/lint_javascript.py --format
+
+reference: $(VENV)/installed-test ## regenerate the manual's tables of commands, options, routes, metrics and bounds
+	$(BIN)/python -m tools.reference
 
 promises: $(VENV)/installed-test ## record the current public interface as promised (docs/reference/guarantees.md)
 	RECORD=yes $(BIN)/python -m pytest tests/e2e/test_promises.py

@@ -4,7 +4,6 @@ import json
 import re
 from dataclasses import fields
 from fractions import Fraction
-from importlib import import_module
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -13,11 +12,10 @@ from twisted.web.test.requesthelper import DummyRequest
 from onevalue.common import types
 from onevalue.gossip.settings import ReplicationSettings, SerfSettings, SwimSettings
 from onevalue.node import config
-from onevalue.node.config import OPTIONS
 from onevalue.web.openapi.document import document
 from onevalue.web.router import Router
 from tests.support.manual.blocks import blocks_of
-from tests.support.web.node import WebNode
+from tools.reference import CONSTANT, constant, updates
 
 ROOT = Path(__file__).parents[2]
 GOSSIP = (ROOT / "docs/internals/gossip-wire.md").read_text(encoding="utf-8")
@@ -26,7 +24,6 @@ REFERENCE = GOSSIP + HTTP + (ROOT / "docs/internals/bounds.md").read_text(encodi
 
 _CELL = r"\|\s*([^|\n]*?)\s*"
 _ROW = re.compile(rf"^{_CELL}{_CELL}\|", re.MULTILINE)
-_CONSTANT = re.compile(r"[a-z_]+(?:\.[a-z_]+)*\.[A-Z][A-Z0-9_]+")  # module and name, below `onevalue`
 _UNITS = {"": 1, "s": 1, "h": 3600, "KiB": 1024, "MiB": 1024**2}
 
 
@@ -46,9 +43,9 @@ def meant(text: str) -> Fraction:
     return Fraction(base) ** int(exponent or 1) * _UNITS[unit] - int(less or 0)
 
 
-def constant(dotted: str) -> object:
-    module, _, name = dotted.rpartition(".")
-    return getattr(import_module(f"onevalue.{module}"), name)
+class GeneratedTests(SynchronousTestCase):
+    def test_no_generated_table_is_stale(self):
+        assert list(updates()) == [], "run `make reference`"
 
 
 class DepartureTests(SynchronousTestCase):
@@ -79,15 +76,9 @@ class NumberTests(SynchronousTestCase):
         cells = ["127", "64 KiB", "8 MiB", "0.25 s", "24 h", "2^63 - 1"]
         assert [meant(cell) for cell in cells] == [127, 65536, 8 * 1024**2, Fraction(1, 4), 86400, 2**63 - 1]
 
-    def test_documented_limits_match_the_code(self) -> None:
-        stated = {first: second for first, second in rows(REFERENCE) if _CONSTANT.fullmatch(first)}
-        assert len(stated) > 30
-        wrong = {name: constant(name) for name, cell in stated.items() if meant(cell) != Fraction(str(constant(name)))}
-        assert wrong == {}
-
     def test_every_named_limit_has_a_documented_value(self) -> None:
         stated = [first for first, _ in rows(REFERENCE)]
-        for name in re.findall(rf"`({_CONSTANT.pattern})`", REFERENCE):
+        for name in re.findall(rf"`({CONSTANT})`", REFERENCE):
             assert constant(name) is not None
             assert name in stated or not name.endswith(("_MAX", "_MAX_S")), name
 
@@ -105,14 +96,6 @@ class NumberTests(SynchronousTestCase):
 
 
 class RouteTests(SynchronousTestCase):
-    def test_documented_routes_match_the_code(self) -> None:
-        routes = WebNode().router.routes.values()
-        found = [("any" if each.any_method else each.method, re.sub(r"\{[^}]*\}", "{}", each.path)) for each in routes]
-        listed = [(first, re.sub(r"\{[^}]*\}", "{}", second)) for first, second in rows(HTTP)]
-        assert sorted(found) == sorted(row for row in listed if row[1].startswith("/")), (
-            "give each route a row in docs/reference/http.md"
-        )
-
     def test_the_example_of_a_new_route_responds_as_it_declares(self) -> None:
         [example] = [block.code for block in blocks_of("CONTRIBUTING.md") if "Route(" in block.code]
         names = {}
@@ -128,15 +111,6 @@ class OptionTests(SynchronousTestCase):
         page = (ROOT / "docs/operations/incidents.md").read_text(encoding="utf-8")
         ports = {port for name, port in (vars(types) | vars(config)).items() if name.endswith("_PORT_DEFAULT")}
         assert {int(port) for port in re.findall(r"^\| (\d+) ", section(page, "Ports"), re.MULTILINE)} == ports
-
-    def test_documented_options_match_the_code(self) -> None:
-        page = (ROOT / "docs/reference/options.md").read_text(encoding="utf-8")
-        rows = [f"| `{each.usage}` | {each.meaning} | {each.default} |" for each in OPTIONS.values()]
-        advice = [
-            "docs/reference/options.md needs, in the order of NodeConfig:",
-            *(row for row in rows if row not in page),
-        ]
-        assert re.findall(r"^\| `--.*", page, re.MULTILINE) == rows, "\n".join(advice)
 
 
 class ProxyTests(SynchronousTestCase):

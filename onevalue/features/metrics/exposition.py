@@ -150,7 +150,7 @@ def _members(context: Context, figures: EngineFigures) -> Iterator[Metric]:
     yield _gauge("onevalue_programs_missing", "Programs that lost their streams, and have not returned.", len(missing))
     yield _gauge(
         "onevalue_programs_missing_overdue",
-        "Programs that have lacked a write for 30 s since their member failed.",
+        "Programs that have lacked a write for 30 s since their node failed.",
         sum(program.is_alarming for program in missing),
     )
     suspects = sum(member.suspect for member in members)
@@ -248,10 +248,10 @@ def _features(features: Iterable[Extension]) -> Iterator[Metric]:
 def _clients(figures: ClientFigures) -> Iterator[Metric]:
     server = figures.server
     meaning = figures.meaning
-    yield _gauge(f"onevalue_{server}_clients", f"Connected {meaning} clients.", figures.clients)
-    yield _gauge(f"onevalue_{server}_clients_max", f"Maximum number of {meaning} clients.", figures.clients_max)
+    yield _gauge(f"onevalue_{server}_clients", f"Connected clients of {meaning}.", figures.clients)
+    yield _gauge(f"onevalue_{server}_clients_max", f"Maximum number of clients of {meaning}.", figures.clients_max)
     yield _counters(f"onevalue_{server}_requests", "Requests by command.", "command", figures.requests)
-    yield _counters(f"onevalue_{server}_events", f"Other {meaning} events.", "event", figures.events)
+    yield _counters(f"onevalue_{server}_events", f"Other events of {meaning}.", "event", figures.events)
 
 
 def _counters(name: str, meaning: str, label: str, counts: Mapping[str, int]) -> Metric:

@@ -227,11 +227,6 @@ class DistTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.names = {"up", *(name for name, _ in scrape(full_node()))}
 
-    def test_every_metric_is_documented(self) -> None:
-        chapter = METRICS.read_text()
-        shown = {re.sub("_(bucket|sum|count)$", "", name) for name in self.names if name.startswith("onevalue_")}
-        assert set(re.findall(r"`(onevalue_\w+)`", chapter)) == shown
-
     def test_the_documentation_says_what_each_counter_counts(self) -> None:
         chapter = METRICS.read_text()
         listed = re.findall(r"`(\w+)`", "".join(re.findall(r"^\| (`[^|]*) \|[^|]*\|$", chapter, re.MULTILINE)))

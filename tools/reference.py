@@ -1,0 +1,150 @@
+"""Regenerate the manual's tables of commands, options, routes, metrics and bounds: `make reference`.
+
+A table is found by its header, and the text around it is kept. In a table of bounds, only the values are generated.
+"""
+
+import argparse
+import re
+from collections.abc import Iterator, Sequence
+from importlib import import_module
+from pathlib import Path
+
+from prometheus_client.parser import text_string_to_metric_families
+
+from onevalue.cli.main import CONNECTION_OPTIONS, RUN, SUBCOMMANDS
+from onevalue.node.config import OPTIONS
+from onevalue.web.router import Level
+from tests.support.features.metrics_node import full_node
+from tests.support.web.node import WebNode
+from tools.bench.tables import table
+
+DOCS = Path(__file__).parents[1] / "docs"
+
+FIRST_OPTIONS = ("join", "http", "initial", "key-file", "profile", "rpc")
+"""The option with which each table of options.md begins."""
+
+TOKENS = {Level.OPEN: "none", Level.READ: "read", Level.SCOPED_WRITE: "write", Level.ADMIN: "administrator"}
+
+CONSTANT = r"[a-z_]+(?:\.[a-z_]+)*\.[A-Z][A-Z0-9_]+"  # its module below `onevalue`, and its name
+
+Row = Sequence[str]
+
+
+def constant(dotted: str) -> float:
+    module, _, name = dotted.rpartition(".")
+    value: float = getattr(import_module(f"onevalue.{module}"), name)
+    return value
+
+
+def _replace_tables(page: str, header: Row, *tables: Sequence[Row]) -> str:
+    heading = table(header, [])
+    first, *texts = re.split(rf"{re.escape(heading)}(?:\n\|.*)*", page)
+    if len(texts) != len(tables):
+        raise ValueError(f"the page has {len(texts)} tables with the header {header}, and needs {len(tables)}")
+    for rows, text in zip(tables, texts, strict=True):
+        first += table(header, rows) + text
+    return first
+
+
+def _options_of(command: str) -> Iterator[Row]:
+    module, attribute, _ = SUBCOMMANDS[command]
+    parser = argparse.ArgumentParser(add_help=False)
+    getattr(import_module(module), attribute).add_options(parser)
+    for action in parser._get_optional_actions():  # noqa: SLF001  # argparse has no public list
+        if action.help == argparse.SUPPRESS or action.option_strings[0] in CONNECTION_OPTIONS:
+            continue
+        usage = ", ".join(action.option_strings)
+        if action.nargs != 0:
+            usage += f" {action.metavar or action.dest.upper()}"
+        meaning = (action.help or "") % vars(action)
+        yield f"`{command}`", f"`{usage}`".replace("|", r"\|"), meaning.replace("|", r"\|")
+
+
+def _with_commands(page: str) -> str:
+    commands: list[Row] = []
+    options: list[Row] = []
+    for name, (_, _, summary) in SUBCOMMANDS.items():
+        commands.append((f"`{name}`", summary))
+        if name != RUN:
+            options.extend(_options_of(name))
+    page = _replace_tables(page, ("Command", "Purpose"), commands)
+    return _replace_tables(page, ("Command", "Option", "Meaning"), options)
+
+
+def _with_options(page: str) -> str:
+    tables: list[list[Row]] = []
+    for option in OPTIONS.values():
+        if option.name in FIRST_OPTIONS:
+            tables.append([])
+        tables[-1].append((f"`{option.usage}`", option.meaning, option.default))
+    return _replace_tables(page, ("Option", "Meaning", "Default (range)"), *tables)
+
+
+def _linked_path(path: str, page: str) -> str:
+    """Link a path to the section that has it, or its parent, in its heading."""
+    parent = "/".join(path.split("/")[:3])
+    heading = re.search(rf"(?m)^### (.*`{re.escape(parent)}`.*)", page)
+    if heading is None:
+        return f"`{path}`"
+    anchor = re.sub("[`/]", "", heading[1]).replace(" ", "-")
+    return f"[`{path}`](#{anchor})"
+
+
+def _with_routes(page: str) -> str:
+    rows = []
+    for route in sorted(WebNode().router.routes.values(), key=lambda route: route.path):
+        method = "any" if route.any_method else route.method
+        rows.append((method, _linked_path(route.path, page), TOKENS[route.level], route.summary))
+    return _replace_tables(page, ("Method", "Path", "Token", "Purpose"), rows)
+
+
+def _with_metrics(page: str) -> str:
+    rows = []
+    for family in text_string_to_metric_families(full_node().get("/metrics").body.decode()):
+        if family.name.startswith("onevalue_"):
+            suffix = "_total" if family.type == "counter" else ""
+            labels = sorted({label for sample in family.samples for label in sample.labels})
+            rows.append((f"`{family.name}{suffix}`", family.type, ", ".join(labels), family.documentation))
+    return _replace_tables(page, ("Metric", "Type", "Labels", "Meaning"), sorted(rows))
+
+
+def _bound_text(name: str) -> str:
+    value = constant(name)
+    if re.search("SIZE|BYTES|BUFFER|DECOMPRESSED", name):
+        for unit, size in (("MiB", 2**20), ("KiB", 2**10)):
+            if value % size == 0:
+                return f"{value // size} {unit}"
+    if name.endswith("_S"):
+        return f"{value:g} s"
+    return {2**31: "2^31", 2**32: "2^32", 2**63 - 1: "2^63 - 1"}.get(int(value), f"{value:,}")
+
+
+def _with_bounds(page: str) -> str:
+    """Fill in the cell after each cell that holds only the name of a constant."""
+    return re.sub(rf"\| `({CONSTANT})` \|[^|\n]*\|", lambda row: f"| `{row[1]}` | {_bound_text(row[1])} |", page)
+
+
+GENERATORS = {
+    "reference/commands.md": _with_commands,
+    "reference/options.md": _with_options,
+    "reference/http.md": _with_routes,
+    "reference/metrics.md": _with_metrics,
+    "reference/limits.md": _with_bounds,
+    "internals/bounds.md": _with_bounds,
+}
+
+
+def updates() -> dict[str, str]:
+    """Return the new text of each page that is stale."""
+    found = {}
+    for name, generate in GENERATORS.items():
+        old = (DOCS / name).read_text("utf-8")
+        new = generate(old)
+        if new != old:
+            found[name] = new
+    return found
+
+
+if __name__ == "__main__":
+    for stale, content in updates().items():
+        (DOCS / stale).write_text(content, "utf-8")
