@@ -1,7 +1,7 @@
-# Three OneValue members that serve programs which hold no secret. Needs Kubernetes 1.26 or newer, and is valid under the
+# Three OneValue nodes that serve programs which hold no secret. Needs Kubernetes 1.26 or newer, and is valid under the
 # `restricted` Pod Security level. A namespace has either this or kubernetes.yaml. See docs/operations/kubernetes.md.
 
-# For programs. Only members that have finished their initial sync get connections.
+# For programs. Only nodes that have finished their initial sync get connections.
 apiVersion: v1
 kind: Service
 metadata:
@@ -42,7 +42,7 @@ data:
   FLAGD_DEADLINE_MS: "5000" # how long a starting program waits for its flags
   FLAGD_RETRY_BACKOFF_MS: "100"
   FLAGD_RETRY_BACKOFF_MAX_MS: "200"
-  FLAGD_KEEP_ALIVE_TIME_MS: "8000" # without it, a member that loses power goes unnoticed for ten minutes
+  FLAGD_KEEP_ALIVE_TIME_MS: "8000" # without it, a node that loses power goes unnoticed for ten minutes
   no_grpc_proxy: onevalue # otherwise gRPC sends the stream to http_proxy; Go programs need the host in NO_PROXY
   ONEVALUE_URL: http://onevalue:8080
 ---
@@ -137,11 +137,11 @@ spec:
           livenessProbe: {httpGet: {path: /healthz, port: http}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /readyz, port: http}, timeoutSeconds: 5, periodSeconds: 5}
           lifecycle:
-            # Meanwhile the Service drops this pod, and the programs of the member that restarted before it reconnect.
+            # Meanwhile the Service drops this pod, and the programs of the node that restarted before it reconnect.
             # minReadySeconds cannot provide that pause: many Kubernetes releases ignore it with the Parallel policy.
             preStop: {exec: {command: [sleep, "15"]}}
           resources:
-            requests: {cpu: 100m, memory: 256Mi} # for 5,000 programs per member; see docs/operations/layouts.md
+            requests: {cpu: 100m, memory: 256Mi} # for 5,000 flags, or 5,000 programs per node; see docs/operations/layouts.md
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}

@@ -93,7 +93,7 @@ spec:
           # A rolling update proceeds to the next node once this one accepts writes.
           readinessProbe: {httpGet: {path: /readyz, port: http}, timeoutSeconds: 5, periodSeconds: 5}
           resources:
-            requests: {cpu: 20m, memory: 100Mi}
+            requests: {cpu: 20m, memory: 256Mi} # for 5,000 flags
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}

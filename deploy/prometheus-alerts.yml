@@ -84,7 +84,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} knows of a program that has not returned since its member failed"
+          summary: "{{ $labels.instance }} knows of a program that has not returned since its node failed"
           description: "It may be using a stale value. `onevalue status --all` lists such programs."
 
       - alert: OneValueHostUnhealthy

@@ -307,7 +307,8 @@ class NodeConfig:
         verbatim="To change it, stop the node, move the directory, and pass its absolute path",
     )
     history_max: int = option(
-        "--history-max N: the number of states kept for `onevalue history`. The disk needs room for that many values",
+        "--history-max N: the number of states kept for `onevalue history`"
+        " ([incidents.md](../operations/incidents.md#sizing) has their size on disk)",
         Within(int, 0, HISTORY_MAX_LIMIT),
         HISTORY_MAX_DEFAULT,
     )

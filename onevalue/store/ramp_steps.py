@@ -1,4 +1,4 @@
-"""The steps that ramps have on trial. A step is a backdated override of the percentage of a flag or a rule.
+"""The current steps of ramps. A step is a backdated override of the percentage of a flag or a rule.
 
 Its id follows from the flag and the percentage, so a step keeps it when the override is renewed.
 """

@@ -35,7 +35,7 @@ class Live:
 
     Attributes:
         overrides: the deadline of each key that has a TTL, in seconds since 1970.
-        ramping: the percentages that ramps have on trial.
+        ramping: the percentages of ramps' current steps.
     """
 
     reading: Reading

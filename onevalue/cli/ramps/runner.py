@@ -54,7 +54,7 @@ class RunningRamp(Runner):
         step = f"step {self._begun} of {len(self.stages)}"
         self.oversight.begin(stage, self._message(f"ramp: {stage.percent:g}%, {step}"))
         self._step_generation = self.writes.known.generation
-        self._print(f"{self._name} is on trial at {self._percent:g}%, {step}")
+        self._print(f"{self._name} is at {self._percent:g}%, {step}")
 
     def _keep_step(self) -> None:
         self.writes.keep(self._percent, self._message(f"ramp: {self._percent:g}% has passed"))
@@ -102,7 +102,7 @@ class RunningRamp(Runner):
         except (ClientError, CommandError, RemoteProtocolError) as error:
             raise CommandError(
                 f"{why}. The ramp could not be rolled back: {error}\n"
-                "The step on trial expires by itself. To restore the percentage from before the ramp:\n"
+                "The current step expires by itself. To restore the percentage from before the ramp:\n"
                 f"  {self.target.command(self.before)}"
             ) from None
         with suppress(OSError):  # the terminal may be closed
@@ -118,7 +118,7 @@ class RunningRamp(Runner):
         try:
             self.writes.withdraw(self._message("ramp: ended by another write"))
         except (ClientError, RemoteProtocolError) as error:
-            what += f". The step on trial could not be removed, and expires by itself: {error}"
+            what += f". The current step could not be removed, and expires by itself: {error}"
         self._print(printable(f"The ramp of {self._name} has ended: {what}"))
         return Exit.CONDITION
 
@@ -133,4 +133,4 @@ def _what_ended(ending: Position, known: Position) -> str:
         return "another ramp has taken over"
     if ending.version != known.version:
         return f"{author} has set it to {ending.percent or 0:g}%"
-    return f"the step on trial has expired, so it is at {ending.percent or 0:g}%. Run this again to continue"
+    return f"the current step has expired, so it is at {ending.percent or 0:g}%. Run this again to continue"

@@ -55,7 +55,7 @@ class RampWrites:
         self._message = ""
 
     def begin(self, stage: Selection, message: str, _canaries: Collection[str]) -> None:
-        """Put a step on trial."""
+        """Begin a step."""
         assert stage.percent is not None
         self._message = message
         self._write(_Step(stage.percent, is_trial=True), message)
@@ -76,7 +76,7 @@ class RampWrites:
                     self._send(_Step(self.known.trials[self._trial], is_trial=True), self._message)
         except (UnreachableError, OutcomeOpenError) as error:
             if time.monotonic() >= self._renewal_s + self._ttl_s / 2:
-                raise CommandError(f"the step on trial could not be renewed: {error}") from None
+                raise CommandError(f"the current step could not be renewed: {error}") from None
 
     def adopt_rollback(self) -> bool:
         """Return whether the ramp has ended because a node rolled its step back. If so, it may write again."""

@@ -202,7 +202,7 @@ def _ramp_line(step: Document, fleet: FleetReport, now: float) -> str:
     flag = cell(path_text(tuple(step["names"][:-2])))
     fallback = cell(step.get("back", 0)).removesuffix("%")
     return (
-        f"{flag} is on trial at {cell(step['ramp_percent'])}%, by {_who(step)}.{_ramp_pause(fleet)}"
+        f"{flag} is at {cell(step['ramp_percent'])}%, by {_who(step)}.{_ramp_pause(fleet)}"
         f" If the command has died, it falls back to {fallback}% in {time_left(max(0.0, step['until'] - now))}"
     )
 

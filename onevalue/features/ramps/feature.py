@@ -10,7 +10,7 @@ from onevalue.web.openapi.components import CREDIT, response
 from onevalue.web.router import Level, Route
 
 _FLAG = {"name": "flag", "in": "query", "required": True, "schema": TEXT, "description": "the path of a flag or a rule"}
-_TRIAL = {"name": "trial", "in": "query", "schema": TEXT, "description": "the id of the step on trial"}
+_TRIAL = {"name": "trial", "in": "query", "schema": TEXT, "description": "the id of the current step"}
 
 
 def feature(_config: NodeConfig, _world: World, _parts: Parts) -> Feature:
@@ -25,7 +25,7 @@ def _routes(handlers: RampRoutes) -> list[Route]:
             Level.READ,
             handlers.read,
             "readRamp",
-            "Internal: read a flag's percentage and its step on trial",
+            "Internal: read a flag's percentage and its current step",
             position,
             parameters=(_FLAG,),
         ),
@@ -45,7 +45,7 @@ def _routes(handlers: RampRoutes) -> list[Route]:
             Level.SCOPED_WRITE,
             handlers.withdraw,
             "withdrawRampStep",
-            "Internal: end the override of a step on trial",
+            "Internal: end the override of the current step",
             position,
             (409, 412, 503, 504),
             parameters=(_FLAG, _TRIAL, *CREDIT),

@@ -1,6 +1,6 @@
 """Where a flag stands, as far as a ramp is concerned. A node reports it, and checks it before each of a ramp's writes.
 
-A ramp keeps no state of its own. The last step that passed is the permanent percentage, and the step on trial is an
+A ramp keeps no state of its own. The last step that passed is the permanent percentage, and the current step is an
 override of it. The ramp goes on while that override exists, and nobody else has written the percentage or the switch.
 """
 

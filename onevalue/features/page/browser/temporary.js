@@ -87,7 +87,7 @@ const badgeOf = (override, now) => (override.ramp_percent === undefined ? `${cou
 
 function sentence({ back, until, author, origin, expiry, ramp_percent: step }, now) {
   if (step !== undefined) {
-    return ` is on trial at ${step}% (by ${author || origin}). To end the ramp, set a percentage or turn the flag off.`;
+    return ` is at ${step}% (by ${author || origin}). To end the ramp, set a percentage or turn the flag off.`;
   }
   let then = back === undefined ? " will be removed" : ` reverts to ${brief(back)}`;
   if (expiry !== undefined) then = `: ${expiry.outcome}`;

@@ -167,7 +167,7 @@ class StepTests(RampTestCase):
         self.is_killed = False
         [step] = json.loads(self.run_("status", "--json")[1])["temporary"]
         assert step["ramp_percent"] == 1
-        assert "ramp     .shop.nav is on trial at 1%" in self.at_terminal("status")[1]
+        assert "ramp     .shop.nav is at 1%" in self.at_terminal("status")[1]
 
     def test_status_takes_no_other_override_for_a_ramp_and_folds_routine_ones(self):
         self.write_flag(0, percent(5), "&for=600")
