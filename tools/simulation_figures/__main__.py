@@ -18,7 +18,7 @@ from tools.simulation_figures.runs import Point, Section, load, run, save, seeds
 
 ROOT = Path(__file__).resolve().parents[2]
 DIRECTORY = ROOT / "build" / "simulation"
-PAGE = ROOT / "build" / "testing.md"
+PAGE = ROOT / "build" / "simulation.md"
 
 SECTIONS = {module.SECTION.title: module.SECTION for module in (spread, detect, stalls, traffic, growth)}
 
