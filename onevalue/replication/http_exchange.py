@@ -213,7 +213,7 @@ def handle_sync_request(
     held = replicator.held
 
     def encode(before: State | None = None) -> tuple[bytes, dict[str, str]]:
-        durable = sync_message.confirm and journal.durable is not None and held <= journal.durable
+        durable = sync_message.confirm and _is_stored(held, journal.durable)
         response_message = replicator.response_to(sync_message, held, durable=durable)
         if before is not None:  # two large values would exceed the size limit
             response_message = replace(response_message, before=before, **state_fields(held, whole=False))
@@ -229,6 +229,15 @@ def handle_sync_request(
         return succeed(encode())
     # Respond after a failure too, but without `durable`.
     return journal.when_durable(held).addBoth(lambda _: encode())
+
+
+def _is_stored(held: State, durable: State | None) -> bool:
+    if durable is None or durable < held:
+        return False
+    if durable == held or durable.context is None or held.context is None:
+        return True
+    # A local write was on its way to the disk when `held` arrived. It may sort higher, but their merge is stored later.
+    return durable.context.contains(held.context)
 
 
 def _own_write(history: list[HistoryEntry] | Failure, name: str, tag: str) -> State | None:
