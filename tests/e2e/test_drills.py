@@ -114,7 +114,7 @@ def test_an_interrupted_drill_leaves_nothing_behind(tmp_path: Path) -> None:
 
 
 @pytest.mark.extended
-def test_a_short_soak_passes_its_checks_and_leaves_nothing_behind(tmp_path: Path) -> None:
+def test_a_short_soak_passes_its_checks_and_leaves_only_its_logs(tmp_path: Path) -> None:
     skip_if_missing(network.why_not())
     environ = {**os.environ, "TMPDIR": str(tmp_path)}
     done = subprocess.run(SOAK, cwd=ROOT, env=environ, capture_output=True, text=True, check=False)
@@ -122,7 +122,7 @@ def test_a_short_soak_passes_its_checks_and_leaves_nothing_behind(tmp_path: Path
     assert "| partitions | 1 |" in done.stdout
     assert "| kills | 0 |" not in done.stdout
     assert "| spread: p99, ms |" in done.stdout
-    assert list(tmp_path.iterdir()) == []
+    assert {path.suffix for path in tmp_path.glob("*/*")} == {".log", ".txt"}
     assert processes_of(tmp_path) == []
 
 

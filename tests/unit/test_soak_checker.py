@@ -223,9 +223,13 @@ class ReceiptTests(SoakCase):
 
 
 class ReleaseTests(SoakCase):
+    def setUp(self):
+        super().setUp()
+        self.fault(FaultKind.KILL, "n2", 101, 103)
+
     def release(self, kind, status, final, *, is_bad=False):
         key = f"release.key_{len(self.evidence.releases)}"
-        self.evidence.releases.append(Release(kind, key, is_bad, "n1", status))
+        self.evidence.releases.append(Release(kind, key, is_bad, "n1", status, 100, 110, "Rolled back: n2 is down"))
         self.evidence.final_releases[key] = final
         return key
 
@@ -233,6 +237,13 @@ class ReleaseTests(SoakCase):
         self.release(ReleaseKind.ROLLOUT, 0, RELEASED)
         self.release(ReleaseKind.RAMP, 1, 0)
         assert self.found() == []
+
+    def test_only_a_fault_of_the_named_node_at_that_time_explains_a_rollback(self):
+        self.release(ReleaseKind.RAMP, 1, 0)
+        self.evidence.faults.clear()
+        self.fault(FaultKind.KILL, "n3", 101, 103)
+        self.fault(FaultKind.KILL, "n2", 50, 53)
+        assert self.found() == ["unexplained ending"]
 
     def test_the_key_must_agree_with_the_exit_status(self):
         self.release(ReleaseKind.ROLLOUT, 0, 0)

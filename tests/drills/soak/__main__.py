@@ -42,18 +42,24 @@ def main():
     try:
         violations = _run(options, directory)
     except KeyboardInterrupt:
-        shutil.rmtree(directory)
-        say("\ninterrupted; the nodes have stopped")
+        _remove_all_but_logs(directory)
+        say(f"\ninterrupted; the nodes have stopped, and their logs are in {directory}")
         return INTERRUPTED
     if not violations:
-        shutil.rmtree(directory)
-        say("All checks passed.")
+        _remove_all_but_logs(directory)
+        say(f"All checks passed. The logs and the evidence are in {directory}")
         return 0
     for violation in violations[:VIOLATIONS_SHOWN_MAX]:
         say(f"FAILED: {violation}")
     (directory / "violations.txt").write_text("\n".join(violations) + "\n", encoding="utf-8")
     say(f"Violations: {len(violations)}. The logs, the data directories and the evidence are in {directory}")
     return 1
+
+
+def _remove_all_but_logs(directory):
+    for path in directory.iterdir():
+        if path.is_dir():
+            shutil.rmtree(path)
 
 
 def _run(options, directory):
@@ -68,6 +74,8 @@ def _run(options, directory):
     finally:
         (directory / "evidence.txt").write_text(pprint.pformat(evidence, width=200), encoding="utf-8")
     say(f"\n{report.tables(evidence, measurements, predicted)}\n")
+    for line in report.unfinished_releases(evidence):
+        say(line)
     return checker.violations(evidence)
 
 

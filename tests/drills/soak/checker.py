@@ -4,6 +4,7 @@ One team writes each key, one request at a time, and all nodes share a clock. So
 was sent later must win, whether or not they were concurrent.
 """
 
+import re
 from collections import defaultdict
 from enum import Enum
 
@@ -178,8 +179,12 @@ def _release_violations(evidence):
     for release in evidence.releases:
         name = f"the {release.kind.value} of {release.key}"
         allowed = {1} if release.is_bad else {0, 1}
+        if release.canary and explaining_fault(release, evidence):
+            allowed.add(2)  # `--stages` names a node that has just stopped
         if release.status not in allowed:
             yield f"wrong status: {name} exited with {release.status}"
+        elif release.status and not release.is_bad and not explaining_fault(release, evidence):
+            yield f"unexplained ending: {name} names no node or program that had a fault: {release.last_line}"
         final = evidence.final_releases.get(release.key)
         expected = RELEASED if release.status == 0 else 0
         if final != expected:
@@ -192,6 +197,19 @@ def _release_violations(evidence):
         statuses = [release.status for release in evidence.releases if release.kind is kind and not release.is_bad]
         if len(statuses) > FAILED_RELEASES_MAX and 0 not in statuses:
             yield f"no progress: none of {len(statuses)} good {kind.value}s has finished"
+
+
+def explaining_fault(release, evidence):
+    """Return a fault during a release that affected a node which its last line names; None if there is none."""
+    words = set(re.findall(r"[\w-]+", release.last_line))
+    named = words.union(*(program.nodes for program in evidence.programs if program.name in words))
+    for fault in evidence.faults:
+        if not fault.overlaps(release.begun_s - RETURN_TIME_MAX_S, release.ended_s):
+            continue
+        is_command_cut_off = fault.kind is FaultKind.PARTITION and next(iter(evidence.final)) in fault.nodes
+        if is_command_cut_off or fault.nodes & named:
+            return fault
+    return None
 
 
 def _first_stage_value(release, program):

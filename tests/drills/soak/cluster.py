@@ -19,7 +19,7 @@ JOIN_COUNT = 3
 STARTING_MAX = 3  # a start takes a second of CPU, and more at once would starve the running nodes
 READY_TIME_MAX_S = 120.0
 READY_POLL_S = 0.25
-NICENESS = 5  # all programs share the drill's one process, which needs more CPU time than any node
+NICENESS = 5  # the drill and its programs take the times, so they must not wait for the nodes
 OPTIONS = (
     *("--initial", "{}"),
     *("--debug-interval", "0"),

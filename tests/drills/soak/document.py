@@ -4,8 +4,10 @@ A key is a dotted path. Three teams write the keys of `initial_keys`:
 
 - A switch, such as `team00.checkout_step_0020.enabled`, is a boolean.
 - A limit, such as `team00.limit_030`, holds the number of the write that set it, so its value identifies that write.
+  Some limits are the minimum of seats in a flag's rule.
 
-Each rollout and each ramp changes a key of its own, from 0 to `RELEASED`. All other keys must stay as they are.
+Each rollout and each ramp changes a key of its own, from 0 to `RELEASED`. Half of the ramps raise a rule's
+percentage. All other keys must stay as they are.
 """
 
 from functools import cache
@@ -16,7 +18,11 @@ from tools.bench.documents import TEAM_COUNT, described_flags
 FLAG_COUNT = 5000
 TEAMS = ("team00", "team01", "team02")
 SWITCHES_PER_TEAM = 10
-LIMITS_PER_TEAM = 120
+LIMITS_PER_TEAM = 80
+RULES_PER_TEAM = 40
+
+RULE = "pro"
+OUTSIDER = {"user": "ann", "plan": "free", "seats": 10**9}  # only the plan keeps this user out
 
 RELEASE_TEAM = "team19"
 RELEASES_MAX = FLAG_COUNT // TEAM_COUNT  # of each kind, because each ramp takes one of the team's flags
@@ -28,7 +34,11 @@ RELEASED = 100
 def _flags():
     groups = {}
     for team, name, flag in described_flags(FLAG_COUNT):
-        groups.setdefault(team, {})[name] = flag
+        flags = groups.setdefault(team, {})
+        flags[name] = flag
+        # Good and bad ramps alternate, so both get flags of each kind.
+        if team in {*TEAMS, RELEASE_TEAM} and len(flags) % 4 in {0, 1}:
+            flags[name] = {"enabled": True, "enabled_for": {"rules": {RULE: {"plan": "pro", "percent": 100}}}}
     return groups
 
 
@@ -39,6 +49,9 @@ def initial_keys():
             keys[f"{team}.{name}.enabled"] = True
         for number in range(LIMITS_PER_TEAM):
             keys[f"{team}.limit_{number:03}"] = 0
+        ruled = [name for name, flag in _flags()[team].items() if "rules" in flag["enabled_for"]]
+        for name in ruled[:RULES_PER_TEAM]:
+            keys[f"{team}.{name}.enabled_for.rules.{RULE}.seats.at_least"] = 0
     return keys
 
 
@@ -53,11 +66,19 @@ def rollout_keys():
 
 @cache
 def ramp_keys():
-    return [f"{RELEASE_TEAM}.{name}.enabled_for.percent" for name in _flags()[RELEASE_TEAM]]
+    keys = []
+    for name, flag in _flags()[RELEASE_TEAM].items():
+        percent = f"rules.{RULE}.percent" if "rules" in flag["enabled_for"] else "percent"
+        keys.append(f"{RELEASE_TEAM}.{name}.enabled_for.{percent}")
+    return keys
 
 
-def flag_of(ramp_key):
-    return ramp_key.removesuffix(".enabled_for.percent")
+def flag_of(key):
+    return key.partition(".enabled_for.")[0]
+
+
+def is_in_rule(key):
+    return ".rules." in key
 
 
 def release_keys():

@@ -34,6 +34,9 @@ class Release:
     is_bad: bool
     canary: str | None
     status: int
+    begun_s: float
+    ended_s: float
+    last_line: str
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,8 +1,9 @@
 """One more team runs `onevalue rollout` and ramps, one after the other. Every other one has a check that fails."""
 
+import time
 from contextlib import closing
 
-from tests.drills.soak.document import FIRST_STEP, RELEASED, flag_of, ramp_keys, rollout_keys
+from tests.drills.soak.document import FIRST_STEP, RELEASED, RULE, flag_of, is_in_rule, ramp_keys, rollout_keys
 from tests.drills.soak.evidence import Release, ReleaseKind
 from tests.lab.nodes import ONEVALUE
 from tests.lab.processes import Process, environment
@@ -34,9 +35,12 @@ class Releases:
         else:
             canary = None
             arguments = ["flag", f".{flag_of(key)}", f"{FIRST_STEP}%,50%,{RELEASED}%"]
+            if is_in_rule(key):
+                arguments += ["--rule", RULE]
+        begun_s = time.monotonic()
         check = "false" if is_bad else "true"
-        status = self._run_command([*arguments, "--every", EVERY, "--check", check])
-        self._evidence.releases.append(Release(kind, key, is_bad, canary, status))
+        status, last_line = self._run_command([*arguments, "--every", EVERY, "--check", check])
+        self._evidence.releases.append(Release(kind, key, is_bad, canary, status, begun_s, time.monotonic(), last_line))
 
     def _run_command(self, arguments):
         node = self._cluster.members[0].node
@@ -47,7 +51,8 @@ class Releases:
             print("$", line, file=file)
         command = Process(line, [*ONEVALUE, *arguments], environ, self._directory, machine=node.machine, stdout=log)
         with closing(command):
-            return command.wait(COMMAND_TIME_MAX_S)
+            status = command.wait(COMMAND_TIME_MAX_S)
+        return status, log.read_text(encoding="utf-8").splitlines()[-1]
 
 
 def _schedule():

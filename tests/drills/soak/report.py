@@ -6,7 +6,7 @@ from math import ceil
 from statistics import median
 
 from onevalue.store.crdt.causal import WRITERS_MAX
-from tests.drills.soak.checker import Fate, fates
+from tests.drills.soak.checker import Fate, explaining_fault, fates
 from tests.drills.soak.document import is_switch
 from tests.drills.soak.evidence import FaultKind, Outcome, ReleaseKind
 
@@ -38,6 +38,15 @@ class Measurements:
 def tables(evidence, measured, predicted):
     parts = [_workload(evidence, measured), _spread_and_traffic(evidence, measured, predicted), _memory(measured)]
     return "\n\n".join(map(_markdown, parts))
+
+
+def unfinished_releases(evidence):
+    """Yield a line for each good rollout or ramp that did not finish, with the command's reason and the fault."""
+    for release in evidence.releases:
+        if release.status and not release.is_bad:
+            fault = explaining_fault(release, evidence)
+            cause = "no fault" if fault is None else f"{fault.kind.value}: {', '.join(sorted(fault.nodes))}"
+            yield f"The {release.kind.value} of {release.key} did not finish ({cause}). {release.last_line}"
 
 
 def spread_s(evidence, writes):

@@ -47,7 +47,6 @@ class _Run:
         self._threads = []
         self._stopping = Event()
         self._measured = Measurements()
-        programs.log_to(directory / "programs.log", cleanup)
         self._network = cleanup.enter_context(closing(Network()))
         self._hosts = [self._network.host() for _ in range(evidence.node_count)]
         self._remote_host = self._network.host()
@@ -61,7 +60,9 @@ class _Run:
         evidence = self._evidence
         self._start_nodes()
         rng = self._rng("programs")
-        watchers = programs.start_watchers(cluster.members, self._remote_host, evidence.initial, rng, self._cleanup)
+        watchers = programs.start_watchers(
+            cluster.members, self._remote_host, evidence, self._directory, rng, self._cleanup
+        )
         self._cleanup.callback(self._stopping.set)
         evidence.programs = [watcher.program for watcher in watchers]
         time.sleep(evidence.node_count / NODES_PER_QUIET_S)

@@ -40,10 +40,10 @@ class Team:
         self._next_receipt_s = 0.0
 
     def run(self, stopping):
-        due_s = time.monotonic() + TEAMS.index(self._name) / WRITES_PER_S
-        while not stopping.wait(max(0.0, due_s - time.monotonic())):
+        """All teams write at the same moments, usually through different nodes, so their writes are concurrent."""
+        self._write()
+        while not stopping.wait(WRITE_INTERVAL_S - time.monotonic() % WRITE_INTERVAL_S):
             self._write()
-            due_s = max(due_s + WRITE_INTERVAL_S, time.monotonic())
 
     def _write(self):
         key = self._choose_key()
