@@ -5,9 +5,7 @@ from collections.abc import Iterable, Iterator
 from onevalue.common.members import runs_at_least
 from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.common.wording import first_few
-from onevalue.document.encoding import document_text
 from onevalue.document.paths import path_text
-from onevalue.document.values import Value
 from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.flagd.rules import shown_name
@@ -15,6 +13,7 @@ from onevalue.flags.shapes import may_have_rules
 from onevalue.flags.upgrade import RULES_RELEASE, describe_misreading, exposed_segments, misread, newly_misread
 from onevalue.health.fleet import Fleet
 from onevalue.programs.streams import Stream
+from onevalue.store.state import State
 from onevalue.store.store import Store
 
 
@@ -33,11 +32,11 @@ class OlderReaders:
         if nodes and may_have_rules(state.text) and (flags := misread(export(state.value))):
             yield Problem(_about_nodes(nodes, flags), "upgrade them, or turn those flags off until then")
 
-    def warnings(self, value: Value, before: Value) -> list[str]:
-        if not may_have_rules(document_text(value)):
+    def warnings(self, state: State, base: State) -> list[str]:
+        if not may_have_rules(state.text):
             return []
-        exported = export(value)
-        flags = newly_misread(exported, export(before, exported))  # the two share what the write left alone
+        exported = export(state.newest)
+        flags = newly_misread(exported, export(base.newest, exported))  # the two share what the write left alone
         if not flags:
             return []
         warnings = []

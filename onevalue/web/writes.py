@@ -34,8 +34,8 @@ class Writes:
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        older_readers = OlderReaders(context.store, context.fleet, context.programs.table)
-        self.warning_checks: list[Callable[[Value, Value], Sequence[str]]] = [older_readers.warnings]
+        self._older_readers = OlderReaders(context.store, context.fleet, context.programs.table)
+        self.warning_checks: list[Callable[[Value, Value], Sequence[str]]] = []
         self.note_checks: list[Callable[[Value, Value], Sequence[str]]] = []
 
     def execute(self, request: IRequest, write: Write, options: WriteOptions = DEFAULTS) -> Deferred[bytes]:
@@ -67,7 +67,7 @@ class Writes:
         warnings = json_patch_warnings(state.newest)
         for check in self.warning_checks:
             warnings += check(state.newest, base.newest)
-        return warnings
+        return warnings + self._older_readers.warnings(state, base)
 
     def _respond_unreplicated(self, state: State, base: State, request: IRequest) -> bytes:
         store = self._context.store  # another node's state may have arrived during the commit

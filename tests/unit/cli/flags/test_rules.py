@@ -3,6 +3,7 @@
 import json
 import shlex
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 
@@ -164,7 +165,7 @@ class ExampleTests(FlagTestCase):
                 assert [word for word in example.words if word not in text] == [], text
 
     def test_each_editor_keeps_who_gets_the_flag(self):
-        file = Path(f"{self.mktemp()}.json")
+        file = Path(self.enterContext(TemporaryDirectory()), "shop.json")
         for example in self.examples():
             self.flag(".shop.nav off")
             assert not self.gets(example.inside)

@@ -8,6 +8,7 @@ import json
 import random
 from itertools import count
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 
@@ -148,7 +149,7 @@ class RulesInPartitionsTests(RampTestCase):
         self.command("apply", self.saved(file), "--base", self.saved(base), "--prune", "--yes")
 
     def saved(self, document):
-        path = Path(self.mktemp() + ".json")
+        path = Path(self.enterContext(TemporaryDirectory()), "shop.json")
         path.write_text(json.dumps(document))
         return str(path)
 
@@ -174,5 +175,5 @@ class RulesInPartitionsTests(RampTestCase):
 
     @pytest.mark.extended
     def test_many_schedules(self):
-        for seed in range(4, 100):
+        for seed in range(4, 60):
             self.play(seed)

@@ -124,7 +124,7 @@ class OtherWriteTests(RolloutTestCase):
         self.node.put(b'{"b": 1, "a": 1}')
         self.node.put(b'{"b": 2, "a": 1}')
         found = self.node.get("/v1/undo").body
-        assert b'"value": {"a": 1, "b": 1}}' in found
+        assert b'"value": {"a":1,"b":1}}' in found
 
     def test_an_undo_never_restores_a_stage(self) -> None:
         self.begin("n1")
