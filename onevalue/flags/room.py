@@ -104,6 +104,8 @@ def _converted(item: Any, path: Path, old: _Conversion, convert: Callable[[Any, 
         child = _converted(item[key], (*path, key), _part(old, key), convert) if key in item else ABSENT
         if child is not old.result.get(key, ABSENT):  # flipping a switch changes nothing
             changes[key] = child
+    if not old.source and not replaced_keys(item, changes):  # an export would compare a copy key by key
+        return item
     return _updated(old.result, changes)
 
 

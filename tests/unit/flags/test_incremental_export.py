@@ -161,6 +161,10 @@ class CostTests(SynchronousTestCase):
             flag_warnings(new, before=old)
         return {call.args[1] for call in child.call_args_list}
 
+    def test_a_new_group_is_not_copied_if_its_flags_are_on(self):
+        team = {"nav": {"enabled": True, "enabled_for": {"percent": 10}}}
+        assert room.largest_to_export({"all_on": team})["all_on"] is team
+
     def test_a_switch_costs_only_its_path(self):
         assert self.keys_parsed_for({"shop": {"f7": {"enabled": False}}}) == {("shop",), ("shop", "f7")}
 
