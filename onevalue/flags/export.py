@@ -187,7 +187,7 @@ class Export:
     def is_public(self, name: str) -> bool:
         """Return whether browsers may request a name, valid or not: only `flags` if that exists, and no segment."""
         flag = self.named.get(name)
-        if flag is None or flag.is_in_user_list:
+        if flag is None or flag.is_private:
             return False
         if "flags" in self.document and not (name == flag.name and is_entry(flag.path)):
             return False

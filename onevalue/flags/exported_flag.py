@@ -49,7 +49,7 @@ class ExportedFlag:
         flag_set: the `flagSetId` in the metadata of a flag in flagd's format.
         segments: those that a flag with an audience lists, and that exist.
         exceptions: those of a setting, in the order in which they apply.
-        is_in_user_list: whether browsers must not get it (privacy.py), like a segment with `users` and its keys.
+        is_private: whether browsers must not get it (privacy.py), like a segment with `users` and its keys.
     """
 
     enabled = False
@@ -62,13 +62,13 @@ class ExportedFlag:
     exceeded_limit = ""
     flag_set: Value = None
 
-    def __init__(self, name: str, path: Path, kind: Kind, source: Value, *, is_in_user_list: bool = False) -> None:
+    def __init__(self, name: str, path: Path, kind: Kind, source: Value, *, is_private: bool = False) -> None:
         self.name = name
         self.path = path
         self.kind = kind
         self.source: Any = source
         self.value = source
-        self.is_in_user_list = is_in_user_list
+        self.is_private = is_private
 
     @cached_property
     def audience(self) -> FlagAudience | None:
@@ -197,7 +197,7 @@ class VariantFlag(ExportedFlag):
 
     def __init__(self, switch: ExportedFlag, split: Split) -> None:
         path = (*switch.path, "variant")
-        super().__init__(f"{switch.name}.variant", path, VARIANT, None, is_in_user_list=switch.is_in_user_list)
+        super().__init__(f"{switch.name}.variant", path, VARIANT, None, is_private=switch.is_private)
         self._switch = copy(switch)  # the original will refer to this flag
         self._split = split
 

@@ -116,7 +116,7 @@ class FlagdDocument:
     def _wanted(self) -> dict[str, ExportedFlag]:
         if _fit(self.selected):
             return self.selected
-        return {name: flag for name, flag in self.selected.items() if not flag.is_in_user_list}
+        return {name: flag for name, flag in self.selected.items() if not flag.is_private}
 
     @cached_property
     def _entries(self) -> _Entries | None:

@@ -40,7 +40,7 @@ def needs_more_room(before: Export, after: Export) -> bool:
 
 def _size(exported: Export, name: str) -> int:
     flag = exported.flags.get(name)
-    if flag is None or flag.is_in_user_list:  # such keys get only the room that is left
+    if flag is None or flag.is_private:  # such keys get only the room that is left
         return 0
     return len(ascii_json(name)) + flag.size + len(":,")
 

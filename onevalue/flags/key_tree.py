@@ -48,7 +48,7 @@ class _Key(NamedTuple):
     name: str | None
     kind: Kind
     item: Any
-    is_in_user_list: bool
+    is_private: bool
 
 
 class _Parent(NamedTuple):
@@ -100,7 +100,7 @@ class KeyTree:
         self._changed_segments: set[str] = set()
         if before is not None:
             self._inherit(before)
-        self._visit((), _Key(None, GROUP, document, is_in_user_list=False))
+        self._visit((), _Key(None, GROUP, document, is_private=False))
         if before is not None and before.rules is not self.rules:
             self._revisit(path for path, flag in self.flags.items() if flag.kind is FLAGD)
         self._revisit(self.flags_naming(self._changed_segments))
@@ -148,7 +148,7 @@ class KeyTree:
         self._parents[path] = parent = _Parent(key, children, private_keys(children, path))
         if EXCEPTIONS in parent.private:
             self._exceptions[path] = exceptions_in(children, path)
-        if key.is_in_user_list and is_segment_with_users(key.item, path):
+        if key.is_private and is_segment_with_users(key.item, path):
             self.user_lists.add(path)
         old_children = {} if old is None else old.children
         self._note_segments(old_children, children)
@@ -241,7 +241,7 @@ class KeyTree:
         old = self.flags.get(path)
         if old is not None and _is_made_from(old, key) and old.exceptions == exceptions:
             return old
-        setting = SettingWithExceptions(name, path, key.kind, key.item, is_in_user_list=key.is_in_user_list)
+        setting = SettingWithExceptions(name, path, key.kind, key.item, is_private=key.is_private)
         setting.exceptions = exceptions
         return setting
 
@@ -256,7 +256,7 @@ class KeyTree:
             has_same_rules = key.kind is not FLAGD or old.rules is self.rules
             if has_same_rules and old.segments == segments and not old.exceptions:
                 return old
-        flag = ExportedFlag(name, path, key.kind, item, is_in_user_list=key.is_in_user_list)
+        flag = ExportedFlag(name, path, key.kind, item, is_private=key.is_private)
         if key.kind is AUDIENCE:
             flag.enabled = item.get("enabled") is True
             flag.segments = segments
@@ -295,7 +295,7 @@ class KeyTree:
         for step in changed_steps:
             child = group.children.get(step, ABSENT)
             is_container = isinstance(child, (dict, list))
-            if child is ABSENT or (is_container and self._is_private((*path, step), child)):
+            if child is ABSENT or (is_container and self._is_omitted((*path, step), child)):
                 value.pop(step, None)
             elif is_container:
                 value[step] = self._group_values.get((*path, step), child)
@@ -306,11 +306,11 @@ class KeyTree:
         old = self.flags.get(path)
         if key.name is None or (old is not None and _is_made_from(old, key) and is_same(old.value, value)):
             return
-        flag = ExportedFlag(key.name, path, GROUP, key.item, is_in_user_list=key.is_in_user_list)
+        flag = ExportedFlag(key.name, path, GROUP, key.item, is_private=key.is_private)
         flag.value = value
         self._put(path, flag)
 
-    def _is_private(self, path: Path, item: Value) -> bool:
+    def _is_omitted(self, path: Path, item: Value) -> bool:
         """Return whether the value of a group omits this object or list, because it may name users."""
         return path in self.segments or path in self.user_lists or kind_of(item, path) is AUDIENCE
 
@@ -344,12 +344,10 @@ def _children_of(item: Value) -> dict[str, Value]:
 def _child(parent: _Parent, path: Path) -> _Key:
     item = parent.children[path[-1]]
     kind = kind_of(item, path)
-    is_in_user_list = (
-        parent.key.is_in_user_list
-        or path[-1] in parent.private
-        or (kind is GROUP and is_segment_with_users(item, path))
+    is_private = (
+        parent.key.is_private or path[-1] in parent.private or (kind is GROUP and is_segment_with_users(item, path))
     )
-    return _Key(_child_name(parent.key, path, item), kind, item, is_in_user_list)
+    return _Key(_child_name(parent.key, path, item), kind, item, is_private)
 
 
 def _child_name(parent: _Key, path: Path, item: Any) -> str | None:
@@ -366,11 +364,11 @@ def _child_name(parent: _Key, path: Path, item: Any) -> str | None:
 
 def _pass_on_the_same(old: _Key, new: _Key) -> bool:
     """Return whether two versions of a parent make the same of an unchanged child."""
-    return old.name == new.name and old.kind is new.kind and old.is_in_user_list == new.is_in_user_list
+    return old.name == new.name and old.kind is new.kind and old.is_private == new.is_private
 
 
 def _is_made_from(flag: ExportedFlag, key: _Key) -> bool:
-    return flag.name == key.name and flag.is_in_user_list == key.is_in_user_list and is_same(flag.source, key.item)
+    return flag.name == key.name and flag.is_private == key.is_private and is_same(flag.source, key.item)
 
 
 def replaced_keys(old: Mapping[K, object], new: Mapping[K, object]) -> list[K]:
