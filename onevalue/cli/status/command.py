@@ -24,6 +24,8 @@ from onevalue.common.escaping import ellipsized
 from onevalue.common.wording import abridged, and_more
 from onevalue.document.diffs import clipped
 from onevalue.document.paths import command_for, path_text
+from onevalue.flags.shapes import rule_around
+from onevalue.store.ramp_steps import flag_of_target
 from onevalue.store.stage import and_replicas, plain
 
 CHECK_TIME_S = 5.0  # how long `--check` waits for all hosts to be in sync, so that a slow host does not page anyone
@@ -199,7 +201,10 @@ def _overrides_and_ramps(document: Document, fleet: FleetReport) -> tuple[list[D
 
 
 def _ramp_line(step: Document, fleet: FleetReport, now: float) -> str:
-    flag = cell(path_text(tuple(step["names"][:-2])))
+    path = tuple(step["names"])
+    flag = cell(path_text(path[:-2]))
+    if rule := rule_around(path):
+        flag = f"{cell(path_text(flag_of_target(rule)))} (rule {cell(rule[-1])})"
     fallback = cell(step.get("back", 0)).removesuffix("%")
     return (
         f"{flag} is at {cell(step['ramp_percent'])}%, by {_who(step)}.{_ramp_pause(fleet)}"

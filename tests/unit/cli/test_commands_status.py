@@ -289,6 +289,14 @@ class StatusTests(CommandTestCase):
             }
             assert ("It may be waiting for n3, which is down." in self.at_terminal("status")[1]) is is_shown
 
+    def test_the_ramp_of_a_rule_names_its_flag_and_the_rule(self) -> None:
+        step = {"names": ["nav", "enabled_for", "rules", "pro", "percent"], "ramp_percent": 50, "until": time.time()}
+        self.script = {
+            "GET /v1/status": [json_response(200, STATUS | {"temporary": [step]})],
+            "GET /v1/fleet": [json_response(200, FLEET)],
+        }
+        assert " .nav (rule pro) is at 50%" in self.at_terminal("status")[1]
+
     def test_a_terminal_says_how_to_read_a_large_value(self) -> None:
         assert self.terminal_lines(state={"value_size": 70000})[1].endswith("onevalue get")
 
