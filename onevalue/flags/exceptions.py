@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple, TypeGuard
 
 from onevalue.document.paths import Path
-from onevalue.document.values import Value, type_name
+from onevalue.document.values import VALUE_MAX, VALUE_MIN, Value, type_name
 from onevalue.flags.flagd.rules import shown
 from onevalue.flags.shapes import ENABLED_FOR, EXCEPTIONS, is_audience_flag
 
@@ -65,4 +65,6 @@ def why_ignored(entry: ExceptionEntry, group: Mapping[str, Value]) -> str:
         return f"it is {type_name(entry.value)}, but the setting is {type_name(setting)}"
     if isinstance(setting, int) and entry.value % 1:  # a program that reads an integer would use its default
         return f"it is a fraction, but the setting is an integer. To allow fractions, write the setting as {setting}.0"
+    if isinstance(setting, int) and not VALUE_MIN <= int(entry.value) <= VALUE_MAX:
+        return "it is too large for the setting, which is an integer of 64 bits"
     return ""

@@ -9,7 +9,7 @@ from typing import Any
 from onevalue.document.paths import Path
 from onevalue.document.values import Value
 from onevalue.flags.flagd.rules import PERCENT, shown
-from onevalue.flags.shapes import ENABLED_FOR, GROUP, kind_of
+from onevalue.flags.shapes import ENABLED_FOR, GROUP, RULES, has_rule_with_users, kind_of
 from onevalue.flags.slips.words import AUDIENCE_FIELDS, ENTRIES, LABELS, audience_field_like, fold
 
 FIELDS_MAX = 100  # a group with more keys was not meant as one flag
@@ -38,7 +38,10 @@ def is_almost_flag(group: Mapping[str, Value]) -> bool:
 
 
 def has_only_flag_fields(group: Mapping[str, Value]) -> bool:
-    return bool(group) and {fold(name) for name in group} <= {"enabled", *AUDIENCE_FIELDS, *ENTRIES, *LABELS}
+    names = {fold(name) for name in group}
+    if has_rule_with_users(group):  # other `rules` are common in settings
+        names.remove(RULES)
+    return bool(names) and names <= {"enabled", *AUDIENCE_FIELDS, *ENTRIES, *LABELS}
 
 
 def not_a_flag(group: Mapping[str, Value]) -> str:
@@ -50,6 +53,8 @@ def not_a_flag(group: Mapping[str, Value]) -> str:
             return f"{problem}. Rename {shown(name)} to {ENABLED_FOR}"
         if fold(name) in ENTRIES:
             entries[ENTRIES[fold(name)]] = given
+    if has_rule_with_users(group):
+        entries[RULES] = group[RULES]
     if entries:
         return f'{problem}. Write "{ENABLED_FOR}": {shown(entries)}'
     return f'{problem}. For everyone, add "{ENABLED_FOR}": {{"percent": {PERCENT}}} beside "enabled"'

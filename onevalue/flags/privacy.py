@@ -8,7 +8,7 @@ from onevalue.document.values import Value
 from onevalue.flags.audiences.spellings import BUILT_IN_LISTS, names_of
 from onevalue.flags.exceptions import exceptions_in
 from onevalue.flags.near_misses import FIELDS_MAX, near_misses
-from onevalue.flags.shapes import EXCEPTIONS, GROUP, is_flag, kind_of
+from onevalue.flags.shapes import EXCEPTIONS, GROUP, has_rule_with_users, is_flag, kind_of
 from onevalue.flags.slips.words import ENTRIES, audience_field_like, fold
 
 
@@ -29,6 +29,8 @@ def _is_container(given: Value, path: Path) -> bool:
 
 
 def _lists_names(key: str, given: Any) -> bool:
+    if has_rule_with_users({key: given}):
+        return True
     folded = fold(key)
     if audience_field_like(folded, given):
         return any(entry != "percent" for entry in given)

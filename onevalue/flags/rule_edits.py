@@ -1,16 +1,17 @@
 """Turn `--where plan=pro` into the conditions of a rule, and plan the merge patch that edits one rule."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from onevalue.common.errors import InputError
-from onevalue.document.paths import Path, find, replacing_patch
+from onevalue.document.paths import Path, find, path_text, replacing_patch
 from onevalue.document.values import Value
 from onevalue.flags.audiences.comparisons import COMPARISONS, version_of
+from onevalue.flags.export import export
 from onevalue.flags.flagd.rules import shown
-from onevalue.flags.shapes import ENABLED_FOR, PERCENT_BY, RULES, rules_in
+from onevalue.flags.shapes import ENABLED_FOR, PERCENT_BY, RULES, is_audience_flag, is_segment, rule_around, rules_in
 from onevalue.flags.slips.names import entry_mistake
 
 _NAME = re.compile(r"[\w-]{1,64}")
@@ -48,6 +49,22 @@ def check_rule_edit(flag: Value, edit: RuleEdit) -> None:
         raise InputError("a rule's name has up to 64 letters, digits, _ and -, such as pro_germany")
     if not isinstance(audience, dict | None) or (not rules and find(audience, (RULES,), None)):
         raise InputError(f"a rule would replace what {edit.field} has now. `onevalue edit` changes it")
+
+
+def require_existing_rules(document: Value, keys: Iterable[Path]) -> None:
+    """Raise InputError if setting these keys would create a part of a rule, such as one that someone has removed."""
+    for rule in filter(None, map(rule_around, keys)):
+        if find(document, rule, None) is None and _is_audience(document, rule[:-2]):
+            raise InputError(
+                f"there is no rule {path_text(rule)}, and a part of one would match more users."
+                ' Write the whole rule, as in {"plan": "pro", "percent": 10}'
+            )
+
+
+def _is_audience(document: Value, path: Path) -> bool:
+    if path[-1] == ENABLED_FOR or is_audience_flag(find(document, path[:-1])):
+        return True
+    return is_segment(document, path, export(document).listed_segments)
 
 
 class Where(NamedTuple):

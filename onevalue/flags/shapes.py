@@ -6,12 +6,11 @@ segment    segments: {staff: {users: [ann]}}
 group      any other object, whose keys are flags of their own
 """
 
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Container, Iterator
 from enum import Enum
 from typing import Any, TypeGuard
 
-from onevalue.common.errors import InputError
-from onevalue.document.paths import Path, find, path_text
+from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
 
 ENABLED_FOR = "enabled_for"
@@ -115,10 +114,15 @@ def is_segment_with_users(item: Any, path: Path) -> bool:
 
 
 def _names_users(group: dict[str, Value]) -> bool:
-    for entries in (group, *rules_in(group).values()):
-        if not isinstance(find(entries, ("users",), None), bool | None):
-            return True
-    return False
+    return _has_users(group) or has_rule_with_users(group)
+
+
+def has_rule_with_users(group: Any) -> bool:
+    return any(map(_has_users, rules_in(group).values()))
+
+
+def _has_users(entries: Value) -> bool:
+    return not isinstance(find(entries, ("users",), None), bool | None)
 
 
 def are_rules(key: str, given: Value) -> bool:
@@ -148,18 +152,6 @@ def rule_around(path: Path) -> Path | None:
     if RULES not in path:
         return None
     return next(filter(is_rule_path, (path[:end] for end in range(len(path)))), None)
-
-
-def require_existing_rules(document: Value, keys: Iterable[Path]) -> None:
-    """Raise InputError if setting these keys would create a part of a rule, such as one that someone has removed."""
-    for rule in filter(None, map(rule_around, keys)):
-        audience = rule[:-2]
-        is_of_flag = is_audience_flag(find(document, audience[:-1])) or audience[-1] == ENABLED_FOR
-        if find(document, rule, None) is None and (is_of_flag or has_segment_form(find(document, audience), audience)):
-            raise InputError(
-                f"there is no rule {path_text(rule)}, and a part of one would match more users."
-                ' Write the whole rule, as in {"plan": "pro", "percent": 10}'
-            )
 
 
 def is_inside_segment(path: Path) -> bool:

@@ -4,7 +4,7 @@ A merge cannot do that to a permanent rule, whose removal discards all concurren
 by key, so a rule that lets users in must not consist of overrides alone.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value
@@ -12,7 +12,7 @@ from onevalue.flags.audiences.comparisons import COMPARISONS
 from onevalue.flags.shapes import DISABLED_FOR, rule_around
 from onevalue.store.crdt.overrides import Layers
 from onevalue.store.crdt.rebasing import overlaps
-from onevalue.store.crdt.registers import diff, value_at
+from onevalue.store.crdt.registers import diff, is_within, value_at
 from onevalue.store.state import State, context_of
 
 
@@ -34,10 +34,19 @@ def partly_expiring_rule(base: State, state: State) -> str | None:
     )
 
 
+def _changed_rules_with_overrides(old: Layers, new: Layers) -> Iterator[Path]:
+    """Examining a rule takes a pass over all overrides, so a kill switch must not pay for the unchanged ones."""
+    keys = {override.path for override in old.overrides ^ new.overrides}
+    changed = keys.union(_rules_around(keys))
+    for rule in _rules_around(override.path for override in new.overrides):
+        if is_within(rule, changed) or value_at(old.permanent, rule) != value_at(new.permanent, rule):
+            yield rule
+
+
 def _made_of_overrides(old: Layers, new: Layers) -> Path | None:
     # A removes a rule, and creates it again for an hour. B concurrently sets its percentage. The merge discards B's
     # write with the old rule, but that write still ends A's override of the percentage.
-    for rule in _rules_around(override.path for override in new.overrides):
+    for rule in _changed_rules_with_overrides(old, new):
         lets_in = rule[-3] != DISABLED_FOR
         if lets_in and _is_made_of_overrides(new, rule) and not _is_made_of_overrides(old, rule):
             return rule
@@ -49,7 +58,7 @@ def _is_made_of_overrides(layers: Layers, rule: Path) -> bool:
 
 
 def _partly_expiring(old: Layers, new: Layers) -> Path | None:
-    for rule in _rules_around(override.path for override in new.overrides):
+    for rule in _changed_rules_with_overrides(old, new):
         is_temporary = not _conditions(old.permanent, rule)
         if is_temporary and _expires_partly(new, rule) and not _expires_partly(old, rule):
             return rule

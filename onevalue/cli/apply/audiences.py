@@ -8,6 +8,7 @@ from typing import Any
 
 from onevalue.document.paths import ABSENT, Path, with_key
 from onevalue.document.values import Value, is_same
+from onevalue.flags.audiences.rules import are_comparisons
 from onevalue.flags.audiences.spellings import names_of, percent_of
 from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, ENABLED_FOR, GROUP, RULES, has_segment_form, kind_of, rules_in
 from onevalue.store.crdt.registers import value_at
@@ -50,7 +51,9 @@ def _fields(item: Value, path: Path) -> Iterator[tuple[Path, Value]]:
         for name, child in item.items():
             yield (*path, name), child
     for name, rule in rules_in(item).items():
-        yield from _fields(rule, (*path, RULES, name))
+        for key, condition in _fields(rule, (*path, RULES, name)):
+            if not (isinstance(condition, dict) and are_comparisons(condition)):  # `{"not": false}` resembles names
+                yield key, condition
 
 
 def _percent_like(stored: Value, given: Value) -> Value:

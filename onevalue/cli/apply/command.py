@@ -42,6 +42,7 @@ from onevalue.common.wording import counted
 from onevalue.document.paths import ABSENT, Path, patched, path_text
 from onevalue.document.sharing import shared
 from onevalue.document.values import Value, is_same
+from onevalue.flags.rule_edits import require_existing_rules
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within, value_at
 
@@ -169,6 +170,7 @@ class _Apply:
         live = read_live(self.nodes, earlier)
         value = live.value_for(self.file)
         require_subtree(self.options.at, value, self.file)
+        require_existing_rules(value, [self.options.at])
         policy = self._policy(live)
         steps = plan(value, self.file, self.base, policy)
         if never_applied := self._never_applied(steps, live, policy):

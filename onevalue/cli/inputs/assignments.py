@@ -10,7 +10,7 @@ from onevalue.cli.subcommand import CELL_SHOWN_MAX, CommandError, UsageError, pr
 from onevalue.common.escaping import ellipsized
 from onevalue.document.paths import ABSENT, Path, find, patched, replacing_patch, take_path
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, type_name
-from onevalue.flags.shapes import require_existing_rules
+from onevalue.flags.rule_edits import require_existing_rules
 
 _ASSIGNMENT = re.compile(r"""\.(?!\.?/|[0-9]+$)|[^\s"{}\[\]=]+(?:["\[][^=]*|\s*)=""")
 _INDEX = re.compile(r"\[[0-9]+\]")

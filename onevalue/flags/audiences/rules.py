@@ -67,7 +67,7 @@ class Rule:
             given = entries[key]
             if key == RULES:
                 self.problems.append("a rule cannot contain rules. Put them beside it, or into a segment")
-            elif isinstance(given, dict) and _compares(given):
+            elif isinstance(given, dict) and are_comparisons(given):
                 self._parse_comparisons(key, given, surroundings)
             else:
                 self.conditions.append(parse_condition(key, given, surroundings))
@@ -225,7 +225,7 @@ class AnyRule(Condition):
         return rule.reason(user, attributes)
 
 
-def _compares(given: dict[str, Value]) -> bool:
+def are_comparisons(given: dict[str, Value]) -> bool:
     """Return whether an object is meant as comparisons, unlike the names in `{"pro": true}`."""
     return any(name in COMPARISONS or not isinstance(operand, bool) for name, operand in given.items())
 

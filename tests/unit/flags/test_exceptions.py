@@ -56,6 +56,12 @@ class ValueTests(SynchronousTestCase):
         assert type(upload_mb(shop(upload_mb=2.5), default=None)) is float
         assert type(upload_mb(with_exception(500.0), default=None)) is int
 
+    def test_an_integer_setting_stays_within_64_bits(self):
+        assert upload_mb(with_exception(1e18)) == 10**18
+        assert upload_mb(with_exception(1e30)) == 25
+        [warning] = flag_warnings(with_exception(1e30), before=SHOP)
+        assert "too large" in warning
+
     def test_a_provider_without_room_gets_the_plain_value(self):
         self.patch(flagd_document, "EXPORT_SIZE_MAX", 200)
         document = Export(SHOP, None).flagd_document("shop.upload_mb")
@@ -111,6 +117,15 @@ class PrivacyTests(SynchronousTestCase):
 
     def test_another_key_of_that_name_stays_public(self):
         assert "shop.exceptions.http.retries" in self.for_browsers({"shop": {"exceptions": {"http": {"retries": 3}}}})
+
+    def test_rules_without_enabled_for_are_a_near_miss_only_if_they_name_users(self):
+        document = {"shop": {"nav": {"enabled": True, "rules": {"r": {"users": ["ann"]}}}}}
+        assert "ann" not in self.for_browsers(document)
+        [warning] = flag_warnings(document)
+        assert 'Write "enabled_for": {"rules"' in warning
+        firewall = {"waf": {"enabled": True, "rules": {"sql": {"action": "block"}}}}
+        assert "waf.rules.sql.action" in self.for_browsers(firewall)
+        assert flag_warnings(firewall) == []
 
     def test_browsers_do_not_get_the_names_in_a_near_miss_but_programs_do(self):
         for field, names in (

@@ -4,10 +4,12 @@ import json
 import shlex
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from unittest.mock import Mock
 
 import pytest
 
 from onevalue.flags.effects import flag_effects
+from onevalue.store import rule_guards
 from tests.support.cli.command_in_memory import Terminal
 from tests.support.cli.flag_command import FlagTestCase
 from tests.support.cli.ramp_cluster import RampTestCase
@@ -79,6 +81,38 @@ class RuleTests(FlagTestCase):
             assert self.run_(*line.split())[0], line
             assert self.nav == on_for()
         check_wording(self.run_("set", f"{RULE}.a=b")[2])
+
+    def test_set_creates_no_part_of_a_rule_in_a_segment_that_looks_like_settings(self):
+        self.hold(on_for(segments=["paying"]), segments={"paying": {"plan": "pro"}, "hls": {"length_s": 4}})
+        assert "there is no rule" in self.run_("set", ".shop.segments.paying.rules.r.country=DE")[2]
+        assert self.run_("set", ".shop.segments.hls.rules.r.country=DE")[0] == 0
+
+    def apply(self, flag, *options):
+        file = Path(self.enterContext(TemporaryDirectory()), "shop.json")
+        file.write_text(json.dumps({"shop": {"nav": flag}}))
+        return self.run_("apply", str(file), "--yes", *options)
+
+    def test_apply_at_a_condition_neither_creates_nor_leaves_a_part_of_a_rule(self):
+        self.hold(on_for())
+        assert "there is no rule" in self.apply(PRO, "--at", f"{RULE}.plan")[2]
+        assert self.nav == on_for()
+        assert self.apply(PRO, "--at", RULE)[0] == 0
+        assert self.apply(on_for(), "--at", f"{RULE}.percent", "--prune", "--overwrite", RULE)[0]
+        assert self.nav == PRO
+
+    def test_apply_does_not_take_a_comparison_for_a_list_of_names(self):
+        self.hold(with_rule(beta={"not": False}))
+        assert self.apply(with_rule(beta=True), "--prune", "--overwrite", RULE)[0] == 0
+        assert self.rule == {"beta": True}
+
+    def test_a_kill_switch_does_not_examine_temporary_rules(self):
+        self.hold(PRO)
+        assert self.run_("set", '.shop.nav.disabled_for.rules.r={"a": 1, "b": 1}', "--for", "1h")[0] == 0
+        conditions = Mock(wraps=rule_guards._conditions)
+        self.patch(rule_guards, "_conditions", conditions)
+        self.flag(".shop.nav off --for 1h")
+        self.flag(".shop.nav off")
+        assert conditions.call_count == 0
 
     def test_a_temporary_rule_goes_back_to_nobody(self):
         for flag in (None, on_for()):
