@@ -16,7 +16,18 @@ NEW_MENU = {
     "description": "The new menu",
     "owner": "ann",
 }
+APPS = {
+    "android": {"os": "android", "app_version": {"version_at_least": "5.1"}, "percent": 10},
+    "ios": {"os": "ios", "app_version": {"version_at_least": "2.10"}},
+}
+UPLOADS = {
+    "upload_mb": 25,
+    "big_uploads": {"enabled": True, "enabled_for": {"users": ["acme"]}},
+    "exceptions": {"upload_mb": {"big_uploads": 500}},
+}
 FLAG_PATCHES = (
+    (".shop.scanner", {"enabled": True, "enabled_for": {"rules": APPS}}, "ann", "Needs the new camera API", None),
+    (".shop", UPLOADS, "sam", "Their catalogue has videos", None),
     (".shop.new_menu", NEW_MENU, "ann", "", None),
     (".shop.new_menu.enabled_for.percent", 10, "ann", "Staff found no problems", None),
     (".shop.new_menu.enabled_for.users.acme", True, "sam", "Renewal talks", 14 * 86400),

@@ -183,9 +183,12 @@ def flags(cluster: Cluster, camera: Camera) -> None:
     camera.shoot("flags-filtered", f"{url}?state=partly&sort=owner", "No owner")
     form = fill("#new-name", "gift cards") + click("#new-who [value=segments]") + click("#new-segments input")
     camera.shoot("new-flag", url, "Nobody yet", click("#add-flag") + form)
-    camera.shoot("flag", f"{url}?key=.shop.new_menu", "Turned off", fill("#trial-user", "globex"), is_whole=True)
+    camera.shoot("flag", f"{url}?key=.shop.new_menu", "Turned off", fill("#check-user", "globex"), is_whole=True)
     camera.shoot("percent", f"{url}?key=.shop.new_menu", "Turned off", click("#percent-steps :last-child"))
-    camera.shoot("variants", f"{url}?key=.search.ranking", "at web-1", fill("#trial-user", "acme"))
+    camera.shoot("variants", f"{url}?key=.search.ranking", "at web-1", fill("#check-user", "acme"))
+    camera.shoot("rules", f"{url}?key=.shop.scanner", "or later", fill("#check [name=os]", "ios"), is_whole=True)
+    camera.shoot("rule", f"{url}?key=.shop.scanner", "or later", click(".rule button"))
+    camera.shoot("exceptions", f"{url}?key=.shop.upload_mb", "Everyone else", fill("#check-user", "acme"))
     camera.shoot("segment", f"{url}?key=.segments.staff", "at web-1")
 
 

@@ -56,6 +56,7 @@ class EditPlan:
         patch: the change that was asked for.
         creation: the flag that replaces a missing key or a plain switch.
         conversion: puts the edited lists into object form, and adds a new rule at 0%. `patch` includes it.
+        after_conversion: `patch` without the conversion, if the edit needs one.
         is_conditional: whether `patch` may be written only if the flag is still as it was read. Otherwise a late edit
             of a removed rule would create a part of it.
     """
@@ -63,7 +64,13 @@ class EditPlan:
     patch: Value
     creation: dict[str, Value] = field(default_factory=dict)
     conversion: dict[str, Value] = field(default_factory=dict)
+    after_conversion: Value = None
     is_conditional: bool = False
+
+    @property
+    def temporary(self) -> Value:
+        """What an override writes second. What was only converted must not expire with it."""
+        return self.patch if self.after_conversion is None else self.after_conversion
 
 
 def plan_edit(document: Value, path: Path, edit: Edit, pending: Value = None) -> EditPlan:
@@ -111,7 +118,8 @@ def plan_segment_edit(segment: Value, edit: Edit) -> EditPlan:
     patch = find(plan.patch, (ENABLED_FOR,), {})
     if edit.rule is not None:
         _require_no_new_problem(Audience(segment, ""), Audience(patched(segment, patch), ""))
-    return replace(plan, patch=patch, conversion=find(plan.conversion, (ENABLED_FOR,), {}))
+    conversion = find(plan.conversion, (ENABLED_FOR,), {})
+    return replace(plan, patch=patch, conversion=conversion, after_conversion=find(plan.temporary, (ENABLED_FOR,), {}))
 
 
 def _creation(old: Value, edit: Edit) -> dict[str, Value]:
@@ -134,14 +142,18 @@ def _audience_plan(flag: Value, edit: Edit) -> EditPlan:
     if edit.split is not None:
         patch[SPLIT] = _split_patch(find(flag, (SPLIT,)), edit.split)
     conversion: dict[str, Any] = conversion_patch(flag, edit.entries, edit.exclusions)
+    rest = _audience_plan(patched(flag, conversion), edit).temporary if conversion else None
     if edit.rule is None:
-        return EditPlan(patch, conversion=conversion, is_conditional=edit.split is not None)
+        return EditPlan(patch, conversion=conversion, after_conversion=rest, is_conditional=edit.split is not None)
     check_rule_edit(flag, edit.rule)
     rule = edit.rule.patch
     if rule is not None and edit.rule.field == ENABLED_FOR and find(flag, edit.rule.path, None) is None:
         conversion.setdefault(ENABLED_FOR, {})[RULES] = {edit.rule.name: {**rule, "percent": 0}}  # see rule_guards.py
         rule = {"percent": None, **rule}
-    return EditPlan(with_key(patch, edit.rule.path, rule), conversion=conversion, is_conditional=True)
+        rest = rest or with_key(patch, (*edit.rule.path, "percent"), rule["percent"])
+    return EditPlan(
+        with_key(patch, edit.rule.path, rule), conversion=conversion, after_conversion=rest, is_conditional=True
+    )
 
 
 def _split_patch(old: Value, weights: Mapping[str, Value]) -> Value:

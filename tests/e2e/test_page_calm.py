@@ -75,7 +75,7 @@ async def test_a_ramp_is_shown_until_someone_sets_the_percentage(sandbox, browse
         run(node, sandbox, "flag", ".shop.nav", "25%,100%", "--every", "1h", "--check", "true")
     )
     browser.open(f"{node.url}/?key=.shop.nav", calm=True)
-    await page.shows("#temporary", "shop.nav is at 25%", within_s=20)
+    await page.shows("#temporary", "shop.nav is ramping up, now at 25%", within_s=20)
     await page.shows(row(".shop.nav", ".badge"), "ramp at 25%")
     await page.click("#percent-steps button")
     await page.confirm()

@@ -16,6 +16,7 @@ from onevalue.common.wording import abridged, first_few
 from onevalue.document.paths import Path, path_text
 from onevalue.flags.export import Export
 from onevalue.flags.listing import FlagSummary, list_flags
+from onevalue.flags.shapes import is_switch
 
 PROBLEMS_SHOWN_MAX = 10
 REMOVABLE_SHOWN_MAX = 10
@@ -42,9 +43,22 @@ def print_flags(flags: Export, group: Path, nodes: Nodes, out: TextIO, err: Text
     problems = [f"{path_text(flag.path)}: {flag.problems[0]}" for flag in summaries if flag.problems]
     problems = abridged(problems, PROBLEMS_SHOWN_MAX, "{} more flags have problems, which --json lists")
     err.writelines(f"onevalue: {printable(problem)}\n" for problem in problems)
-    if paths := [printable(path_text(flag.path)) for flag in summaries if flag.path in removable]:
-        listed = first_few(paths, REMOVABLE_SHOWN_MAX)
-        err.write(f"onevalue: ready to remove, after 30 days fully on or off: {listed}\n")
+    _print_removable(flags, [flag.path for flag in summaries if flag.path in removable], err)
+
+
+def _print_removable(flags: Export, paths: list[Path], err: TextIO) -> None:
+    launches: list[str] = []
+    switches: list[str] = []
+    for path in paths:
+        flag = flags.at(path)
+        names = switches if flag is not None and is_switch(flag.source) else launches
+        names.append(printable(path_text(path)))
+    for heading, names in (
+        ("ready to remove, after 30 days fully on or off", launches),
+        ("unchanged for 30 days, but perhaps kill switches", switches),
+    ):
+        if names:
+            err.write(f"onevalue: {heading}: {first_few(names, REMOVABLE_SHOWN_MAX)}\n")
 
 
 class _Facts(NamedTuple):

@@ -2,22 +2,38 @@
 
 import re
 from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import Any
 
 from onevalue.common.errors import InputError
 from onevalue.document.paths import ABSENT, Path, patch_at, patched, path_text
-from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
+from onevalue.document.values import Value
+from onevalue.features.page.forms import parse_form
 from onevalue.features.page.key_changes import setting
+from onevalue.features.page.plans import Plan
+from onevalue.features.page.rule_forms import rule_edit, rule_removal
 from onevalue.features.page.segments import audience_of, flags_by_segment
 from onevalue.flags import controls
+from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.controls import Entry
 from onevalue.flags.edits import Edit, plan_edit, plan_segment_edit
 from onevalue.flags.export import export
-from onevalue.flags.shapes import Kind, is_segment, is_switch
+from onevalue.flags.shapes import ENABLED_FOR, Kind, is_audience_flag, is_segment, is_switch
 from onevalue.store.crdt.registers import is_within, leaves, value_at
 from onevalue.store.state import State, context_of
 
-FLAG_ACTIONS = ("create", "create_segment", "label", "percent", "split", "include", "exclude", "keep_out", "let_in")
+FLAG_ACTIONS = (
+    "create",
+    "create_segment",
+    "label",
+    "percent",
+    "split",
+    "include",
+    "exclude",
+    "keep_out",
+    "let_in",
+    "rule",
+    "remove_rule",
+)
 """`include` and `exclude` add and remove a name in `enabled_for`; `keep_out` and `let_in` do so in `disabled_for`."""
 
 BECOMES_OBJECT = (
@@ -27,52 +43,28 @@ BECOMES_OBJECT = (
 _NAME = re.compile(r"[\w-]+")
 
 
-class Plan(NamedTuple):
-    """The merge patches of one change.
-
-    Attributes:
-        base: creates the flag, or converts it or one of its lists to the form that `patch` edits. It depends on what
-            was read, so it must be written conditionally. It is permanent, even if `patch` has a duration.
-    """
-
-    patch: Value
-    base: Value = None
-
-    @property
-    def whole(self) -> Value:
-        """Both patches in one."""
-        return _combined(self.base, self.patch) if self.base else self.patch
-
-
-def _combined(first: Value, second: Value) -> Value:
-    """Merge two patches. Unlike `patched`, this keeps the nulls."""
-    if not (isinstance(first, dict) and isinstance(second, dict)):
-        return second
-    return first | {name: _combined(first.get(name), change) for name, change in second.items()}
-
-
 def plan_for(state: State, path: Path, action: str, text: str) -> Plan:
     """Plan one of FLAG_ACTIONS. Raise InputError if the input is invalid, or the key cannot take it."""
     if action in {"create", "create_segment"}:
-        return _creation(state, path, _form(text), is_flag=action == "create")
+        return _creation(state, path, parse_form(text), is_flag=action == "create")
     flags = export(state.value)
     old = value_at(state.value, path)
-    edit = _edit_of(action, text)
     if action != "label" and is_segment(state.value, path, flags_by_segment(state.value, flags)):
+        edit = _edit_of({ENABLED_FOR: old}, action, text)
         plan = plan_segment_edit(old, edit)
     else:
         controls.flag_at(flags, path)  # raises if someone has removed the flag, which an edit must not create again
+        edit = _edit_of(old, action, text)
         if is_switch(old) and not edit.needs_object:
             return Plan({})
         plan = plan_edit(state.value, path, edit)
-    if not plan.patch:
+    if not plan.patch or (edit.rule is not None and edit.rule.patch == {}):
         return Plan({})
     if not (plan.creation or plan.conversion):
-        patch = patch_at(path, plan.patch)
-        return Plan({}, patch) if action == "split" else Plan(patch)  # a split removes the variants that were read
+        return Plan(patch_at(path, plan.patch), read=(path,) if plan.is_conditional else ())
     base = patch_at(path, plan.creation or plan.conversion)
     _require_no_override(state, [path] if isinstance(old, bool) else [key[:-1] for key, _ in leaves(base)])
-    return Plan(patch_at(path, plan.patch), base)
+    return Plan(patch_at(path, plan.temporary), base, read=(path,))
 
 
 def _require_no_override(state: State, converted: list[Path]) -> None:
@@ -81,14 +73,17 @@ def _require_no_override(state: State, converted: list[Path]) -> None:
             raise InputError(f"{path_text(override.path)} has an override. End it or make it permanent first")
 
 
-def _edit_of(action: str, text: str) -> Edit:
+def _edit_of(flag: Value, action: str, text: str) -> Edit:
+    if action in {"rule", "remove_rule"}:
+        edit_of = rule_edit if action == "rule" else rule_removal
+        return Edit(rule=edit_of(flag, parse_form(text).get("rule", {})))
     if action == "label":
-        form = _form(text)
+        form = parse_form(text)
         return Edit(description=form.get("description"), owner=form.get("owner"))
     if action == "percent":
         return Edit(percent=controls.percentage(text))
     if action == "split":
-        return Edit(split=controls.weights(_form(text).get("weights", "")))
+        return Edit(split=controls.weights(parse_form(text).get("weights", "")))
     if action in {"include", "exclude"}:
         return Edit(entries=_entry_change(text, is_added=action == "include"))
     return Edit(exclusions=_entry_change(text, is_added=action == "keep_out"))
@@ -104,35 +99,53 @@ def _entry_change(text: str, *, is_added: bool) -> dict[Entry, bool]:
     return dict.fromkeys(entries, True)
 
 
-def _creation(state: State, path: Path, form: Mapping[str, Any], *, is_flag: bool) -> Plan:
+def require_unused_name(state: State, path: Path) -> None:
     if not _NAME.fullmatch(path[-1]):
         raise InputError("a name has only letters, digits, _ and -, such as new_menu")
     if any(value_at(value, path) is not ABSENT for value in (state.value, state.newest, state.view.permanent)):
         raise InputError(f"{path_text(path)[1:]} exists already. Choose another name")
+
+
+def first_edit(form: Mapping[str, Any]) -> Edit:
+    """Return the edit that gives a new flag or segment its users and labels."""
     entries: dict[Entry, bool] = {}
     for text in form.get("entries", []):
         entries |= _entry_change(text, is_added=True)
-    percent: Value = None if entries else 0
+    rule = rule_edit({}, form["rule"]) if "rule" in form else None
+    percent: Value = None if entries or rule else 0
     if "percent" in form:
         percent = controls.percentage(form["percent"])
-    edit = Edit(percent=percent, entries=entries, description=form.get("description"), owner=form.get("owner"))
+    return Edit(
+        percent=percent, entries=entries, rule=rule, description=form.get("description"), owner=form.get("owner")
+    )
+
+
+def _creation(state: State, path: Path, form: Mapping[str, Any], *, is_flag: bool) -> Plan:
+    require_unused_name(state, path)
+    edit = first_edit(form)
     document = state.value if isinstance(state.value, dict) else {}
     if not is_flag:
-        return Plan({}, setting(document, path, plan_segment_edit({}, edit).patch))
-    plan = plan_edit({}, path, edit)
+        # Release 0.6 hides a segment from browsers only if it has `users`.
+        segment = patched({"users": {}}, plan_segment_edit({}, edit).patch)
+        return Plan({}, setting(document, path, segment), read=(path,))
+    plan = plan_edit(document, path, edit)
     base = setting(document, path, patched(plan.creation, plan.patch))
     controls.flag_at(export(patched(state.value, base)), path)  # raises if programs would not get the flag
-    return Plan({}, base)
+    return Plan({}, base, read=(path,))
 
 
-def _form(text: str) -> dict[str, Any]:
-    """Parse the fields of a form. `entries` is a list of strings, and the others are strings."""
-    form: Any = parse_value(text.encode(), VALUE_SIZE_MAX)
-    if isinstance(form, dict) and isinstance(form.get("entries", []), list):
-        strings = [*form.get("entries", []), *(field for name, field in form.items() if name != "entries")]
-        if all(isinstance(field, str) for field in strings):
-            return form
-    raise InputError("text must be a JSON object with the fields of the form")
+def percentage_warnings(old: Value, new: Value, path: Path) -> list[str]:
+    """Warn if a flag or segment gets its own percentage beside rules, or the reverse. The rules do not limit it."""
+    before, after = (_included(value_at(document, path)) for document in (old, new))
+    is_wider = after.percent > before.percent or after.rules.keys() - before.rules.keys()
+    if not (after.percent and after.rules and is_wider):
+        return []
+    remedy = "To reach only users who match a rule, put the percentage into that rule, and keep this one at 0%"
+    return [f"{after.percent:g}% of all users get it, even if they match no rule. {remedy}"]
+
+
+def _included(item: Value) -> Audience:
+    return controls.written_audience(item if is_audience_flag(item) else {ENABLED_FOR: item}, ENABLED_FOR)
 
 
 def comparison(old: Value, new: Value, path: Path) -> list[dict[str, str]]:

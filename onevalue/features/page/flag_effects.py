@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 from onevalue.document.paths import Path
 from onevalue.document.values import Value
+from onevalue.features.page.exception_changes import EXCEPTION_ACTIONS
 from onevalue.flags.controls import describe
 from onevalue.flags.effects import Effect, effect_lines, flag_effects
 from onevalue.flags.expiries import Expiry, expiries_in, outlasting, turning_on
@@ -26,6 +27,8 @@ def review_of(state: State, new: Value, countdown: Countdown, path: Path = (), a
         return Review([], [])
     expiries = outlasting(expiries_in(serialize_overrides(state, countdown)), state.value, new)
     warnings = [finding.text for finding in reference_warnings(state.value, new, expiries)]
+    if action in EXCEPTION_ACTIONS:  # the confirmation shows the setting, with the users of each flag
+        return Review([], warnings)
     effects = []
     for effect in flag_effects(state.value, new):
         is_own = effect.new is not None and effect.new.path == path

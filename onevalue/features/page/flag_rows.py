@@ -1,15 +1,19 @@
 """What a row says about a flag or a segment. The modules in `flags` decide what each one means."""
 
 from collections.abc import Iterator
+from keyword import iskeyword
 from typing import Any
 
 from onevalue.common.errors import InputError
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value, canonical
+from onevalue.features.page.rule_forms import forms_of
 from onevalue.features.page.segments import audience_of
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.buckets import USER
 from onevalue.flags.audiences.flag_audience import FlagAudience
 from onevalue.flags.audiences.splits import Split
-from onevalue.flags.controls import describe, flag_to_turn_off, is_boolean, is_on, labels_of, problems_of
+from onevalue.flags.controls import conditions_of, describe, flag_to_turn_off, is_boolean, is_on, labels_of, problems_of
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.findings import first_warnings
@@ -18,6 +22,7 @@ from onevalue.flags.listing import FlagState, state_of
 from onevalue.flags.slips.entries import slips_in_audience
 
 WHO_LENGTH_MAX = 28  # characters that fit in the list's column
+WHO_WITH_RULES_LENGTH_MAX = 120  # "2 rules" says too little, so rules may take several lines
 Row = dict[str, object]
 
 
@@ -41,15 +46,16 @@ def flag_fields(path: Path, flags: Export) -> Row:
         fields["problems"] = problems
     if flag.audience is None:
         return fields | _flagd_fields(flag)
-    fields["who"] = _who(flag.audience)
+    fields["who"] = _who(flag.audience, flag.split)
     audience: Row = {
         "percent": f"{flag.audience.included.percent:g}",
         "lists": [*flag.audience.included.written_names().items()],
         "kept_out": [*flag.audience.excluded.written_names().items()],
+        **_rule_fields(rules=flag.audience.included, kept_out_rules=flag.audience.excluded),
     }
     if flag.split is not None:
         audience["split"] = _variants_of(flag.split)
-    return fields | {"audience": audience}
+    return fields | {"audience": audience} | context_fields(flag)
 
 
 def _variants_of(split: Split) -> list[Row]:
@@ -59,12 +65,33 @@ def _variants_of(split: Split) -> list[Row]:
     ]
 
 
-def _who(audience: FlagAudience) -> str:
+def _who(audience: FlagAudience, split: Split | None) -> str:
     """Name who gets a flag if that is short, as in "the segment staff", and otherwise count them."""
-    if audience.is_everyone:
-        return "everyone"
-    named = audience.describe()
-    return named if len(named) <= WHO_LENGTH_MAX else audience.summary()
+    who = "everyone" if audience.is_everyone else audience.describe()
+    has_rules = audience.included.rules or audience.excluded.rules
+    if len(who) > (WHO_WITH_RULES_LENGTH_MAX if has_rules else WHO_LENGTH_MAX):
+        who = audience.summary()
+    return who if split is None else f"{who}, as {split.describe()}"
+
+
+def _rule_fields(**audiences: Audience) -> Row:
+    return {name: forms_of(audience) for name, audience in audiences.items() if audience.rules}
+
+
+def context_fields(flag: ExportedFlag) -> Row:
+    """Return the attributes that a flag or a setting `reads`, and the `arguments` with which Python passes them."""
+    attributes = sorted({condition.attribute for condition in conditions_of(flag)} - {USER})
+    if not attributes:
+        return {}
+    names = dict.fromkeys(attribute.partition(".")[0] for attribute in attributes)
+    return {"reads": attributes, "arguments": [*map(_argument, names)]}
+
+
+def _argument(name: str) -> str:
+    if name.isidentifier() and not iskeyword(name):
+        return f"{name}={name}"
+    quoted = canonical(name).decode()
+    return f"**{{{quoted}: attributes[{quoted}]}}"
 
 
 def invalid_fields(problems: list[str]) -> Row:
@@ -82,6 +109,7 @@ def segment_fields(path: Path, segment: Value, used_by: list[Path]) -> Row:
         "audience": {
             "percent": f"{audience.percent:g}",
             "lists": [*audience.written_names().items()],
+            **_rule_fields(rules=audience),
         },
     }
     if problems := [*audience.problems, *first_warnings(slips_in_audience(audience))]:

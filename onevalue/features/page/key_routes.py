@@ -10,22 +10,24 @@ from twisted.web.iweb import IRequest
 from onevalue.common.errors import InputError, NoJsonError, SchemaError
 from onevalue.common.scheduler import TimeSlices
 from onevalue.document.diffs import Difference, differences, within_lists
-from onevalue.document.key_tags import KeyTag
+from onevalue.document.key_tags import key_tags
 from onevalue.document.paths import ABSENT, Path, PathError, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
 from onevalue.features.page.annotations import Annotations
-from onevalue.features.page.flag_changes import BECOMES_OBJECT, FLAG_ACTIONS, Plan, comparison, plan_for
+from onevalue.features.page.exception_changes import EXCEPTION_ACTIONS, plan_exception
+from onevalue.features.page.flag_changes import BECOMES_OBJECT, FLAG_ACTIONS, comparison, percentage_warnings, plan_for
 from onevalue.features.page.flag_effects import review_of
 from onevalue.features.page.flag_trials import evaluation
 from onevalue.features.page.key_changes import rebased, rewriting_override, setting, switching
 from onevalue.features.page.last_writes import LastWrites
 from onevalue.features.page.narration import narrate
+from onevalue.features.page.plans import Plan, keeping_rules_whole, rule_at
 from onevalue.features.page.row_log import Batch, RowLog
 from onevalue.features.page.rows import Rows
 from onevalue.flags.checks import flag_findings, flag_warnings
 from onevalue.flags.controls import describe
 from onevalue.flags.export import export
-from onevalue.flags.shapes import Kind
+from onevalue.flags.shapes import Kind, require_existing_rules
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.registers import leaves, value_at
 from onevalue.store.schema import Schema
@@ -37,7 +39,20 @@ from onevalue.web.requests import text as query_text
 from onevalue.web.responses import ProblemError, respond_json
 from onevalue.web.server.request import BODY_SIZE_MAX
 
-ACTIONS = ("set", "add", "remove", "on", "off", "keep", "end", *FLAG_ACTIONS, "evaluate", "narrate", "review")
+ACTIONS = (
+    "set",
+    "add",
+    "remove",
+    "on",
+    "off",
+    "keep",
+    "end",
+    *FLAG_ACTIONS,
+    *EXCEPTION_ACTIONS,
+    "evaluate",
+    "narrate",
+    "review",
+)
 """What a user can do to a key. `keep` and `end` refer to its override. The last three only ask a question."""
 
 DIFFERENCES_SHOWN_MAX = 20
@@ -132,6 +147,7 @@ class KeyRoutes:
             plan, warnings = _plan(state, path, action, text, body.optional("base", (str,), None))
         except NoJsonError as error:
             raise ProblemError(400, error.what, extras={"excerpt": error.excerpt}) from None
+        plan = keeping_rules_whole(state, plan)
         patch = plan.whole
         new = patched(state.value, patch)
         named = [key for key, _ in leaves(patch)]
@@ -141,7 +157,8 @@ class KeyRoutes:
             await self._context.writer.dry_run().change(lambda _: new, WriteOptions(authorizer=authorizer), named)
         except SchemaError as error:  # the only refusal that the page offers to force
             refusal = error.reason
-        found = [*within_lists(differences(value_at(state.value, path), value_at(new, path), path))]
+        scope = path[:-1] if action in EXCEPTION_ACTIONS else rule_at(path) or path
+        found = [*within_lists(differences(value_at(state.value, scope), value_at(new, scope), scope))]
         warnings += _new_findings(state.value, new)
         review = review_of(state, new, self._context.countdown, path, action)
         warnings += review.warnings
@@ -159,12 +176,25 @@ class KeyRoutes:
             preview["own_refusal"] = refusal
         if review.effects:
             preview["effects"] = review.effects
-        if plan.base:
-            preview["steps"] = [canonical(step).decode() for step in (plan.base, plan.patch)]
-            preview["if_match"] = state.tag
-            preview["if_key"] = KeyTag.of(state.value, path).text
-        preview |= _in_words(state.value, new, path, named, is_from_form=action in FLAG_ACTIONS)
+        preview |= _conditions(state, plan)
+        if action in EXCEPTION_ACTIONS:
+            preview["named"] = [*map(path_text, named)]
+            preview["comparison"] = comparison(state.value, new, path)
+        else:
+            preview |= _in_words(state.value, new, path, named, is_from_form=action in FLAG_ACTIONS)
         return respond_json(request, preview)
+
+
+def _conditions(state: State, plan: Plan) -> dict[str, object]:
+    """Return what makes the page's write conditional. `rules` has the tags of the rules that its last step changes."""
+    if not plan.read:
+        return {}
+    fields: dict[str, object] = {"if_match": state.tag, "if_key": key_tags(state.value, plan.read)}
+    if plan.rules:
+        fields["rules"] = key_tags(patched(state.value, plan.base or {}), plan.rules)
+    if plan.base:
+        fields["steps"] = [canonical(step).decode() for step in (plan.base, plan.patch)]
+    return fields
 
 
 def _new_findings(old: Value, new: Value) -> list[str]:
@@ -190,8 +220,14 @@ def _plan(state: State, path: Path, action: str, text: str, base: str | None) ->
     """Return the patches for an action, and warnings about them."""
     if action in FLAG_ACTIONS:
         plan = plan_for(state, path, action, text)
-        is_converted = plan.base and isinstance(value_at(state.value, path), bool)
-        return plan, [BECOMES_OBJECT] if is_converted else []
+        warnings = percentage_warnings(state.value, patched(state.value, plan.whole), path)
+        if plan.base and isinstance(value_at(state.value, path), bool):
+            warnings.append(BECOMES_OBJECT)
+        return plan, warnings
+    if action in EXCEPTION_ACTIONS:
+        return plan_exception(state, path, action, text), []
+    if action in {"set", "add"}:
+        require_existing_rules(state.value, [path])
     if action == "set" and base is not None:
         patch, overwritten = _edit(state, path, base, text)
         keys = map(path_text, overwritten[:DIFFERENCES_SHOWN_MAX])

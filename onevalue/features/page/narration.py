@@ -15,12 +15,26 @@ from onevalue.common.escaping import ellipsized
 from onevalue.common.limits import FOR_MAX_S
 from onevalue.document.paths import ABSENT, Path, PathError, find, patch_at, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, parse_value
+from onevalue.features.page.rule_narration import have_words, rule_phrases, rule_title
 from onevalue.features.page.segments import prefixes
-from onevalue.flags.audiences.conditions import NameList, Percent, describe_names
+from onevalue.flags.audiences.conditions import NameList, describe_names
+from onevalue.flags.audiences.rules import AnyRule
 from onevalue.flags.controls import written_audience
 from onevalue.flags.edits import as_object
+from onevalue.flags.exceptions import can_have_exceptions
 from onevalue.flags.flagd.limits import unwrapped_rules
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, has_segment_form, is_audience_flag, is_flag, is_switch
+from onevalue.flags.flagd.rules import shown
+from onevalue.flags.shapes import (
+    DISABLED_FOR,
+    ENABLED_FOR,
+    EXCEPTIONS,
+    SPLIT,
+    has_segment_form,
+    is_audience_flag,
+    is_flag,
+    is_switch,
+)
+from onevalue.store.crdt.registers import leaves
 
 CHANGES_MAX = 2000  # in one request
 NAMES_SHOWN_MAX = 8
@@ -94,7 +108,34 @@ def _narrate_write(document: Value, changes: Sequence[Change | None]) -> dict[st
         if phrases := list(_phrases([*known.values()], current)):
             lines.append({"path": path_text(flag), "text": ", ".join(phrases)})
             covered.update(known)
+    for position, change in enumerate(changes):
+        if change and (found := _exception_lines(document, change)):
+            lines += found
+            covered.add(position)
     return {"lines": lines, "others": [position for position in range(len(changes)) if position not in covered]}
+
+
+def _exception_lines(document: Value, change: Change) -> list[dict[str, str]]:
+    """Return a line for each exception that a change names. Empty if it names anything else."""
+    if EXCEPTIONS not in change.path or change.event == "unchanged":
+        return []
+    old, new = ({} if side is ABSENT else dict(leaves(side, change.path)) for side in (change.old, change.new))
+    lines = []
+    for key in old | new:
+        setting = (*key[:-3], *key[-2:-1])
+        if key[-3:-2] != (EXCEPTIONS,) or not can_have_exceptions(find(document, setting)):
+            return []
+        text = _of_exception(f"the exception for {shown(key[-1])}", new.get(key), change)
+        lines.append({"path": path_text(setting), "text": text})
+    return lines
+
+
+def _of_exception(subject: str, value: Value, change: Change) -> str:
+    duration = duration_in_words(change.for_s)
+    if change.event in _TIMER_EVENTS:
+        return _TIMER_EVENTS[change.event].format(f"the temporary value of {subject}", duration)
+    text = f"removed {subject}" if value is None else f"set {subject} to {shown(value)}"
+    return f"{text} for {duration}" if change.for_s else text
 
 
 def _flag_named_in(path: Path) -> Path:
@@ -125,6 +166,8 @@ def _has_words(change: Change, *, is_switched: bool) -> bool:
         return is_switched
     if change.path[0] == "metadata":
         return change.path[-1] in _LABELS
+    if change.path[0] == SPLIT:
+        return all(_are_weights(flag.get(SPLIT, {})) for flag in _partial_flags([change]))
     if change.path[0] in _AUDIENCES:
         return all(_is_readable(change.path, side) for side in (change.old, change.new))
     return change.path[0] in {"enabled", *_LABELS, *_FLAGD_SWITCH}
@@ -136,7 +179,10 @@ def _is_readable(inner: Path, value: Any) -> bool:
     for condition in audience.written.values():
         # The trail does not say which segments existed, so a list only needs to be readable.
         problem = condition.unreadable if isinstance(condition, NameList) else condition.problems
-        if problem:
+        if isinstance(condition, AnyRule):
+            if not have_words(inner, condition.given):
+                return False
+        elif problem:
             return False
     return isinstance(audience.entries, dict)
 
@@ -155,7 +201,10 @@ def _phrases(changes: list[Change], current: Value) -> Iterator[str]:
             yield from (_TIMER_EVENTS[event].format(subject, duration_in_words(for_s)) for subject in subjects)
         elif event != "unchanged":
             suffix = f" for {duration_in_words(for_s)}" if for_s else ""
-            phrases = list(_differences(*_partial_flags(group), current))
+            before, after = _partial_flags(group)
+            phrases = list(_differences(before, after, current))
+            phrases += rule_phrases(before, after, [change.path for change in group], current)
+            phrases += _splitting(before.get(SPLIT, {}), after.get(SPLIT, {}))
             if not phrases and any(map(_is_conversion, group)):
                 phrases = ["changed the form, but not who gets it"]
             yield from (phrase + suffix for phrase in phrases)
@@ -210,6 +259,20 @@ def _differences(before: dict[str, Any], after: dict[str, Any], current: Value) 
         yield from _labelling(before, after)
 
 
+def _are_weights(split: Value) -> bool:
+    return isinstance(split, dict) and all(type(weight) in {int, float} for weight in split.values())
+
+
+def _splitting(before: Any, after: Any) -> Iterator[str]:
+    if not (_are_weights(before) and _are_weights(after)):
+        return
+    for name in sorted(before | after):
+        if name not in after:
+            yield f"removed the variant {shown(name)}"
+        elif after[name] != before.get(name):
+            yield f"gave the variant {shown(name)} the weight {shown(after[name])}"
+
+
 def _labelling(before: dict[str, Any], after: dict[str, Any]) -> Iterator[str]:
     for label in _LABELS:
         text = _label(after, label)
@@ -246,29 +309,31 @@ def _label(flag: dict[str, Any], label: str) -> str:
 
 def _only_in(flag: Value, other: Value, field: str) -> Iterator[str]:
     """Yield a phrase such as "the users ann, bob" for each part of an audience that the other flag lacks."""
-    known = written_audience(other, field)
-    known_names = known.written_names()
+    known_names = written_audience(other, field).written_names()
     for key, condition in written_audience(flag, field).written.items():
-        if isinstance(condition, NameList):
-            if missing := sorted(condition.names.difference(known_names.get(key, ()))):
-                yield _names(key, missing)
-        elif not isinstance(condition, Percent) and condition.given != find(known.entries, (key,)):
-            yield condition.describe()
+        if isinstance(condition, NameList) and (
+            missing := sorted(condition.names.difference(known_names.get(key, ())))
+        ):
+            yield _names(key, missing)
 
 
 def _names(kind: str, names: list[str]) -> str:
     return describe_names(kind, names, NAMES_SHOWN_MAX)
 
 
+def _trial(kind: str, name: str) -> str:
+    return f"{name}'s trial" if kind == "users" else f"the trial of {_names(kind, [name])}"
+
+
 def override_subject(inner: Path, temporary_value: Any) -> str:
     """Name the override of a flag's field, such as "acme's trial". `inner` is the field's path within the flag."""
     match inner:
+        case (field, "rules", name, *entry) if entry or temporary_value is not True:
+            return f"the temporary change of {rule_title(field, name)}"
         case ("enabled_for", "percent"):
             return "the temporary percentage"
-        case ("enabled_for", kind, name) if temporary_value is True:
-            return f"{name}'s trial" if kind == "users" else f"the trial of {_names(kind, [name])}"
         case ("enabled_for", kind, name):
-            return f"the removal of {_names(kind, [name])}"
+            return _trial(kind, name) if temporary_value is True else f"the removal of {_names(kind, [name])}"
         case ("disabled_for", kind, name) if temporary_value is True:
             return f"the exclusion of {_names(kind, [name])}"
         case () | ("enabled",) if isinstance(temporary_value, bool):

@@ -43,7 +43,8 @@ def violations(browser: Browser) -> list[str]:
         browser.script(AXE)
     found: list[dict[str, Any]] = browser.driver.execute_async_script(
         """Promise.allSettled(document.getAnimations().map((each) => each.finished)) // text that fades in is pale
-          .then(() => axe.run({ resultTypes: ["violations"] }))
+          .then(() =>
+            axe.run({ resultTypes: ["violations"], rules: { "label-content-name-mismatch": { enabled: true } } }))
           .then((found) => arguments[0](found.violations))"""
     )
     return [f"{each['id']}: {[node['html'] for node in each['nodes']]}" for each in found]

@@ -55,3 +55,25 @@ class PageNode(WebNode):
         patch = json.loads(response.json["patch"])
         self.write("PATCH", patch, **query)
         return patch
+
+    def write_reviewed(self, preview, for_s=None):
+        """Write a preview with its conditions and steps, as the page does. Return the last status."""
+        keys = preview.get("if_key", [])
+        patch = preview["patch"]
+        if for_s and "steps" in preview:
+            base, patch = preview["steps"]
+            assert self._patch(base, {"if_key": keys}) == 200
+            keys = preview.get("rules", [])
+        return self._patch(patch, {"if_key": keys, "for": for_s or []})
+
+    def _patch(self, text, query):
+        self.clock.advance(1)
+        return self.request("PATCH", f"/v1/value?{urlencode(query, doseq=True)}", text.encode(), JSON).status
+
+    def preview_form(self, action, path, **form):
+        return self.preview(action, path, json.dumps(form))
+
+    def submit(self, action, path, for_s=None, **form):
+        response = self.preview_form(action, path, **form)
+        assert response.status == 200, response.body
+        assert self.write_reviewed(response.json, for_s) == 200

@@ -130,6 +130,15 @@ class RegisterTests(SynchronousTestCase):
         assert merge(left, write(base, {"x": 3}, "r", 3.0)).value == {"x": 3, "y": 1}
         assert write(base, {"y": 2}, "l", 2.0).view.stamp(("y",)).time > 2 * HOUR
 
+    def test_a_condition_of_a_removed_rule_cannot_be_restored(self):
+        def flag(**rules):
+            return {"nav": {"enabled": True, "enabled_for": {"rules": rules}}}
+
+        base = write(EMPTY, flag(de={"plan": "pro", "country": "DE"}))
+        edited = write(base, flag(de={"plan": "team", "country": "DE"}), "l", 2.0)
+        reports = conflict_reports(merge(edited, write(base, flag(), "r", 3.0)))
+        assert [report.repair for report in reports if report.lost.path[-1] == "plan"] == [{}]
+
     def test_a_new_host_does_not_replace_the_document(self):
         """It starts from the default initial value, writes more often than the fleet, and later."""
         first = with_context(State(Generation(0), 0))

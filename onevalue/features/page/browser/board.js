@@ -1,17 +1,19 @@
 // The list of keys: flags, segments and the other settings, each grouped by parent. Rows are updated in place.
 
 import { arrange, byId, element, enable, enabled, refresh, setIfChanged, setText } from "./dom.js";
+import { ExceptionsView } from "./exceptions.js";
 import { withExpiries } from "./expiries.js";
 import { FlagView } from "./flag.js";
 import { KeyList } from "./key_list.js";
-import { ListTools, headingOf, isByName, isRemovable, matcher, sorted } from "./listing.js";
+import { ListTools, headingOf, isByName, isPlainSwitch, isRemovable, matcher, sorted } from "./listing.js";
 import { NewFlagForm } from "./new_flag.js";
 import { totalsOf } from "./programs.js";
 import { isWithin, linkTo, navigate, overlap, route } from "./route.js";
 import { Row } from "./row.js";
 import { inScope, touchesScope, whyLocked, whyUnavailable } from "./session.js";
 import { UsageView } from "./usage.js";
-import { quoted, sentence } from "./words.js";
+import { UserCheck } from "./user_check.js";
+import { counted, quoted, sentence } from "./words.js";
 
 const RETRY_MS = 2000;
 const MANY_ROWS = 200; // beyond this, rows outside the window are not laid out
@@ -38,6 +40,8 @@ export class Board {
     this.groups = new Map(); // by section and path
     this.receipts = new Map(); // by path
     this.flag = new FlagView(this);
+    this.exceptions = new ExceptionsView(byId("exceptions"), this);
+    this.userCheck = new UserCheck(byId("check"));
     this.usage = new UsageView();
     this.tools = new ListTools();
     this.newFlag = new NewFlagForm();
@@ -241,13 +245,15 @@ export class Board {
   /** The override that a row shows. That of a flag's switch comes before those of its audience. */
   overrideOf({ audience, path }) {
     const at = (key) => this.overrides.find((override) => overlap(override.path, key));
-    return (audience ? at(`${path}.enabled`) : undefined) ?? at(path);
+    const ofException = () => this.overrides.find(({ expiry }) => expiry?.flag === path);
+    return (audience ? at(`${path}.enabled`) : undefined) ?? at(path) ?? ofException();
   }
 
   /** This page's last change of a key, until the key changes again. */
-  receiptFor({ path, text }) {
+  receiptFor({ path, text: value, exceptions }) {
     const receipt = this.receipts.get(path);
     if (receipt === undefined || this.keys.generation < receipt.generation) return undefined;
+    const text = JSON.stringify([value, exceptions]);
     if (!("text" in receipt)) receipt.text = text;
     if (receipt.text === text) return receipt;
     this.receipts.delete(path);
@@ -286,7 +292,7 @@ export class Board {
     // Overrides and the history link to the fields of a flag.
     const around = only !== undefined && route.key.startsWith(`${only.data.path}.`) ? only : undefined;
     this.flag.render((this.single ?? around)?.data, page);
-    this.usage.render((this.single ?? around)?.data);
+    for (const view of [this.exceptions, this.userCheck, this.usage]) view.render((this.single ?? around)?.data);
     byId("board").classList.toggle("single", (this.single ?? around) !== undefined);
     byId("board").classList.toggle("many", visible.length > MANY_ROWS);
     this.isMissing = visible.length === 0;
@@ -296,9 +302,9 @@ export class Board {
     });
     const settings = visible.filter((data) => sectionOf(data) === "settings");
     setText("switches-count", this.keys.has_more ? "loading…" : flagCounts(visible));
-    const removableCount = visible.filter((data) => isRemovable(data, page.now())).length;
-    const isOffered = removableCount > 0 && route.filter === "" && route.key === "" && route.q === "";
-    setText("removable", isOffered ? `${removableCount} ready to remove` : "");
+    const removable = visible.filter((data) => isRemovable(data, page.now()));
+    const isOffered = removable.length > 0 && route.filter === "" && route.key === "" && route.q === "";
+    setText("removable", isOffered ? removableCounts(removable) : "");
     setText("settings-count", String(settings.length));
     const isFiltered = route.key === "" || route.filter !== "" || route.state !== "";
     const missing = isFiltered ? "Nothing matches." : `There is no key ${route.key.slice(1)}.`;
@@ -322,6 +328,12 @@ export class Board {
     const isPartial = locked !== "" && writable && touchesScope(access, data.names) && !inScope(access, data.names);
     setText("key-locked", sentence(isPartial ? "Your token changes only a part of this key" : locked));
   }
+}
+
+function removableCounts(rows) {
+  const plain = rows.filter(isPlainSwitch).length;
+  const launches = rows.length > plain && `${rows.length - plain} ready to remove`;
+  return [launches, plain > 0 && counted(plain, "old switch", "old switches")].filter(Boolean).join(", ");
 }
 
 function groupLink(path) {

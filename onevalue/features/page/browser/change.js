@@ -33,10 +33,17 @@ const WORDS = {
   exclude: ["Remove from KEY?", "Remove"],
   keep_out: ["Keep out of KEY?", "Keep out"],
   let_in: ["Stop keeping out of KEY?", "Stop keeping out"],
+  rule: ["Change a rule of KEY", "Save"],
+  remove_rule: ["Remove the rule NAME from KEY?", "Remove"],
+  exception: ["Change an exception of KEY", "Save"],
+  remove_exception: ["Remove the exception for NAME from KEY?", "Remove"],
   extend: ["Extend the override of KEY?", "Extend"],
   keep: ["Make the override of KEY permanent?", "Make permanent"],
   end: ["End the override of KEY?", "End override"],
 };
+
+const CREATIONS = ["create", "create_segment"];
+const ALWAYS_PERMANENT = [...CREATIONS, "keep", "end", "label", "split", "remove_exception"];
 
 export class Change {
   /** `onWritten(path, state)` is called after each write, and `overrides()` returns the temporary overrides. */
@@ -51,7 +58,9 @@ export class Change {
       if (enabled(byId("change-go"))) this.write();
     });
     byId("change-cancel").addEventListener("click", () => this.dialog.close());
-    for (const id of ["change-path", "change-text", "new-flag"]) byId(id).addEventListener("input", () => this.typed());
+    for (const id of ["change-path", "change-text", "change-fields", "new-flag"]) {
+      byId(id).addEventListener("input", () => this.typed());
+    }
     limitAttribution("change-reason", "change-author");
     this.duration = new DurationField(() => this.ready());
   }
@@ -60,6 +69,7 @@ export class Change {
    * `request` has `path`, `action` and perhaps `text`. With `edits`, the user can edit the text, and with a `form`,
    * that supplies the path and the text. It may also have a `name` for the heading, a `note`, a `summary` that replaces
    * the JSON, an initial duration `forS`, and `done(path)`, which is called after the write.
+   * A form has `read()`, and its `nodes` unless it is that of a new flag.
    */
   open(request) {
     const { action, edits, form, path, strict, text } = request;
@@ -72,7 +82,8 @@ export class Change {
     const heading = request.heading ?? WORDS[action][0];
     const fill = (word) => (word === "KEY" ? path.slice(1) : request.name);
     setText("change-heading", heading.replace(/KEY|NAME/g, fill));
-    byId("new-flag").hidden = form === undefined;
+    byId("new-flag").hidden = !CREATIONS.includes(action);
+    byId("change-fields").replaceChildren(...(form?.nodes ?? []));
     this.dialog.classList.toggle("with-form", form !== undefined);
     byId("change-path-field").hidden = action !== "add";
     byId("change-path").value = action === "add" ? path : "";
@@ -83,7 +94,7 @@ export class Change {
     byId("change-text").rows = Math.max(3, Math.min(16, byId("change-text").value.split("\n").length + 1));
     const isExtension = action === "extend";
     this.duration.reset({
-      isOffered: !strict && form === undefined && !["keep", "end", "label", "split"].includes(action),
+      isOffered: !strict && !ALWAYS_PERMANENT.includes(action),
       isRequired: isExtension || request.forS !== undefined,
       label: isExtension ? "Extend by" : "Duration",
       initialS: isExtension ? 3600 : request.forS,
@@ -97,7 +108,8 @@ export class Change {
     // On a phone, the keyboard would cover the button.
     const first = matchMedia("(pointer: coarse)").matches ? "change-heading" : "change-reason";
     if (action === "add") byId("change-path").focus();
-    else if (form !== undefined) byId("new-name").focus();
+    else if (CREATIONS.includes(action)) byId("new-name").focus();
+    else if (form !== undefined) byId("change-fields").querySelector("input").focus();
     else byId(edits ? "change-text" : first).focus();
     if (action !== "add") this.check();
   }
@@ -144,7 +156,8 @@ export class Change {
     const failed = preview instanceof Error;
     const isSilent = failed && !(preview instanceof Refusal);
     if (isSilent) this.retryAt = performance.now() + RETRY_MS;
-    const isChanged = JSON.stringify(this.preview?.differences) !== JSON.stringify(preview?.differences);
+    const reviewed = (each) => JSON.stringify([each?.differences, each?.rules]);
+    const isChanged = reviewed(this.preview) !== reviewed(preview);
     if (!failed && this.preview !== null && isChanged) {
       setText("change-news", "Someone has changed this key in the meantime.");
     }
@@ -174,13 +187,13 @@ export class Change {
 
   /** What the change does: in words for a flag, unless the user has edited its JSON. */
   effect(preview) {
-    const { action, edits, form, summary } = this.request;
+    const { action, edits, summary } = this.request;
     const outcome = preview.outcome ? [element("p", { text: `The flag will be ${preview.outcome}.` })] : [];
     if (preview.differences_count === 0) {
       return [...outcome, element("p", { class: "muted", text: "The value stays as it is." })];
     }
     if (summary !== undefined) return [element("p", { text: summary })];
-    if (preview.comparison?.length > 0) return [form ? creation(preview) : comparison(preview)];
+    if (preview.comparison?.length > 0) return [CREATIONS.includes(action) ? creation(preview) : comparison(preview)];
     const isSwitched = !edits && ["on", "off"].includes(action);
     return isSwitched && preview.outcome ? outcome : [...outcome, ...changes(preview)];
   }
@@ -203,10 +216,11 @@ export class Change {
   /** The override that the change affects, if any. One of another field of the same flag is left alone. */
   get override() {
     const temporary = this.overrides();
-    const { path: key } = this.request;
-    const written = this.preview?.named ?? [key];
+    const { form, path: key } = this.request;
+    const written = this.preview?.named ?? (form === undefined ? [key] : []);
     const isWritten = ({ path }) => written.some((writtenPath) => overlap(path, writtenPath));
-    return temporary.find(({ path }) => path === key) ?? temporary.find(isWritten);
+    const affected = temporary.filter(isWritten);
+    return affected.find(({ path }) => path === key) ?? affected[0];
   }
 
   /** The duration of the write in seconds; 0 if it is permanent. An extension adds to the time that is left. */

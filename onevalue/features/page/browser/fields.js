@@ -37,3 +37,9 @@ export function withDecimalPoint(typed) {
   const text = typed.normalize("NFKC").trim(); // Japanese keyboards type full-width digits
   return /^[1-9]\d{0,2},\d{3}(?!\d)/.test(text) ? text : text.replace(/^(\d*),(?=\d)/, "$1.");
 }
+
+/** What was typed into a field for a percentage, with one percent sign. */
+export const percentage = (typed) => `${withDecimalPoint(typed).replace(/\s*%$/, "")}%`;
+
+/** A typed name, with underscores for its spaces. */
+export const asKeyName = (typed) => typed.trim().replace(/\s+/g, "_");

@@ -1,17 +1,14 @@
-// The view of one flag or segment: who gets it, its description, and a test for one user. The node supplies every fact.
+// The view of one flag or segment: who gets it, and its description. The node supplies every fact.
 
 import { byId, element, enable, enabled, keyLink, refresh, setIfChanged, setText } from "./dom.js";
+import { percentage } from "./fields.js";
 import { indented, parsed } from "./json.js";
 import { Members } from "./members.js";
-import { percentage } from "./new_flag.js";
-import { previewOf } from "./previews.js";
 import { isWithin } from "./route.js";
+import { Rules } from "./rules.js";
 import { whyLocked } from "./session.js";
 import { SplitForm } from "./split.js";
 import { brief, counted, sentence } from "./words.js";
-
-const TYPING_PAUSE_MS = 250;
-const RESULTS = { true: "Gets it", false: "Does not get it" };
 
 /** A plain switch is shown as a flag for everyone. Its first edit converts it. */
 function withPlainSwitch(data) {
@@ -42,7 +39,8 @@ export class FlagView {
   /** `board` carries out changes. */
   constructor(board) {
     this.board = board;
-    this.requestId = 0; // a counter, to ignore responses to earlier evaluations
+    this.rules = new Rules(byId("rules"), "enabled_for", this);
+    this.keptOutRules = new Rules(byId("kept-out-rules"), "disabled_for", this);
     this.included = new Members(byId("included"), "enabled_for", this);
     this.keptOut = new Members(byId("kept-out"), "disabled_for", this);
     this.split = new SplitForm(this);
@@ -63,11 +61,10 @@ export class FlagView {
       this.render(this.row, this.page);
       byId("flag-state").focus();
     });
-    byId("trial").addEventListener("input", () => {
-      this.requestId += 1;
-      setText("trial-result", "");
-      clearTimeout(this.typing);
-      this.typing = setTimeout(() => this.evaluate(), TYPING_PAUSE_MS);
+    byId("percent-more").addEventListener("click", () => {
+      this.wantsPercent = true;
+      this.render(this.row, this.page);
+      byId("percent").focus();
     });
   }
 
@@ -78,7 +75,8 @@ export class FlagView {
 
   setPercent(control, text) {
     const done = () => this.percent.show(String(parseFloat(text)), true);
-    this.act(control, { action: "percent", text, name: text, done });
+    const heading = this.data.audience.rules && "Give KEY to NAME of all users, besides its rules?";
+    this.act(control, { action: "percent", heading, text, name: text, done });
   }
 
   /** Write only the labels that the user has edited, so that a colleague's edit of the other one stays. */
@@ -106,7 +104,10 @@ export class FlagView {
     this.data = data;
     this.page = page;
     byId("flag").hidden = data?.state === undefined;
-    if (byId("flag").hidden) return;
+    if (byId("flag").hidden) {
+      byId("labels").hidden = true;
+      return;
+    }
     const isAnother = row.path !== before?.path || row.control !== before.control;
     if (isAnother) this.reset();
     const isFolded = data.isPlain === true && !this.isExpanded; // most plain switches are kill switches
@@ -116,20 +117,18 @@ export class FlagView {
     byId("flag-more").hidden = !isFolded;
     byId("audience").hidden = isFolded || data.audience === undefined;
     byId("labels").hidden = isFolded || data.labels === undefined;
-    byId("trial").hidden = data.isPlain === true || data.labels === undefined;
     if (data.audience !== undefined) this.drawAudience(isAnother || before.status === "invalid");
     if (data.labels !== undefined) this.drawLabels(isAnother || before.status === "invalid");
     this.drawVariants();
     this.drawUses();
-    if (row !== before && !byId("trial").hidden) this.evaluate(); // a segment may have changed, too
+    this.drawSettings();
   }
 
   reset() {
     this.isExpanded = false;
-    this.requestId += 1;
+    this.wantsPercent = false;
     this.included.reset();
     this.keptOut.reset();
-    setText("trial-result", "");
   }
 
   drawAudience(isAnother) {
@@ -137,7 +136,10 @@ export class FlagView {
     const isSegment = control === "segment";
     const mayChangePercent = this.mayChange("enabled_for", "percent");
     this.percent.show(audience.percent, isAnother);
-    byId("percent-form").hidden = isSegment && audience.percent === "0";
+    // Beside rules, the buttons would be mistaken for those of a rule, and launch the flag to the world.
+    const isFolded = audience.rules !== undefined && !this.wantsPercent;
+    byId("percent-form").hidden = (isSegment || isFolded) && audience.percent === "0";
+    byId("percent-folded").hidden = isSegment || !byId("percent-form").hidden;
     setIfChanged(byId("percent"), "readonly", mayChangePercent ? undefined : "");
     enable(byId("percent-go"), mayChangePercent);
     for (const step of byId("percent-steps").children) {
@@ -150,14 +152,17 @@ export class FlagView {
     const segments = [...new Set(usable.map(({ names }) => names.at(-1)))];
     const overridesOf = (key) => this.board.overrides.filter((override) => isWithin(override.path, key));
     byId("included-heading").hidden = byId("kept-out").hidden = isSegment;
+    const ofIncluded = overridesOf(isSegment ? path : `${path}.enabled_for`);
+    this.rules.render(audience.rules ?? [], ofIncluded);
     this.included.render({
       lists: audience.lists,
       segments,
-      overrides: overridesOf(isSegment ? path : `${path}.enabled_for`),
+      overrides: ofIncluded,
       isSegment,
       hasTrials: !this.board.keys.strict,
     });
     const overrides = overridesOf(`${path}.disabled_for`);
+    this.keptOutRules.render(audience.kept_out_rules ?? [], overrides);
     this.keptOut.render({ lists: audience.kept_out ?? [], segments, overrides, isSegment, hasTrials: false });
   }
 
@@ -196,23 +201,13 @@ export class FlagView {
     byId("segment-flags").replaceChildren(...paths.map(keyLink));
   }
 
-  async evaluate() {
-    const requestId = ++this.requestId;
-    const user = byId("trial-user").value.trim();
-    const text = byId("trial-attributes").value.trim();
-    if (user === "" && text === "") return setText("trial-result", "");
-    const found = await previewOf({ path: this.data.path, action: "evaluate", user, text }).catch((error) => error);
-    if (requestId !== this.requestId) return;
-    setText("trial-result", found instanceof Error ? sentence(found.message) : resultOf(found));
-    setIfChanged(byId("trial-result"), "data-gets", String(found.text === "true"));
+  /** The settings that have an exception for the flag. */
+  drawSettings() {
+    const line = ([path, text]) =>
+      element("li", {}, element("p", {}, "For them, ", keyLink(path), ` is ${brief(text)}.`));
+    refresh(byId("flag-settings"), (this.data.settings ?? []).map(line));
+    byId("flag-settings").hidden = this.data.settings === undefined;
   }
-}
-
-function resultOf({ text, reason, variant, notes = [] }) {
-  if (text === undefined) return sentence(reason);
-  let result = RESULTS[text] ?? `Gets ${brief(text)}`;
-  if (variant !== undefined) result = `Gets the variant ${variant}`;
-  return [`${result}: ${reason}.`, ...notes.map(sentence)].join(" ");
 }
 
 /** Who gets a variant while its flag is on. */

@@ -31,14 +31,26 @@ const ORDERS = {
 
 const chosen = (table, name) => (Object.hasOwn(table, name) ? table[name] : undefined);
 
-/** Whether flags are listed by name, under their groups. */
-export const isByName = () => chosen(ORDERS, route.sort) === undefined;
+export const isPlainSwitch = ({ text }) => text === "true" || text === "false";
 
-/** The rows in the order of the URL, which is not by name. */
-export const sorted = (rows) => [...rows].sort(ORDERS[route.sort].compare);
+/** A plain switch that never changes is usually a kill switch, and no finished launch. */
+const isListedApart = (row) => route.filter === "unchanged" && isPlainSwitch(row);
+
+/** Whether flags are listed by name, under their groups. */
+export const isByName = () => chosen(ORDERS, route.sort) === undefined && route.filter !== "unchanged";
+
+/** The rows in the order of the URL, which is not by group. */
+export function sorted(rows) {
+  const compare = chosen(ORDERS, route.sort)?.compare ?? (() => 0);
+  return [...rows].sort((one, other) => isListedApart(one) - isListedApart(other) || compare(one, other));
+}
 
 /** The heading under which that order puts a row. */
-export const headingOf = (row) => ORDERS[route.sort].heading(row);
+export function headingOf(row) {
+  const heading = chosen(ORDERS, route.sort)?.heading(row);
+  if (!isListedApart(row)) return heading ?? "Ready to remove";
+  return ["Plain switches, perhaps kill switches", heading].filter(Boolean).join(" · ");
+}
 
 export const isRemovable = (data, now) => data.removable_at <= now;
 
@@ -63,7 +75,8 @@ export function matcher({ access }, now, overrideOf) {
   const tests = [chosen(filters, route.filter), chosen(STATES, route.state)].filter(Boolean);
   return (data) => {
     if (!inView(data.path) || !tests.every((test) => test(data))) return false;
-    return matchesSearch([data.path, data.text, data.description, data.owner]);
+    const exceptions = (data.exceptions ?? []).flatMap(({ name, text, who }) => [name, text, who]);
+    return matchesSearch([data.path, data.text, data.description, data.owner, ...exceptions]);
   };
 }
 
@@ -86,7 +99,7 @@ export class ListTools {
       const [field, name] = settingOf(chip);
       setIfChanged(chip, "aria-pressed", String(route[field] === name));
     }
-    const sort = isByName() ? "" : route.sort;
+    const sort = chosen(ORDERS, route.sort) === undefined ? "" : route.sort;
     if (byId("sort").value !== sort) byId("sort").value = sort;
     setText("list-hint", isShown && route.filter === "unchanged" ? UNCHANGED_HINT : "");
   }

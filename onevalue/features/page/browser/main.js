@@ -156,6 +156,7 @@ function frame() {
   setText("count", counted(hosts.expected, "node"));
   setText("seen", `seen from ${hosts.name}`);
   setText("version", `OneValue ${hosts.version}`);
+  byId("exposure-box").hidden = hosts.exposure.length === 0;
   setText("exposure", hosts.exposure.map((warning) => `${warning[0].toUpperCase()}${warning.slice(1)}.`).join(" "));
 }
 

@@ -125,9 +125,12 @@ export class Members {
 
   chip(list, name) {
     const remove = () => this.view.act(chip, { ...this.words.remove, text: `${list}=${name}`, name });
-    const chip = button(name, remove, { "aria-label": this.words.removal(name, list), "data-list": list });
-    const isTemporary = this.overrides.some(({ names }) => names.at(-2) === list && names.at(-1) === name);
-    if (isTemporary) chip.append(element("span", { class: "badge override", text: this.words.temporary }));
+    const isOwn = ({ expiry, names }) => !expiry?.rule && names.at(-2) === list && names.at(-1) === name;
+    const isTemporary = this.overrides.some(isOwn);
+    // People who control the page by voice say the visible text, so the label must contain all of it.
+    const visible = isTemporary ? `${name} ${this.words.temporary}` : name;
+    const chip = button(name, remove, { "aria-label": this.words.removal(visible, list), "data-list": list });
+    if (isTemporary) chip.append(" ", element("span", { class: "badge override", text: this.words.temporary }));
     enable(chip, this.view.mayChange(this.field, list, name));
     return chip;
   }

@@ -34,7 +34,8 @@ export function acceptPastedCells(field) {
   });
 }
 
-function asOneName(cell) {
+/** A name as it is typed in a list. */
+export function asOneName(cell) {
   const name = cell.trim().replace(/[,;]$/, "");
   return SEPARATOR.test(name) && !name.startsWith('"') ? `"${name}"` : name;
 }

@@ -1,10 +1,12 @@
 // The fields of "New flag" and "New segment". The confirmation previews and writes what they hold.
 
 import { byId, element, setText } from "./dom.js";
-import { withDecimalPoint } from "./fields.js";
+import { asKeyName, percentage } from "./fields.js";
 import { acceptPastedCells, namesIn } from "./names.js";
 import { isWithin } from "./route.js";
+import { RuleFields } from "./rule_fields.js";
 import { whyLocked } from "./session.js";
+import { suggestionsFor } from "./suggestions.js";
 import { quoted } from "./words.js";
 
 const TOP_LEVEL = "";
@@ -25,7 +27,11 @@ export class NewFlagForm {
     for (const id of ["new-name", "new-description", "new-owner", "new-users"]) byId(id).value = "";
     byId("new-percent").value = "10";
     byId("new-name").placeholder = isSegment ? "e.g. staff" : "e.g. new_menu";
-    byId("new-labels").hidden = byId("new-who").hidden = isSegment;
+    byId("new-labels").hidden = isSegment;
+    setText("new-who-legend", isSegment ? "Members" : "Who gets it");
+    for (const radio of byId("new-who").elements) {
+      radio.parentNode.hidden = isSegment && !["users", "rule"].includes(radio.value);
+    }
     byId("new-who").querySelector(`[value=${isSegment ? "users" : "nobody"}]`).checked = true;
     const groups = groupsFor(rows, access);
     const options = groups.map((path) => element("option", { value: path, text: path.slice(1) || "None" }));
@@ -33,6 +39,8 @@ export class NewFlagForm {
     if (group !== TOP_LEVEL && groups.includes(group)) byId("new-group").value = group;
     const owners = [...new Set(rows.map(({ owner }) => owner).filter(Boolean))];
     byId("new-owners").replaceChildren(...owners.map((value) => element("option", { value })));
+    this.rule = new RuleFields(suggestionsFor(rows, byId("new-group").value || "."));
+    byId("new-rule-field").replaceChildren(this.rule.node);
     this.offerSegments();
     this.showChoice();
   }
@@ -42,7 +50,9 @@ export class NewFlagForm {
   }
 
   showChoice() {
-    for (const name of ["percent", "users", "segments"]) byId(`new-${name}-field`).hidden = this.choice !== name;
+    for (const name of ["percent", "users", "segments", "rule"]) {
+      byId(`new-${name}-field`).hidden = this.choice !== name;
+    }
   }
 
   /** Offer the segments that flags of the chosen group can use. */
@@ -65,9 +75,10 @@ export class NewFlagForm {
 
   /** Return the `path` and `text` of the change, or else what is `missing`. */
   read() {
-    const name = byId("new-name").value.trim().replace(/\s+/g, "_");
+    const name = asKeyName(byId("new-name").value);
     if (name === "") return { missing: "Enter a name." };
     const audience = this.audience();
+    if (audience.missing !== undefined) return audience;
     if (audience.entries?.length === 0) {
       return { missing: this.choice === "users" ? "Enter at least one user." : "Choose at least one segment." };
     }
@@ -86,14 +97,13 @@ export class NewFlagForm {
         return { entries: namesIn(byId("new-users").value).map((name) => `users=${name}`) };
       case "segments":
         return { entries: this.tickedSegments.map((name) => `segments=${name}`) };
+      case "rule":
+        return this.rule.read();
       default:
         return {};
     }
   }
 }
-
-/** What was typed into a field for a percentage, with one percent sign. */
-export const percentage = (typed) => `${withDecimalPoint(typed).replace(/\s*%$/, "")}%`;
 
 /** The groups in which the client may create a flag: the teams, those that have flags, and its token's scopes. */
 function groupsFor(rows, access) {

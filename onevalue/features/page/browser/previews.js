@@ -26,8 +26,8 @@ export function isSamePreview(one, other) {
 
 /**
  * Write a change that the user has reviewed, and return the new state. `about` has the parameters of the write.
- * Most patches are unconditional. One that creates or converts a flag repeats what was read, so it is sent again only
- * while its preview stays the same.
+ * Most patches are unconditional. One that creates or converts a flag, or changes a rule, depends on what was read.
+ * It is sent again only while its preview stays the same.
  */
 export async function writeReviewed(change, reviewed, about) {
   if (reviewed.if_match === undefined) return patch(reviewed.patch, about);
@@ -46,15 +46,16 @@ export async function writeReviewed(change, reviewed, about) {
 async function writeConditionally(preview, about) {
   const condition = { "If-Match": `"${preview.if_match}"` };
   const conditional = { ...about, if_key: preview.if_key ?? "" }; // a node before release 0.6 has only If-Match
-  if (!about.for) return patch(preview.patch, conditional, condition);
+  if (!about.for || preview.steps === undefined) return patch(preview.patch, conditional, condition);
   // Only the change itself may expire, and the conversion must stay.
   const [conversion, change] = preview.steps;
   await patch(conversion, { ...conditional, for: "" }, condition);
-  return patch(change, about);
+  return patch(change, { ...about, if_key: preview.rules ?? "" });
 }
 
 async function patch(body, about, condition = {}) {
-  const query = new URLSearchParams(Object.entries(about).filter(([, text]) => text !== ""));
+  const pairs = Object.entries(about).flatMap(([name, given]) => [given].flat().map((text) => [name, text]));
+  const query = new URLSearchParams(pairs.filter(([, text]) => text !== ""));
   const options = { method: "PATCH", headers: { ...JSON_BODY, ...condition }, body };
   return JSON.parse(await fetchBody(`v1/value?${query}`, options));
 }

@@ -6,6 +6,7 @@ import { linkTo } from "./route.js";
 import { ago, brief, capitalized, countdown, counted, quoted, sentence } from "./words.js";
 
 const TYPING_PAUSE_MS = 250; // then the node validates what was typed
+const EXCEPTIONS_NAMED_MAX = 2;
 
 let ids = 0;
 
@@ -66,8 +67,8 @@ export class Row {
     setIfChanged(this.name, "text", isFullyNamed ? data.path.slice(1) : quoted(data.names.at(-1)));
     const isOwnerNamed = this.owner === undefined && data.owner !== undefined && data.owner !== owner;
     const uses = data.used_by && `used by ${counted(data.used_by.length, "flag")}`;
-    const about = [data.description, uses, isOwnerNamed && `owner: ${data.owner}`].filter(Boolean).join(" · ");
-    setIfChanged(this.description, "text", about);
+    const about = [data.description, uses, ...exceptionsOf(data), isOwnerNamed && `owner: ${data.owner}`];
+    setIfChanged(this.description, "text", about.filter(Boolean).join(" · "));
     const { by, off_by: offBy } = data;
     const message = by?.time === offBy?.time ? "" : by?.message; // the reason for turning it off is shown once
     const last = by && [by.author, ago(Math.max(0, now - by.time)), message].filter(Boolean).join(" · ");
@@ -220,7 +221,17 @@ function reachOf({ on, status, who = "everyone", is_disabled: isDisabled, who_be
   if (status === "invalid") return "Programs use their default";
   if (isDisabled) return "Disabled";
   if (status === "off") return on ? "Nobody yet" : "Nobody";
-  return brief(beginsWithName ? who : capitalized(who), 60);
+  return brief(beginsWithName ? who : capitalized(who), 160);
+}
+
+/** What a setting's row says about its exceptions, and a flag's row about the settings that it changes. */
+function exceptionsOf({ exceptions = [], settings = [] }) {
+  if (exceptions.length > EXCEPTIONS_NAMED_MAX) return [counted(exceptions.length, "exception")];
+  if (settings.length > EXCEPTIONS_NAMED_MAX) return [`changes ${counted(settings.length, "setting")}`];
+  return [
+    ...exceptions.map(({ text, who }) => `${brief(text, 24)} for ${brief(who, 60)}`),
+    ...settings.map(([path, text]) => `sets ${path.slice(1)} to ${brief(text, 24)}`),
+  ];
 }
 
 function turnedOff({ author, time, message }, now) {
@@ -240,7 +251,7 @@ function badgesOf(data, { override, conflict, stale }, now) {
 }
 
 /** What expires, and when: "acme's trial ends in 14 days". */
-function expiryOf(override, now) {
+export function expiryOf(override, now) {
   if (override.ramp_percent !== undefined) return `ramp at ${override.ramp_percent}%`;
   const subject = override.expiry?.subject;
   const what = subject === undefined ? "reverts" : `${brief(subject, 32)} ends`;

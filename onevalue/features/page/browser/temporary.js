@@ -2,7 +2,7 @@
 
 import { button, byId, element, enable, enabled, keyLink, setIfChanged, setText } from "./dom.js";
 import { matchesSearch } from "./listing.js";
-import { inView, isWithin } from "./route.js";
+import { inView, isWithin, route } from "./route.js";
 import { whyLocked } from "./session.js";
 import { brief, clock, countdown, counted, duration } from "./words.js";
 
@@ -51,7 +51,8 @@ export class TemporaryView {
     const firstOfRules = (flag) => all.find((override) => isOfRules(override) && override.expiry.flag === flag);
     const isFound = ({ path, author }) => view !== "keys" || matchesSearch([path, author]);
     const isListed = (override) => !isOfRules(override) || override === firstOfRules(override.expiry.flag);
-    return all.filter((override) => inView(override.path) && isFound(override) && isListed(override));
+    const isShown = ({ path, expiry }) => inView(path) || (expiry !== undefined && route.key === expiry.flag);
+    return oncePerRule(all.filter((override) => isShown(override) && isFound(override) && isListed(override)));
   }
 
   row({ path, expiry, ramp_percent: step }) {
@@ -65,6 +66,12 @@ export class TemporaryView {
     const actions = element("div", { class: "row" }, ...(path === "." || step !== undefined ? [] : buttons));
     return element("li", {}, element("span", { class: "badge override" }), words, actions);
   }
+}
+
+/** One write of a rule has an override for each condition. The node ends or extends them together. */
+function oncePerRule(overrides) {
+  const idOf = ({ path, expiry, until }) => `${expiry?.rule?.path ?? path} ${until}`;
+  return [...new Map(overrides.map((override) => [idOf(override), override])).values()];
 }
 
 function summaryOf(overrides, isRest, now) {
@@ -87,7 +94,9 @@ const badgeOf = (override, now) => (override.ramp_percent === undefined ? `${cou
 
 function sentence({ back, until, author, origin, expiry, ramp_percent: step }, now) {
   if (step !== undefined) {
-    return ` is at ${step}% (by ${author || origin}). To end the ramp, set a percentage or turn the flag off.`;
+    const where = expiry?.rule ? ` in the rule ${expiry.rule.name}` : "";
+    const remedy = "To end the ramp, set that percentage or turn the flag off.";
+    return ` is ramping up${where}, now at ${step}% (by ${author || origin}). ${remedy}`;
   }
   let then = back === undefined ? " will be removed" : ` reverts to ${brief(back)}`;
   if (expiry !== undefined) then = `: ${expiry.outcome}`;

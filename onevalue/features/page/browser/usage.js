@@ -16,7 +16,8 @@ export class UsageView {
   }
 }
 
-function codeFor({ audience, control, names, near_miss: isNearMiss, text, variants }) {
+function codeFor(data) {
+  const { audience, control, names, near_miss: isNearMiss, text, variants } = data;
   if (control === "segment" || isNearMiss || text === undefined) return "";
   const name = JSON.stringify(names.join(".")); // that is also a string in Python
   if (variants !== undefined) {
@@ -24,9 +25,11 @@ function codeFor({ audience, control, names, near_miss: isNearMiss, text, varian
     const method = isBoolean ? "get_boolean_value" : `get_${typeOf(variants[0].text)}_value`;
     return `openfeature_client.${method}(${name}, default, context)`;
   }
+  const context = ["user=user_id", ...(data.arguments ?? [])].join(", ");
+  if (data.exceptions !== undefined) return `flags.get(${name}, default, ${context})`;
   if (control !== "switch") return `flags.get(${name}, default)`;
-  if (audience?.split !== undefined) return `flags.variant(${name}, user=user_id)`;
-  return audience === undefined ? `flags.enabled(${name}, default=False)` : `flags.enabled(${name}, user=user_id)`;
+  if (audience?.split !== undefined) return `flags.variant(${name}, ${context})`;
+  return audience === undefined ? `flags.enabled(${name}, default=False)` : `flags.enabled(${name}, ${context})`;
 }
 
 /** OpenFeature's name for the type of some JSON. */

@@ -192,6 +192,13 @@ class FormTests(SynchronousTestCase):
             node.change("include", ".f", "users=a")
             assert node.value == {"f": {"enabled": is_on, "enabled_for": audience}}
 
+    def test_a_trial_in_a_list_is_the_only_override(self):
+        users = {"users": ["acme", "initech"]}
+        for path, audience in ((".f", ".f.enabled_for"), (".segments.s", ".segments.s")):
+            node = PageNode({"f": {"enabled": True, "enabled_for": users}, "segments": {"s": users}})
+            assert node.write_reviewed(node.preview("include", path, "users=globex").json, for_s=60) == 200
+            assert node.overrides() == [(f"{audience}.users.globex", 60)]
+
     def test_a_conversion_does_not_make_an_override_permanent(self):
         node = PageNode({"plain": False, "listed": {"enabled": True, "enabled_for": {"users": ["a"]}}})
         node.override({"plain": True, "listed": {"enabled_for": {"users": ["a", "b"]}}})

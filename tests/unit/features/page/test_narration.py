@@ -11,6 +11,7 @@ from tests.support.features.page_node import ON_OFF, RULES, PageNode
 DOCUMENT = {
     "nav": {"enabled": True, "enabled_for": {"percent": 50}},
     "split": RULES,
+    "upload_mb": 25,
     "sale": ON_OFF,
     "segments": {"staff": {"users": ["ann"]}},
 }
@@ -36,6 +37,30 @@ class NarrationTests(SynchronousTestCase):
         assert story["others"] == []
         [line] = story["lines"]
         return line["text"]
+
+    def test_a_change_of_a_rule(self):
+        for key, old, new, words in (
+            ("", None, {"plan": "pro", "percent": 10}, "added the rule de (10% of users with plan pro)"),
+            ("", {"segments": ["gone"]}, None, "removed the rule de (users in the segment gone)"),
+            (".percent", 10, 25, "the rule de goes from 10% to 25%"),
+            (".percent", 10, None, "removed the limit of 10% from the rule de, which no longer exists"),
+            (".percent", None, 10, "the rule de takes 10%"),
+            (".percent_by", None, "org", "the rule de chooses by org"),
+            (".plan", "pro", None, "removed plan pro from the rule de, which no longer exists"),
+            (".seats.below", 5, 9, "the rule de needs seats below 9 instead of seats below 5"),
+        ):
+            assert self.words(entry(f".nav.enabled_for.rules.de{key}", old, new)) == words
+
+    def test_an_invalid_or_partial_condition_has_no_words(self):
+        for key, new in (("plan.team", True), ("seats.below", "few"), ("percent", 250), ("plan", [])):
+            assert self.story(entry(f".nav.enabled_for.rules.de.{key}", None, new))["others"] == [0]
+
+    def test_a_change_of_an_exception(self):
+        key = ".exceptions.upload_mb.nav"
+        assert self.words(entry(".exceptions", None, {"upload_mb": {"nav": 5}})) == "set the exception for nav to 5"
+        assert self.words(entry(key, 5)) == "removed the exception for nav"
+        assert self.words(entry(key, 5, event="expire")).endswith("the exception for nav ended")
+        assert self.story(entry(".exceptions.other.nav", 5))["others"] == [0]
 
     def test_an_edit_of_one_field(self):
         for change, words in (

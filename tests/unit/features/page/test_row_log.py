@@ -42,6 +42,16 @@ class Page:
         return self.rows
 
 
+def exceptions_in(by_path):
+    return {path: (row.get("exceptions"), row.get("settings")) for path, row in by_path.items()}
+
+
+def forced(document):
+    node = PageNode({})
+    node.write("PUT", document, force="true")
+    return node
+
+
 def many_flags():
     flag = {"enabled": True, "enabled_for": {"percent": 10}}
     return {"ads": {f"f{number}": flag for number in range(BATCH_LENGTH_MAX)}, "shop": {"nav": flag, "pay": flag}}
@@ -65,6 +75,29 @@ class RowLogTests(SynchronousTestCase):
                     page.load_batch()
                 else:
                     assert page.load() == Page(node).load(), seed
+
+    def test_random_changes_of_exceptions(self):
+        rng = Random(1)
+        choices = {
+            "limit": (1, 2, "text", True, None),
+            "big": (*VALUES[-2:], *VALUES[-2:], None),
+            "exceptions": (*({"limit": {"big": value}} for value in (5, 6, None)), None),
+        }
+        node = PageNode({"first": 1})
+        page = Page(node)
+        for _ in range(60):
+            name = rng.choice([*choices])
+            node.write("PATCH", {name: rng.choice(choices[name])}, force="true")
+            assert exceptions_in(page.load()) == exceptions_in(forced(node.value).rows())
+
+    def test_a_change_of_an_exception_sends_its_setting_and_its_flag(self):
+        document = many_flags()
+        document["shop"] |= {"a": 1, "b": 1, "exceptions": {"a": {"nav": 2}, "b": {"pay": 2}}}
+        page = Page(PageNode(document))
+        page.load()
+        page.node.write("PATCH", {"shop": {"exceptions": {"a": {"nav": 3}}}})
+        sent, _ = page.load_batch()
+        assert sorted(sent) == [".shop.a", ".shop.nav"]
 
     def test_a_change_sends_one_row(self):
         node = PageNode(many_flags())

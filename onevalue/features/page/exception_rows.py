@@ -1,0 +1,70 @@
+"""Show a group's table of exceptions in the rows of its settings and flags, instead of in rows of its own."""
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from onevalue.document.paths import Path, find, path_text
+from onevalue.document.values import Value, canonical
+from onevalue.features.page.flag_rows import Row, context_fields
+from onevalue.flags.exceptions import ExceptionEntry, can_have_exceptions
+from onevalue.flags.export import Export
+from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.listing import summary_of
+from onevalue.flags.shapes import EXCEPTIONS
+
+
+class ExceptionTables:
+    """The exceptions of one document that count. Those that do not keep their rows, so that people can correct them.
+
+    Attributes:
+        entries: by their own path.
+        settings_by_flag: the path of each setting that a flag changes, and the JSON of its value.
+    """
+
+    def __init__(self, document: Value, flags: Export) -> None:
+        self._document = document
+        self._flags = flags
+        self.entries: dict[Path, ExceptionEntry] = {}
+        self.settings_by_flag: dict[Path, list[tuple[str, str]]] = {}
+        for _, setting in flags.having(_has_exceptions):
+            for flag, value in setting.exceptions:
+                entry = ExceptionEntry(setting.path[:-1], setting.path[-1], flag.path[-1], value)
+                self.entries[entry.path] = entry
+                settings = self.settings_by_flag.setdefault(flag.path, [])
+                settings.append((path_text(setting.path), canonical(value).decode()))
+
+    def hides(self, path: Path, value: Any) -> bool:
+        """Return whether a key is an exception, or the empty object that a setting's last one has left."""
+        if value == {} and path[-2:-1] == (EXCEPTIONS,):
+            return can_have_exceptions(find(self._document, (*path[:-2], path[-1])))
+        return path in self.entries
+
+    def empty_tables_of(self, keys: Iterable[Path]) -> Iterator[Path]:
+        """Yield the empty objects that are hidden as long as these keys are settings."""
+        for key in filter(None, keys):
+            table = (*key[:-1], EXCEPTIONS, key[-1])
+            if find(self._document, table) == {}:
+                yield table
+
+    def fields(self, path: Path) -> Row:
+        """Return what the row of a setting or a flag says about exceptions."""
+        if path in self.settings_by_flag:
+            return {"settings": self.settings_by_flag[path]}
+        setting = self._flags.at(path)
+        if setting is None or not setting.exceptions:
+            return {}
+        exceptions = [self._serialize(flag, value) for flag, value in setting.exceptions]
+        return {"exceptions": exceptions, **context_fields(setting)}
+
+    def _serialize(self, flag: ExportedFlag, value: Value) -> Row:
+        who = summary_of(self._flags, flag).audience
+        return {
+            "flag": path_text(flag.path),
+            "name": flag.path[-1],
+            "text": canonical(value).decode(),
+            "who": who if flag.enabled else "nobody, because its flag is off",
+        }
+
+
+def _has_exceptions(name: str, flag: ExportedFlag) -> bool:
+    return bool(flag.exceptions) and name == flag.name

@@ -1,0 +1,69 @@
+"""The merge patches with which the page makes one change, and the keys that must not change meanwhile."""
+
+from typing import NamedTuple
+
+from onevalue.document.paths import ABSENT, Path, patch_at, patched
+from onevalue.document.values import Value
+from onevalue.flags.shapes import is_rule_path, rule_around
+from onevalue.store.crdt.registers import leaves, value_at
+from onevalue.store.state import State
+
+
+class Plan(NamedTuple):
+    """The merge patches of one change.
+
+    Attributes:
+        base: creates the flag, or converts it or one of its lists to the form that `patch` edits. It is permanent, even
+            if `patch` has a duration.
+        read: the keys on which the patches depend. The write is conditional on them.
+    """
+
+    patch: Value
+    base: Value = None
+    read: tuple[Path, ...] = ()
+
+    @property
+    def whole(self) -> Value:
+        """Both patches in one."""
+        return combined(self.base, self.patch) if self.base else self.patch
+
+    @property
+    def rules(self) -> list[Path]:
+        """The rules that `patch` changes."""
+        found = {rule_at(key) for key, _ in leaves(self.patch)}
+        return sorted(rule for rule in found if rule is not None)
+
+
+def combined(first: Value, second: Value) -> Value:
+    """Merge two patches. Unlike `patched`, this keeps the nulls, unless they only cancel a key that `first` adds."""
+    if not (isinstance(first, dict) and isinstance(second, dict)):
+        return second
+    both = dict(first)
+    for name, change in second.items():
+        if change is None and first.get(name) is not None:
+            del both[name]
+        else:
+            both[name] = combined(first.get(name), change)
+    return both
+
+
+def rule_at(path: Path) -> Path | None:
+    """Return the path of the rule that a key is, or is a part of."""
+    return path if is_rule_path(path) else rule_around(path)
+
+
+def is_temporary(state: State, rule: Path) -> bool:
+    return value_at(state.view.permanent, rule) in (ABSENT, {})
+
+
+def keeping_rules_whole(state: State, plan: Plan) -> Plan:
+    """Make a plan conditional on the rules that it changes, and let it name all keys of a temporary one.
+
+    Otherwise a late write or an expiry could leave a part of a rule, which matches more users than the whole.
+    """
+    patch = plan.patch
+    for rule in plan.rules:
+        result = value_at(patched(state.value, patch), rule)
+        if result is not ABSENT and is_temporary(state, rule):
+            patch = combined(patch, patch_at(rule, result))
+    return Plan(patch, plan.base, (*plan.read, *plan.rules))

@@ -1,0 +1,58 @@
+"""A setting's exceptions on the page."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.support.features.page_node import PageNode
+from tests.support.flags.examples import on_for
+
+
+class ExceptionTests(SynchronousTestCase):
+    def setUp(self):
+        self.node = PageNode({"mb": 25, "theme": "light", "sale": True, "big": on_for(plan="pro")})
+
+    def test_one_form_creates_the_flag_and_only_its_user_expires(self):
+        self.node.submit("exception", ".mb", for_s=60, value="500", entries=["users=acme"])
+        assert self.node.preview("evaluate", ".mb", user="acme").json["text"] == "500"
+        assert self.node.overrides() == [(".mb_for_acme.enabled_for.users", 60)]
+
+    def test_the_setting_and_the_flag_show_it_instead_of_the_table(self):
+        paths = self.node.rows().keys()
+        self.node.submit("exception", ".theme", value="7", flag="big")
+        rows = self.node.rows()
+        assert rows.keys() == paths
+        assert rows[".theme"]["exceptions"] == [
+            {"flag": ".big", "name": "big", "text": '"7"', "who": "users with plan pro"}
+        ]
+        assert rows[".theme"]["arguments"] == ["plan=plan"]
+        assert rows[".big"]["settings"] == [[".theme", '"7"']]
+        self.node.submit("remove_exception", ".theme", flag="big")
+        assert self.node.rows().keys() == paths
+        assert "settings" not in self.node.rows()[".big"]
+
+    def test_an_entry_that_does_not_count_has_a_row(self):
+        self.node.submit("exception", ".mb", value="500", flag="big")
+        self.node.rows()
+        self.node.write("PATCH", {"big": None}, force="true")
+        assert ".exceptions.mb.big" in self.node.rows()
+
+    def test_the_setting_names_a_temporary_exception(self):
+        self.node.submit("exception", ".mb", for_s=60, value="500", flag="big")
+        [expiry] = self.node.rows()[".mb"]["expiring"]
+        assert expiry["path"] == ".exceptions.mb.big"
+
+    def test_a_flag_that_gives_everyone_an_exception_is_not_ready_to_remove(self):
+        self.node.change("percent", ".big", "100%")
+        assert "removable_at" in self.node.rows()[".big"]
+        self.node.submit("exception", ".mb", value="500", flag="big")
+        assert "removable_at" not in self.node.rows()[".big"]
+
+    def test_one_that_would_not_apply_is_refused(self):
+        for path, form in (
+            (".sale", {"value": "1", "flag": "big"}),
+            (".mb", {"value": "many", "flag": "big"}),
+            (".mb", {"value": "0.5", "flag": "big"}),
+            (".mb", {"value": "1", "flag": "sale"}),
+            (".mb", {"value": "1", "name": "big", "entries": ["users=a"]}),
+            (".mb", {"value": "1", "name": "exceptions", "entries": ["users=a"]}),
+        ):
+            assert self.node.preview_form("exception", path, **form).status == 400, form
