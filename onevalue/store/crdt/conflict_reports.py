@@ -7,6 +7,7 @@ from typing import NamedTuple
 from onevalue.document.diffs import VALUE_SHOWN_MAX, diff_lines
 from onevalue.document.paths import ABSENT, command_for
 from onevalue.document.values import canonical, tag_of
+from onevalue.flags.shapes import rule_around
 from onevalue.store.crdt.attribution import last_write
 from onevalue.store.crdt.conflicts import held_value
 from onevalue.store.crdt.registers import Patch, diff, is_within, json_at, overlay, value_at
@@ -91,6 +92,9 @@ def _repair(view: View, lost: Conflict, *, is_hidden: bool) -> Patch:
     overridden = {override.path for override in view.context.overrides}
     if text is None or (not path and isinstance(view.visible, dict)):
         return {}
+    rule = rule_around(path)
+    if rule is not None and not isinstance(value_at(view.visible, rule), dict):
+        return {}  # one condition of a removed rule would match more users than the rule did
     for parent in (path[:end] for end in range(len(path))):
         found = value_at(view.visible, parent)
         if not isinstance(found, dict) and (found is not ABSENT or parent in overridden):

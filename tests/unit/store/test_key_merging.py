@@ -136,7 +136,7 @@ class RegisterTests(SynchronousTestCase):
 
         base = write(EMPTY, flag(de={"plan": "pro", "country": "DE"}))
         edited = write(base, flag(de={"plan": "team", "country": "DE"}), "l", 2.0)
-        reports = conflict_reports(merge(edited, write(base, flag(), "r", 3.0)))
+        reports = conflict_reports(merge(edited, write(base, flag(de=None), "r", 3.0)))
         assert [report.repair for report in reports if report.lost.path[-1] == "plan"] == [{}]
 
     def test_a_new_host_does_not_replace_the_document(self):
