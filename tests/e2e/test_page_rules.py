@@ -112,10 +112,6 @@ async def a_higher_limit_for_two_weeks(page):
     page.fill("#check-user", "acme")
     await page.shows("#check-result", "Gets 500")
     page.check_accessibility("setting")
-    await page.press("#exceptions a")
-    await page.shows("#flag-settings", "shop.upload_mb is 500")
-    await page.shows("#included .badge", "trial")
-    page.check_accessibility("flag-of-exception")
 
 
 async def check_program(flags):
@@ -167,7 +163,13 @@ async def test_six_audiences_need_no_json(sandbox, browser, screen):
         flags.stop()
     [trial] = (await node.call("GET", "/v1/status")).json()["temporary"]
     assert trial["for_s"] == 14 * 86400
+    await page.press(row(".shop.upload_mb_for_acme", ".name"))
+    await page.shows("#flag-settings", "shop.upload_mb is 500")
+    await page.shows("#included .badge", "trial")
     assert browser.console_errors() == []
+    assert (
+        violations(browser, "label-content-name-mismatch") == []
+    )  # last, since axe's canvas makes Chromium log a hint
 
 
 @pytest.mark.extended

@@ -57,13 +57,22 @@ class ExceptionTables:
         return {"exceptions": exceptions, **context_fields(setting)}
 
     def _serialize(self, flag: ExportedFlag, value: Value) -> Row:
-        who = summary_of(self._flags, flag).audience
         return {
             "flag": path_text(flag.path),
             "name": flag.path[-1],
             "text": canonical(value).decode(),
-            "who": who if flag.enabled else "nobody, because its flag is off",
+            "who": _users_of(self._flags, flag),
         }
+
+
+def describe_setting(flags: Export, setting: ExportedFlag) -> str:
+    """Return a phrase such as "25, but 500 for the user acme"."""
+    phrases = [f"{canonical(value).decode()} for {_users_of(flags, flag)}" for flag, value in setting.exceptions]
+    return f"{canonical(setting.value).decode()}, but {'; otherwise '.join(phrases)}"
+
+
+def _users_of(flags: Export, flag: ExportedFlag) -> str:
+    return summary_of(flags, flag).audience if flag.enabled else "nobody, because its flag is off"
 
 
 def _has_exceptions(name: str, flag: ExportedFlag) -> bool:

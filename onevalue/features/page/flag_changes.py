@@ -7,6 +7,7 @@ from typing import Any
 from onevalue.common.errors import InputError
 from onevalue.document.paths import ABSENT, Path, patch_at, patched, path_text
 from onevalue.document.values import Value
+from onevalue.features.page.exception_rows import describe_setting
 from onevalue.features.page.forms import parse_form
 from onevalue.features.page.key_changes import setting
 from onevalue.features.page.plans import Plan
@@ -166,5 +167,7 @@ def _facts(document: Value, path: Path) -> dict[str, str]:
     flag = flags.at(path)
     if flag is None or flag.kind is Kind.GROUP:
         return {}
+    if flag.exceptions:
+        return {"Who gets it": describe_setting(flags, flag)}
     description, owner = controls.labels_of(flag)
     return {"Who gets it": controls.describe(flag), "Description": description, "Owner": owner}

@@ -37,15 +37,15 @@ SMALL_TARGETS = """
 """A script that returns the controls that are too small for a finger."""
 
 
-def violations(browser: Browser) -> list[str]:
-    """Return the page's accessibility violations, according to axe."""
+def violations(browser: Browser, *experimental: str) -> list[str]:
+    """Return the page's accessibility violations, according to axe. `experimental` names further rules of it."""
     if not browser.script("return 'axe' in window"):
         browser.script(AXE)
     found: list[dict[str, Any]] = browser.driver.execute_async_script(
         """Promise.allSettled(document.getAnimations().map((each) => each.finished)) // text that fades in is pale
-          .then(() =>
-            axe.run({ resultTypes: ["violations"], rules: { "label-content-name-mismatch": { enabled: true } } }))
-          .then((found) => arguments[0](found.violations))"""
+          .then(() => axe.run({ resultTypes: ["violations"], rules: arguments[0] }))
+          .then((found) => arguments[1](found.violations))""",
+        {rule: {"enabled": True} for rule in experimental},
     )
     return [f"{each['id']}: {[node['html'] for node in each['nodes']]}" for each in found]
 
