@@ -27,7 +27,7 @@ async function names() {
 }
 
 async function fields() {
-  const { percentage } = await import("/page/new_flag.js");
+  const { percentage } = await import("/page/fields.js");
   same(["0,5", "12,25 %", "0,125", "２５％", "1,000"].map(percentage), ["0.5%", "12.25%", "0.125%", "25%", "1,000%"], "commas");
   for (const [id, length] of [["change-reason", 66], ["message", 66], ["change-author", 21], ["author", 21]]) {
     const input = document.getElementById(id);
