@@ -27,7 +27,8 @@ from onevalue.features.page.rows import Rows
 from onevalue.flags.checks import flag_findings, flag_warnings
 from onevalue.flags.controls import describe
 from onevalue.flags.export import export
-from onevalue.flags.shapes import Kind, require_existing_rules
+from onevalue.flags.rule_edits import require_existing_rules
+from onevalue.flags.shapes import Kind
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.registers import leaves, value_at
 from onevalue.store.schema import Schema
