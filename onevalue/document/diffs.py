@@ -7,7 +7,7 @@ import marshal
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import compress, repeat, zip_longest
-from operator import is_not
+from operator import is_, is_not
 from typing import Any, NamedTuple, TypeVar
 
 from onevalue.common.errors import OneValueError
@@ -96,9 +96,17 @@ def _compare_fields(one: dict[str, Any], other: dict[str, Any]) -> Mapping[str, 
     unequal = {name: None for name in names if one.get(name, ABSENT) != other.get(name, ABSENT)}
     rest = [name for name in names if name not in unequal]
     # `!=` misses a change from 0 to false. One comparison of all other keys rules that out faster than one of each.
-    if is_same([one[name] for name in rest], [other[name] for name in rest]):
+    if not rest or _are_same([one[name] for name in rest], [other[name] for name in rest]):
         return unequal
     return names
+
+
+def _are_same(ones: list[Any], others: list[Any]) -> bool:
+    match ones, others:
+        case [dict(one)], [dict(other)] if any(map(is_, one.values(), other.values())):
+            # During a rollout, a write makes two equal copies of its team's group. They share most of their flags.
+            return not _compare_fields(one, other)
+    return is_same(ones, others)
 
 
 def _added_names(one: dict[str, Any], other: dict[str, Any], count: int) -> list[str]:
