@@ -89,8 +89,9 @@ def _prepare_override(
     permanent = _write(before, path, plan.creation or plan.conversion, is_new=bool(plan.creation))
     permanent = with_options(permanent.depending_on([path], before), options)
     prepared = replace(permanent, for_s=None, ack=None).send(nodes)
-    options = argparse.Namespace(**{**vars(options), "where": [], "if_match": None, "if_none_match": None})
-    return prepared, with_options(_planned_write(prepared, path, _plan(options, prepared)), options)
+    remaining = with_options(_write(prepared, path, plan.temporary), options)
+    remaining = replace(remaining, if_match=None, if_none_match=None, if_keys=())
+    return prepared, remaining.depending_on([path], prepared) if plan.is_conditional else remaining
 
 
 def _plan(options: argparse.Namespace, before: Reading) -> EditPlan:
