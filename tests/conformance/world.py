@@ -33,8 +33,8 @@ def settings_of(program):
     """Return the manifest's variables, and those that the guide adds."""
     variables = object_in(STATEFUL_SET, "ConfigMap", "onevalue-client")["data"]
     settings = {name: text.replace("onevalue", ROUTER) for name, text in variables.items()}
-    settings = GUIDE.read_text("utf-8").partition("\n## Settings\n")[2].partition("\n#")[0]
-    in_guide = dict(re.findall(r"`(FLAGD_\w+)=([\w-]+)`", settings))
+    section = GUIDE.read_text("utf-8").partition("\n## Settings\n")[2].partition("\n#")[0]
+    in_guide = dict(re.findall(r"`(FLAGD_\w+)=([\w-]+)`", section))
     for_python = {"FLAGD_STREAM_DEADLINE_MS": in_guide.pop("FLAGD_STREAM_DEADLINE_MS")}
     for name, text in in_guide.items():
         assert settings.setdefault(name, text) == text, f"the guide and the manifest disagree about {name}"
