@@ -29,7 +29,7 @@ def _expected(cases):
 
 def evaluation_of_rules(seed):
     """Return the keys of a team, and the steps that evaluate them."""
-    keys, cases = generate_rules(seed, flags_count=80, contexts_count=25)
+    keys, cases = generate_rules(seed, flags_count=30, contexts_count=60)
     steps = [do.OfrepEvaluates(_expected(cases) + UPLOADS), do.Evaluates(UPLOADS, kind="integer")]
     for program in PROGRAMS:
         for kind, of_result in (("boolean", bool), ("string", str)):

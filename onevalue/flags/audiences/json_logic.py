@@ -60,7 +60,8 @@ def is_numeric(attribute: str) -> Value:
     """
     release: Value = {"cat": ["0.0.", {"var": attribute}, "+b"]}
     prerelease: Value = {"cat": ["0.0.", {"var": attribute}, "-0"]}
-    is_digits: Value = {"sem_ver": [release, ">", prerelease]}
+    # flagd's schema allows a computed version only inside a list. Otherwise providers would warn at each update.
+    is_digits: Value = {"!!": [{"sem_ver": [release, ">", prerelease]}]}
     return {"if": [_is_string(attribute), is_digits, _is_number(attribute)]}
 
 
