@@ -40,7 +40,7 @@ test-all: $(VENV)/installed-test $(VENV)/installed-workers ## the slow tests: si
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "slow and not alone and not extended" $(ARGS)
 	$(BIN)/python -m pytest -m "alone and not extended" tests/e2e $(ARGS)
 
-test-extended: $(VENV)/installed-lint $(VENV)/installed-test ## what CI omits: new seeds, larger clusters and longer runs of the same tests
+test-extended: $(VENV)/installed-lint $(VENV)/installed-test $(VENV)/installed-workers ## what CI omits: new seeds, larger clusters and longer runs of the same tests
 	NEW_SEEDS=yes $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not extended" tests/unit tests/integration $(ARGS)
 	NEW_SEEDS=yes $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "extended and not alone" $(ARGS)
 	$(BIN)/python -m pytest -m "extended and alone" tests/e2e $(ARGS)
