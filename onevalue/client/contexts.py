@@ -41,9 +41,17 @@ class ProgramCaller(Caller):
         if not self._warned.is_first(name, attribute):
             return
         if not is_missing(found):  # the value may be personal data, so only its type is logged
-            _LOG.warning("flag %r cannot compare the %s that was passed as %r", name, type(found).__name__, attribute)
+            _LOG.warning(
+                "flag %r cannot compare the %s that was passed as %r. For the accepted forms, see Rules in"
+                " docs/reference/flags.md",
+                name,
+                type(found).__name__,
+                attribute,
+            )
         elif attribute == USER:
-            _LOG.warning("flag %r depends on the user, but was checked without one. Pass user=", name)
+            _LOG.warning(
+                "flag %r depends on the user, but was checked without one. Pass user=, or a targeting key", name
+            )
         else:
             _LOG.warning(
                 "flag %r depends on %r, but was checked without it. Pass %s", name, attribute, argument_for(attribute)
