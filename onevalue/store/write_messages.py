@@ -4,10 +4,13 @@ A state has no field for its kind, so its message carries a mark. The marks are 
 and the web page share. Never reword them.
 """
 
+import re
+
 UNDO_PREFIX = "undo of "
 ROLLBACK_PREFIX = "rollout taken back: "
 RAMP_ROLLBACK_PREFIX = "ramp rolled back: "
 RESTORE_MARK = "restored the backup"  # follows the user's own message, if there is one
+_TTL_MARK = re.compile(r"\(for \d[^()]*\)$")
 
 
 def is_undo(message: str) -> bool:
@@ -20,6 +23,10 @@ def is_restore(message: str) -> bool:
 
 def is_ramp_rollback(message: str) -> bool:
     return message.startswith(RAMP_ROLLBACK_PREFIX)
+
+
+def mentions_ttl(message: str) -> bool:
+    return _TTL_MARK.search(message) is not None
 
 
 def rollback_reason(message: str) -> str | None:

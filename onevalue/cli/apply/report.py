@@ -20,6 +20,8 @@ from onevalue.document.values import is_same, type_name
 from onevalue.flags.changes import changed_keys
 from onevalue.flags.shapes import is_flag
 from onevalue.store.crdt.rebasing import overlaps
+from onevalue.store.crdt.registers import is_within
+from onevalue.store.write_messages import mentions_ttl
 
 MARKS = {Action.ADD: "+", Action.CHANGE: "~", Action.REMOVE: "-", Action.KEEP: "=", Action.CONFLICT: "!"}
 
@@ -116,7 +118,10 @@ class Report:
             message = f": {by.message}" if by.message else ""
             notes.append(f"{verb} by {by.author} {ago(time.time() - by.time)}{message}")
         if (until := self._deadline(path)) is not None:
-            notes.append(f"expires in {time_left(until - time.time())}")
+            subject = "" if is_within(path, self.live.overrides) else "a key inside it "
+            notes.append(f"{subject}expires in {time_left(until - time.time())}")
+        elif by is not None and mentions_ttl(by.message):  # the write that kept the value did not change it
+            notes.append("now permanent")
         if overlaps(self.live.rolling_out, [path]):
             notes.append("a rollout is changing it")
         return f" ({printable('; '.join(notes))})" if notes else ""

@@ -37,6 +37,17 @@ class ApplyTests(ApplyTestCase):
         assert self.node.store.current.generation == 3
         check_wording(out)
 
+    def test_the_expiry_of_one_key_is_not_that_of_its_group(self):
+        self.by_hand(".shop.a=1", ".shop.b=1")
+        self.by_hand(".shop.a=2", "--for", "1h")
+        assert "; a key inside it expires in" in self.apply(FASTER)[1]
+
+    def test_an_override_that_was_kept_is_called_permanent(self):
+        self.by_hand(".checkout=false", "--for", "1h")
+        assert "; expires in" in self.apply(FASTER, "--dry-run")[1]
+        self.by_hand(".checkout=false")
+        assert "; now permanent)" in self.apply(FASTER)[1]
+
     def test_a_conflict_writes_nothing_and_the_advice_resolves_it(self):
         self.by_hand(".limits.rps=1", '.flags.sale.state="DISABLED"')
         before, patch = self.value, {**FASTER, "release": "v2", "flags": {"sale": {"defaultVariant": "off"}}}
