@@ -51,6 +51,11 @@ from onevalue.store.write_messages import ROLLBACK_PREFIX, rollback_reason
 WATCH_INTERVAL_S = 1.0  # between looks at the programs while a stage runs
 PROOF_PAUSE_MAX_S = 2.0  # between queries while a stage waits for its programs
 
+_PAUSE_REMEDY = (
+    "If a node stays down, press Ctrl-C, which rolls back, and run the command again."
+    " Or an administrator can run: onevalue force-leave NAME"
+)
+
 CANARIES_VARIABLE_SIZE_MAX = 100_000  # Linux refuses to start a program with a variable of 128 KiB
 
 BACK = "onevalue rollout --back"  # the command that rolls back an abandoned rollout
@@ -212,7 +217,7 @@ class Runner(ABC):
         pause_s = QUERY_PAUSE_S
         if step.silent:
             names = " ".join(step.silent)
-            self._print(f"Paused until these nodes respond or leave: {names}", once=True)
+            self._print(f"Paused until these nodes respond or leave: {names}\n{_PAUSE_REMEDY}", once=True)
         elif self._objection is not None and not self._objection.is_routine:
             self._print(f"Waiting for the programs to prove the new value: {self._objection.text}", once=True)
             pause_s = max(pause_s, min(self.options.every / 10, PROOF_PAUSE_MAX_S))

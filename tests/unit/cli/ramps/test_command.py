@@ -60,6 +60,26 @@ class StepTests(RampTestCase):
         assert self.states()[1].value["shop"]["nav"]["enabled_for"] == {"percent": 5, "users": {"acme": True}}
 
     @takes_long
+    def test_a_second_run_does_not_wait_for_the_node_that_paused_the_first(self):
+        self.after(10, self.cluster.crash, self.cluster.hosts[2])
+        until_s = self.cluster.clock.now + 60
+        self.check = lambda _: self.cluster.clock.now > until_s and signal.raise_signal(signal.SIGINT)
+        status, err = self.ramp("1%")
+        assert status == Exit.INTERRUPTED
+        assert "\nIf a node stays down, press Ctrl-C" in err
+        self.check = lambda _: 0
+        assert self.ramp("1%")[0] == Exit.DONE
+
+    @takes_long
+    def test_force_leave_ends_a_pause(self):
+        host = self.cluster.hosts[2]
+        self.after(10, self.cluster.crash, host)
+        self.after(60, self.send_json, 0, "POST", "/v1/force-leave", {"name": host.name})
+        status, err = self.ramp("1%")
+        assert status == Exit.DONE
+        assert "onevalue force-leave NAME" in err
+
+    @takes_long
     def test_a_long_step_is_renewed(self):
         seen = set()
         self.after(10, self.partition)
