@@ -235,11 +235,14 @@ async def test_every_view_has_a_url(sandbox: Sandbox, browser: Browser) -> None:
 
 
 @ensure_deferred
-async def test_while_a_node_is_down_the_history_of_a_key_names_a_command(sandbox, browser):
+async def test_while_a_node_is_down_the_history_of_a_key_leads_to_the_latest_changes(sandbox, browser):
     nodes, page = await shop(sandbox, 2), Switchboard(browser)
     await nodes[1].kill()
     browser.open(f"{nodes[0].url}/?key=.shop.checkout")
     await page.shows("#audit-note", "onevalue history .shop.checkout", 30)
+    await page.click("#audit-latest")
+    await page.shows("#history-heading:focus")
+    await page.shows("#history li")
 
 
 @ensure_deferred

@@ -112,6 +112,27 @@ async def a_higher_limit_for_two_weeks(page):
     page.fill("#check-user", "acme")
     await page.shows("#check-result", "Gets 500")
     page.check_accessibility("setting")
+    await page.press("#audit-exceptions a")
+    await page.shows("#audit-entries", "500")
+    page.browser.script("history.back()")
+    await page.shows("#exceptions")
+
+
+async def a_warning_is_in_view_with_the_button(page):
+    await page.press(row(".shop.export", ".name"))
+    await page.press("#rules-add")
+    await page.enter_rule(("plan", "is", "pro"), ("country", "is", "DE"), percent="10")
+    await page.shows("#change-diff", "10% of users with plan pro and country DE")
+    [warning] = page.each("#change-diff .news", "textContent")
+    assert "10% of all users" in warning
+    assert page.browser.script("""
+        document.querySelector("#change").scrollTop = 0;
+        const warning = document.querySelector("#change-diff .news");
+        const { left, top, bottom } = warning.getBoundingClientRect();
+        return [top + 5, bottom - 5].every((y) => document.elementFromPoint(left + 20, y) === warning);
+    """)
+    await page.click("#change-cancel")
+    await page.press("#crumbs a")
 
 
 async def check_program(flags):
@@ -163,6 +184,9 @@ async def test_six_audiences_need_no_json(sandbox, browser, screen):
         flags.stop()
     [trial] = (await node.call("GET", "/v1/status")).json()["temporary"]
     assert trial["for_s"] == 14 * 86400
+    if page.is_phone:
+        await patch(node, {"shop": {"export": on_for(percent=10)}})
+        await a_warning_is_in_view_with_the_button(page)
     await page.press(row(".shop.upload_mb_for_acme", ".name"))
     await page.shows("#flag-settings", "shop.upload_mb is 500")
     await page.shows("#included .badge", "trial")

@@ -1,11 +1,12 @@
 // The cluster's audit trail, one row per write and a page at a time: for one key, or filtered by key, author and age.
 
-import { byId, element, refresh, setText } from "./dom.js";
+import { byId, element, refresh, setIfChanged, setText } from "./dom.js";
+import { exceptionsKey } from "./exceptions.js";
 import { changeLine, lockUndoButtons, time, undoButton } from "./history.js";
 import { storiesOf, storyLine } from "./narration.js";
 import { fetchBody } from "./requests.js";
 import { adjust, linkTo, route } from "./route.js";
-import { counted, sentence } from "./words.js";
+import { counted, quoted, sentence } from "./words.js";
 
 const PAGE_SIZE = 26; // entries. The last write waits for the next page, which may have more of its entries.
 const SEARCHED_MAX = 200; // entries, among which a key's newest change is looked for
@@ -31,17 +32,20 @@ const UNDOABLE_EVENTS = ["set", "override", "extend", "permanent", "promote"];
 const FIELDS = { "audit-key": "key", "audit-author": "author", "audit-days": "days" };
 const OUT_OF_REACH = ["down", "unreachable", "left", "gone"]; // as in audit/command.py
 
+const isOutOfReach = ({ reason }) => OUT_OF_REACH.includes(reason);
+
 /** Names the command that lists the recent writes of a node whose log is unavailable. */
 function historyHint(gaps) {
-  if (!gaps.some(({ reason }) => OUT_OF_REACH.includes(reason))) return "";
+  if (!gaps.some(isOutOfReach)) return "";
   let key = route.key;
   if (/[^\w.-]/.test(key)) key = `'${key.replaceAll("'", "'\\''")}'`;
-  return ` This node's history also has other nodes' writes: onevalue history ${key}`.trimEnd();
+  return ` Latest changes has the last few writes of all nodes. For more: onevalue history ${key}`.trimEnd();
 }
 
 export class AuditView {
   /** `undo` and `redraw` are as for `HistoryView`. */
-  constructor(undo, redraw) {
+  constructor(undo, redraw, board) {
+    this.board = board;
     this.undo = undo;
     this.redraw = redraw;
     this.requestId = 0; // a counter, to ignore responses to earlier queries
@@ -53,6 +57,20 @@ export class AuditView {
       this.typing = setTimeout(() => adjust(Object.fromEntries(fields)), TYPING_PAUSE_MS);
     });
     byId("audit-more").addEventListener("click", () => this.load(this.next));
+    byId("audit-latest").addEventListener("click", () => {
+      byId("history-heading").focus();
+      byId("history-card").scrollIntoView({ block: "center" });
+    });
+  }
+
+  /** A setting's exceptions are stored beside it, so they have their own history. */
+  linkToExceptions() {
+    const setting = this.board.single?.data;
+    const line = byId("audit-exceptions");
+    line.hidden = setting?.path !== route.key || setting.exceptions === undefined;
+    if (line.hidden) return;
+    const key = `.${exceptionsKey(setting.names).map(quoted).join(".")}`;
+    setIfChanged(line.firstElementChild, "href", linkTo({ view: "history", key }));
   }
 
   render(page) {
@@ -61,6 +79,7 @@ export class AuditView {
     byId("audit").hidden = !shown;
     if (!shown) this.queryKey = undefined;
     lockUndoButtons(byId("audit-entries").children, page);
+    this.linkToExceptions();
     if (!shown || !page.live) return;
     byId("audit-filters").hidden = page.view !== "history";
     byId("audit-heading").classList.toggle("unseen", page.view === "history");
@@ -70,6 +89,7 @@ export class AuditView {
       byId("audit-entries").replaceChildren();
       byId("audit-more").hidden = true; // its cursor belongs to the previous filters
       setText("audit-note", "");
+      byId("audit-latest").hidden = true;
       for (const [id, name] of Object.entries(FIELDS))
         if (byId(id) !== document.activeElement) byId(id).value = route[name].replace(/^\./, "");
     } else {
@@ -117,6 +137,7 @@ export class AuditView {
     const gaps = texts.join("; ") + more;
     const none = byId("audit-entries").children.length === 0 ? "No changes." : "";
     setText("audit-note", gaps === "" ? none : `Changes may be missing: ${gaps}.${historyHint(found.gaps)}`);
+    byId("audit-latest").hidden = !found.gaps.some(isOutOfReach);
     this.redraw();
   }
 

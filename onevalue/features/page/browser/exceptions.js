@@ -14,6 +14,9 @@ import { brief, clock } from "./words.js";
 const STRING_OR_NUMBER = /^["\d-]/;
 const EXPIRIES_SHOWN_MAX = 3;
 
+/** @param {string[]} names the path of a setting */
+export const exceptionsKey = (names) => [...names.slice(0, -1), "exceptions", ...names.slice(-1)];
+
 export class ExceptionsView {
   /**
    * @param {HTMLElement} node
@@ -53,8 +56,7 @@ export class ExceptionsView {
   get mayChange() {
     const { access, writable } = this.board.page;
     const { names } = this.setting;
-    const table = [...names.slice(0, -1), "exceptions", names.at(-1)];
-    return writable && whyLocked(access, names) === "" && whyLocked(access, table) === "";
+    return writable && whyLocked(access, names) === "" && whyLocked(access, exceptionsKey(names)) === "";
   }
 
   /** @param {Exception} exception */

@@ -104,7 +104,7 @@ const views = [
   new RolloutView(ifWritable(() => writing.open(Rollback).refresh())),
   board,
   new ValueView(),
-  new AuditView(undoListed, draw),
+  new AuditView(undoListed, draw, board),
   new HostsView(),
   new HistoryView(undoListed, draw),
   writing,
