@@ -6,7 +6,7 @@ The table, the setting and the flag are keys of one group. Any other key named `
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple, TypeGuard
 
-from onevalue.document.paths import Path
+from onevalue.document.paths import Path, find
 from onevalue.document.values import VALUE_MAX, VALUE_MIN, Value, type_name
 from onevalue.flags.flagd.rules import shown
 from onevalue.flags.shapes import ENABLED_FOR, EXCEPTIONS, is_audience_flag
@@ -52,6 +52,17 @@ def written_exceptions(group: Mapping[str, Value], path: Path) -> Iterator[Excep
 def exceptions_in(group: Mapping[str, Value], path: Path) -> list[ExceptionEntry]:
     """Return the entries that count. Of a setting's entries, the first whose flag a user gets applies."""
     return [entry for entry in written_exceptions(group, path) if not why_ignored(entry, group)]
+
+
+def exceptions_key(document: Value, setting: Path) -> Path | None:
+    """Return the key that holds a setting's exceptions, or None if it has none that count."""
+    group = find(document, setting[:-1])
+    if not isinstance(group, dict):
+        return None
+    for entry in exceptions_in(group, setting[:-1]):
+        if entry.setting_path == setting:
+            return entry.path[:-1]
+    return None
 
 
 def why_ignored(entry: ExceptionEntry, group: Mapping[str, Value]) -> str:

@@ -23,6 +23,7 @@ class Finding(NamedTuple):
     text: str
     level: Level = Level.WARNING
     is_invalid: bool = False
+    has_page_version: bool = False  # the page's dialog says the same in its own terms
 
     @property
     def is_warning(self) -> bool:

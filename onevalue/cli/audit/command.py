@@ -16,6 +16,7 @@ from onevalue.cli.audit.cursor_file import CursorFile, split_id
 from onevalue.cli.audit.from_history import entries_from_history
 from onevalue.cli.audit.table import HOSTS_SHOWN_MAX, table_of, with_whole_flags
 from onevalue.cli.backup.file import read_backup, reporting_malformed
+from onevalue.cli.history.command import note_exceptions
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.subcommand import (
     CommandError,
@@ -112,6 +113,9 @@ def _from_nodes(options: argparse.Namespace, out: TextIO, err: TextIO) -> tuple[
         if not (options.json or options.tokens):
             entries = _with_history(list(entries), reader.gaps.values(), nodes, options, err)
         count = _print(entries, options, out)
+        if options.path:
+            with suppress(ClientError, RemoteProtocolError):  # the audit itself succeeded
+                note_exceptions(nodes.whole().value, options.path, "audit", err)
     else:
         with CursorFile(options.cursor_file) as cursor:
             # Fetch everything first, so that a failed request leaves nothing printed and unrecorded.

@@ -29,6 +29,7 @@ from onevalue.client.responses import Reading
 from onevalue.common.escaping import ellipsized
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value
+from onevalue.flags.exceptions import exceptions_key
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.transition import Transition
 
@@ -54,7 +55,7 @@ List the writes in the node's history, newest first: who wrote, when and why, an
 def history(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     limit = options.limit or (LIMIT_MAX if options.path else LIMIT_DEFAULT)
     pages = History(nodes_of(options), wanted=LIMIT_DEFAULT if options.path else limit)
-    listed: Iterator[tuple[Reading, Transition]] = islice(_changes_of(options.path, pages), limit)
+    listed: Iterator[tuple[Reading, Transition]] = islice(_changes_of(options.path, pages, "history", err), limit)
     if options.path:
         listed = _noting_other_writes(listed, options.path, err)
     if options.json:
@@ -99,6 +100,16 @@ def history_command(path: Path) -> str:
     return f"onevalue history {_key_argument(path)}"
 
 
+def note_exceptions(document: Value, path: Path, subcommand: str, err: TextIO) -> None:
+    """Say so if a subcommand for this key leaves out the key's exceptions, which are stored beside it."""
+    key = exceptions_key(document, path)
+    if key is not None:
+        err.write(
+            f"onevalue: note: {printable(path_text(path))} has exceptions, which this command leaves out."
+            f" For their changes: onevalue {subcommand} {_key_argument(key)}\n"
+        )
+
+
 def _key_argument(path: Path) -> str:
     text = path_text(path)
     if not text.isprintable():  # escapes work only in quoted names
@@ -114,16 +125,18 @@ def _write_document(readings: Iterator[Reading], pages: History, out: TextIO) ->
     out.write(json_for(json.loads(text), out) if out.isatty() else f"{text}\n")
 
 
-def last_change(nodes: Nodes, path: Path) -> tuple[Reading, Transition]:
-    """Return the last write that changed a key. Raise CommandError if the node's history has none."""
-    return next(_changes_of(path, History(nodes)))
+def last_change(nodes: Nodes, path: Path, err: TextIO) -> tuple[Reading, Transition]:
+    """Return the last write that changed a key, for `undo`. Raise CommandError if the node's history has none."""
+    return next(_changes_of(path, History(nodes), "undo", err))
 
 
-def _changes_of(path: Path, pages: History) -> Iterator[tuple[Reading, Transition]]:
+def _changes_of(path: Path, pages: History, subcommand: str, err: TextIO) -> Iterator[tuple[Reading, Transition]]:
     """Yield the writes that changed a key. Raise CommandError at the end if there were none."""
     is_found = False
     oldest_count = 0
-    for reading, change in pages.transitions():
+    for index, (reading, change) in enumerate(pages.transitions()):
+        if path and index == 0:  # the newest state
+            note_exceptions(reading.state.value, path, subcommand, err)
         oldest_count = reading.state.count
         if change.changes_key(path):
             is_found = True

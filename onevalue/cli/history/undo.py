@@ -96,7 +96,7 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         wanted = find_in_history(nodes, wanted).tag
     change = None
     if path:
-        change, transition = last_change(nodes, path)
+        change, transition = last_change(nodes, path, err)
         with _explaining_creation(transition, path):
             proposal = _key_proposal(nodes, change, path)
         wanted = reading_of(proposal.get("undoes")).tag

@@ -199,7 +199,7 @@ def _conditions(state: State, plan: Plan) -> dict[str, object]:
 
 
 def _new_findings(old: Value, new: Value) -> list[str]:
-    texts = [finding.text for finding in flag_findings(new, before=old)]
+    texts = [finding.text for finding in flag_findings(new, before=old) if not finding.has_page_version]
     known = set(flag_warnings(old)) if texts else set()  # this reads all flags
     return [text for text in texts if text not in known]
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.comparisons import NumberBound
 from onevalue.flags.audiences.rules import Rule
-from onevalue.flags.findings import Finding, note
+from onevalue.flags.findings import Finding, Level, note
 from onevalue.flags.flagd.rules import PERCENT, shown
 from onevalue.flags.shapes import PERCENT_BY, RULES
 
@@ -25,6 +25,12 @@ def slips_in_rule(rule: Rule) -> Iterator[Finding]:
 
 def slips_beside_rules(audience: Audience) -> Iterator[Finding]:
     attributes = sorted(audience.lists.keys() - {"users"})
+    if audience.rules and 0 < audience.percent < PERCENT and not audience.keeps_out:
+        text = (
+            f"the percent beside the rules includes {audience.percent:g}% of all users, even if they match no rule."
+            " For only the rules, set it to 0, as in: onevalue flag .PATH 0%"
+        )
+        yield Finding(text, level=Level.NOTE, has_page_version=True)
     if PERCENT_BY in attributes:
         form = f'"{RULES}": {{"NAME": {{"percent": 20, "{PERCENT_BY}": "org"}}}}'
         yield Finding(f"{PERCENT_BY} works only inside a rule, as in {form}")

@@ -32,6 +32,24 @@ class RuleTests(FlagTestCase):
         assert out.endswith(".shop.nav is on for 10% of users with plan pro and country DE\n")
         assert self.nav == with_rule(plan="pro", country="DE", percent=10)
 
+    def test_a_percentage_beside_a_new_rule_gets_a_note(self):
+        for percent in (0, 10):
+            self.hold(on_for(percent=percent))
+            _, err = self.flag(".shop.nav 10% --rule r --where plan=pro")
+            assert ("note: flag shop.nav: in enabled_for, the percent beside" in err) == bool(percent)
+
+    def test_the_commands_for_a_setting_s_past_point_to_its_exceptions(self):
+        self.hold(PRO, mb=10, rps=1)
+        self.run_("set", ".shop.mb=25", ".shop.rps=2")
+        self.run_("set", ".shop.exceptions.mb.nav=5000")
+        for command in ("history", "audit", "undo"):
+            assert f"onevalue {command} .shop.exceptions.mb\n" in self.run_(command, ".shop.mb")[2]
+            for other in (".shop", ".shop.rps", ".shop.rps.x"):
+                assert "has exceptions" not in self.run_(command, other)[2]
+        assert self.run_("undo", ".shop.exceptions.mb", "--yes")[0] == 0
+        assert "has exceptions" not in self.run_("history", ".shop.mb")[2]
+        assert self.node.store.current.value["shop"]["mb"] == 25
+
     def test_each_form_of_a_condition(self):
         self.hold(PRO)
         for conditions, expected in (
