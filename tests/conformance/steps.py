@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from operator import ne
 
 import onevalue
+from onevalue.flags.export import export
 from tests.conformance.balancers import POD_ADDRESSES
 from tests.conformance.programs import PROGRAMS, example_of
 from tests.conformance.world import MEMBERS, SETUP_TIME_MAX_S, TOKEN, require, settings_of
@@ -319,7 +320,7 @@ class OfrepEvaluates:
 
 @step
 class Selects:
-    """Programs select this share of 10,000 users, and the same users as `onevalue.FixedFlags`.
+    """Programs select this share of 10,000 users, and the same users as our evaluator.
 
     Attributes:
         other_users: programs that are known to select the right share, but other users.
@@ -331,8 +332,8 @@ class Selects:
 
     def run(self, world):
         users = [f"user-{number}" for number in range(10_000)]
-        reference = onevalue.FixedFlags(world.members["n1"].value())
-        expected = "".join(str(int(reference.enabled(self.flag, user))) for user in users)
+        reference = export(world.members["n1"].value()).flags[self.flag]
+        expected = "".join(str(int(reference.is_on_for(user, {}))) for user in users)
         questions = [{"flag": self.flag, "user": user, "attributes": {}} for user in users]
         for program in world.programs:
             results = _results(program, questions)

@@ -135,5 +135,5 @@ async def test_a_new_member_gets_the_document_over_a_slow_link(sandbox, network)
     one = await fleet.start("n1")
     await fleet.command(one, "set", "@company.json")
     shaping = "qdisc add dev eth0 root tbf rate 2mbit burst 16kb latency 200ms"
-    await fleet.hosts["n1"].run("tc", *shaping.split())
+    fleet.hosts["n1"].run("tc", *shaping.split())
     await has_everywhere(await fleet.start("n2", join=[one]), company())

@@ -16,6 +16,15 @@ END_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"]
 PRINT_INPUT_AS_ONE_LINE = r"tr -d '\n'; echo"
 
 
+class LastValue(onevalue.FlagReader):
+    """`FixedFlags` scans its document at each read, which is too slow for 10,000 checks among thousands of flags."""
+
+    value = None
+
+    def _document(self):
+        return self.value
+
+
 def receive():
     for line in watcher.stdout:
         flags.value = json.loads(line)
@@ -28,7 +37,7 @@ def stop(*_):
 
 
 signal.signal(signal.SIGTERM, stop)
-flags = onevalue.FixedFlags({})
+flags = LastValue()
 command = [sys.executable, "-m", "onevalue.cli.main", "watch", "--exec", "sh", "-c", PRINT_INPUT_AS_ONE_LINE]
 watcher = subprocess.Popen([*END_WITH_PARENT, *command], stdout=subprocess.PIPE)
 threading.Thread(target=receive, daemon=True).start()
