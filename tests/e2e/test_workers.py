@@ -23,7 +23,8 @@ SERVERS = {
     "gunicorn-gevent-preload": (WebServer, f"{GUNICORN} --worker-class gevent --preload shop"),
     "gunicorn-gevent-preload-patched": (WebServer, f"{GUNICORN} -k gevent --preload --config python:gevent_patch shop"),
     "gevent": (SingleProcess, "python -m gevent_server {address}"),
-    "uvicorn": (WebServer, "uvicorn --workers 2 --timeout-worker-healthcheck 600 --host {host} shop_asgi:app"),
+    # If the master pings a worker that is just exiting, it waits for this whole timeout.
+    "uvicorn": (WebServer, "uvicorn --workers 2 --timeout-worker-healthcheck 30 --host {host} shop_asgi:app"),
     "uwsgi": (Uwsgi, f"pyuwsgi {UWSGI_OPTIONS}"),
     "uwsgi-threads": (Uwsgi, f"pyuwsgi {UWSGI_OPTIONS} --threads 2"),
     "uwsgi-lazy": (Uwsgi, f"pyuwsgi {UWSGI_OPTIONS} --lazy-apps"),
