@@ -141,7 +141,7 @@ def percentage_warnings(old: Value, new: Value, path: Path) -> list[str]:
     is_wider = after.percent > before.percent or after.rules.keys() - before.rules.keys()
     if not (after.percent and after.rules and is_wider):
         return []
-    remedy = "To reach only users who match a rule, put the percentage into that rule, and keep this one at 0%"
+    remedy = "To reach only users who match a rule, set the percentage of all users to 0%, below the rules"
     return [f"{after.percent:g}% of all users get it, even if they match no rule. {remedy}"]
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from onevalue.flags.audiences.audience import Audience
-from onevalue.flags.audiences.comparisons import NumberBound
+from onevalue.flags.audiences.comparisons import EndsWith, NumberBound
 from onevalue.flags.audiences.rules import Rule
 from onevalue.flags.findings import Finding, Level, note
 from onevalue.flags.flagd.rules import PERCENT, shown
@@ -18,9 +18,18 @@ def slips_in_rule(rule: Rule) -> Iterator[Finding]:
     for condition in rule.conditions:
         if condition.is_empty:
             yield Finding(f"{shown(condition.key)} lists nothing, so the rule matches nobody")
+        elif isinstance(condition, EndsWith) and "mail" in condition.key.lower():
+            yield from _bare_domains(condition)
         elif isinstance(condition, NumberBound) and "version" in condition.key.lower():
             form = f'"version_{condition.operator}": "{condition.given}"'
             yield note(f"{shown(condition.key)} is compared as a number. For a version such as 2.10.1, write {form}")
+
+
+def _bare_domains(condition: EndsWith) -> Iterator[Finding]:
+    for suffix in condition.affixes:
+        if "@" not in suffix and not suffix.startswith("."):
+            domain = shown(suffix)
+            yield note(f"{shown(condition.key)} also matches ann@other{domain}. For that domain only, write @{domain}")
 
 
 def slips_beside_rules(audience: Audience) -> Iterator[Finding]:

@@ -173,6 +173,7 @@ class MeaningTests(SynchronousTestCase):
             with_rule(app_version={"at_least": 3}),
             with_rule(plan={"not": "free, trial"}),
             with_rule(email="*@shop.example"),
+            with_rule(email={"ends_with": ["shop.example", "@a.example", ".edu"]}),
         ):
             [finding] = flag_findings({"nav": flag})
             check_wording(f"{finding.level.value}: {finding.text}")
