@@ -16,10 +16,8 @@ END_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"]
 PRINT_INPUT_AS_ONE_LINE = r"tr -d '\n'; echo"
 
 
-class LastValue(onevalue.FlagReader):
-    """`FixedFlags` scans its document at each read, which is too slow for 10,000 checks among thousands of flags."""
-
-    value = None
+class LastValue(onevalue.FixedFlags):
+    """Skips the scan of the document at each read, which is too slow for 10,000 checks among thousands of flags."""
 
     def _document(self):
         return self.value
@@ -37,7 +35,7 @@ def stop(*_):
 
 
 signal.signal(signal.SIGTERM, stop)
-flags = LastValue()
+flags = LastValue({})
 command = [sys.executable, "-m", "onevalue.cli.main", "watch", "--exec", "sh", "-c", PRINT_INPUT_AS_ONE_LINE]
 watcher = subprocess.Popen([*END_WITH_PARENT, *command], stdout=subprocess.PIPE)
 threading.Thread(target=receive, daemon=True).start()
