@@ -6,11 +6,10 @@ That is how a team limits an incident, so such growth is never a reason to refus
 
 from functools import cache
 
-from onevalue.document.diffs import Difference, differences
-from onevalue.document.paths import ABSENT, Path
+from onevalue.document.paths import Path
 from onevalue.document.values import is_same
 from onevalue.flags.audiences.audience import Audience
-from onevalue.flags.audiences.spellings import percent_of, segment_names
+from onevalue.flags.audiences.spellings import segment_names
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag, ascii_json
 from onevalue.flags.shapes import SPLIT, VARIANT, is_switch
@@ -51,7 +50,7 @@ def _extra_size(exported: Export, name: str) -> int:
 
 
 class _Narrowing:
-    """Recognizes lower percentages and further exclusions. Many flags may list one segment, which is compared once."""
+    """Recognizes narrower audiences and further exclusions. Many flags may list one segment, which is compared once."""
 
     def __init__(self, before: Export, after: Export) -> None:
         self._before = before
@@ -90,15 +89,12 @@ def _values_of(setting: ExportedFlag) -> list[object]:
 
 
 def _is_no_wider(old: Audience, new: Audience) -> bool:
-    return all(map(_narrows, differences(old.entries, new.entries)))
-
-
-def _narrows(change: Difference) -> bool:
-    match change.path:
-        case ("rules", _, _) if change.old is ABSENT:  # all conditions of a rule must hold
-            return True
-        case ("rules", _, _, "not", *_):
-            return True
-        case ("percent",) | ("rules", _, "percent") if change.old is not ABSENT and change.new is not ABSENT:
-            return (percent_of(change.new) or 0) <= (percent_of(change.old) or 0)
-    return change.new is ABSENT or change.new is False
+    for key, condition in new.written.items():
+        before = old.written.get(key)
+        if condition.is_nobody:
+            continue
+        if before is None:
+            return False
+        if not (is_same(before.given, condition.given) or condition.is_within(before)):
+            return False
+    return True

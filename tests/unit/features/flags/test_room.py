@@ -92,6 +92,11 @@ class NarrowingTests(SynchronousTestCase):
             assert self.status_of(flag, {"nav": on_for(rules=rules)}) == 200
         assert self.status_of(flag, {"nav": {"disabled_for": {"rules": {"old": {"age": {"below": 18}}}}}}) == 200
 
+    def test_a_stricter_comparison_is_accepted(self):
+        flag = on_for(rules={"big": {"seats": {"at_least": 50}}})
+        assert self.status_of(flag, {"nav": on_for(rules={"big": {"seats": {"below": 100}}})}) == 200
+        assert self.status_of(flag, {"nav": on_for(rules={"big": {"seats": {"at_least": 5000}}})}) == 200
+
     def test_a_wider_rule_is_refused(self):
         flag = on_for(rules={"pro": {"plan": "pro", "segments": ["staff"]}})
         assert self.status_of(flag, {"nav": on_for(rules={"eu": {"region": "eu"}})}) == 403
