@@ -42,7 +42,7 @@ class ExceptionTables:
     def empty_tables_of(self, keys: Iterable[Path]) -> Iterator[Path]:
         """Yield the empty objects that are hidden as long as these keys are settings."""
         for key in filter(None, keys):
-            table = (*key[:-1], EXCEPTIONS, key[-1])
+            table = table_of(key)
             if find(self._document, table) == {}:
                 yield table
 
@@ -63,6 +63,19 @@ class ExceptionTables:
             "text": canonical(value).decode(),
             "who": _users_of(self._flags, flag),
         }
+
+
+def table_of(setting: Path) -> Path:
+    """Return the path of the object that has a setting's exceptions."""
+    return (*setting[:-1], EXCEPTIONS, setting[-1])
+
+
+def settings_of(keys: Iterable[Path]) -> Iterator[Path]:
+    """Yield the setting of each key that may be a table, or in one."""
+    for key in keys:
+        for index, name in enumerate(key[:-1]):
+            if name == EXCEPTIONS:
+                yield (*key[:index], key[index + 1])
 
 
 def describe_setting(flags: Export, setting: ExportedFlag) -> str:

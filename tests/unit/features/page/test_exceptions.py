@@ -29,6 +29,17 @@ class ExceptionTests(SynchronousTestCase):
         assert self.node.rows().keys() == paths
         assert "settings" not in self.node.rows()[".big"]
 
+    def test_whoever_changes_an_exception_has_last_changed_the_setting(self):
+        for author, patch in (
+            ("ann", {"exceptions": {"mb": {"big": 500}}}),
+            ("bob", {"mb": 30}),
+            ("eve", {"exceptions": {"mb": {"big": None}}}),
+        ):
+            self.node.write("PATCH", patch, author=author)
+            rows = self.node.rows()
+            assert rows[".mb"]["by"]["author"] == author
+            assert rows[".theme"]["by"]["author"] == "ci"
+
     def test_an_entry_that_does_not_count_has_a_row(self):
         self.node.submit("exception", ".mb", value="500", flag="big")
         self.node.rows()
