@@ -38,7 +38,10 @@ def conflict_advice(conflicts: Sequence[Step], live: Live, policy: Policy, *, ha
     elif all(overlaps(live.overrides, [path]) for path in paths):
         why = "the keys marked ! have temporary overrides"
     elif not has_base:
-        why = "without --base, every key that differs is a conflict"
+        why = (
+            "without --base, every key that differs is a conflict."
+            " To keep changes made by hand, such as a kill switch, pass the last applied file as --base"
+        )
     return f"{why}. To write the file's values anyway, add {overwrite}"
 
 
