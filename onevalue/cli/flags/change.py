@@ -223,10 +223,7 @@ def _report(options: argparse.Namespace, old: Value, new: Value, nodes: Nodes, o
     notes = [*key_warnings({path: True}, old, new_keys=not is_shown)]
     reported = first_warnings(slips_in_flag(flags, found))  # `send_and_report` has warned about the new ones
     notes += [problem for problem in controls.problems_of(flags, found) if problem not in reported]
-    selects_users = options.to is not False and (
-        options.to is not None or options.add or options.remove or options.rule
-    )
-    if selects_users and not controls.is_on(found):
+    if _selects_users(options) and not controls.is_on(found):
         notes.append(_while_off(new, path, nodes))
     elif found.audience is None and found.definition["state"] != "ENABLED" and not is_shown:
         notes.append(f"{key_name(path)} is {state}")
@@ -234,6 +231,12 @@ def _report(options: argparse.Namespace, old: Value, new: Value, nodes: Nodes, o
         notes.append(f"{key_name(path)} is still {state}")
     notes += _entry_notes(options, find(old, path, None), found.source)
     err.writelines(f"onevalue: written, and {printable(note)}\n" for note in notes)
+
+
+def _selects_users(options: argparse.Namespace) -> bool:
+    if options.to is None:
+        return bool(options.add or options.remove or options.rule)
+    return options.to is not False
 
 
 def _while_off(document: Value, path: Path, nodes: Nodes) -> str:

@@ -129,6 +129,17 @@ def flag(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     settings = (options.to, options.description, options.owner, options.split, options.rule)
     writes = any(setting is not None for setting in settings) or bool(options.add or options.remove or options.exclude)
     evaluates = options.user is not None or bool(options.context)
+    _check_combination(options, writes=writes, evaluates=evaluates)
+    _check_entries(options)
+    nodes = nodes_of(options, writes=writes)
+    if writes:
+        change(options, nodes, out, err)
+    else:
+        _read(options, nodes, out, err, evaluates=evaluates)
+    return Exit.DONE
+
+
+def _check_combination(options: argparse.Namespace, *, writes: bool, evaluates: bool) -> None:
     if not options.path and (writes or evaluates):
         raise UsageError("name one flag, such as .shop.nav")
     if writes and evaluates:
@@ -137,13 +148,6 @@ def flag(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         raise UsageError("nothing to change: pass on, off, a percentage, or an option such as --add")
     if options.ack_timeout and not options.ack:
         raise UsageError("--ack-timeout requires --ack")
-    _check_entries(options)
-    nodes = nodes_of(options, writes=writes)
-    if writes:
-        change(options, nodes, out, err)
-    else:
-        _read(options, nodes, out, err, evaluates=evaluates)
-    return Exit.DONE
 
 
 def _check_entries(options: argparse.Namespace) -> None:

@@ -5,7 +5,7 @@ import re
 from typing import NamedTuple
 
 from onevalue.document.diffs import VALUE_SHOWN_MAX, diff_lines
-from onevalue.document.paths import ABSENT, command_for
+from onevalue.document.paths import ABSENT, Path, command_for
 from onevalue.document.values import canonical, tag_of
 from onevalue.flags.shapes import rule_around
 from onevalue.store.crdt.attribution import last_write
@@ -99,18 +99,21 @@ def _repair(view: View, lost: Conflict, *, is_hidden: bool) -> Patch:
         found = value_at(view.visible, parent)
         if not isinstance(found, dict) and (found is not ABSENT or parent in overridden):
             # A key cannot be set without its object, which must then have all lost keys and those that it hides.
-            keys = {
-                conflict.path: conflict.text
-                for conflict in sorted(
-                    view.context.conflicts, key=lambda conflict: (conflict == lost, conflict.stamp.key, conflict.path)
-                )
-                if conflict.text
-                and conflict.for_s == lost.for_s
-                and conflict.path != parent
-                and is_within(conflict.path, {parent})
-            }
-            return {parent: json_at(overlay(view.permanent, keys), parent)}
+            return {parent: json_at(overlay(view.permanent, _lost_inside(view, parent, lost)), parent)}
     if text and not is_hidden and any(leaf != path and is_within(leaf, {path}) for leaf in overridden):
         # Assigning the whole object would name, and so end, the overrides inside it.
         return diff(value_at(view.permanent, path), json.loads(text), path)
     return {path: text}
+
+
+def _lost_inside(view: View, parent: Path, lost: Conflict) -> Patch:
+    """Return the lost values in an object that have the same TTL as `lost`. That one wins, and otherwise the latest."""
+    conflicts = sorted(
+        view.context.conflicts, key=lambda conflict: (conflict == lost, conflict.stamp.key, conflict.path)
+    )
+    values = {}
+    for conflict in conflicts:
+        is_inside = conflict.path != parent and is_within(conflict.path, {parent})
+        if is_inside and conflict.text and conflict.for_s == lost.for_s:
+            values[conflict.path] = conflict.text
+    return values
