@@ -10,6 +10,7 @@ import sys
 import tempfile
 import threading
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.client.blocking_client import FROZEN, BlockingClientTestCase, stream_of
@@ -60,6 +61,7 @@ print(sorted(set(sys.modules) - imported))
 """
 
 
+@pytest.mark.thorough
 class ForkTests(SynchronousTestCase):
     def setUp(self):
         self.parent_disconnected = threading.Event()
@@ -98,6 +100,7 @@ class ForkTests(SynchronousTestCase):
         assert program.communicate()[0] == "still running\n"
 
 
+@pytest.mark.thorough
 class ProviderForkTests(BlockingClientTestCase):
     def output_of(self, child, member, set_provider="set_provider_and_wait"):
         """Fork once the parent has connected, and return what the child prints."""
@@ -122,6 +125,7 @@ class ProviderForkTests(BlockingClientTestCase):
         assert self.output_of(EVALUATE, self.member(stream_of(1, {"mode": "old"}), FROZEN)) == "old"
 
 
+@pytest.mark.thorough
 class ImportTests(BlockingClientTestCase):
     def test_the_threads_import_nothing_whose_lock_a_child_could_inherit(self):
         directory = self.enterContext(tempfile.TemporaryDirectory())

@@ -3,6 +3,7 @@
 import itertools
 from dataclasses import dataclass
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.programs.registry import Programs
@@ -61,6 +62,7 @@ class ProgramsTestCase(RolloutTestCase):
         return None if current.stage else current.message
 
 
+@pytest.mark.thorough
 class PlainWriteTests(ProgramsTestCase):
     def write(self, **keys):
         return self.send("PATCH", "/v1/value?author=ann", keys).json["tag"]
@@ -204,6 +206,7 @@ class PlainWriteTests(ProgramsTestCase):
         assert tag in self.problems()[0]
 
 
+@pytest.mark.thorough
 class ClusterTests(SynchronousTestCase):
     def check_each_member_reports_once(self, members):
         cluster = ProgramCluster()

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from types import SimpleNamespace
 
+import pytest
 from twisted.internet.defer import inlineCallbacks
 from twisted.internet.threads import deferToThread
 
@@ -38,6 +39,7 @@ def until(check):
     return deferToThread(wait_until, check)
 
 
+@pytest.mark.thorough
 class BalancerTests(WholeNodeTestCase):
     @inlineCallbacks
     def setUp(self):

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from unittest.mock import patch
 from urllib.parse import parse_qs
 
+import pytest
 from twisted.internet.defer import Deferred
 
 from onevalue.cli.rollouts import writes
@@ -31,6 +32,7 @@ STAGE, PROMOTE, WAIT = "PUT /v1/rollout", "POST /v1/rollout/promote", "GET /v1/v
 BACK = "Rolling back\nRolled back on all nodes: stopped manually\n"
 
 
+@pytest.mark.thorough
 class WritesTests(CommandTestCase):
     """A rollout that is disturbed.
 

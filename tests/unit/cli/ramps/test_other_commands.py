@@ -4,6 +4,8 @@ import json
 import tempfile
 from pathlib import Path
 
+import pytest
+
 from onevalue.cli.subcommand import Exit
 from onevalue.document.paths import with_key
 from onevalue.features.ramps.position import position_of
@@ -32,6 +34,7 @@ class StepTestCase(RampTestCase):
         self.cluster.run_for(40)
 
 
+@pytest.mark.thorough
 class UndoTests(StepTestCase):
     def test_undo_of_a_renewed_step_ends_it(self):
         for target in ([".shop.nav"], []):
@@ -73,6 +76,7 @@ class UndoTests(StepTestCase):
         assert 10 in self.percents()
 
 
+@pytest.mark.thorough
 class ApplyTests(StepTestCase):
     def apply(self, base, new):
         with tempfile.TemporaryDirectory() as directory:
@@ -97,6 +101,7 @@ class ApplyTests(StepTestCase):
         assert self.percents() == {50}
 
 
+@pytest.mark.thorough
 class RaceTests(StepTestCase):
     def pass_step_and_begin_next(self):
         self.write_step(1, 50, "")

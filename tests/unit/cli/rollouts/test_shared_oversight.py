@@ -2,6 +2,8 @@
 
 import signal
 
+import pytest
+
 from onevalue.cli.processes.program_runner import handling
 from onevalue.cli.subcommand import Exit
 from onevalue.programs.streams import Traits
@@ -167,6 +169,7 @@ class Histories:
             assert self.change()[0] == Exit.DONE
 
 
+@pytest.mark.thorough
 class RolloutTests(Histories, RampTestCase):
     def change(self, *options):
         stages = f"{self.cluster.hosts[1].name},100%"
@@ -184,6 +187,7 @@ class RolloutTests(Histories, RampTestCase):
         assert "does not respond" in err
 
 
+@pytest.mark.thorough
 class RampTests(Histories, RampTestCase):
     def change(self, *options):
         return self.ramp("10%,100%", "--every", "8s", *options)

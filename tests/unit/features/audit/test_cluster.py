@@ -93,6 +93,7 @@ class ClusterTestCase(SynchronousTestCase):
         return [(gap.host, gap.to_json()["reason"]) for gap in self.audit(name, **query).gaps]  # type: ignore[misc]  # a string
 
 
+@pytest.mark.thorough
 class MergeTests(ClusterTestCase):
     def test_every_host_lists_every_write_once(self) -> None:
         self.patch(log, "PAGE_SIZE_MAX", 300)
@@ -135,6 +136,7 @@ class MergeTests(ClusterTestCase):
         assert [each == ids[0] for each in ids] == [True, True, True, False]
 
 
+@pytest.mark.thorough
 class GapTests(ClusterTestCase):
     def setUp(self) -> None:
         super().setUp()
@@ -199,6 +201,7 @@ class GapTests(ClusterTestCase):
                 decode_page(A, body)
 
 
+@pytest.mark.thorough
 class MemoryTests(ClusterTestCase):
     settings = Settings(with_journal=False)
 
@@ -209,6 +212,7 @@ class MemoryTests(ClusterTestCase):
         assert self.gaps() == [(B, "no_journal")]
 
 
+@pytest.mark.thorough
 class StrictTests(ClusterTestCase):
     settings = Settings(voters=NAMES)
 
