@@ -1,4 +1,4 @@
-"""The patches that a node sends to our clients, instead of whole states (document/patches.py).
+"""The patches that a node sends to clients and other nodes, instead of whole states (document/patches.py).
 
 A rollout holds a second copy of the value. The patch that starts one describes that copy by its differences from the
 value, so it is as small as the change that is rolled out.
