@@ -38,8 +38,11 @@ def is_job(history: History) -> bool:
 def _has_recovered(history: History) -> bool:
     """Return whether the application's recent runs were all short, and a later one has stayed up."""
     recent = [run for run in history.past_failures if history.terms.first_s - run.began_s < REMEMBERED_S]
-    if not recent or not all(map(is_old_crash, recent)):
-        return False
+    return bool(recent) and all(map(is_old_crash, recent)) and has_steady_program(history)
+
+
+def has_steady_program(history: History) -> bool:
+    """Return whether a program that ran during the rollout has stayed up for STEADY_S."""
     return any(run.ended_s > history.terms.first_s and run.age_s(history.now) >= STEADY_S for run in history.runs)
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from onevalue.programs.judge.exemptions import Exemption, has_finished, is_absent, is_job
+from onevalue.programs.judge.exemptions import Exemption, has_finished, has_steady_program, is_absent, is_job
 from onevalue.programs.judge.harm import Harm, crash_loop, freeze, sudden_exit, uneven_loss
 from onevalue.programs.judge.history import History, Terms
 from onevalue.programs.judge.old_crashes import CRASHES_MIN, crash_counts
@@ -45,7 +45,9 @@ def _verdict_on_service(runs: Sequence[Run], terms: Terms, now: float, *, must_r
         if counts := crash_counts(runs, terms.first_s, now):
             crashing = {replica for replica, count in counts.items() if count >= CRASHES_MIN}
             history = History([run for run in runs if run.replica not in crashing], terms, now, unsteady=counts.keys())
-        if is_absent(history):
+        # Without its crashing pods, an application may have no past. Their successors still show that it has recovered.
+        has_recovered = bool(crashing) and has_steady_program(history)
+        if is_absent(history) and not has_recovered:
             return Verdict(history, set(), Exemption.CRASHING if crashing else Exemption.ABSENT)
     if has_finished(history):
         is_awaited = now < history.present[0].ended_s + terms.patience_s

@@ -91,6 +91,13 @@ class AlreadyCrashingTests(SynchronousTestCase):
         assert judged(runs, 24.9).crashing == {"a"}
         assert not judged(runs, 25).crashing
 
+    def test_so_is_a_pod_that_has_replaced_all_the_crashing_ones(self):
+        runs = [old("a", -2, 1), old("b", 2, 4), old("c", 5)]
+        assert judged(runs, 24.9).exemption is Exemption.CRASHING
+        verdict = judged(runs, 25, share=0.1)
+        assert verdict.exemption is None
+        assert more_canaries(verdict.history, ["c"], "seed") == ["c"]
+
     def test_after_one_crash_it_keeps_the_old_value_until_then(self):
         runs = [old("a", -7, -2), old("a", 5)]
         for now, expected in ((24.9, []), (25, ["a"])):
