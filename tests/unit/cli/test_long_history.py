@@ -6,6 +6,8 @@ from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 from unittest.mock import patch
 
+import pytest
+
 from onevalue.cli.watch.own_writes import OwnWrites
 from onevalue.client import http as wire
 from onevalue.client.nodes import Nodes
@@ -43,6 +45,7 @@ class HistoryTestCase(CommandTestCase):
         return self.node.store.current.value
 
 
+@pytest.mark.thorough
 class SmallPageTests(HistoryTestCase):
     """A response holds four states, and the kill switch is 30 writes old."""
 
@@ -121,6 +124,7 @@ class SmallPageTests(HistoryTestCase):
         assert json.loads(out)["truncated"]
 
 
+@pytest.mark.thorough
 class FullSizeTests(HistoryTestCase):
     @takes_long
     def test_the_oldest_of_1000_versions_of_64_kib_is_shown_and_undone(self):
@@ -131,6 +135,7 @@ class FullSizeTests(HistoryTestCase):
         assert (self.value["checkout"], self.value["counter"]) == (True, 998)
 
 
+@pytest.mark.thorough
 class LargeDocumentTests(HistoryTestCase):
     """The journal stores patches, and a response holds two whole states."""
 

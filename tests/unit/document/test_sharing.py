@@ -3,6 +3,7 @@
 import json
 from random import Random
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document import encoding
@@ -44,6 +45,7 @@ def items_in(value):
 
 
 class EncodingTests(SynchronousTestCase):
+    @pytest.mark.thorough
     def test_edited_json_is_canonical_through_branching_histories(self):
         self.patch(encoding, "EDITED_SIZE_MIN", 0)
         edited_count = 0

@@ -6,6 +6,7 @@ from copy import deepcopy
 from unittest import mock
 
 import mmh3
+import pytest
 from json_logic import jsonLogic
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -88,6 +89,7 @@ class ReuseTests(SynchronousTestCase):
 
 
 class SizeTests(SynchronousTestCase):
+    @pytest.mark.thorough
     def test_no_team_can_use_up_the_export(self):
         shop = {"checkout": False, **{f"nav{n}": nav(percent=10, segments={"staff": True}) for n in range(20)}}
         own = {"shop": {**shop, "segments": {"staff": {"users": {f"user{n}": True for n in range(500)}}}}}

@@ -3,6 +3,7 @@
 import sqlite3
 from collections.abc import Callable
 
+import pytest
 from twisted.internet.defer import Deferred
 
 from onevalue.common.errors import (
@@ -169,6 +170,7 @@ class WriterTests(WriterRig):
         self.writer.write(60)
         assert self.disk.commits == [[state(6, 60)]]
 
+    @pytest.mark.thorough
     def test_too_many_writes_are_refused(self) -> None:
         self.writer.write(0)
         waiting = [self.writer.write(number) for number in range(WAITING_WRITES_MAX)]

@@ -1,11 +1,14 @@
 """The command watches the programs of a simulated cluster, also if a node cannot send its streams."""
 
+import pytest
+
 from onevalue.cli.subcommand import Exit
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.features.rollouts.fetching import StreamFetcher
 from tests.support.cli.ramp_cluster import RampTestCase
 
 
+@pytest.mark.thorough
 class OversightTests(RampTestCase):
     def roll_out(self, first, every="5s"):
         stages = f"{self.cluster.hosts[first].name},100%"

@@ -4,6 +4,7 @@ import json
 from dataclasses import replace
 from hashlib import sha256
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
@@ -70,6 +71,7 @@ class SyncTests(SynchronousTestCase):
         message = replace(self.other.replicator.sync_message(), name="n2")
         self.one.replicator.receive_sync_message(decode_sync_message(encode_sync_message(message)), 0.0)
 
+    @pytest.mark.thorough
     def test_large_ledgers_are_reconciled_in_both_directions(self):
         self.one.registry.merge(grants(range(2000)) | {digest(0): REVOKED})
         self.other.registry.merge(grants([0, *range(1500, 4000)]) | {digest(1): REVOKED})
