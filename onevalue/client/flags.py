@@ -91,7 +91,7 @@ class FlagReader(ABC):
         return audience.matches(user, attributes, caller)
 
     def variant(self, name: str, /, user: object = None, *, default: str = "off", **attributes: object) -> str:
-        """Return a user's variant of a flag that has a `split`, or "off" if they do not get the flag. Experimental.
+        """Return a user's variant of a flag that has a `split`, or "off" if they do not get the flag.
 
         The arguments are those of `enabled`. Return `default`, and log a warning once, if the flag has no valid split.
         """
@@ -127,7 +127,7 @@ class FlagReader(ABC):
     def get(self, name: str, /, default: object = None, *, user: object = None, **attributes: object) -> object:
         """Return a setting such as "shop.limits.rps", which has the type of `default` unless that is None.
 
-        `user` and the attributes are those of `enabled`, and select among the setting's exceptions (experimental).
+        `user` and the attributes are those of `enabled`, and select among the setting's exceptions.
 
         Return `default`, and log a warning once, if the key is missing, has another type, or is a flag that only some
         users get.

@@ -43,12 +43,12 @@ List feature flags, or show, evaluate or change one. Only `on` turns a flag on a
   onevalue flag .shop.nav --add users=acme --for 14d  also for this user, for two weeks
   onevalue flag .shop.nav --add segments=staff        or for a segment; plan=pro matches an attribute
   onevalue flag .shop.nav --exclude users=initech     never for this user; --remove takes that back
-  onevalue flag .shop.theme --split light=75,dark=25  divide its users among variants (experimental)
+  onevalue flag .shop.theme --split light=75,dark=25  divide its users among variants
   onevalue flag .shop.nav off -m INC-412              false for everyone; keeps the audience or the rules
   onevalue flag .shop.nav                             whether it is on, and for whom
   onevalue flag .shop.nav --user 7 --with plan=pro    true or false for this user, and why
 
-Each --add is an alternative. A rule combines conditions, all of which must hold (experimental):
+Each --add is an alternative. A rule combines conditions, all of which must hold:
 
   onevalue flag .shop.nav 10% --rule germany --where plan=pro --where country=DE
   onevalue flag .shop.nav 50% --rule germany          change that rule's percentage, or ramp it with 50%,100%
@@ -74,7 +74,7 @@ Each --add is an alternative. A rule combines conditions, all of which must hold
         "--split",
         action="append",
         metavar="VARIANT=WEIGHT,...",
-        help='experimental: replace the variants and their weights; "" removes them',
+        help='replace the variants and their weights; "" removes them',
     )
     parser.add_argument("--description", type=_label, metavar="TEXT", help='what the flag is for; "" removes it')
     parser.add_argument("--owner", type=_label, metavar="NAME", help='who is responsible for it; "" removes it')

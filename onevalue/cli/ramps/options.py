@@ -45,7 +45,7 @@ class RampTarget(NamedTuple):
 
 
 def add_ramp_options(parser: argparse.ArgumentParser) -> None:
-    add_check_options(parser.add_argument_group("options for a ramp (experimental)"), "step", "10s")
+    add_check_options(parser.add_argument_group("options for a ramp"), "step", "10s")
 
 
 def parse_steps(text: str) -> tuple[float, ...]:

@@ -1,1 +1,1 @@
-"""Ramps: raise the percentage of a flag step by step, and roll it back if a step fails. Experimental."""
+"""Ramps: raise the percentage of a flag step by step, and roll it back if a step fails."""

@@ -133,7 +133,7 @@ def temporary(value: Part) -> Part:
             },
             {
                 "back": {**value, "description": "the value after expiry; missing if the key will be removed"},
-                "ramp_percent": {"type": "number", "description": "experimental: the current step of a ramp"},
+                "ramp_percent": {"type": "number", "description": "the current step of a ramp"},
                 "routine": {"type": "boolean", "description": "it only adds a name to an audience or a segment"},
             },
         ),
