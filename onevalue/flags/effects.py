@@ -23,7 +23,7 @@ from onevalue.flags.controls import describe, is_on
 from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.flagd.rules import shown, shown_name
-from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, FLAGD, GROUP, is_segment, name_of, segment_path
+from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, FLAGD, GROUP, is_segment, is_switch, name_of, segment_path
 
 EFFECTS_SHOWN_MAX = 50
 MEMBERS_SHOWN_MAX = 10
@@ -54,12 +54,12 @@ class Effect:
     def is_side_effect(self) -> bool:
         """Whether the written keys do not show it.
 
-        That is so if programs lose a flag that was on, users move to another variant, or an unwritten flag changes.
+        That is so if programs lose a flag, users move to another variant, or an unwritten flag changes.
         """
         if self.old is None:
             return False
         if self.new is None:
-            return _is_on_for_anyone(self.old)
+            return _has_switch(self.old)  # even if it was off: the default in the code may be true
         if _is_on_for_anyone(self.old) and _loses_variants(self.old, self.new):
             return True
         return self.old.path != self.new.path or is_same(self.old.source, self.new.source)
@@ -313,6 +313,10 @@ def _of_definitions(old: ExportedFlag, new: ExportedFlag, before: _Flags, after:
     if old.kind is new.kind is FLAGD and is_on(old) == is_on(new) and "targeting" in new.definition:
         return [f"changes its {' and '.join(changed)}"]
     return [f"was {before.describe(old)}", f"is {after.describe(new)}"]
+
+
+def _has_switch(flag: ExportedFlag) -> bool:
+    return flag.kind in {AUDIENCE, FLAGD} or is_switch(flag.source)
 
 
 def _is_on_for_anyone(flag: ExportedFlag) -> bool:

@@ -52,9 +52,11 @@ class EffectTests(SynchronousTestCase):
         found = lines({"$evaluators": {"paying": {"==": [{"var": "plan"}, "team"]}}}, old)
         assert found == ["sale: changes its targeting"]
 
-    def test_a_removed_switch_is_mentioned_only_if_it_was_on(self):
-        assert len(lines({"sale": None}, {"sale": True})) == 1
-        assert lines({"sale": None}, {"sale": False}) == []
+    def test_a_removed_flag_is_mentioned_even_if_it_was_off(self):
+        for_nobody = {"enabled": True, "enabled_for": {}}
+        for flag in (True, False, for_nobody, {**for_nobody, "enabled": False}, {**ON_OFF, "defaultVariant": "off"}):
+            [effect] = flag_effects({"sale": flag}, {})
+            assert effect.is_side_effect, flag
 
     def test_new_flags_do_not_crowd_out_a_changed_one(self):
         found = lines({"a": {f"f{number}": NAV for number in range(150)}, "shop": None})
