@@ -211,6 +211,45 @@ def protocols() -> Iterator[str]:
     yield from (f"redis {name.decode()}" for name in REDIS_COMMANDS)
 
 
+# The document ---------------------------------------------------------------------------------------------------------
+
+_USERS = (
+    {"user": "ann", "plan": "pro", "org": "acme", "seats": 50, "app": "2.10.0", "email": "ann@shop.example"},
+    {"user": "bob", "plan": "free", "org": "initech", "seats": 5, "app": "2.9.1", "email": "bob@mail.example"},
+    {"user": "eve", "plan": "pro", "org": "umbrella", "seats": "80", "app": "3", "email": "eve@mail.example"},
+    {"user": "kim"},
+)
+_RULES = (
+    {"plan": "pro", "org": ["acme", "initech"]},
+    {"plan": ["pro", "free"], "percent": 50},
+    {"percent": 50, "percent_by": "org"},
+    {"plan": {"not": "free"}},
+    {"email": {"starts_with": "bob@"}},
+    {"email": {"ends_with": "@shop.example"}},
+    {"seats": {"at_least": 50}},
+    {"seats": {"below": 50}},
+    {"app": {"version_at_least": "2.10"}},
+    {"app": {"version_below": "2.10"}},
+)
+
+
+def flag_forms() -> Iterator[str]:
+    """Yield the forms of rules, variants and exceptions, each with what four users read."""
+    everyone = {"enabled": True, "enabled_for": {"percent": 100}}
+    for rule in _RULES:
+        yield _reads("enabled", {"x": {**everyone, "enabled_for": {"rules": {"r": rule}}}})
+    yield _reads("enabled", {"x": {**everyone, "disabled_for": {"rules": {"r": {"plan": "free"}}}}})
+    yield _reads("variant", {"x": {**everyone, "split": {"dark": 1, "light": 3}}})
+    for_ann = {"enabled": True, "enabled_for": {"users": ["ann"]}}
+    for_pro = {"enabled": True, "enabled_for": {"plan": "pro"}}
+    yield _reads("get", {"x": 1, "a": for_ann, "b": for_pro, "exceptions": {"x": {"a": 2, "b": 3}}})
+
+
+def _reads(method: str, document: Mapping[str, Any]) -> str:
+    read = getattr(onevalue.FixedFlags(document), method)
+    return f"document {json.dumps(document)} gives {json.dumps([read('x', **user) for user in _USERS])}"
+
+
 # Python ---------------------------------------------------------------------------------------------------------------
 
 
