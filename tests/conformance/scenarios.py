@@ -584,7 +584,7 @@ UPGRADES = (
     ),
     Scenario(
         "upgrade",
-        "an upgrade from 0.6 and a rollback, under writes",
+        "a rolling upgrade and a rollback, under writes",
         UPGRADE_AND_ROLLBACK,
         is_slow=True,
         is_alone=True,

@@ -13,7 +13,6 @@ from typing import Any
 
 from onevalue.simulation.cluster import Cluster, Host, SimNode
 from onevalue.simulation.disk import Disk
-from onevalue.store.crdt.causal import RULES
 from onevalue.store.journal.records import Contents, LamportClocks, Peer
 from onevalue.store.state import State, state_from_json, with_context
 from tests.lab.releases import PREVIOUS, is_importable, module_of
@@ -32,7 +31,7 @@ def is_old(obj: object) -> bool:
 
 def converted(state: Any) -> State:
     """Return a state of the previous release as today's code reads it from its JSON."""
-    return state_from_json(json.loads(state.json_for(RULES)))
+    return state_from_json(json.loads(state.json_with_context))
 
 
 class UpgradingCluster(Cluster):

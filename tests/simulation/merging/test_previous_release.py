@@ -7,7 +7,6 @@ from random import Random
 import pytest
 
 from onevalue.document.paths import patched
-from onevalue.store.crdt.causal import RULES
 from onevalue.store.crdt.registers import leaves, value_at
 from onevalue.store.state import context_of, state_from_json, with_context
 from tests.lab.releases import PREVIOUS, commit_of, module_of
@@ -29,7 +28,7 @@ def store_module(release, name):
 
 
 def sent_to(release, state):
-    text = state.json_for(RULES) if release_of(state) == PREVIOUS else state.json_with_context
+    text = state.json_with_context
     return store_module(release, "state").state_from_json(json.loads(text))
 
 

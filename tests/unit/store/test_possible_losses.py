@@ -11,7 +11,6 @@ from onevalue.common.types import Generation
 from onevalue.store.crdt.causal import (
     CONFLICTS_MAX,
     POSSIBLE_LOSSES_MAX,
-    RULES,
     TOMBSTONES_MAX,
     WRITERS_MAX,
     CausalContext,
@@ -69,7 +68,7 @@ class SwitchTests(SynchronousTestCase):
         ours = merge(self.loser, self.winner)
         theirs = older_merge(for_older(self.winner), for_older(self.loser))
         for _ in range(2):
-            ours = merge(ours, state_from_json(json.loads(theirs.json_for(RULES))))
+            ours = merge(ours, state_from_json(json.loads(theirs.json_with_context)))
             theirs = older_merge(theirs, for_older(ours))
         assert ours.digest == theirs.digest
         assert context_of(ours).possibly_lost
