@@ -12,10 +12,13 @@ import pytest
 
 from onevalue.document.paths import patched
 from onevalue.replication.catching_up import PATCHED_SIZE_MIN
+from onevalue.store.crdt.causal import RULES
 from onevalue.store.crdt.registers import leaves
-from tests.lab.releases import PREVIOUS, module_of
+from tests.lab.releases import commit_of, module_of
 
 VALUES = (None, None, 0, 1, 1.0, True, [1], {"x": 1}, {"x": None}, {"y": {"z": 2}})
+
+OLDER = commit_of("0.6")  # the last release whose patches have all stamps
 
 
 class Peer:
@@ -23,7 +26,8 @@ class Peer:
 
     def __init__(self, name, *, is_old):
         self.name = name
-        self.module = partial(module_of, PREVIOUS) if is_old else lambda module: import_module(f"onevalue.{module}")
+        self.is_old = is_old
+        self.module = partial(module_of, OLDER) if is_old else lambda module: import_module(f"onevalue.{module}")
         self.messages = self.module("replication.sync_messages")
         self.states = self.module("store.state")
         stores = self.module("store.store")
@@ -32,6 +36,9 @@ class Peer:
         self.reference = stores.Store(self.states.State(0, {}), name)
         settings = self.module("gossip.settings").ReplicationSettings()
         self.core = self.module("replication").Replicator(name=name, store=self.store, settings=settings, rng=Random(1))
+
+    def text_of(self, state):
+        return state.json_for(RULES) if self.is_old else state.json_with_context
 
     def write(self, patch, time, for_s=0.0):
         writes = self.module("store.crdt.local_writes")
@@ -52,7 +59,7 @@ class Peer:
         yield
         response = other.core.response_to(other.messages.decode_sync_message(body), other.store.current)
         body = other.messages.encode_sync_message(response)
-        whole = other.reference.current.json_with_context
+        whole = other.text_of(other.reference.current)
         yield
         completed = self.core._push.catch_up.completed(self.messages.decode_sync_message(body))
         if completed is None:
@@ -61,7 +68,7 @@ class Peer:
             counts[kind_of(json.loads(body))] += 1
             self.store.merge(completed.state, self.sources.EVENT)
             self.reference.merge(self.states.state_from_json(json.loads(whole)), self.sources.EVENT)
-        assert self.store.current.json_with_context == self.reference.current.json_with_context
+        assert self.text_of(self.store.current) == self.text_of(self.reference.current)
 
 
 def kind_of(response):
