@@ -17,6 +17,7 @@ from openfeature.evaluation_context import EvaluationContext
 from openfeature.exception import ErrorCode, GeneralError, OpenFeatureError, ParseError
 
 from onevalue.document.values import Value
+from onevalue.flags.audiences.callers import PLAIN_CALLER, Caller, IndexingCaller
 from onevalue.flags.controls import is_boolean, is_on
 from onevalue.flags.exported_flag import ExportedFlag, ascii_json
 from onevalue.flags.flagd.definitions import labels
@@ -78,7 +79,7 @@ class Flag:
             rule = exported.source["targeting"]
             self.cost_s = max(exported.size, evaluation_steps(rule, exported.rules)) * STEP_COST_S
 
-    def evaluate(self, user: EvaluationContext) -> Response:
+    def evaluate(self, user: EvaluationContext, caller: Caller = PLAIN_CALLER) -> Response:
         """Return the value of the flag for a user, or an OFREP error."""
         if self.static is not None:
             return self.static
@@ -87,7 +88,7 @@ class Flag:
             if self.exported.kind is FLAGD:
                 result = targeting(self._key, self._definition["targeting"], user)
             else:
-                result = self.exported.variant_of(user.targeting_key, user.attributes)
+                result = self.exported.variant_of(user.targeting_key, user.attributes, caller)
             if result and isinstance(result, list | dict):  # printing it could take long, and cannot be interrupted
                 return error_response(GeneralError("the targeting rule returned a list or an object"), self._key)
             memo_key = repr(result)  # distinguishes 1 from True
@@ -139,8 +140,10 @@ def evaluate_all(flags: Sequence[Flag], user: EvaluationContext) -> list[Respons
 
 def evaluate_in_batches(flags: Sequence[Flag], user: EvaluationContext) -> Iterator[dict[Flag, Response]]:
     """Yield the responses for a few flags at a time, in any order. The caller may pause in between."""
+    caller = IndexingCaller()
     for start in range(0, len(flags), FLAGS_PER_BATCH):
-        yield {flag: flag.evaluate(user) for flag in flags[start : start + FLAGS_PER_BATCH] if not flag.is_timed}
+        batch = flags[start : start + FLAGS_PER_BATCH]
+        yield {flag: flag.evaluate(user, caller) for flag in batch if not flag.is_timed}
     rules = _TimedRules([flag for flag in flags if flag.is_timed], user)
     while rules.left_count:
         yield rules.next_batch()

@@ -2,7 +2,19 @@
 
 from collections.abc import Mapping
 
+from onevalue.flags.audiences.spellings import text_of
+
 Attributes = Mapping[str, object]
+
+
+class AttributeIndex:
+    """An attribute's value, or the elements of its list, in the forms that `Listed` compares."""
+
+    def __init__(self, attribute: object) -> None:
+        self.attribute = attribute
+        elements = attribute if isinstance(attribute, list) else [attribute]
+        self.numbers = {element for element in elements if isinstance(element, float)}
+        self.strings = {text_of(element) for element in elements if not isinstance(element, float | list)}
 
 
 class Caller:
@@ -11,6 +23,10 @@ class Caller:
     def convert(self, attribute: object) -> object:
         """Turn an attribute of a program's own type, such as an enum, into one of JSON's."""
         return attribute
+
+    def index_of(self, _attribute: object, /) -> AttributeIndex | None:
+        """Return None unless an index pays off. For one check, a scan is faster."""
+        return None
 
     def note_unusable(self, attribute: str, found: object) -> None:
         """Learn that a condition needed an attribute that is missing, or that it cannot compare."""
@@ -22,6 +38,18 @@ class RecordingCaller(Caller):
 
     def note_unusable(self, attribute: str, found: object) -> None:
         self.unusable[attribute] = found
+
+
+class IndexingCaller(Caller):
+    """Checks many flags for one context, and reads each attribute only once, however large it is."""
+
+    def __init__(self) -> None:
+        self._indexes: dict[int, AttributeIndex] = {}  # each keeps its attribute alive, so no id is reused
+
+    def index_of(self, attribute: object, /) -> AttributeIndex:
+        if id(attribute) not in self._indexes:
+            self._indexes[id(attribute)] = AttributeIndex(attribute)
+        return self._indexes[id(attribute)]
 
 
 PLAIN_CALLER = Caller()

@@ -73,7 +73,7 @@ class Not(Comparison):
         found = caller.convert(self._look_up(user, attributes))
         if is_missing(found) or isinstance(found, Mapping):
             return self._without(found, caller)
-        return not self.listed.has(found)
+        return not self.listed.has(found, caller)
 
     def tests(self) -> list[Value]:
         return self._guarded(json_logic.is_present(self.attribute), {"!": self.listed.tests()})

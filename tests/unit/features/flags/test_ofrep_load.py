@@ -27,10 +27,10 @@ class LoadTests(SynchronousTestCase):
         self.evaluated = 0
         evaluate = evaluation.Flag.evaluate
 
-        def evaluate_slowly(flag, user):
+        def evaluate_slowly(flag, *arguments):
             self.evaluated += 1
             self.clock.rightNow += cost_s
-            return evaluate(flag, user)
+            return evaluate(flag, *arguments)
 
         self.patch(evaluation.Flag, "evaluate", evaluate_slowly)
         self.patch(evaluation, "time", SimpleNamespace(thread_time=self.clock.seconds))
