@@ -37,6 +37,11 @@ class SettingException(NamedTuple):
     def variant(self) -> str:
         return f"for {self.flag.name}"
 
+    @property
+    def audience(self) -> FlagAudience:
+        assert self.flag.audience is not None
+        return self.flag.audience
+
 
 class ExportedFlag:
     """One flag.
@@ -258,8 +263,8 @@ class SettingWithExceptions(ExportedFlag):
         variants = {"value": self.value}
         branches: list[Value] = []
         for exception in self.exceptions:
-            audience = exception.flag.audience
-            if exception.flag.enabled and audience is not None and not audience.is_nobody:
+            audience = exception.audience
+            if exception.flag.enabled and not audience.is_nobody:
                 variants[exception.variant] = exception.value
                 test: Value = audience.is_everyone or {"==": [audience.rule(is_short=is_short), "on"]}
                 branches += [test, exception.variant]

@@ -114,11 +114,7 @@ def is_segment_with_users(item: Any, path: Path) -> bool:
 
 
 def _names_users(group: dict[str, Value]) -> bool:
-    return _has_users(group) or has_rule_with_users(group)
-
-
-def has_rule_with_users(group: Any) -> bool:
-    return any(map(_has_users, rules_in(group).values()))
+    return _has_users(group) or any(map(_has_users, rules_in(group).values()))
 
 
 def _has_users(entries: Value) -> bool:

@@ -38,6 +38,7 @@ LABEL_WIDTH = 9
 NEXT_LINE = "\n" + " " * LABEL_WIDTH  # continues the text of a label
 
 NOT_EXPOSED = "no port is open to other hosts without a key or token"
+HIDDEN_FROM_OFREP = "OFREP omits these keys, because they look like misplaced audiences. To serve one, rename it"
 
 JOURNAL_LABELS = {"behind": "commit_pending"}  # a healthy node also waits a while before it saves addresses and clocks
 
@@ -138,6 +139,8 @@ def _terminal_summary(document: Document, fleet: FleetReport, out: TextIO) -> di
     lines |= ramps
     lines |= _labelled("override", _folded(overrides, time.time()))
     lines |= _conflicts_and_stale_switches(document)
+    if hidden := document.get("hidden_from_ofrep"):
+        lines |= _labelled("hidden", [*map(cell, hidden), HIDDEN_FROM_OFREP])
     lines["nodes"] = _hosts(document, fleet)
     if fleet.programs:
         lines["programs"] = fleet.programs

@@ -23,6 +23,7 @@ from onevalue.node.value_file import HEALTHY_HELP, ValueFile
 from onevalue.node.world import World
 from onevalue.store.state import State
 from onevalue.web.context import Context
+from onevalue.web.openapi.builders import TEXT, Description, listed
 
 RECORD_INTERVAL_S = 600.0
 WITHHELD_HELP = "1 while the node exports no flags, because its value may be older than what programs have."
@@ -36,6 +37,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         from onevalue.features.flags.ofrep import Ofrep
 
         built = replace(built, routes=lambda context, http: Ofrep(context, http.watchers, health).routes())
+        built = replace(built, status=health.ofrep_status, description=_ofrep_description)
     if config.flagd is None and config.flags_file is None:
         return built
     gate = ExportGate(parts, has_peers=bool(join_targets(config, world)), join_timeout_s=config.join_timeout_s)
@@ -64,6 +66,11 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
 
             built = replace(built, services=[server, ProxiedPort(server, config.flagd_proxied)])
     return replace(built, copies=[gate], gauges=lambda: {name: read() for name, read in gauges.items()})
+
+
+def _ofrep_description() -> Description:
+    hidden = listed(TEXT, description="the keys that OFREP omits because they look like misplaced audiences, if any")
+    return Description(status={"hidden_from_ofrep": hidden})
 
 
 def _file_problems(health: FlagHealth) -> Iterator[Problem]:

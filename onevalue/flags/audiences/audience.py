@@ -108,6 +108,15 @@ class Audience:
         """The names that match, by attribute or "users"."""
         return {condition.key: condition.names for condition in self.conditions if isinstance(condition, Listed)}
 
+    @property
+    def users(self) -> frozenset[str]:
+        """Those who are listed outside rules and segments."""
+        return self.lists.get("users", frozenset())
+
+    @property
+    def has_only_users(self) -> bool:
+        return all(condition.key == "users" for condition in self.conditions)
+
     @cached_property
     def segments(self) -> dict[str, "Audience"]:
         """The segments that are listed outside rules, and exist."""

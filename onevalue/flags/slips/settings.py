@@ -1,4 +1,4 @@
-"""Slips in the exceptions of settings, and a setting that should have got an exception instead of flagd's rules."""
+"""Slips in settings: in their exceptions, and in rules that belong in an exception or a flag."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -8,10 +8,11 @@ from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value
 from onevalue.flags.exceptions import can_have_exceptions, why_ignored, written_exceptions
 from onevalue.flags.export import Export
-from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.exported_flag import ExportedFlag, SettingException
 from onevalue.flags.findings import Finding, note
-from onevalue.flags.flagd.rules import shown_name
-from onevalue.flags.shapes import EXCEPTIONS, FLAGD, GROUP, is_audience_flag
+from onevalue.flags.flagd.rules import shown, shown_name
+from onevalue.flags.privacy import has_public_rules
+from onevalue.flags.shapes import ENABLED_FOR, EXCEPTIONS, FLAGD, GROUP, RULES, is_audience_flag
 
 
 def new_slips_in_settings(before: Export, after: Export, changed: Sequence[ExportedFlag]) -> Iterator[Finding]:
@@ -20,9 +21,10 @@ def new_slips_in_settings(before: Export, after: Export, changed: Sequence[Expor
         old = before.at(flag.path)
         if flag.kind is GROUP:
             yield from _newly_ignored(find(before.document, flag.path), flag.source, flag.path)
-        elif len(flag.exceptions) > 1 and (old is None or _flag_names(old) != _flag_names(flag)):
-            order = first_few(_flag_names(flag), NAMED_MAX)
-            yield note(f"a user with several exceptions of {shown_name(flag.name)} gets the first of: {order}")
+            if after.is_public(flag.name):
+                yield from _newly_public_rules(old, flag)
+        elif len(flag.exceptions) > 1:
+            yield from _of_order(old, flag)
         elif flag.kind is FLAGD and flag.source.get("targeting") and old and can_have_exceptions(old.source):
             entry = path_text((*flag.path[:-1], EXCEPTIONS, flag.path[-1], "FLAG"))
             yield Finding(
@@ -31,19 +33,89 @@ def new_slips_in_settings(before: Export, after: Export, changed: Sequence[Expor
             )
 
 
+def _newly_public_rules(old: ExportedFlag | None, group: ExportedFlag) -> Iterator[Finding]:
+    if has_public_rules(group.source, group.path) and not (old and has_public_rules(old.source, old.path)):
+        yield note(
+            f"{shown_name(group.name)} is not a flag, so a node with --ofrep sends its {RULES} to every browser."
+            f" If they select users, move them into {ENABLED_FOR}"
+        )
+
+
+def _of_order(old: ExportedFlag | None, setting: ExportedFlag) -> Iterator[Finding]:
+    name = shown_name(setting.name)
+    if old is None or _flag_names(old) != _flag_names(setting):
+        order = first_few(_flag_names(setting), NAMED_MAX)
+        yield note(f"a user with several exceptions of {name} gets the first of: {order}")
+    if old is None:
+        return
+    for position in _edited_positions(old, setting)[:NAMED_MAX]:
+        edited = setting.exceptions[position]
+        rivals = [earlier for earlier in setting.exceptions[:position] if _may_take_users(earlier, edited)]
+        if rivals:
+            yield note(
+                f"the value {shown(edited.value)} of {name} does not reach users who have an earlier exception:"
+                f" {first_few([*map(_describe, rivals)], NAMED_MAX)}. To reach them, keep them out of that flag"
+            )
+
+
+def _edited_positions(old: ExportedFlag, setting: ExportedFlag) -> list[int]:
+    known = {exception.flag.name: _offer_of(exception) for exception in old.exceptions}
+    positions = []
+    for position, exception in enumerate(setting.exceptions):
+        if known.get(exception.flag.name) != _offer_of(exception):
+            positions.append(position)
+    return positions
+
+
+def _offer_of(exception: SettingException) -> object:
+    """Return all that says which value an exception is meant to give to whom."""
+    flag = exception.flag
+    segments = {name: segment.entries for name, segment in flag.segments.items()}
+    return exception.value, flag.enabled, flag.source[ENABLED_FOR], segments
+
+
+def _may_take_users(earlier: SettingException, later: SettingException) -> bool:
+    """Return whether some users of the later exception may get another value from the earlier one."""
+    if earlier.value == later.value or not (earlier.flag.enabled and later.flag.enabled):
+        return False
+    if earlier.audience.is_nobody or later.audience.is_nobody:
+        return False
+    if not later.audience.included.has_only_users:
+        return True
+    users = later.audience.included.users - earlier.audience.excluded.users
+    if earlier.audience.included.has_only_users:
+        users &= earlier.audience.included.users
+    return bool(users)
+
+
+def _describe(exception: SettingException) -> str:
+    return f"{shown(exception.value)} for {exception.audience.describe()} ({shown_name(exception.flag.name)})"
+
+
 def _flag_names(setting: ExportedFlag) -> list[str]:
     return [shown_name(exception.flag.name) for exception in setting.exceptions]
 
 
 def _newly_ignored(old: Value, new: Mapping[str, Value], path: Path) -> list[Finding]:
-    found = [*_ignored(new, path)]
-    known = {*_ignored(old, path)} if found and isinstance(old, dict) else set()
-    return [finding for finding in found if finding not in known]
+    texts = [*_ignored(new, path)]
+    if not texts:
+        return []
+    old_group = old if isinstance(old, dict) else {}
+    known = {*_ignored(old_group, path)}
+    added = [text for text in texts if text not in known]
+    if _table_names_flag(new, path) or _table_names_flag(old_group, path):
+        return [Finding(text) for text in added]
+    return [note(text) for text in added]
 
 
-def _ignored(group: Mapping[str, Value], path: Path) -> Iterator[Finding]:
+def _table_names_flag(group: Mapping[str, Value], path: Path) -> bool:
+    """A table that names none, like `exceptions: {limit: {acme: 50}}`, may be one that a program reads itself."""
+    return any(is_audience_flag(group.get(entry.flag)) for entry in written_exceptions(group, path))
+
+
+def _ignored(group: Mapping[str, Value], path: Path) -> Iterator[str]:
     """Report the entries that do not count. One that names neither a key nor a flag of its group is an ordinary key."""
     for entry in written_exceptions(group, path):
         why = why_ignored(entry, group)
         if why and (entry.setting in group or is_audience_flag(group.get(entry.flag))):
-            yield Finding(f"the exception {shown_name(path_text(entry.path))} has no effect: {why}")
+            yield f"the exception {shown_name(path_text(entry.path))} has no effect: {why}"

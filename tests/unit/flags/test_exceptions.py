@@ -52,6 +52,28 @@ class ValueTests(SynchronousTestCase):
             [warning] = flag_warnings(document, before=SHOP)
             check_wording(warning)
 
+    def test_a_table_that_names_no_flag_gets_only_a_note(self):
+        [finding] = flag_findings({"api": {"limit": 5, "exceptions": {"limit": {"acme": 50}}}})
+        assert not finding.is_warning
+
+    def findings_of_new_user(self, earlier_flag, earlier_value=50):
+        old = shop(a=earlier_flag, exceptions={"upload_mb": {"a": earlier_value}})
+        return flag_findings(patched(old, {"shop": {"big": on_for(users=["ann"])}}), before=old)
+
+    def test_an_edit_gets_a_note_if_an_earlier_exception_may_take_its_users(self):
+        for flag in (on_for(plan="pro"), on_for(users=["ann"])):
+            [finding] = self.findings_of_new_user(flag)
+            assert not finding.is_warning
+            check_wording(finding.text)
+
+    def test_an_edit_that_certainly_reaches_its_users_gets_no_note(self):
+        pro = on_for(plan="pro")
+        assert self.findings_of_new_user(pro, 500) == []
+        assert self.findings_of_new_user(on_for(users=["bob"])) == []
+        assert self.findings_of_new_user(on_for(percent=0)) == []
+        assert self.findings_of_new_user({**pro, "enabled": False}) == []
+        assert self.findings_of_new_user({**pro, "disabled_for": {"users": ["ann"]}}) == []
+
     def test_a_value_has_the_settings_own_type(self):
         assert type(upload_mb(shop(upload_mb=2.5), default=None)) is float
         assert type(upload_mb(with_exception(500.0), default=None)) is int
@@ -96,6 +118,7 @@ class GuardTests(SynchronousTestCase):
         for change, status in (
             ({"exceptions": {"upload_mb": {"big": 900}}}, 403),
             ({"exceptions": None}, 403),
+            ({"exceptions": {"enabled_for": {}}}, 403),
             ({"big": on_for(users=["initech"])}, 200),
             ({"big": None}, 200),
             ({"exceptions": {"upload_mb": {"big": 900}}}, 200),  # an ordinary key, without the flag
@@ -140,3 +163,24 @@ class PrivacyTests(SynchronousTestCase):
             assert FixedFlags(document).get("shop.nav")[field] == names
             [warning] = flag_warnings(document)
             check_wording(warning)
+
+    def test_new_rules_that_browsers_get_have_a_note(self):
+        document = {"nav": {"enabled": True, "rules": {"r": {"org": ["acme"]}}}}
+        assert "acme" in self.for_browsers(document)
+        [finding] = flag_findings(document)
+        assert not finding.is_warning
+        check_wording(finding.text)
+        assert flag_findings(patched(document, {"nav": {"enabled": False}}), before=document) == []
+
+    def test_a_misspelt_audience_is_hidden_however_it_lists_names(self):
+        for field in ("enabled_fro", "enabeld_fro"):
+            for names in (["acme"], "acme", {"acme": True}, {"ends_with": "acme"}):
+                for audience in ({"org": names}, {"rules": {"r": {"org": names}}}):
+                    assert "acme" not in self.for_browsers({"nav": {"enabled": True, "color": 1, field: audience}})
+
+    def test_status_names_a_hidden_key_but_stays_healthy(self):
+        node = node_with({"nav": {"enabled": True, "enabled_fro": {"org": ["acme"]}}})
+        assert node.get("/v1/status").json["hidden_from_ofrep"] == [".nav.enabled_fro"]
+        assert not node.context.health.here().problems
+        node.put(b'{"nav": {"enabled": true, "enabled_os": ["ios"]}}')
+        assert "hidden_from_ofrep" not in node.get("/v1/status").json
