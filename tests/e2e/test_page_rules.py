@@ -175,7 +175,7 @@ async def test_six_audiences_need_no_json(sandbox, browser, screen):
     await everyone_except_the_free_plan(page)
     await a_higher_limit_for_two_weeks(page)
     await page.press("#crumbs a")
-    await page.lists(*(f".shop.{name}" for name in (*unreleased, "nav", "upload_mb", "upload_mb_for_acme")))
+    await page.lists(*(f".shop.{name}" for name in (*unreleased, "nav", "upload_mb", "upload_mb_custom_999")))
     page.check_accessibility("list")
     flags = onevalue.Nodes([node.url]).watch()
     try:
@@ -187,7 +187,7 @@ async def test_six_audiences_need_no_json(sandbox, browser, screen):
     if page.is_phone:
         await patch(node, {"shop": {"export": on_for(percent=10)}})
         await a_warning_is_in_view_with_the_button(page)
-    await page.press(row(".shop.upload_mb_for_acme", ".name"))
+    await page.press(row(".shop.upload_mb_custom_999", ".name"))
     await page.shows("#flag-settings", "shop.upload_mb is 500")
     await page.shows("#included .badge", "trial")
     assert browser.console_errors() == []

@@ -1,24 +1,34 @@
 """Turn the page's form for a setting's exception into merge patches."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
 from onevalue.common.errors import InputError, RemoteProtocolError
-from onevalue.document.paths import Path, find, patch_at, patched, path_text
+from onevalue.document.paths import ABSENT, Path, find, patch_at, patched, path_text
 from onevalue.document.values import Value, parse_json
 from onevalue.features.page.flag_changes import first_edit, require_unused_name
-from onevalue.features.page.forms import parse_form, unused_name
+from onevalue.features.page.forms import as_name, parse_form
 from onevalue.features.page.key_changes import setting
 from onevalue.features.page.plans import Plan, combined
-from onevalue.flags.edits import Edit, plan_edit
-from onevalue.flags.exceptions import ExceptionEntry, can_have_exceptions, exceptions_in, why_ignored
+from onevalue.flags.changes import changed_exceptions
+from onevalue.flags.edits import plan_edit
+from onevalue.flags.exceptions import (
+    ExceptionEntry,
+    can_have_exceptions,
+    exceptions_in,
+    why_ignored,
+    written_exceptions,
+)
+from onevalue.flags.export import export
 from onevalue.flags.flagd.rules import shown
-from onevalue.flags.shapes import EXCEPTIONS
+from onevalue.flags.shapes import EXCEPTIONS, keys_in
 from onevalue.store.crdt.registers import value_at
 from onevalue.store.state import State
 
 EXCEPTION_ACTIONS = ("exception", "remove_exception")
+
+_NUMBERS = range(999, 99, -1)  # of equal length, so that they sort as strings too
 
 
 def plan_exception(state: State, path: Path, action: str, text: str) -> Plan:
@@ -48,8 +58,7 @@ def _value_like(usual: Value, text: str) -> Value:
 def _with_new_flag(state: State, entry: ExceptionEntry, form: Mapping[str, Any]) -> Plan:
     """Only the flag's users are temporary, so a duration gives them a trial like any other."""
     edit = first_edit(form)
-    group = value_at(state.value, entry.group)
-    entry = entry._replace(flag=form.get("name") or unused_name(f"{entry.setting} for {_gist(edit)}", group))
+    entry = entry._replace(flag=form.get("name") or _new_flag_name(state, entry, is_rule=edit.rule is not None))
     path = entry.flag_path
     require_unused_name(state, path)
     plan = plan_edit(state.value, path, edit)
@@ -58,11 +67,53 @@ def _with_new_flag(state: State, entry: ExceptionEntry, form: Mapping[str, Any])
     return Plan(patch_at(path, plan.temporary), base, read=(path,))
 
 
-def _gist(edit: Edit) -> str:
-    if edit.rule is not None:
-        return edit.rule.name
-    names = [name for _, name in edit.entries]
-    return names[0] if len(names) == 1 else "some"
+def _new_flag_name(state: State, entry: ExceptionEntry, *, is_rule: bool) -> str:
+    """Return a name that says nothing about the flag's users, because browsers get the names of all flags.
+
+    The first exception by name wins, so the name must sort before the others. Only a rule need not precede lists of
+    users, who keep their own value when their plan gets one.
+    """
+    taken = _taken_names(state, entry.group)
+    names = [name for name in _descending_names(entry.setting, is_rule=is_rule) if name not in taken]
+    if not names:
+        raise InputError("this setting has too many exceptions to number them. Enter a name for the new flag")
+    exported = export(state.value).at(entry.setting_path)
+    for rival in exported.exceptions if exported else ():
+        if not (is_rule and rival.audience.included.has_only_users):
+            return next((name for name in names if name < rival.flag.path[-1]), names[0])
+    return names[0]
+
+
+def _descending_names(setting_name: str, *, is_rule: bool) -> Iterator[str]:
+    # "custom" sorts before "exception", and both before the `mb_for_acme` of release 0.7.
+    stem = as_name(setting_name) + ("_exception" if is_rule else "_custom")
+    yield from (f"{stem}_{number}" for number in _NUMBERS)
+    yield from (f"{number}_{stem}" for number in _NUMBERS)  # to precede a name such as `big_uploads`
+
+
+def _taken_names(state: State, path: Path) -> set[str]:
+    """Return a group's keys, and the missing flags in its table, whose entries a new flag would revive."""
+    taken: set[str] = set()
+    for document in (state.value, state.newest, state.view.permanent):
+        group = keys_in(value_at(document, path), path)
+        taken.update(group)
+        taken.update(entry.flag for entry in written_exceptions(group, path))
+    return taken
+
+
+def plan_removal(document: Value, path: Path) -> Plan:
+    """Remove a key, and the exceptions of which it is the flag or the setting.
+
+    A table in which no entry counts is an ordinary key, which browsers would get.
+    """
+    if value_at(document, path) is ABSENT:
+        return Plan({})
+    patch = setting(document, path, ABSENT)
+    ended, _ = changed_exceptions(document, patched(document, patch))
+    for entry in ended:
+        if path in {entry.flag_path, entry.setting_path}:
+            patch = combined(patch, patch_at(entry.path, None))
+    return Plan(patch)
 
 
 def _entry_patch(document: Value, entry: ExceptionEntry) -> Value:

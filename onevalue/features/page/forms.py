@@ -35,9 +35,13 @@ def _has_shape(item: Any, shape: Any) -> bool:
     return isinstance(item, shape)
 
 
+def as_name(phrase: str) -> str:
+    return "_".join(re.findall(r"\w+", phrase.lower()))[:SUGGESTED_NAME_LENGTH_MAX] or "unnamed"
+
+
 def unused_name(phrase: str, taken: Container[str]) -> str:
     """Return a name such as `pro_de` or `pro_de_2` for what the user has not named."""
-    stem = "_".join(re.findall(r"\w+", phrase.lower()))[:SUGGESTED_NAME_LENGTH_MAX] or "unnamed"
+    stem = as_name(phrase)
     if stem not in taken:
         return stem
     return next(name for number in count(2) if (name := f"{stem}_{number}") not in taken)

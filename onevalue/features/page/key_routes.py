@@ -14,7 +14,7 @@ from onevalue.document.key_tags import key_tags
 from onevalue.document.paths import ABSENT, Path, PathError, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
 from onevalue.features.page.annotations import Annotations
-from onevalue.features.page.exception_changes import EXCEPTION_ACTIONS, plan_exception
+from onevalue.features.page.exception_changes import EXCEPTION_ACTIONS, plan_exception, plan_removal
 from onevalue.features.page.flag_changes import BECOMES_OBJECT, FLAG_ACTIONS, comparison, percentage_warnings, plan_for
 from onevalue.features.page.flag_effects import review_of
 from onevalue.features.page.flag_trials import evaluation
@@ -158,7 +158,7 @@ class KeyRoutes:
             await self._context.writer.dry_run().change(lambda _: new, WriteOptions(authorizer=authorizer), named)
         except SchemaError as error:  # the only refusal that the page offers to force
             refusal = error.reason
-        scope = path[:-1] if action in EXCEPTION_ACTIONS else rule_at(path) or path
+        scope = _shown_scope(path, action, named)
         found = [*within_lists(differences(value_at(state.value, scope), value_at(new, scope), scope))]
         warnings += _new_findings(state.value, new)
         review = review_of(state, new, self._context.countdown, path, action)
@@ -184,6 +184,13 @@ class KeyRoutes:
         else:
             preview |= _in_words(state.value, new, path, named, is_from_form=action in FLAG_ACTIONS)
         return respond_json(request, preview)
+
+
+def _shown_scope(path: Path, action: str, named: list[Path]) -> Path:
+    """Return the key whose differences a preview shows. If exceptions change, that is the whole group."""
+    if action in EXCEPTION_ACTIONS or (action == "remove" and len(named) > 1):
+        return path[:-1]
+    return rule_at(path) or path
 
 
 def _conditions(state: State, plan: Plan) -> dict[str, object]:
@@ -227,6 +234,8 @@ def _plan(state: State, path: Path, action: str, text: str, base: str | None) ->
         return plan, warnings
     if action in EXCEPTION_ACTIONS:
         return plan_exception(state, path, action, text), []
+    if action == "remove":
+        return plan_removal(state.value, path), []
     if action in {"set", "add"}:
         require_existing_rules(state.value, [path])
     if action == "set" and base is not None:
@@ -253,8 +262,6 @@ def _patch_for(state: State, path: Path, action: str, text: str) -> Value:
             raise InputError(f"{path_text(path)} exists already")
         case "set" | "add":
             return setting(state.value, path, parse_value(text.encode(), VALUE_SIZE_MAX))
-        case "remove":
-            return setting(state.value, path, ABSENT) if value_at(state.value, path) is not ABSENT else {}
         case "on" | "off":
             return switching(state, path, on=action == "on")
         case "keep" | "end":

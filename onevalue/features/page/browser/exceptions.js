@@ -133,7 +133,7 @@ class ExceptionForm {
     const flags = rows.filter((row) => row.group === setting.group && row.control === "switch" && row.audience);
     const options = flags.map(({ names }) => element("option", { value: names.at(-1), text: names.at(-1) }));
     this.flag = element("select", { id: "exception-flag" }, ...options);
-    this.name = plainInput({ id: "exception-name", placeholder: "optional" });
+    this.name = plainInput({ id: "exception-name", placeholder: "optional; visitors may see it" });
     this.naming = field("Name of the new flag that holds these users", this.name);
     this.parts = {
       users: field("User IDs, separated by commas", this.users),

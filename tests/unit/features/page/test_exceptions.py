@@ -2,6 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue import FixedFlags
 from tests.support.features.page_node import PageNode
 from tests.support.flags.examples import on_for
 
@@ -13,7 +14,7 @@ class ExceptionTests(SynchronousTestCase):
     def test_one_form_creates_the_flag_and_only_its_user_expires(self):
         self.node.submit("exception", ".mb", for_s=60, value="500", entries=["users=acme"])
         assert self.node.preview("evaluate", ".mb", user="acme").json["text"] == "500"
-        assert self.node.overrides() == [(".mb_for_acme.enabled_for.users", 60)]
+        assert self.node.overrides() == [(".mb_custom_999.enabled_for.users", 60)]
 
     def test_the_setting_and_the_flag_show_it_instead_of_the_table(self):
         paths = self.node.rows().keys()
@@ -67,3 +68,52 @@ class ExceptionTests(SynchronousTestCase):
             (".mb", {"value": "1", "name": "exceptions", "entries": ["users=a"]}),
         ):
             assert self.node.preview_form("exception", path, **form).status == 400, form
+
+    def test_removing_its_flag_or_its_setting_removes_it_too(self):
+        for path in (".big", ".mb"):
+            node = PageNode({"mb": 25, "big": on_for(plan="pro"), "exceptions": {"mb": {"big": 500}}})
+            shown = {difference["path"] for difference in node.preview("remove", path).json["differences"]}
+            assert shown == {path, ".exceptions.mb.big"}
+            node.change("remove", path)
+            assert node.value["exceptions"] == {"mb": {}}
+
+    def test_a_new_flag_does_not_revive_the_entry_of_a_removed_one(self):
+        self.node.write("PATCH", {"exceptions": {"theme": {"mb_custom_999": "dark"}}})
+        self.node.submit("exception", ".mb", value="500", entries=["users=acme"])
+        assert FixedFlags(self.node.value).get("theme", user="acme") == "light"
+
+
+class OrderTests(SynchronousTestCase):
+    def setUp(self):
+        self.node = PageNode({"mb": 25})
+
+    def give_plan(self, value, **form):
+        rule = {"conditions": [{"attribute": "plan", "values": ["pro"]}]}
+        self.node.submit("exception", ".mb", value=str(value), rule=rule, **form)
+
+    def give_user(self, value, user):
+        self.node.submit("exception", ".mb", value=str(value), entries=[f"users={user}"])
+
+    def value_of(self, user):
+        return FixedFlags(self.node.value).get("mb", user=user, plan="pro")
+
+    def test_a_new_value_reaches_its_users_whatever_the_plans_flag_is_called(self):
+        for name in ("", "mb_for_pro", "Big"):
+            self.setUp()
+            self.give_plan(100, name=name)
+            for user, value in (("acme", 500), ("umbrella", 500), ("acme", 700)):
+                self.give_user(value, user)
+                assert self.value_of(user) == value
+            assert self.value_of("initech") == 100
+
+    def test_a_new_rule_precedes_other_rules_but_not_listed_users(self):
+        self.give_user(500, "umbrella")
+        self.give_plan(100)
+        self.give_plan(200)
+        assert self.value_of("initech") == 200
+        assert self.value_of("umbrella") == 500
+
+    def test_the_writer_learns_of_an_exception_that_no_new_name_can_precede(self):
+        self.give_plan(100, name="0")
+        preview = self.node.preview_form("exception", ".mb", value="500", entries=["users=acme"])
+        assert "earlier exception: 100 for users with plan pro" in preview.body.decode()
