@@ -260,6 +260,9 @@ class StatusTests(CommandTestCase):
         gossip = "gossip is plain: anyone can join"
         assert self.terminal_lines(exposure=[http, gossip])[-2:] == [f"security {http}", f"         {gossip}"]
 
+    def test_a_terminal_names_the_keys_that_ofrep_hides(self) -> None:
+        assert "hidden   .nav.enabled_fro" in self.terminal_lines(hidden_from_ofrep=[".nav.enabled_fro"])
+
     def test_a_terminal_has_a_line_for_each_problem_and_remedy(self) -> None:
         n3_is_down = N2_IS_DOWN | {"text": "n3 is down", "mend": "start n3 again"}
         assert self.terminal_lines(problems=[N2_IS_DOWN, n3_is_down])[:4] == [
