@@ -1,13 +1,73 @@
-#!/bin/sh -e
+#!/bin/sh
 # Apply what has changed in prod.yaml since the last successful run. Arguments go to `onevalue apply`.
 # Copy this script into your repository, and run it after each merge, one job at a time. See docs/guides/git.md.
-git fetch -qf origin tag applied tag started
-if ! git merge-base --is-ancestor started HEAD; then
-    echo "Not deployed: this commit does not descend from the tag 'started'. Run the newest job." >&2
+set -eu
+
+file=prod.yaml     # in the working directory, or else beside this script
+refs=refs/onevalue # two pipelines in one directory each need their own
+
+stop() {
+    printf 'Not deployed: %s\n' "$*" >&2
     exit 1
+}
+
+# Fetch a ref from origin, and print its commit. Print nothing if there is no such ref.
+commit_of() {
+    listed=$(git ls-remote origin "$1") || exit 1
+    [ -n "$listed" ] || return 0
+    git fetch -q --no-tags origin "$1" || exit 1
+    git rev-parse 'FETCH_HEAD^{commit}'
+}
+
+# The script of OneValue 0.7 used tags, and a retried job may still run it. It refuses to deploy once the tag `started`
+# is on a commit without descendants. Deleting the tag would not stop it, because runners keep their copies.
+retire_tags() {
+    empty_tree=$(git mktree </dev/null)
+    dead_end=$(git -c user.name=deploy.sh -c user.email=deploy.sh@invalid commit-tree -m "See $refs" "$empty_tree")
+    git push -qf origin "$dead_end:refs/tags/started"
+    git push -q origin "$applied:$applied_ref"
+}
+
+writes=true
+for argument in "$@"; do
+    case $argument in
+    --d | --dr | --dry | --dry-* | -h* | -yh* | --h | --he | --hel | --help) writes=false ;; # with abbreviations
+    esac
+done
+
+[ -e "$file" ] || file=$(dirname "$0")/$file
+name=$(basename "$file")
+directory=$(git -C "$(dirname "$file")" rev-parse --show-prefix)
+prefix=$refs/$(printf %s "$directory" | LC_ALL=C tr ' .~^:?*[' '________')
+applied_ref=${prefix}applied
+started_ref=${prefix}started
+
+applied=$(commit_of "$applied_ref")
+started=$(commit_of "$started_ref")
+has_tags=false
+if [ -z "$applied" ]; then
+    has_tags=true
+    applied=$(commit_of refs/tags/applied)
+    [ -n "$started" ] || started=$(commit_of refs/tags/started)
 fi
-git push -qf origin HEAD:refs/tags/started
-git show applied:prod.yaml > applied.yaml
-onevalue apply prod.yaml --base applied.yaml --prune --warnings-as-errors \
-    -m "$(git log -1 --format='%h %<(45,trunc)%s' | sed 's/ *$//')" "$@"
-git push -qf origin HEAD:refs/tags/applied
+[ -n "$applied" ] || stop "origin has no $applied_ref. At the last applied commit, run: git push origin HEAD:$applied_ref"
+
+scratch=$(mktemp -d)
+trap 'rm -r "$scratch"' EXIT
+base=$scratch/applied-$name
+git show "$applied:$directory$name" >"$base"
+
+if $writes; then
+    if [ "$(git rev-parse --is-shallow-repository)" = true ]; then git fetch -q --no-tags --unshallow origin; fi
+    newest=${started:-$applied}
+    git merge-base --is-ancestor "$newest" HEAD ||
+        stop "this commit does not descend from $newest, whose job has started. Run the newest job." \
+            "If this is the newest, see 'Cancelled and retried jobs' in OneValue's git guide."
+    git push -q origin "HEAD:$started_ref"
+    if $has_tags; then retire_tags; fi
+fi
+
+# A message has at most 200 bytes. `apply` shortens it further, between two characters.
+message=$(git log -1 --no-show-signature --format='%h %s' | LC_ALL=C tr -d '[:cntrl:]' | LC_ALL=C cut -b 1-200)
+onevalue apply "$file" --base "$base" --prune --warnings-as-errors -m "$message" "$@"
+if $writes; then git push -qf origin "HEAD:$applied_ref"; fi

@@ -1,4 +1,4 @@
-"""Run the scripts of git.md through cancelled, retried and reordered jobs, with people's edits between them.
+"""Run the script of git.md through cancelled, retried and reordered jobs, with people's edits between them.
 
 The shell, git and the runners' clones are real. Their `onevalue` hands its arguments to this process, which runs the
 command against an in-memory node, and can kill the job before or after it.
@@ -20,7 +20,7 @@ from onevalue.common.types import Generation
 from onevalue.document.paths import patched
 from onevalue.store.state import State
 from tests.support.cli.command_in_memory import CommandTestCase
-from tests.support.manual.blocks import blocks_of
+from tests.support.manual.blocks import ROOT, blocks_of
 from tests.support.project.manifests import DEPLOY
 from tests.support.skips import takes_long
 from tests.support.web.node import WebNode
@@ -37,6 +37,8 @@ CHOICES = {"checkout": (True, False), "rps": (10, 25, 9000), "banner": (None, "a
 CHOICES |= dict.fromkeys(NAMES, (True, False))
 FIRST = {"checkout": True, "rps": 10, "banner": None, "ann": True, "bob": False, "cy": False}
 KILLED = -9
+SWITCHED_OFF = {**FIRST, "checkout": False}
+OLD_SCRIPT = shlex.quote(str(ROOT / "tests/data/deploy-0.7.sh"))
 
 
 def document_with(settings):
@@ -78,12 +80,15 @@ class PipelineTests(CommandTestCase):
 
     def shell(self, directory, script, cancel=None):
         """Return a script's status. `cancel` kills it "before" or "after" its `onevalue` command."""
-        environ = {"PATH": f"{self.root}:{os.environ['PATH']}", "HOME": str(self.root)}
+        environ = {"PATH": f"{self.root}:{os.environ['PATH']}", "HOME": str(self.root), "TMPDIR": str(self.root)}
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
         self.output = ""
         self.node.clock.advance(1)
         command = ["/bin/sh", "-ec", script]
-        with chdir(self.root / directory), subprocess.Popen(command, env=environ, text=True, **pipes) as job:
+        with (
+            chdir(self.root / directory),
+            subprocess.Popen(command, env=environ, errors="surrogateescape", **pipes) as job,
+        ):
             for line in job.stdout:
                 self.output += line
                 if not line.startswith("onevalue\t"):
@@ -159,7 +164,7 @@ class PipelineTests(CommandTestCase):
         self.commit({**FIRST, "rps": 9000})
         self.job(1, cancel="after")
         self.commit(FIRST)
-        assert self.job(2, "runner2", script="./plan.sh") == 3
+        assert self.job(2, "runner2", script="./deploy.sh --dry-run") == 3
         assert self.job(2, "runner2") == 3
         self.follow_advice(2)
 
@@ -170,6 +175,81 @@ class PipelineTests(CommandTestCase):
             self.job(1, "runner2", cancel)
             assert self.job(0) == 1
             assert self.settings["checkout"] is False
+
+    def succeed(self, directory, script):
+        assert self.shell(directory, script) == 0, self.output
+        return self.output
+
+    def test_a_failed_job_fails_in_any_shell_and_the_next_one_writes_its_kill_switch(self):
+        self.start()
+        self.edit("rps", 25)
+        self.commit({**SWITCHED_OFF, "rps": 9000})
+        for script in ("sh deploy.sh", "bash deploy.sh", "./deploy.sh"):
+            assert self.job(1, script=script) == 3
+        self.commit(SWITCHED_OFF)
+        assert self.job(2) == 0
+        assert self.settings["checkout"] is False
+
+    def test_options_that_write_nothing_move_no_ref(self):
+        self.start()
+        self.commit(SWITCHED_OFF)
+        before = self.succeed("origin", "git show-ref")
+        for option in ("--dry-run", "--dry", "-h"):
+            self.succeed("origin", f"./deploy.sh {option}")
+            assert self.succeed("origin", "git show-ref") == before
+
+    def test_a_shallow_clone_deploys_unless_it_is_outdated(self):
+        self.start()
+        for name, settings in (("old", FIRST), ("new", SWITCHED_OFF)):
+            self.commit(settings)
+            self.succeed(".", f'git clone -q --depth 1 "file://$PWD/origin" {name}')
+        self.succeed("new", "./deploy.sh")
+        assert self.shell("old", "./deploy.sh") == 1
+        assert self.settings["checkout"] is False
+
+    def test_a_subdirectory_has_refs_of_its_own(self):
+        self.start()
+        self.succeed("origin", "mkdir '.a b'; cp deploy.sh '.a b'; echo 'chat: 0' > '.a b/prod.yaml'")
+        self.commit(FIRST)
+        assert self.shell("origin/.a b", "./deploy.sh") == 1
+        self.succeed("origin", self.output.partition("run: ")[2])
+        self.succeed("origin", "echo 'chat: 1' > '.a b/prod.yaml'; git commit -qam Chat; ./deploy.sh")
+        self.succeed("origin/.a b", "./deploy.sh")
+        assert self.node.store.current.value["chat"] == 1
+        self.succeed(
+            "origin", "rm prod.yaml; echo 'chat: 2' > '.a b/prod.yaml'; git commit -qam Chat; '.a b/deploy.sh'"
+        )
+        assert self.node.store.current.value["chat"] == 2
+
+    def test_a_long_subject_is_shortened_between_characters(self):
+        self.start()
+        self.commit(SWITCHED_OFF)
+        self.succeed("origin", f"git commit -q --amend -m x{'ที่นี่' * 40}; ./deploy.sh")
+        assert "ที่นี่" in self.node.store.current.message
+        assert "?" not in self.node.store.current.message
+
+    def test_a_developer_can_pull_tags_after_a_deployment(self):
+        self.start()
+        self.commit(SWITCHED_OFF)
+        assert self.job(1) == 0
+        self.succeed("runner2", "git pull -q --tags")
+
+    def test_a_repository_continues_from_its_tags_and_the_old_script_stops(self):
+        self.start()
+        self.succeed(
+            "origin", "for ref in applied started; do git tag $ref; git update-ref -d refs/onevalue/$ref; done"
+        )
+        self.commit({**FIRST, "rps": 9000})
+        self.job(1, "runner2", cancel="before", script=OLD_SCRIPT)
+        assert self.job(0) == 1
+        self.commit(SWITCHED_OFF)
+        assert self.job(2) == 0
+        self.succeed(".", "git clone -q origin developer")
+        self.commit(FIRST)
+        assert self.job(3) == 0
+        self.succeed("developer", "git pull -q --tags")
+        for index in (1, 2):
+            assert self.job(index, "runner2", script=f"sh {OLD_SCRIPT}") == 1
 
     def test_random_histories(self):
         statuses = sum(map(self.run_history, range(2)), Counter())
