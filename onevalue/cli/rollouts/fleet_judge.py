@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from onevalue.features.rollouts.news import RESPONSE_AGE_MAX_S, FleetStreams
 from onevalue.features.rollouts.selections import Selection
-from onevalue.features.rollouts.wording import application_text, canary_word, harm_text
+from onevalue.features.rollouts.wording import application_text, canary_word, harm_text, ignore_advice
 from onevalue.programs.judge.canaries import more_canaries
 from onevalue.programs.judge.exemptions import Exemption
 from onevalue.programs.judge.harm import Symptom, unhealed_trial
@@ -29,12 +29,12 @@ class Objection(NamedTuple):
     """Why a stage has not passed.
 
     Attributes:
-        gone: the name of the application, if its programs have ended as those of a job would; otherwise "".
+        advice: how to proceed if the application may only seem harmed; otherwise "".
         is_routine: whether every stage meets it for a moment, so that it is not worth a line.
     """
 
     text: str
-    gone: str = ""
+    advice: str = ""
     is_routine: bool = False
 
 
@@ -202,8 +202,8 @@ class FleetJudge:
     def harm(self) -> Objection | None:
         for application, verdict in self.verdicts.items():
             if verdict.harm is not None:
-                gone = application.name if verdict.harm.symptom is Symptom.LOSS else ""
-                return Objection(harm_text(application, verdict.harm) + self._spared_text(), gone)
+                advice = ignore_advice(application, verdict.harm.symptom)
+                return Objection(harm_text(application, verdict.harm) + self._spared_text(), advice)
         return None
 
     def _spared_text(self) -> str:
@@ -230,8 +230,8 @@ class FleetJudge:
         for application, verdict in self.verdicts.items():
             if verdict.doubt is not None:
                 text = f"{application_text(application)} {verdict.doubt}"
-                gone = application.name if verdict.doubt is Doubt.DOWN else ""
-                objections.append(Objection(text, gone, is_routine=verdict.doubt is Doubt.DUE))
+                advice = ignore_advice(application, Symptom.LOSS) if verdict.doubt is Doubt.DOWN else ""
+                objections.append(Objection(text, advice, is_routine=verdict.doubt is Doubt.DUE))
         if objections:
             return min(objections, key=lambda objection: objection.is_routine)
         if needs_witness and self.terms.number == 1 and not any(map(self._is_witness, self.verdicts)):

@@ -43,7 +43,6 @@ from onevalue.features.rollouts.plan import (
 from onevalue.features.rollouts.selections import (
     Selection,
 )
-from onevalue.features.rollouts.wording import ignore_option
 from onevalue.health.node_status import HostStatus
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
 from onevalue.store.write_messages import ROLLBACK_PREFIX, rollback_reason
@@ -252,10 +251,8 @@ class Runner(ABC):
         except ConditionFailedError as error:
             return self._report_ending(error)
         with suppress(OSError):  # the terminal may be closed
-            if self._objection is not None and self._objection.gone:
-                self._print(
-                    f"If that program is a job, or was stopped on purpose, add {ignore_option(self._objection.gone)}"
-                )
+            if self._objection is not None and self._objection.advice:
+                self._print(self._objection.advice)
         return Exit.ERROR
 
 

@@ -33,6 +33,16 @@ def ignore_option(name: str) -> str:
     return f"--ignore{separator}{shlex.quote(name)}"
 
 
+def ignore_advice(application: Application, symptom: Symptom) -> str:
+    """Return what to do about a healthy application that shows this symptom; "" if none does."""
+    option = ignore_option(application.name)
+    if symptom is Symptom.LOOP:
+        return f"If that program forks children that end on purpose, as an RQ worker does, add {option}"
+    if symptom is Symptom.LOSS:
+        return f"If that program is a job, or was stopped on purpose, add {option}"
+    return ""
+
+
 def unreported_text(watcher_name: str = "") -> str:
     """Return what follows the name of a host that has not confirmed the new value."""
     text = "has not reported that it works with the new value"

@@ -42,6 +42,13 @@ class Harm(NamedTuple):
 
 def crash_loop(history: History) -> Harm | None:
     """Three canary programs have failed one after another, and restarted ones fail far more often than usual."""
+    for own in history.per_entry_point():
+        if harm := _loop_of_entry_point(own):
+            return harm
+    return None
+
+
+def _loop_of_entry_point(history: History) -> Harm | None:
     since_s = max(history.terms.first_s, history.now - REMEMBERED_S)  # the past says nothing about rarer exits
     failed = [run for run in history.canary_failures if run.ended_s >= since_s]
     relapses = sum(run.began_s > since_s for run in failed)  # a deployment ends only older programs

@@ -82,6 +82,13 @@ class History:
             oldest_s[run.replica] = min(run.began_s, oldest_s.get(run.replica, inf))
         return replicas_of(run for run in self.past_failures if oldest_s.get(run.replica, inf) < run.ended_s)
 
+    def per_entry_point(self) -> "list[History]":
+        """Return a history for each entry point, so that workers' usual exits do not excuse a server's crashes."""
+        groups = by_entry_point(self.runs)
+        if len(groups) == 1:
+            return [self]
+        return [History(runs, self.terms, self.now, self.unsteady) for runs in groups.values()]
+
     @cached_property
     def canary_failures(self) -> list[Run]:
         """The failures with the change, except those of extra replicas that an autoscaler has removed again."""
@@ -164,6 +171,15 @@ def by_replica(runs: Iterable[Run]) -> dict[str, list[Run]]:
     groups = defaultdict(list)
     for run in runs:
         groups[run.replica].append(run)
+    return dict(groups)
+
+
+def by_entry_point(runs: Sequence[Run]) -> dict[str, list[Run]]:
+    groups = defaultdict(list)
+    for run in runs:
+        if not run.entry_point:  # it may have any of them
+            return {"": list(runs)}
+        groups[run.entry_point].append(run)
     return dict(groups)
 
 

@@ -30,7 +30,7 @@ def doubt_about(history: History) -> Doubt | None:
         return None  # a later stage reaches it
     if history.awaited(history.whole):
         return Doubt.AWAITED
-    if _is_failing(history):
+    if any(map(_is_failing, history.per_entry_point())):
         return Doubt.FAILING
     return _doubt_about_running(history)
 

@@ -1,31 +1,28 @@
 """Tell a service from the probes and migrations that import it, and so have its name, by their entry points."""
 
-from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from math import inf
 
 from onevalue.programs.judge.exemptions import Exemption, is_absent, is_job
-from onevalue.programs.judge.history import History, Terms, by_replica, replicas_of
+from onevalue.programs.judge.history import History, Terms, by_entry_point, by_replica, replicas_of
 from onevalue.programs.runs import Run
 
 
 def scripts_among(runs: Sequence[Run], terms: Terms, now: float) -> dict[str, Exemption]:
     """Return the entry points that would be exempt if they were applications. At least one always remains."""
-    by_entry_point = defaultdict(list)
-    for run in runs:
-        by_entry_point[run.entry_point].append(run)
-    if len(by_entry_point) == 1 or "" in by_entry_point:  # a program that names none may have any of them
+    groups = by_entry_point(runs)
+    if len(groups) == 1:
         return {}
     jobs = {}
     absent = {}
-    for entry_point, own in by_entry_point.items():
+    for entry_point, own in groups.items():
         history = History(own, terms, now)
         if is_job(history) or _is_job_on_most_replicas(history):
             jobs[entry_point] = Exemption.JOB
         elif is_absent(history):
             absent[entry_point] = Exemption.ABSENT
     for scripts in (jobs | absent, jobs):
-        if len(scripts) < len(by_entry_point):
+        if len(scripts) < len(groups):
             return scripts
     return {}
 

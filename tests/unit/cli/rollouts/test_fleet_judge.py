@@ -135,6 +135,11 @@ class VerdictTests(FleetTestCase):
         text = f"api on {canary.host} has restarted 3 times with the new value. 8 of 9 replicas never had it"
         assert self.command.watch(1) == text
 
+    def test_a_crash_loop_offers_ignore_because_forked_children_look_the_same(self):
+        self.crash_at_each_member(self.canary_of(9))
+        self.command.watch(1)
+        assert self.command.judge.harm().advice.endswith("--ignore api")
+
     def test_nodes_roll_back_only_when_the_command_is_gone(self):
         self.crash_at_each_member(self.canary_of(9))
         self.cluster.run_for(UNWATCHED_AFTER_S / 2)

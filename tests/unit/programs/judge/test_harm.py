@@ -22,6 +22,23 @@ class CrashLoopTests(SynchronousTestCase):
             assert symptom(runs, 29) is expected
 
 
+class EntryPointTests(SynchronousTestCase):
+    def setUp(self):
+        past = repeated(old, "a", range(-910, -10, 30), 30, entry_point="celery")
+        recent = repeated(new, "a", [-10, 20], 30, entry_point="celery")
+        self.workers = 2 * [*past, *recent, new("a", 50, entry_point="celery")]
+
+    def test_recycled_workers_pass_beside_a_steady_server(self):
+        assert passes([*self.workers, new("a")], 60)
+
+    def test_they_do_not_excuse_its_crash_loop(self):
+        server = [new("a", ended_s=15), *repeated(new, "a", [16, 32], 15), new("a", 48)]
+        assert symptom([*self.workers, *server], 60) is Symptom.LOOP
+
+    def test_its_first_crash_prolongs_the_stage(self):
+        assert not passes([*self.workers, new("a", ended_s=40), new("a", 41)], 60)
+
+
 class AutoscalingTests(SynchronousTestCase):
     def test_a_fifth_replica_that_comes_and_goes_does_not_hold_the_stage(self):
         assert passes([*many(new, "web", 4), *repeated(new, "extra", [5, 25, 45], 10)], 60)
