@@ -50,8 +50,9 @@ _LITERAL_KEY = re.compile(r"[-+.~\w]+", re.ASCII)  # covers every spelling of a 
 _ODD_SPACE = re.compile(r"(?:^|(?<=:)|(?<=^-))[^\S \t\n]|[^\S \t\n]$|[\u200b\u2060\ufeff]")
 """Unicode whitespace where it looks like indentation or a separator. YAML would make it part of a string."""
 
+_DISPUTED_SPACE = re.compile("[\t\r\x85\u2028\u2029\ufeff]")  # `text_of` has already replaced the usual line endings
 _DISPUTED = (
-    re.compile("[\t\r\x85\u2028\u2029\ufeff]"),  # `text_of` has already replaced the usual line endings
+    _DISPUTED_SPACE,
     re.compile(r"\n\.\.\."),  # the end of a document
     re.compile(r"[|>][-+0-9]{0,2}#"),  # a comment that touches the header of a block scalar
     re.compile(r"[&*](?<![\w*].)[-\w]++[?:%@`]"),  # in YAML 1.1, these characters end the name of an anchor
@@ -66,7 +67,29 @@ def parse_yaml(text: str) -> Value:
         raise located(text, found.start(), "only YAML 1.2 is supported, where yes and on are strings: remove this line")
     with suppress(NoJsonError):
         return parse_with_libyaml(text)
+    _require_few_nodes(text)
     return parse_with_reference(text)
+
+
+def _require_few_nodes(text: str) -> None:
+    """Refuse a file with too many keys and values, which the reference would take many seconds to count."""
+    if not yaml.__with_libyaml__ or len(text) < NODES_MAX:
+        return
+    nodes = 0
+    depth = 0
+    with suppress(yaml.YAMLError, UnicodeError):  # the reference reports those
+        for event in iter(yaml.CSafeLoader(_DISPUTED_SPACE.sub(" ", text)).get_event, None):
+            nodes += isinstance(event, yaml.NodeEvent)
+            depth += isinstance(event, yaml.CollectionStartEvent)
+            depth -= isinstance(event, yaml.CollectionEndEvent)
+            if depth > VALUE_DEPTH_MAX:  # deep nesting takes libyaml quadratic time
+                return
+            if nodes > NODES_MAX:
+                raise _too_many_nodes(text, event)
+
+
+def _too_many_nodes(text: str, event: Any) -> NoJsonError:
+    return located(text, event.start_mark.index, f"the file has more than {NODES_MAX} keys and values")
 
 
 def parse_with_libyaml(text: str) -> Value:
@@ -177,7 +200,7 @@ class _Builder:
     def _count(self, event: Any) -> None:
         self._nodes += 1
         if self._nodes > NODES_MAX:
-            raise self._error(event, f"the file has more than {NODES_MAX} keys and values")
+            raise _too_many_nodes(self._text, event)
 
     def _merged(self, event: Any, value: Value) -> dict[str, Value]:
         """Return the fields that a merge key adds. Of several objects, the first takes precedence."""

@@ -16,6 +16,9 @@ from onevalue.common.escaping import escape_controls
 from onevalue.document.excerpts import located
 
 _SEPARATING_TAB = re.compile(r"(^[ \t]+|\\\t)|\t", re.MULTILINE)  # neither indentation nor an escape
+_SPACE_WITHOUT_CONTENT = re.compile(r"^[ \t]++(?=[#\n\0])", re.MULTILINE)  # the reader ends its buffer with NUL
+_NEXT_INDENTATION = re.compile(r"(?:[ \t]*+\n)*+([ \t]*+)[^\0]")
+_TAB_INDENTS = "invalid YAML: indent with spaces, not tabs"
 
 
 def events_of(text: str) -> Iterator[Any]:
@@ -39,16 +42,39 @@ class _TabReader(Reader):
     Scalars keep their tabs, because the scanner copies them with `prefix`.
     """
 
+    is_in_block_scalar = False
+
     @cached_property
-    def _spaced(self) -> str:
+    def _spaced_in_block(self) -> str:
         return _SEPARATING_TAB.sub(lambda found: found[1] or " ", self.buffer)
 
+    @cached_property
+    def _spaced(self) -> str:
+        """Outside block scalars, a tab on an empty line or before a comment is not indentation either (6.6)."""
+        return _SPACE_WITHOUT_CONTENT.sub(lambda found: " " * len(found[0]), self._spaced_in_block)
+
     def peek(self, index: int = 0) -> str:
+        if self.is_in_block_scalar:
+            return self._spaced_in_block[self.pointer + index]
         return self._spaced[self.pointer + index]
 
 
 class _BlockScanner(Scanner):
     """Accepts a block scalar whose first line holds only spaces (8.1.1.1), which the library takes for indentation."""
+
+    def scan_block_scalar(self, style: Any, rt: bool | None = False) -> Any:  # the library's
+        reader = self.reader
+        reader.is_in_block_scalar = True
+        token = super().scan_block_scalar(style, rt)
+        if reader.peek() == "\t" and self._seems_to_continue():
+            raise located(reader.buffer[:-1], reader.pointer, _TAB_INDENTS)
+        reader.is_in_block_scalar = False
+        return token
+
+    def _seems_to_continue(self) -> bool:
+        """Return whether more of a scalar follows the tab that ended it. `# Title` would be dropped as a comment."""
+        found = _NEXT_INDENTATION.match(self.reader.buffer, self.reader.pointer)
+        return found is not None and ("\t" in found[1] or len(found[1]) > self.indent)
 
     def scan_block_scalar_indentation(self) -> Any:
         breaks = []
@@ -68,6 +94,6 @@ def _syntax_error(text: str, error: Any) -> NoJsonError:
     if error.context_mark is not None and (not text[at:].strip() or "simple key" in error.context):
         at = error.context_mark.index
     if text[at : at + 1] == "\t":
-        return located(text, at, "invalid YAML: indent with spaces, not tabs")
+        return located(text, at, _TAB_INDENTS)
     what = escape_controls(error.problem or error.context)
     return located(text, at, f"invalid YAML: {what}")

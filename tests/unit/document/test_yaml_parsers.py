@@ -6,6 +6,7 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import NoJsonError
+from onevalue.document.formats import from_yaml
 from onevalue.document.formats.from_yaml import parse_with_libyaml, parse_with_reference, parse_yaml
 from onevalue.document.formats.literals import Ambiguous
 
@@ -84,3 +85,28 @@ class ParserTests(SynchronousTestCase):
     def test_generated_files_have_the_same_value_or_error(self):
         for text in map(generated_file, range(400)):
             assert outcome(parse_yaml, text) == outcome(parse_with_reference, text), text
+
+    def test_a_file_with_too_many_items_does_not_reach_the_slow_parser(self):
+        self.patch(from_yaml, "NODES_MAX", 100)
+        self.patch(from_yaml, "parse_with_reference", self.fail)
+        for line in ("- a\n", "- a\t# b\n"):
+            assert "more than 100 keys" in outcome(parse_yaml, line * 100)
+            assert outcome(parse_yaml, line * 100) == outcome(parse_with_reference, line * 100)
+
+    def test_a_file_at_the_limit_of_items_is_read(self):
+        self.patch(from_yaml, "NODES_MAX", 100)
+        assert parse_yaml("- a\t# b\n" * 99) == ["a"] * 99
+
+
+class TabTests(SynchronousTestCase):
+    def test_a_line_without_content_may_have_tabs(self):
+        for line in ("\t", " \t ", "\t# note", "  \t# note"):
+            text = f"\n{line}\n".join(["", "a:", "  b: x", "  c: [1,", "   2]", "d:", "- 'e'", ""])
+            assert parse_yaml(text + line) == {"a": {"b": "x", "c": [1, 2]}, "d": ["e"]}
+
+    def test_a_block_scalar_keeps_them(self):
+        assert parse_yaml("a: |\n  \t# x\n  \t\n  y\n\t\nb: 1") == {"a": "\t# x\n\t\ny\n", "b": 1}
+
+    def test_a_tab_never_cuts_a_block_scalar_short(self):
+        for rest in ("\t# Title", "\t\n  # Title", "\t\n  y"):
+            assert "not tabs" in outcome(parse_yaml, f"a: |\n  x\n{rest}\n")
