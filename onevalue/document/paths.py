@@ -5,7 +5,7 @@ The dotted path `.flags.checkout` and the JSON pointer `/flags/checkout` both de
 
 import json
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from difflib import get_close_matches
 from math import ceil
 from shlex import quote
@@ -202,6 +202,33 @@ def with_key(value: Value, path: Path, item: Value, *, in_lists: bool = False) -
     else:
         fields.pop(name, None)
     return fields
+
+
+def with_keys(value: Value, items: Iterable[tuple[Path, Value]]) -> Value:
+    """Apply `with_key` for each path and item in turn, in linear time: each parent is copied only once."""
+    copies: dict[int, dict[str, Value]] = {}
+
+    def writable(parent: Value) -> dict[str, Value]:
+        if id(parent) in copies:
+            return copies[id(parent)]
+        copy = dict(parent) if isinstance(parent, dict) else {}
+        copies[id(copy)] = copy
+        return copy
+
+    for path, item in items:
+        if not path:
+            value = with_key(value, path, item)
+            continue
+        value = fields = writable(value)
+        for name in path[:-1]:
+            child = writable(fields.get(name))
+            fields[name] = child
+            fields = child
+        if item is ABSENT:
+            fields.pop(path[-1], None)
+        else:
+            fields[path[-1]] = item
+    return value
 
 
 def with_key_from(value: Value, path: Path, other: Value) -> Value:

@@ -6,7 +6,7 @@ The page and `onevalue flag` turn `users: [ann]` into `users: {ann: true}`, and 
 from collections.abc import Iterator
 from typing import Any
 
-from onevalue.document.paths import ABSENT, Path, with_key
+from onevalue.document.paths import ABSENT, Path, with_keys
 from onevalue.document.values import Value, is_same
 from onevalue.flags.audiences.rules import are_comparisons
 from onevalue.flags.audiences.spellings import names_of, percent_of
@@ -17,6 +17,7 @@ from onevalue.store.crdt.registers import value_at
 def respelled(file: Any, live: Value) -> tuple[Any, set[Path]]:
     """Return the file in the cluster's spelling, and the paths of its lists of names that became objects."""
     name_lists = set()
+    spellings = {}
     for path, stored in _entries(live, file, ()):
         given = value_at(file, path)
         if given is ABSENT or isinstance(given, dict):
@@ -24,11 +25,11 @@ def respelled(file: Any, live: Value) -> tuple[Any, set[Path]]:
         key = path[-1]
         if key == "percent":
             if type(given) is not type(stored):
-                file = with_key(file, path, _percent_like(stored, given))
+                spellings[path] = _percent_like(stored, given)
         elif isinstance(stored, dict) and (names := _names_like(stored, given, key)) is not None:
-            file = with_key(file, path, names)
+            spellings[path] = names
             name_lists.add(path)
-    return file, name_lists
+    return with_keys(file, spellings.items()), name_lists
 
 
 def _entries(item: Any, given: Any, path: Path) -> Iterator[tuple[Path, Value]]:

@@ -11,7 +11,7 @@ from enum import StrEnum
 from typing import Any
 
 from onevalue.cli.apply.audiences import respelled
-from onevalue.document.paths import ABSENT, Path, patched, replacing_patch, with_key
+from onevalue.document.paths import ABSENT, Path, patched, replacing_patch, with_keys
 from onevalue.document.values import Value, is_same
 from onevalue.flags.audiences.spellings import percent_of
 from onevalue.flags.shapes import is_flag, is_rule_path, is_segment_with_users, merges_as_group
@@ -172,10 +172,7 @@ def replaces_group(path: Path, live: Any, file: Any) -> bool:
 
 
 def result_of(live: Value, steps: Sequence[Step]) -> Value:
-    for step in steps:
-        if step.writes:
-            live = with_key(live, step.path, step.file)
-    return live
+    return with_keys(live, [(step.path, step.file) for step in steps if step.writes])
 
 
 def merge_patch_of(live: Value, steps: Sequence[Step]) -> dict[str, Value] | None:
@@ -183,9 +180,11 @@ def merge_patch_of(live: Value, steps: Sequence[Step]) -> dict[str, Value] | Non
 
     Return None if a merge patch cannot express the steps: it cannot store null, and applies only to an object.
     """
-    patch: Any = {}
+    items = []
     for step in steps:
         if step.writes:
-            patch = with_key(patch, step.path, None if step.file is ABSENT else replacing_patch(step.live, step.file))
+            item = None if step.file is ABSENT else replacing_patch(step.live, step.file)
+            items.append((step.path, item))
+    patch: Any = with_keys({}, items)
     fits = isinstance(live, dict) and isinstance(patch, dict) and is_same(patched(live, patch), result_of(live, steps))
     return patch if fits else None

@@ -29,7 +29,7 @@ from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProt
 from onevalue.common.limits import ACK_TIMEOUT_S
 from onevalue.document.diffs import differences
 from onevalue.document.key_tags import key_tags
-from onevalue.document.paths import ABSENT, Path, patched, with_key
+from onevalue.document.paths import ABSENT, Path, patched, with_keys
 from onevalue.document.sharing import shared
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.flags.shapes import is_audience_flag, rule_around
@@ -113,9 +113,7 @@ class Write:
         changes = differences(base.value, self.makes)
         if self.method != "PUT" or not changes or not changes[0].path:
             return self
-        patch: Value = {}
-        for path, _, new in changes:
-            patch = with_key(patch, path, None if new is ABSENT else new)
+        patch = with_keys({}, [(path, None if new is ABSENT else new) for path, _, new in changes])
         if not is_same(patched(base.value, patch), self.makes):  # it cannot set null
             return self
         return replace(self, method="PATCH", sent=patch).depending_on([change.path for change in changes], base)

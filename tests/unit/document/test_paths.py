@@ -1,5 +1,8 @@
 """Reading, changing, comparing and merging the keys of a JSON value."""
 
+from copy import deepcopy
+from itertools import product
+
 import pytest
 from hypothesis import given
 from twisted.trial.unittest import SynchronousTestCase
@@ -16,6 +19,7 @@ from onevalue.document.paths import (
     take_path,
     value_at_path,
     with_key,
+    with_keys,
 )
 from onevalue.document.values import Value, canonical
 from tests.support.strategies import PROPERTY, values
@@ -174,3 +178,14 @@ class DifferenceTests(SynchronousTestCase):
     @given(values, values)
     def test_only_equal_values_have_no_differences(self, one: Value, other: Value) -> None:
         assert bool(list(differences(one, other))) == (canonical(one) != canonical(other))
+
+
+class WithKeysTests(SynchronousTestCase):
+    def test_it_equals_successive_edits_and_leaves_its_arguments_alone(self):
+        group = {"b": {"c": 1}}
+        document = {"a": group, "b": group}
+        before = deepcopy(document)
+        edits = product([(), ("a",), ("a", "b"), ("b", "b", "c"), ("c", "d")], [2, ABSENT, group])
+        for first, second in product(edits, repeat=2):
+            assert with_keys(document, [first, second]) == with_key(with_key(document, *first), *second)
+            assert document == before

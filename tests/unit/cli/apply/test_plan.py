@@ -1,5 +1,7 @@
 """The three-way comparison behind `diff` and `apply`."""
 
+from time import process_time
+
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
@@ -110,3 +112,13 @@ class PropertyTests(SynchronousTestCase):
         patch = merge_patch_of(live, steps)
         assert patch is None or is_same(patched(live, patch), result)
         assert patch is not None or "None" in repr(file)
+
+
+class CostTests(SynchronousTestCase):
+    def test_the_patch_for_many_keys_of_one_group_costs_no_more_than_a_few_plans(self):
+        file = {f"key{number}": number for number in range(20_000)}
+        began_s = process_time()
+        steps = plan({}, file, {}, Policy())
+        planned_s = process_time()
+        assert merge_patch_of({}, steps) == file
+        assert process_time() - planned_s < 3 * (planned_s - began_s)
