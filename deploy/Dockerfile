@@ -36,9 +36,8 @@ USER 7946:7946
 WORKDIR /data
 VOLUME ["/data"]
 EXPOSE 7946/tcp 7946/udp 8080/tcp
-# /healthz needs no token. Change the address if you change ONEVALUE_HTTP. The check bypasses any HTTP proxy that Docker
-# configures, which could not reach this address.
-HEALTHCHECK --interval=30s --timeout=5s --start-period=30s \
-    CMD ["python", "-c", "from urllib.request import *; build_opener(ProxyHandler({})).open('http://127.0.0.1:8080/healthz', timeout=3)"]
+# The check requests /healthz. It follows ONEVALUE_HTTP and ONEVALUE_BIND, but cannot see the node's arguments.
+HEALTHCHECK --interval=30s --timeout=10s --start-period=30s \
+    CMD ["python", "-m", "onevalue.node.liveness"]
 # On SIGTERM from `docker stop`, the node leaves its cluster within 7 s. Docker waits for 10 s.
 ENTRYPOINT ["twistd", "--nodaemon", "--pidfile=", "onevalue"]

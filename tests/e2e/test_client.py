@@ -93,8 +93,8 @@ async def test_proxy_variables_are_ignored(sandbox: Sandbox) -> None:
     """This includes the health check in deploy/Dockerfile. A proxy could not reach 127.0.0.1."""
     node = await sandbox.node("n").start()
     [line] = re.findall(r"^    CMD (.*)$", (ROOT / "deploy" / "Dockerfile").read_text(), re.MULTILINE)
-    check = [word.replace("http://127.0.0.1:8080", node.url) for word in json.loads(line)]
-    environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url, "http_proxy": NOBODY}
+    check = json.loads(line)
+    environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url, "ONEVALUE_BIND": node.host, "http_proxy": NOBODY}
     for words in (["-m", "onevalue", "get"], check[1:]):
         process = Process("python", [sys.executable, *words], environ, sandbox.directory)
         assert await process.ended(COMMAND_TIME_MAX_S) == 0, process.output

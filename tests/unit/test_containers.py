@@ -50,7 +50,7 @@ class ContainerTests(SynchronousTestCase):
         routes = {route.path for route in WebNode().router.routes.values()}
         asked = [self.container[f"{kind}Probe"]["httpGet"] for kind in ("liveness", "readiness")]
         assert {each["port"] for each in asked} == {"http"}
-        assert {*(each["path"] for each in asked), *re.findall(r":8080(/\w+)", DOCKERFILE)} <= routes
+        assert {each["path"] for each in asked} <= routes
 
     def test_the_image_user_owns_the_volume_and_the_secret(self) -> None:
         [user] = re.findall(r"^USER (\d+):\1$", DOCKERFILE, re.MULTILINE)
