@@ -19,6 +19,18 @@ SUBNETS = range(16 << 8, 250 << 8)
 PORT_BLOCKS = range(28100, 30000, 20)
 
 
+@cache
+def has_many_addresses() -> bool:
+    """Return whether all of 127.0.0.0/8 is local, as on Linux. macOS has only 127.0.0.1."""
+    try:
+        _hold(socket.SOCK_DGRAM, "127.16.0.1", 0)
+    except OSError as error:
+        if error.errno != errno.EADDRNOTAVAIL:
+            raise
+        return False
+    return True
+
+
 def reserve_address() -> str:
     """Return a loopback address that no other test uses, so that a node can have its default ports. Needs Linux."""
     return next(_ADDRESSES)

@@ -65,7 +65,7 @@ class Reader(Thread):
     def _read(self) -> None:
         excused, life, begun = self._away, self._lives, self._clock()
         try:
-            with closing(connect(self.node.host)) as connection:
+            with closing(connect(self.node.host, port=self.node.http_port)) as connection:
                 int(request_on(connection, "GET", "/get").body)
                 document = request_on(connection, "GET", "/v1/value").json()
             shown = (int(document["generation"]), int(document["value"]))  # a problem document has neither

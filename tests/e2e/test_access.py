@@ -7,7 +7,7 @@ import pytest
 from onevalue import Nodes
 from tests.lab.certificates import Authority, Pair
 from tests.lab.http_client import HTTP_PORT
-from tests.lab.sandbox import Node, Sandbox, free_address, run_twistd
+from tests.lab.sandbox import Node, Sandbox, run_twistd
 from tests.lab.secured_processes import OTHER, READ, WRITE, key_file, new_key, tls_node, token_file
 from tests.support.load.raw import connect, exchange
 from tests.support.waiting import ensure_deferred, eventually
@@ -35,10 +35,8 @@ def assert_silent(sandbox: Sandbox) -> None:
 async def test_a_cluster_with_tokens_and_a_key(sandbox: Sandbox) -> None:
     path = token_file(sandbox, f"write {WRITE} deploys", f"read {READ}", "# end")
     options = ["--token-file", str(path), "--key-file", key_file(sandbox, new_key())]
-    n1, n2 = (
-        sandbox.node(f"n{i}", host=host, options=options) for i, host in enumerate([free_address() for _ in "ab"])
-    )
-    n2.join = [n1.host]
+    n1 = sandbox.node("n0", options=options)
+    n2 = sandbox.node("n1", join=[n1], options=options)
     for node in (n1, n2):
         await node.start()  # /healthz and /readyz are open
     assert (await n1.set(7)).status == 401

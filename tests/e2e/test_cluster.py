@@ -62,10 +62,10 @@ async def test_the_value_survives_a_crash_of_all_nodes(sandbox: Sandbox) -> None
 @pytest.mark.smoke
 async def test_a_node_joins_one_that_starts_later(sandbox: Sandbox) -> None:
     """The original program never retries a join."""
-    late = free_address()
+    late = sandbox.node("late")
     early = await sandbox.node("early", join=[late]).start()  # ready: its join timeout of 5 s has passed
     await early.set(9)
-    node = await sandbox.node("late", host=late).start()
+    node = await late.start()
     await early.sees({"late": "alive"}, within_s=40)
     await node.sees({"early": "alive"})
     await node.holds(9, within_s=10)

@@ -23,8 +23,8 @@ LONG = b"x" * 5000
 GROWTH_MAX_MB = 2.5
 
 
-async def watch(host: str) -> Raw:
-    raw = await connect(host, data=WATCH)
+async def watch(host: str, port: int = HTTP_PORT) -> Raw:
+    raw = await connect(host, port, data=WATCH)
     await raw.until(lambda raw: b"data: " in raw.received, 5)
     return raw
 
@@ -67,7 +67,7 @@ def read_some(client: socket.socket) -> bytes:
 @pytest.mark.smoke
 async def test_a_write_on_one_node_reaches_a_watcher_of_another(sandbox: Sandbox) -> None:
     one, two = await sandbox.cluster(2)
-    raw = await watch(two.host)
+    raw = await watch(two.host, two.http_port)
     assert raw.received.startswith(b"HTTP/1.1 200 OK\r\n")
     for value in (43, 44, 45):
         written = (await one.call("PUT", "/v1/value", data=str(value).encode())).json()

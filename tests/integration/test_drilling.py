@@ -22,10 +22,9 @@ from tests.drills.records import Reads, Written
 from tests.drills.report import Report
 from tests.drills.writer import Writes
 from tests.lab.errors import LabError
-from tests.lab.http_client import HTTP_PORT
 from tests.lab.nodes import NodeProcess
 from tests.support.waiting import until
-from tools.loopback import reserve_address
+from tools.loopback import refusing_port
 
 WITHIN_S = 60.0
 
@@ -97,12 +96,11 @@ class Scripted(BaseHTTPRequestHandler):
 class ReaderTests(SynchronousTestCase):
     @contextmanager
     def reading(self) -> Iterator[Reader]:
-        host = reserve_address()
-        server = ThreadingHTTPServer((host, HTTP_PORT), Scripted)
+        server = ThreadingHTTPServer(("127.0.0.1", 0), Scripted)
         serving = Thread(target=server.serve_forever)
         serving.start()
         Scripted.generation = 1
-        reader = Reader(NodeProcess("n1", host, Path()))
+        reader = Reader(NodeProcess("n1", "127.0.0.1", Path(), http_port=server.server_port))
         reader.start()
         try:
             yield reader
@@ -146,7 +144,7 @@ class ReaderTests(SynchronousTestCase):
 class WritesTests(SynchronousTestCase):
     def test_a_write_without_a_response_is_not_acknowledged(self) -> None:
         writes = Writes()
-        assert not writes.write(NodeProcess("n1", reserve_address(), Path()), 5)
+        assert not writes.write(NodeProcess("n1", "127.0.0.1", Path(), http_port=refusing_port()), 5)
         assert (writes.acknowledged, writes.refused, writes.indeterminate) == ([], {}, 1)
 
 

@@ -11,7 +11,7 @@ from twisted.internet import reactor
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.environment.isolation import START_S, isolated
-from tools.loopback import refusing_port, reserve_address, reserve_port
+from tools.loopback import has_many_addresses, refusing_port, reserve_address, reserve_port
 
 
 class IsolationTests(SynchronousTestCase):
@@ -36,6 +36,8 @@ class IsolationTests(SynchronousTestCase):
 
 class ReservationTests(SynchronousTestCase):
     def test_processes_that_start_at_the_same_block_get_different_addresses(self) -> None:
+        if not has_many_addresses():
+            self.skipTest("loopback has only 127.0.0.1")
         ours = {reserve_address() for _ in range(300)}
         code = "import os, sys; os.getpid = os.getppid; from tools.loopback import *; print(reserve_address())"
         theirs = subprocess.check_output([sys.executable, "-c", code], cwd=Path(__file__).parents[2], text=True)

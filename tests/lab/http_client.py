@@ -33,8 +33,10 @@ class Response:
         return values[0] if values else None
 
 
-def connect(host: str, machine: Namespace = LOCAL, timeout_s: float = RESPONSE_TIME_MAX_S) -> HTTPConnection:
-    connection = HTTPConnection(host.strip("[]"), HTTP_PORT, timeout=timeout_s)
+def connect(
+    host: str, machine: Namespace = LOCAL, timeout_s: float = RESPONSE_TIME_MAX_S, port: int = HTTP_PORT
+) -> HTTPConnection:
+    connection = HTTPConnection(host.strip("[]"), port, timeout=timeout_s)
     connection.auto_open = 0  # it would reconnect outside the namespace
     with machine.inside():
         connection.connect()

@@ -26,7 +26,7 @@ _LOG_PREFIX = re.compile(r"^\S+ \[[^\]]*\] ")
 
 @dataclass(eq=False)
 class NodeProcess:
-    """A node with an address of its own and the default ports. It can be restarted, also with changed attributes.
+    """A node with an address or ports of its own. It can be restarted, also with changed attributes.
 
     Attributes:
         host: its address.
@@ -59,6 +59,15 @@ class NodeProcess:
     timeout_s: float = RESPONSE_TIME_MAX_S
     process: BaseProcess | None = None
     earlier_output: str = field(default="", repr=False)
+    gossip_port: int = GOSSIP_PORT
+    http_port: int = HTTP_PORT
+
+    @property
+    def gossip_address(self) -> str:
+        """What other nodes pass to --join."""
+        if self.gossip_port == GOSSIP_PORT:
+            return self.host
+        return f"{self.host}:{self.gossip_port}"
 
     @property
     def data_dir(self) -> Path:
@@ -66,7 +75,7 @@ class NodeProcess:
 
     @property
     def url(self) -> str:
-        return f"http://{self.host}:{HTTP_PORT}"
+        return f"http://{self.host}:{self.http_port}"
 
     @property
     def log(self) -> Path:
@@ -80,7 +89,9 @@ class NodeProcess:
     def command(self) -> list[str]:
         words = [*self.prefix, *self.launcher, "--name", self.name]
         if self.advertises:
-            words += ["--advertise", self.host]
+            words += ["--advertise", self.gossip_address]
+        if self.http_port != HTTP_PORT:
+            words += ["--http", str(self.http_port)]
         words += ["--data-dir", str(self.data_dir)] if self.keep else ["--no-journal"]
         if self.join:
             words += ["--join", ",".join(self.join)]
@@ -123,7 +134,7 @@ class NodeProcess:
         if not isinstance(body, bytes | None):
             body = json.dumps(body).encode()
             headers.setdefault("Content-Type", "application/json")
-        with closing(connect(self.host, self.machine, timeout_s or self.timeout_s)) as connection:
+        with closing(connect(self.host, self.machine, timeout_s or self.timeout_s, self.http_port)) as connection:
             return request_on(connection, method, path, body, headers)
 
     def state(self) -> dict[str, Any]:

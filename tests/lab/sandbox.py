@@ -2,6 +2,9 @@
 
 Each test gets its own addresses in 127.0.0.0/8, so tests can run in parallel on the default ports. Tests poll instead
 of sleeping (`tests/support/waiting.py`). When a test fails, the output of its processes is shown.
+
+Where loopback has only 127.0.0.1, as on macOS, nodes get their own ports instead. So a smoke test uses a node's `url`
+and `gossip_address`, and never `free_address`.
 """
 
 import json
@@ -22,7 +25,7 @@ from tests.lab.namespaces import LOCAL, PATH, Namespace
 from tests.lab.nodes import GOSSIP_PORT, TWISTD_ONEVALUE, NodeProcess
 from tests.lab.processes import OUTPUT_SHOWN, Forked, Process, end_spawned, environment, forker
 from tests.support.waiting import PATIENCE, eventually, reactor
-from tools.loopback import reserve_address
+from tools.loopback import has_many_addresses, reserve_address, reserve_port
 
 RPC_PORT = 7373
 START_WITHIN_S = 20.0
@@ -60,7 +63,11 @@ class Node(NodeProcess):
     has_log_file: bool = False  # its directory may be on a full disk
 
     def variables(self) -> dict[str, str]:
-        return every_option(self.directory, self.name, self.host, self.without) | super().variables()
+        options = every_option(self.directory, self.name, self.host, self.without)
+        if self.gossip_port != GOSSIP_PORT:
+            for variable in options.keys() & {"ONEVALUE_FLAGD", "ONEVALUE_REDIS", "ONEVALUE_RPC"}:
+                options[variable] = f"{self.host}:{reserve_port()}"
+        return options | super().variables()
 
     async def start(self, *, ready: bool = True) -> "Node":
         """Start the node and wait until it accepts writes or, with `ready` False, until it responds."""
@@ -150,6 +157,10 @@ class SerfAgent:
     auth: str = ""
 
     @property
+    def gossip_address(self) -> str:
+        return self.host
+
+    @property
     def output(self) -> str:
         return self.earlier_output + (self.process.output if self.process else "")
 
@@ -204,8 +215,11 @@ class Sandbox:
 
     def node(self, name: str, *, join: Sequence["Node | SerfAgent | str"] = (), **keywords: Any) -> Node:
         """Return a node that is not started yet, on a new address unless `host` is given."""
-        addresses = [each if isinstance(each, str) else each.host for each in join]
-        keywords.setdefault("host", free_address())
+        addresses = [each if isinstance(each, str) else each.gossip_address for each in join]
+        if has_many_addresses():
+            keywords.setdefault("host", free_address())
+        elif "host" not in keywords:
+            keywords.update(host="127.0.0.1", gossip_port=reserve_port(), http_port=reserve_port())
         keywords.setdefault("forked", self.forks)
         keywords.setdefault("without", self.without)
         node = Node(name, directory=self.directory, join=addresses, **keywords)
@@ -219,9 +233,9 @@ class Sandbox:
 
     async def cluster(self, count: int, **keywords: Any) -> list[Node]:
         """Start nodes n1, n2 and so on, and wait until they are ready and know each other."""
-        hosts = [free_address() for _ in range(count)]
-        nodes = [self.node(f"n{i + 1}", host=host, join=hosts, **keywords) for i, host in enumerate(hosts)]
+        nodes = [self.node(f"n{i + 1}", **keywords) for i in range(count)]
         for node in nodes:
+            node.join = [each.gossip_address for each in nodes]
             node.spawn()
         for node in nodes:
             await eventually(node.is_ready, START_WITHIN_S, f"{node.name} is ready")

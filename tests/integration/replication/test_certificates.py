@@ -27,12 +27,11 @@ from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.lab.certificates import Authority, Pair
 from tests.support.golden import check_wording
-from tools.loopback import reserve_address
 
 reactor: Any = _reactor
 OURS = SyncMessage("me", learning=False, state=State(Generation(3), 7))
 THEIRS = SyncMessage("it", learning=False, state=State(Generation(4), 8))
-HOST = reserve_address()
+HOST = "127.0.0.1"
 
 
 class Member(Resource):
