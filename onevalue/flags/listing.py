@@ -4,6 +4,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from onevalue.document.paths import Path
+from onevalue.flags.browser_flags import is_browser_entry, is_browser_list
 from onevalue.flags.controls import describe, is_boolean, is_on, labels_of, problems_of
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
@@ -54,6 +55,8 @@ def _is_listed(flag: ExportedFlag) -> bool:
     if flag.kind in {AUDIENCE, FLAGD}:
         return True
     if is_inside_segment(flag.path) or flag.path[0] == "$evaluators":
+        return False
+    if is_browser_entry(flag.path) or is_browser_list(flag.source, flag.path):
         return False
     if flag.kind is GROUP:
         return is_almost_flag(flag.source)

@@ -6,6 +6,7 @@ Size limits measure a document so that flipping a switch never changes the resul
 from onevalue.common.errors import TooLargeError
 from onevalue.document.diffs import differences
 from onevalue.document.values import VALUE_SIZE_MAX, Value, require_length
+from onevalue.flags.browser_flags import is_browser_entry
 from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
 
 _PAIRS = ((b"true", b"false"), (b'"ENABLED"', b'"DISABLED"'))  # the second is one byte longer
@@ -20,7 +21,7 @@ def is_flip(old: bytes, new: bytes) -> bool:
 def only_turns_off(old: Value, new: Value) -> bool:
     """Return whether a write only sets switches to false. A name such as `disabled_for.users.acme` is not a switch."""
     for path, before, after in differences(old, new):
-        if before is not True or after is not False or _TARGETING_KEYS.intersection(path):
+        if before is not True or after is not False or _TARGETING_KEYS.intersection(path) or is_browser_entry(path):
             return False
     return True
 

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
+from onevalue.flags.browser_flags import is_browser_entry
 from onevalue.store.crdt.registers import is_within, leaves, register_of, value_at
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.journal.sqlite_rows import from_blob, has_table, skipping_damage
@@ -45,7 +46,7 @@ def stale_switches_in(state: State, now: float) -> dict[Stamp, list[Path]]:
     outermost = (path for path in written if not (path and is_within(path[:-1], written)))
     for root in outermost:
         for path, value in leaves(value_at(state.newest, root), root):
-            if value is False and not is_within(path, overridden):
+            if value is False and not is_within(path, overridden) and not is_browser_entry(path):
                 stamp = context.stamps.nearest(register_of(state.value, path))
                 if is_in_period(stamp):
                     found.setdefault(stamp, []).append(path)

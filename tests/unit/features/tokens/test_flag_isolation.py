@@ -340,3 +340,25 @@ class PropertyTests(SynchronousTestCase):
     def test_more_seeds(self):
         for seed in range(4, 30):
             simulate(seed)
+
+
+class BrowserListTests(SynchronousTestCase):
+    def setUp(self):
+        self.node = node_with({"shop": {"nav": True, "margin": 12, "sale": True, "browser_flags": {"sale": True}}})
+        self.token = self.node.create("web", write=[".shop.nav", ".shop.browser_flags"])
+
+    def write_list(self, given, query=""):
+        return patch(self.node, self.token, {"shop": {"browser_flags": given}}, query)
+
+    def test_a_token_lists_its_own_key_beside_those_of_others(self):
+        assert self.write_list(["sale", "nav"]).status == 200
+
+    def test_a_token_cannot_list_a_key_that_it_cannot_write(self):
+        for given in (["margin"], {"margin": True}):
+            assert ".shop.margin" in refusal(self.write_list(given))
+
+    def test_it_cannot_do_so_temporarily(self):
+        assert ".shop.margin" in refusal(self.write_list({"margin": True}, "?for=60"))
+
+    def test_it_cannot_list_a_key_that_another_team_has_yet_to_create(self):
+        assert ".shop.later" in refusal(self.write_list({"later": True}))
