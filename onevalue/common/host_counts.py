@@ -9,13 +9,17 @@ CONNECTIONS_PER_ADDRESS_PERCENT_MAX = 50  # the percentage of all connections th
 class HostCounts:
     """Counts connections per remote host. Loopback and UNIX sockets are exempt."""
 
-    def __init__(self) -> None:
+    def __init__(self, percent_max: int = CONNECTIONS_PER_ADDRESS_PERCENT_MAX) -> None:
+        self._percent_max = percent_max
         self._counts: Counter[str] = Counter()
 
     def admit(self, peer: object, connections_max: int) -> bool:
         """Return whether this host may open another connection to a server that allows `connections_max` in total."""
         host = remote_host(peer)
-        return host is None or self._counts[host] < connections_max * CONNECTIONS_PER_ADDRESS_PERCENT_MAX // 100
+        return host is None or self._counts[host] < self.share_of(connections_max)
+
+    def share_of(self, connections_max: int) -> int:
+        return connections_max * self._percent_max // 100
 
     def add(self, peer: object) -> str | None:
         """Count a connection, and return the key to pass to `remove`."""

@@ -32,7 +32,7 @@ from onevalue.web.server.connection import LimitedChannel
 from onevalue.web.server.factory import CONNECTIONS_MAX, LimitedSite, callers_admitted
 from onevalue.web.server.response_cache import ContactSample, ResponseCache
 from onevalue.web.views.stale_switches import StaleSwitches
-from onevalue.web.watch import WATCHERS_PERCENT_MAX, Watchers
+from onevalue.web.watch import ADDRESS_RESERVE_PERCENT, WATCHERS_PERCENT_MAX, Watchers
 from onevalue.web.writes import Writes
 
 STOP_GRACE_S = 1.0  # the time that requests in progress get to finish when the service stops
@@ -149,6 +149,7 @@ def make_site(
         end_waiting=watchers.end_all,
         headers_for_sites=sites.headers_for,
         on_refusal=context.programs.note_refused_connection,
+        address_reserve_percent=ADDRESS_RESERVE_PERCENT,
     )
     _follow_tokens(site, context.access)
     return site

@@ -13,6 +13,7 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import LoopingCall
 
+from onevalue.common.host_counts import HostCounts
 from onevalue.common.scheduler import FanOut, cancel
 from onevalue.programs.registry import Programs
 from onevalue.store.state import State, generation_of
@@ -28,6 +29,15 @@ from onevalue.web.state_events import PATCHES_HEADER, FileStream, NewestState, P
 
 WATCHERS_PERCENT_MAX = 80
 """The share of connections that may be watchers; further ones get 503. The rest is reserved for other requests."""
+
+ADDRESS_RESERVE_PERCENT = 10
+"""The share of connections that remains for an address whose watchers have taken all of theirs.
+
+Behind a proxy, people and health checks have the same address as programs.
+"""
+
+VISITORS_PERCENT_MAX = 20
+"""The share of connections that may be streams of a site's visitors (OFREP). Further visitors poll."""
 
 RETRY_AFTER_S = 5  # the Retry-After header for a rejected watcher
 HEARTBEAT_INTERVAL_S = 15.0  # the interval between comments on each stream, because proxies close idle connections
@@ -112,6 +122,9 @@ class Watchers:
         self._whole = NewestState(store, is_local=False)
         self._local = NewestState(store, is_local=True)
         self._watchers: dict[EventStream | Waiter, LimitedRequest] = {}
+        self._hosts = HostCounts()
+        self._visitor_count = 0
+        self._visitors_max = max(1, traffic.connections_max * VISITORS_PERCENT_MAX // 100)
         self._notifications: FanOut[EventStream | Waiter] = FanOut(
             reactor, lambda: self._watchers, lambda watcher: watcher.notify()
         )
@@ -178,23 +191,49 @@ class Watchers:
     ) -> bytes | Deferred[bytes]:
         """Respond with an `EventStream`, or only its headers for HEAD. The Deferred fires when the stream ends.
 
+        The stream may use the reserve of its address, because the page needs one to show a switch.
+
         Raises:
             ProblemError: 503 if there are too many watchers or the node is stopping. An EventSource gets an empty
                 stream instead.
         """
-        if (response := self._response_without_stream(request)) is not None:
+        if (response := self._response_without_stream(request, may_use_reserve=True)) is not None:
             return response
         stream = EventStream(request, preamble, topics, known)
         self._heartbeats.add(stream, stream.beat)
         return self._start(request, stream)
 
-    def _response_without_stream(self, request: LimitedRequest) -> bytes | None:
+    def stream_to_visitor(
+        self, request: LimitedRequest, preamble: bytes, topics: Sequence[Topic], known: Sequence[object]
+    ) -> bytes | Deferred[bytes]:
+        """Like `stream`, within the visitors' share. Without room, even an EventSource gets 503.
+
+        That ends it permanently, which is what makes OpenFeature's provider poll.
+        """
+        if self._visitor_count >= self._visitors_max or self._exceeded_limit(request):
+            raise _turn_away(request, "this node has no room for another browser's stream; poll instead")
+        ended = self.stream(request, preamble, topics, known)
+        if isinstance(ended, Deferred):
+            self._visitor_count += 1
+            ended.addBoth(self._visitor_left)
+        return ended
+
+    def _visitor_left(self, result: T) -> T:
+        self._visitor_count -= 1
+        return result
+
+    def limit_keep_alive(self, request: LimitedRequest) -> None:
+        """On a busy node, close a visitor's connection after the response. A tab that polls would never release it."""
+        if self._traffic.connections > self._visitors_max:
+            request.channel.close_when_flushed()
+
+    def _response_without_stream(self, request: LimitedRequest, *, may_use_reserve: bool = False) -> bytes | None:
         """Return the response to HEAD or to a refused EventSource; None if a stream may begin. Raises like `stream`."""
         if request.method == b"HEAD":
             set_headers(request)
             return b""
         try:
-            self._require_capacity(request)
+            self._require_capacity(request, may_use_reserve=may_use_reserve)
         except ProblemError as problem:
             return _refused(request, problem, RETRY_AFTER_S)
         return None
@@ -228,24 +267,34 @@ class Watchers:
             if not but(request):
                 watcher.end()
 
-    def _require_capacity(self, request: LimitedRequest) -> None:
+    def _require_capacity(self, request: LimitedRequest, *, may_use_reserve: bool = False) -> None:
         if request.channel.site.stopping:
             raise ProblemError(503, "this node is stopping; try another node")
-        if self._traffic.watchers >= self._traffic.watchers_max:
+        if limit := self._exceeded_limit(request, may_use_reserve=may_use_reserve):
             self._traffic.watchers_refused += 1
             if request.getHeader(PROGRAM_HEADER) is not None:
                 self._programs.note_refusal()
-            detail = f"too many watchers (limit {self._traffic.watchers_max}); try another node, or retry later"
-            raise ProblemError(503, detail, {"Retry-After": str(RETRY_AFTER_S)})
+            raise _turn_away(request, f"too many watchers ({limit}); try another node, or retry later")
+
+    def _exceeded_limit(self, request: LimitedRequest, *, may_use_reserve: bool = False) -> str | None:
+        """Describe the limit that one more watcher would exceed, if any."""
+        traffic = self._traffic
+        if traffic.watchers >= traffic.watchers_max:
+            return f"limit {traffic.watchers_max}"
+        if may_use_reserve or self._hosts.admit(request.channel.getPeer(), traffic.connections_max):
+            return None
+        return f"limit {self._hosts.share_of(traffic.connections_max)} for one address"
 
     def _add(self, request: LimitedRequest, watcher: EventStream | Waiter, ended: Deferred[T]) -> Deferred[T]:
         """Count the watcher as open until its `ended` Deferred fires, which includes a client disconnect."""
         self._watchers[watcher] = request
         self._traffic.watchers += 1
+        host = self._hosts.add(request.channel.getPeer())
 
         def leave(result: T) -> T:
             del self._watchers[watcher]
             self._traffic.watchers -= 1
+            self._hosts.remove(host)
             if isinstance(watcher, Waiter):
                 cancel(watcher.time_up)
             if not self._watchers:
@@ -253,6 +302,12 @@ class Watchers:
             return result
 
         return ended.addBoth(leave)
+
+
+def _turn_away(request: LimitedRequest, detail: str) -> ProblemError:
+    """Return the error for a watcher without room, and close its connection afterwards, which would use the reserve."""
+    request.channel.close_when_flushed()
+    return ProblemError(503, detail, {"Retry-After": str(RETRY_AFTER_S)})
 
 
 def _refused(request: LimitedRequest, problem: ProblemError, retry_s: int) -> bytes:

@@ -116,9 +116,16 @@ async def test_programs_in_two_languages_query_their_local_nodes(sandbox: Sandbo
         await at_once(*(each.kill() for each in programs))
 
 
+@pytest.mark.parametrize(
+    ("edit", "tab_count"),
+    [
+        pytest.param(("30000", "500"), 7, id="polling"),  # six streams would take all of Chromium's connections
+        pytest.param(("'polling'", "'sse'"), 1, id="stream"),  # the test ends before its first poll
+    ],
+)
 @ensure_deferred
-async def test_a_web_page_of_another_site_is_notified_of_a_switch(sandbox: Sandbox) -> None:
-    """The page polls only once a minute, so it must have been notified. It is opened before any flag is written."""
+async def test_a_web_page_of_another_site_follows_a_switch(sandbox: Sandbox, edit, tab_count) -> None:
+    """The page is opened before any flag is written."""
     if not (CHROMIUM and CHROMEDRIVER):
         skip_if_missing("no browser on this machine: install Debian's packages chromium and chromium-driver")
     site = sandbox.directory / "site"
@@ -127,7 +134,8 @@ async def test_a_web_page_of_another_site_is_notified_of_a_switch(sandbox: Sandb
     [block] = [each for each in blocks_of("docs/guides/ofrep.md") if "OFREPWebProvider({" in each.code]
     host = free_address()
     node = await sandbox.node("n1", options=["--ofrep", "--cors-origin", f"http://{host}:8000"]).start()
-    code = block.code.replace("https://flags.shop.example", node.url)
+    code = block.code.replace("https://flags.shop.example", node.url).replace(*edit)
+    assert edit[1] in code
     assert node.url in code
     (site / "index.html").write_text(PAGE.replace("BLOCK", code), encoding="utf-8")
     serve = [sys.executable, "-u", "-m", "http.server", "8000", "--bind", host, "--directory", str(site)]
@@ -136,6 +144,9 @@ async def test_a_web_page_of_another_site_is_notified_of_a_switch(sandbox: Sandb
     try:
         await eventually(lambda: served(server), SEEN_WITHIN_S, "the site is there")
         browser.open(f"http://{host}:8000/")
+        for _ in range(tab_count - 1):
+            await browser.wait_for_text("sale", "sale: false")
+            browser.open_tab(f"http://{host}:8000/")
         await browser.wait_for_text("sale", "sale: false")  # the default in the page
         assert (await run(node, sandbox, "set", '{"sale": true}'))[0] == 0
         await browser.wait_for_text("sale", "sale: true")

@@ -115,6 +115,7 @@ class Ofrep:
 
         A browser fetches only once per event, and perhaps from another member than the one that sent the event.
         """
+        self._watchers.limit_keep_alive(request)
         tag = request.args.get(b"flagConfigEtag", [b""])[0].decode(errors="replace").strip('"')
         if self._lacks(tag):
             with suppress(ProblemError):  # without room to wait, the current flags are better than an error
@@ -158,7 +159,7 @@ class Ofrep:
 
     def watch(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
         """Send an event for each change that browsers can see, until the client disconnects."""
-        return self._watchers.stream(request, PREAMBLE, self._topics, [request.getHeader(b"Last-Event-ID")])
+        return self._watchers.stream_to_visitor(request, PREAMBLE, self._topics, [request.getHeader(b"Last-Event-ID")])
 
     def _streams(self) -> list[dict[str, object]]:
         """List the event streams to advertise. If reads need a token, list none: browsers cannot send one there."""

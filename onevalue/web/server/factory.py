@@ -13,7 +13,7 @@ from twisted.web.http import HTTPChannel
 from twisted.web.resource import IResource
 from twisted.web.server import Site
 
-from onevalue.common.host_counts import HostCounts, remote_host
+from onevalue.common.host_counts import CONNECTIONS_PER_ADDRESS_PERCENT_MAX, HostCounts, remote_host
 from onevalue.common.scheduler import RequestTime, Scheduler
 from onevalue.web.counters import Served, Traffic
 from onevalue.web.responses import ErrorLog
@@ -58,6 +58,7 @@ class LimitedSite(Site):
         wall_clock: seconds since the epoch, for the Date header.
         end_waiting: ends streams and long polls on shutdown (`Watchers.end_all`).
         on_refusal: called for a connection over a limit, with its address; with None if the limit is the node's.
+        address_reserve_percent: the share of all connections that an address may have beyond its usual one.
 
     Attributes:
         stopping: if true, new connections are refused, and each open connection is closed after its current request.
@@ -86,6 +87,7 @@ class LimitedSite(Site):
         end_waiting: Callable[..., None],
         headers_for_sites: Callable[[bytes | None], Mapping[bytes, bytes]],
         on_refusal: Callable[[str | None], None] = lambda _: None,
+        address_reserve_percent: int = 0,
     ) -> None:
         super().__init__(resource, timeout=None, reactor=reactor)
         self.protocol = protocol
@@ -103,7 +105,7 @@ class LimitedSite(Site):
         self.end_waiting = end_waiting
         self.headers_for_sites = headers_for_sites
         self._channels: dict[Channel, str | None] = {}  # each with its key in `_hosts`
-        self._hosts = HostCounts()
+        self._hosts = HostCounts(CONNECTIONS_PER_ADDRESS_PERCENT_MAX + address_reserve_percent)
         self._on_refusal = on_refusal
         self._sweep_call: IDelayedCall | None = None
         self._stops: list[Deferred[None]] = []

@@ -30,6 +30,7 @@ from onevalue.web.server.factory import (
     spare_files,
 )
 from onevalue.web.server.request import BODY_SIZE_MAX, DENSE_WAIT_MAX_S
+from onevalue.web.watch import ADDRESS_RESERVE_PERCENT
 from tests.support.fakes import TurnClock
 from tests.support.skips import takes_long
 from tests.support.store.journals import SlowJournal
@@ -406,7 +407,7 @@ class ConnectionTests(SynchronousTestCase):
         assert node.site.traffic.connections == 300
 
     def test_one_address_cannot_take_all_connections(self) -> None:
-        share = 100 * CONNECTIONS_PER_ADDRESS_PERCENT_MAX // 100
+        share = CONNECTIONS_PER_ADDRESS_PERCENT_MAX + ADDRESS_RESERVE_PERCENT
         node = WebNode(connections_max=100)
         wires = [node.dial(peer="10.0.0.1") for _ in range(share)]
         assert node.connect("10.0.0.1") is None

@@ -339,7 +339,7 @@ class PageTests(SynchronousTestCase):
 
     def test_streams_share_the_watcher_limit(self) -> None:
         node = WebNode(options=["--ofrep"], connections_max=10, clock=TurnClock())
-        wires = [node.start_request("GET", path, peer="127.0.0.1") for path in [EVENTS, "/v1/watch"] * 4]
+        wires = [node.start_request("GET", path, peer="127.0.0.1") for path in [EVENTS, *["/v1/watch"] * 7]]
         assert node.site.traffic.watchers == 8
         [refused] = node.start_request("GET", EVENTS).take_responses()
         assert (refused.status, "retry-after" in refused.headers) == (503, True)
