@@ -43,7 +43,16 @@ async def watch(
     cache_dir: str | os.PathLike[str] | None = None,
     select: str | None = None,
 ) -> Watched:
-    """Like `Nodes.watch`, but wait for the first state without blocking the event loop."""
+    """Like `Nodes.watch`, but wait for the first state without blocking the event loop.
+
+    Raises:
+        UnreachableError: no node has responded, and there is neither a cache file nor a default. A service passes
+            `default={}`, so that it can start during an outage.
+    """
     watched = here().watch(default, name=name, cache_dir=cache_dir, select=select)
-    await asyncio.to_thread(lambda: watched.value)
+    try:
+        await asyncio.to_thread(lambda: watched.value)
+    except BaseException:  # also a cancellation. The caller gets no watch that it could stop
+        watched.stop()
+        raise
     return watched

@@ -8,6 +8,7 @@ from typing import TypeGuard
 
 from onevalue.flags.audiences.buckets import USER
 from onevalue.flags.audiences.callers import Caller, is_missing
+from onevalue.flags.audiences.python_arguments import argument_for
 
 _LOG = logging.getLogger("onevalue")
 _ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+>")  # as in <shop.User object at 0x7f5c>
@@ -92,15 +93,6 @@ class ProgramCaller(Caller):
         if self._warned.is_first(class_name, "prints as an address"):
             _LOG.warning("ignoring a %s in a flag's context: it prints as its memory address. Pass its id", class_name)
         return None
-
-
-def argument_for(attribute: str) -> str:
-    """Return `plan=...`, or `org={'id': ...}` for "org.id"."""
-    first, *steps = attribute.split(".")
-    value = "..."
-    for step in reversed(steps):
-        value = f"{{{step!r}: {value}}}"
-    return f"{first}={value}"
 
 
 def _is_collection(given: object) -> TypeGuard[Iterable[object]]:

@@ -23,6 +23,8 @@ from onevalue.client.lookup import (
 from onevalue.document.values import Value
 from onevalue.flags.audiences.callers import Attributes
 from onevalue.flags.audiences.flag_audience import FlagAudience
+from onevalue.flags.audiences.python_arguments import attributes_from
+from onevalue.flags.dependencies import dependencies_of
 from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag, SettingWithExceptions
 
@@ -66,6 +68,7 @@ class FlagReader(ABC):
 
         `targetingKey=` is another name for `user`. Bytes are read as UTF-8, an enum as its value, any collection as a
         list, and any other object as `str` prints it. A user whose `is_anonymous` is true counts as no user.
+        Pass attributes that are named `user` or `default` as `user_=` and `default_=`.
 
         Return `default`, and log a warning once, if the flag is missing, is not a boolean, or has flagd's rules.
         """
@@ -88,6 +91,8 @@ class FlagReader(ABC):
             user = attributes.get("targetingKey")
         if type(user) is not str:
             user = caller.user(user)
+        if "user_" in attributes or "default_" in attributes:  # a call would slow every check
+            attributes = {**attributes_from(attributes)}
         return audience.matches(user, attributes, caller)
 
     def variant(self, name: str, /, user: object = None, *, default: str = "off", **attributes: object) -> str:
@@ -96,7 +101,7 @@ class FlagReader(ABC):
         The arguments are those of `enabled`. Return `default`, and log a warning once, if the flag has no valid split.
         """
         try:
-            flag = self._look_up(name, self._export(), lambda flag: flag)
+            flag = self._look_up(name, self._export_for(name), lambda flag: flag)
         except UnusableFlagError:
             return default
         if flag.variant_flag is None:
@@ -145,7 +150,7 @@ class FlagReader(ABC):
             return converted(flag.value if exception is None else exception.value, wanted)
 
         try:
-            return self._look_up(name, self._export(), evaluate)
+            return self._look_up(name, self._export_for(name), evaluate)
         except UnusableFlagError:
             return default
 
@@ -167,6 +172,10 @@ class FlagReader(ABC):
         """Return the flags of the current document; None if there is none yet."""
         return self._export_of(self._document())
 
+    def _export_for(self, _name: str, /) -> Export | None:
+        """Like `_export`, but only the flag with this name must be up to date."""
+        return self._export()
+
     def _export_of(self, current: Value) -> Export | None:
         document, flags, _ = self._prepared
         if current is not document:
@@ -186,7 +195,7 @@ class FlagReader(ABC):
         caller = ProgramCaller(name, self._warned)
         if user is None:
             user = attributes.get("targetingKey")
-        return caller.user(user), attributes, caller
+        return caller.user(user), attributes_from(attributes), caller
 
     def _warn_if_unselected(self, name: str, flags: Export) -> None:
         name = exported_name(name, flags)
@@ -223,16 +232,26 @@ class FixedFlags(FlagReader):
     def __init__(self, value: Any) -> None:
         super().__init__()
         self.value = value
-        self._copied: tuple[bytes, Value] = b"", None
+        self._copied: Value = None  # an export takes an object that it has seen before to be unchanged
+
+    def enabled(self, name: str, /, user: object = None, *, default: bool = False, **attributes: object) -> bool:
+        self._refresh(name)
+        return super().enabled(name, user, default=default, **attributes)
+
+    def _export_for(self, name: str, /) -> Export | None:
+        self._refresh(name)
+        return self._export()
 
     def _document(self) -> Value:
-        last_fingerprint, copied = self._copied
+        if self._copied is None:
+            self._copied = deepcopy(self.value)
+        return self._copied
+
+    def _refresh(self, name: str) -> None:
+        """Copy `value` again if it has changed in a way that can affect this name."""
         value = self.value
-        fingerprint = _fingerprint(value)
-        if fingerprint != last_fingerprint:
-            copied = deepcopy(value)  # an export takes an object that it has seen before to be unchanged
-            self._copied = fingerprint, copied
-        return copied
+        if _fingerprint(dependencies_of(value, name)) != _fingerprint(dependencies_of(self._copied, name)):
+            self._copied = deepcopy(value)
 
 
 def _fingerprint(value: Any) -> bytes:

@@ -16,6 +16,7 @@ from onevalue.client.cache_file import CacheFile
 from onevalue.client.default_name import entry_point, this_command
 from onevalue.client.flags import FlagReader
 from onevalue.client.http import close_inherited_streams
+from onevalue.client.lookup import MissingFlagError, NoDocumentError, UnusableFlagError
 from onevalue.client.replica import Replica
 from onevalue.client.responses import Reading
 from onevalue.client.subscription import Streams
@@ -72,14 +73,19 @@ class Watched(FlagReader):
     def value(self) -> Any:
         """The value, which all callers share. Raises like `reading`, unless there is a default."""
         reading = self._copy().reading
-        if reading is None and self._default is not None:
-            return self._default
-        return self._require(reading).value
+        if reading is not None:
+            return reading.value
+        if self._default is None:
+            raise UnreachableError(f"{self._why_unreachable()}. To start without a node, pass default={{}} to watch()")
+        return self._default
 
     @property
     def reading(self) -> Reading:
         """The full state. Raises UnreachableError if no node has ever responded."""
-        return self._require(self._copy().reading)
+        reading = self._copy().reading
+        if reading is None:
+            raise UnreachableError(self._why_unreachable())
+        return reading
 
     @property
     def trouble(self) -> str | None:
@@ -174,6 +180,11 @@ class Watched(FlagReader):
     def _why_no_document(self) -> str | None:
         return self._updater.trouble
 
+    def _warn_of_default(self, name: str, error: UnusableFlagError) -> None:
+        if isinstance(error, MissingFlagError) and self._updater.copy.reading is None:  # only `default` lacks it
+            error = NoDocumentError()
+        super()._warn_of_default(name, error)
+
     def _copy(self) -> Copy:
         if monotonic() >= self._check_at_s:
             self._check()
@@ -213,10 +224,8 @@ class Watched(FlagReader):
         finally:
             disconnect()
 
-    def _require(self, reading: Reading | None) -> Reading:
-        if reading is None:
-            raise UnreachableError(self._updater.trouble or "no node has responded yet")
-        return reading
+    def _why_unreachable(self) -> str:
+        return self._updater.trouble or "no node has responded yet"
 
     def _restart(self) -> None:
         if self._is_started and not self._is_for_workers():

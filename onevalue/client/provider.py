@@ -135,7 +135,7 @@ class Provider(AbstractProvider):
     def _resolve(
         self, wanted: type, key: str, default: object, context: EvaluationContext | None
     ) -> FlagResolutionDetails[Any]:
-        flags = self._flags._export()
+        flags = self._flags._export_for(key)
         try:
             details = self._flags._look_up(key, flags, lambda flag: self._evaluate(flag, wanted, default, context))
         except NoDocumentError:

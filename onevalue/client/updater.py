@@ -17,6 +17,7 @@ from functools import partial
 from onevalue.client.cache_file import REFRESH_INTERVAL_S, CacheFile
 from onevalue.client.event_stream import StateFollower
 from onevalue.client.held_state import ForeignState, Held
+from onevalue.client.observers import call_synchronously
 from onevalue.client.replica import Replica
 from onevalue.client.responses import TOKEN_ADVICE, Reading
 from onevalue.client.subscription import Disconnected, Received, Streams, Subscription
@@ -355,7 +356,7 @@ class Updater:
 
 def call_observer(observer: Callable[[Reading], object], reading: Reading) -> None:
     try:
-        observer(reading)
+        call_synchronously(observer, reading, "In a task, write: async for reading in flags: await observer(reading)")
     except BaseException:  # noqa: BLE001  # even `sys.exit` in an observer must not end the notifications
         _LOG.exception("an observer of the value failed")
 

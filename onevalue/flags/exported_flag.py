@@ -208,7 +208,7 @@ class VariantFlag(ExportedFlag):
 
     def variant_of(self, user: object, attributes: Attributes, caller: Caller = PLAIN_CALLER) -> str:
         if self._switch.is_on_for(user, attributes, caller):
-            return self._split.variant_of(user)
+            return self._split.variant_of(user, caller)
         return OFF
 
     def _build_definition(self, *, is_short: bool = False) -> dict[str, Value]:

@@ -22,6 +22,7 @@ from onevalue.client.default_name import entry_point, this_command
 from onevalue.client.event_stream import HEARTBEAT, SILENCE_MAX_S, StateFollower
 from onevalue.client.failover import Outcome, Request
 from onevalue.client.flags import FlagReader
+from onevalue.client.observers import call_synchronously
 from onevalue.client.reconnection import JitteredBackoff
 from onevalue.client.replica import Replica
 from onevalue.client.responses import HostIdentity, Reading
@@ -35,6 +36,7 @@ from onevalue.common.types import Rng
 from onevalue.document.values import Value
 
 CLOSE_TIME_MAX_S = 2.0
+_ASYNC_ADVICE = "Write: observe(lambda reading: Deferred.fromCoroutine(observer(reading)))"
 
 
 class OpenStream(typing.Protocol):
@@ -129,7 +131,7 @@ class TwistedWatch(FlagReader):
 
         def guarded(reading: Reading) -> None:
             try:
-                observer(reading)
+                call_synchronously(observer, reading, _ASYNC_ADVICE)
             except (SystemExit, GeneratorExit) as error:  # `Signal` lets these through, and they would end the stream
                 raise RuntimeError("an observer tried to exit") from error
 

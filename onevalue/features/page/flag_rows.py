@@ -1,7 +1,6 @@
 """What a row says about a flag or a segment. The modules in `flags` decide what each one means."""
 
 from collections.abc import Iterator
-from keyword import iskeyword
 from typing import Any
 
 from onevalue.common.errors import InputError
@@ -12,6 +11,7 @@ from onevalue.features.page.segments import audience_of
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.buckets import USER
 from onevalue.flags.audiences.flag_audience import FlagAudience
+from onevalue.flags.audiences.python_arguments import keyword_for
 from onevalue.flags.audiences.splits import Split
 from onevalue.flags.controls import conditions_of, describe, flag_to_turn_off, is_boolean, is_on, labels_of, problems_of
 from onevalue.flags.export import Export
@@ -84,13 +84,17 @@ def context_fields(flag: ExportedFlag) -> Row:
     if not attributes:
         return {}
     names = dict.fromkeys(attribute.partition(".")[0] for attribute in attributes)
-    return {"reads": attributes, "arguments": [*map(_argument, names)]}
+    arguments = {keyword_for(name) or name: _argument(name) for name in names}  # `user` and `user_` share a keyword
+    return {"reads": attributes, "arguments": [*arguments.values()]}
 
 
 def _argument(name: str) -> str:
-    if name.isidentifier() and not iskeyword(name):
+    keyword = keyword_for(name)
+    if keyword == name:
         return f"{name}={name}"
     quoted = canonical(name).decode()
+    if keyword is not None:
+        return f"{keyword}=attributes[{quoted}]"
     return f"**{{{quoted}: attributes[{quoted}]}}"
 
 

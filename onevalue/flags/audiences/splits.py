@@ -9,7 +9,8 @@ from bisect import bisect_right
 from itertools import accumulate, pairwise
 
 from onevalue.document.values import Value
-from onevalue.flags.audiences.buckets import BUCKETS, bucket_of, label_of_bucket, seed_of
+from onevalue.flags.audiences.buckets import BUCKETS, USER, bucket_of, label_of_bucket, seed_of
+from onevalue.flags.audiences.callers import PLAIN_CALLER, Caller
 from onevalue.flags.audiences.spellings import percent_of, text_of
 from onevalue.flags.flagd.rules import PERCENT, shown
 from onevalue.flags.shapes import SPLIT
@@ -39,11 +40,14 @@ class Split:
             *accumulate(weight / highest for weight in self.weights.values())
         ]  # the weights' own sum could overflow
         self._ends = [round(weight * BUCKETS / sums[-1]) for weight in sums]
+        self._depends_on_user = any(0 < end < BUCKETS for end in self._ends)
 
-    def variant_of(self, user: object) -> str:
+    def variant_of(self, user: object, caller: Caller = PLAIN_CALLER) -> str:
         """Return the variant of a user who gets the flag."""
         name = text_of(user)
         if not name:
+            if self._depends_on_user:
+                caller.note_unusable(USER, None)
             return self.anonymous_variant
         return self._variant_at(bucket_of(self._seed, name))
 

@@ -71,6 +71,15 @@ class EvaluationTests(ProviderTestCase):
         self.provider = Provider(onevalue.FixedFlags(DOCUMENT))
         api.set_provider_and_wait(self.provider)
 
+    def test_a_split_without_a_targeting_key_is_logged_once(self):
+        nav = {"enabled": True, "enabled_for": {"percent": 100}, "split": {"a": 1, "b": 1}}
+        provider = Provider(onevalue.FixedFlags({"nav": nav}))
+        with self.assertLogs("onevalue") as logs:
+            for _ in range(2):
+                assert provider.resolve_string_details("nav.variant", "").value == "a"
+        (line,) = logs.output
+        assert "targeting key" in line
+
     def test_every_flag_resolves_as_with_flagds_provider_for_every_type(self):
         flags = export(DOCUMENT)
         reference = FlagdCore()

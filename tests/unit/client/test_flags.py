@@ -1,9 +1,11 @@
 """`enabled`, through the stand-in that evaluates flags as a watch does."""
 
 import logging
+import random
 import threading
 from collections import OrderedDict, UserString, deque
 from concurrent.futures import ThreadPoolExecutor
+from copy import deepcopy
 from types import SimpleNamespace
 from unittest import TestCase, mock
 from uuid import UUID
@@ -105,7 +107,84 @@ class EnabledTests(TestCase):
         assert len(logs.output) == len(flags._prepared[2]) == 3
 
 
+class ContextTests(TestCase):
+    def test_a_split_without_a_user_is_logged_once(self):
+        flags = onevalue.FixedFlags(
+            {"nav": {"enabled": True, "enabled_for": {"percent": 100}, "split": {"a": 1, "b": 1}}}
+        )
+        with self.assertLogs("onevalue") as logs:
+            assert {flags.variant("nav", user_id=number) for number in range(9)} == {"a"}
+        (line,) = logs.output
+        assert "Pass user=" in line
+
+    def test_a_split_with_one_winner_needs_no_user(self):
+        flags = onevalue.FixedFlags(
+            {"nav": {"enabled": True, "enabled_for": {"percent": 100}, "split": {"a": 0, "b": 1}}}
+        )
+        with self.assertNoLogs("onevalue"):
+            assert flags.variant("nav") == "b"
+
+    def test_every_method_takes_attributes_that_are_named_like_its_parameters(self):
+        rules = {"pro": {"user.plan": "pro", "default": "yes"}}
+        nav = {"enabled": True, "enabled_for": {"rules": rules}, "split": {"a": 1}}
+        flags = onevalue.FixedFlags({"nav": nav, "limit": 1, "exceptions": {"limit": {"nav": 2}}})
+        context = {"user": 7, "user_": {"plan": "pro"}, "default_": "yes"}
+        assert flags.enabled("nav", **context)
+        assert flags.variant("nav", **context) == "a"
+        assert flags.get("limit", 0, **context) == 2
+
+    def test_the_advice_for_a_missing_attribute_is_one_line_of_python(self):
+        for attribute, advice in {"user.plan": "user_={'plan': ...}", "a\nb": r"**{'a\nb': ...}"}.items():
+            flags = onevalue.FixedFlags({"nav": {"enabled": True, "enabled_for": {attribute: "pro"}}})
+            with self.assertLogs("onevalue") as logs:
+                flags.enabled("nav", 7)
+            (line,) = logs.output
+            assert line.endswith(advice)
+            assert line.isprintable()
+
+
 class FixedFlagsTests(TestCase):
+    def test_a_read_does_not_visit_unrelated_keys(self):
+        visits = []
+
+        class Unrelated(str):
+            __slots__ = ()
+
+            def __repr__(self):
+                visits.append(self)
+                return "unrelated"
+
+        flags = onevalue.FixedFlags({"shop": {"checkout": True, "other": Unrelated()}})
+        assert flags.enabled("shop.checkout")
+        assert flags.get("shop.checkout")
+        assert visits == []
+
+    def test_after_any_change_in_place_it_agrees_with_a_new_reader(self):
+        staff = {"enabled": True, "enabled_for": {"segments": ["staff"]}, "split": {"a": 1}}
+        choices = {
+            "nav": [True, staff, staff, {**VARIANTS, "targeting": {"$ref": "rule"}}],
+            "limit": [1, 2],
+            "shop.limit": [3],
+            "exceptions": [{"limit": {"nav": 4}}, {"limit": {"nav": 5}}, {"limit": {"nav": 5}, "enabled_for": {}}],
+            "segments": [{"staff": {"users": ["7"]}}, {"staff": {"plan": ["pro"]}}],
+            "$evaluators": [{"rule": {"if": [True, variant]}} for variant in ("on", "off")],
+        }
+        rng = random.Random(1)
+
+        def read(reader, name):
+            return reader.get(name, user=7), reader.enabled(name, 7), reader.variant(name, 7)
+
+        for name in ("nav", ".shop.nav", "limit", "shop.limit", "flags.limit", "shop", "shop.segments"):
+            document = {"shop": {}, "flags": {}}
+            flags = onevalue.FixedFlags(document)
+            for _ in range(120):
+                group = rng.choice([document, document["shop"], document["flags"]])
+                key = rng.choice([*choices])
+                group[key] = deepcopy(rng.choice(choices[key]))
+                if rng.random() < 0.3:
+                    del group[key]
+                assert read(flags, name) == read(onevalue.FixedFlags(document), name), (name, document)
+
     def test_a_change_in_place_applies_also_after_a_read(self):
         for group in (dict, OrderedDict):
             flags = onevalue.FixedFlags({"shop": group(checkout=True)})

@@ -6,7 +6,7 @@ import random
 import sys
 from typing import Any
 
-from twisted.internet.defer import CancelledError
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.client import Client, Reading
@@ -222,6 +222,18 @@ class WatchedTests(SynchronousTestCase):
         self.net.accept().stream(event(1, {"shop": {"checkout": False}}))
         self.watched.value["shop"]["checkout"] = True
         assert not self.watched.enabled("shop.checkout", default=True)
+
+    def test_an_async_observer_gets_an_error_whose_advice_works(self):
+        seen = []
+
+        async def observer(reading):
+            seen.append(reading.value)
+
+        self.watched.observe(observer)
+        self.watched.observe(lambda reading: Deferred.fromCoroutine(observer(reading)))
+        self.net.accept().stream(event(1, 1))
+        assert len(logged_errors(self, TypeError)) == 1
+        assert seen == [1]
 
     def test_an_observer_cannot_end_the_stream(self):
         self.watched.observe(lambda _: sys.exit(1))

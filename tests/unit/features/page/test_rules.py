@@ -4,6 +4,7 @@ import json
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue import FixedFlags
 from onevalue.document.paths import find
 from tests.support.features.page_node import PageNode
 from tests.support.flags.examples import on_for, with_rule
@@ -104,6 +105,14 @@ class FormTests(SynchronousTestCase):
     def test_the_line_of_code_passes_any_attribute(self):
         node = PageNode({"nav": on_for({"org.id": [7], "org.tier": "a", "class": "b"}, percent=100)})
         assert node.rows()[".nav"]["arguments"] == ['**{"class": attributes["class"]}', "org=org"]
+
+    def test_the_line_of_code_runs_whatever_the_attributes_are_named(self):
+        for name in ("user", "default", "name", "self", "__debug__", "a-b", "a\nb", "\ufb01le"):
+            for key, given in ((name, "pro"), (f"{name}.plan", {"plan": "pro"})):
+                document = {"nav": with_rule(**{key: ["pro"]})}
+                [argument] = PageNode(document).rows()[".nav"]["arguments"]
+                variables = {"flags": FixedFlags(document), "attributes": {name: given}, name: given}
+                assert eval(f'flags.enabled("nav", user=7, {argument})', variables), key
 
 
 class WholeRuleTests(SynchronousTestCase):
