@@ -74,7 +74,7 @@ _OF_CHECK = dict.fromkeys(("--ch", "--che", "--chec"), "--check")
 
 ABBREVIATIONS = {
     "apply": _OF_CHECK,
-    "flag": {"--c": "--ca-file", "--e": "--exclude", "--r": "--remove", "--w": "--with"},
+    "flag": {"--c": "--ca-file", "--d": "--description", "--e": "--exclude", "--r": "--remove", "--w": "--with"},
     "get": {"--c": "--ca-file"},
     "init": {"--d": "--dir"},
     "rollout": _OF_CHECK,

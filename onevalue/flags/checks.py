@@ -13,11 +13,12 @@ from onevalue.document.values import Value
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag
-from onevalue.flags.findings import WARNINGS_MAX, Finding, note
+from onevalue.flags.findings import WARNINGS_MAX, Code, Finding
 from onevalue.flags.flagd.definitions import faults_of
-from onevalue.flags.flagd.rules import SHOWN_LENGTH_MAX, shown, shown_name
+from onevalue.flags.flagd.rules import PERCENT, SHOWN_LENGTH_MAX, shown, shown_name
 from onevalue.flags.near_misses import near_misses
 from onevalue.flags.shapes import (
+    ENABLED_FOR,
     FLAGD,
     GROUP,
     PLAIN,
@@ -27,6 +28,7 @@ from onevalue.flags.shapes import (
 )
 from onevalue.flags.slips.entries import slips_in_audience
 from onevalue.flags.slips.fields import slips_in_flag
+from onevalue.flags.slips.rules import percent_beside_rules
 from onevalue.flags.slips.settings import new_slips_in_settings
 
 FLAG_FIELDS: Mapping[str, tuple[type, ...]] = {
@@ -46,8 +48,8 @@ def flag_findings(value: Value, exported: Export | None = None, before: Value = 
 
     Args:
         exported: the document's export, if there is one.
-        before: the document that this one replaces. Mistakes that it already had are omitted, unless they make a flag
-            invalid that has changed.
+        before: the document that this one replaces. Mistakes that it already had are omitted. If they make a flag
+            invalid that has changed, they are notes.
     """
     exported = exported or export(value)
     old_flags = export(before)
@@ -64,14 +66,9 @@ def flag_findings(value: Value, exported: Export | None = None, before: Value = 
         elif len(warnings) < WARNINGS_MAX:
             warnings.append(finding)
         else:
-            warnings.append(finding._replace(text="the flags have further errors"))
+            warnings.append(finding._replace(text="the flags have further errors", path=()))
             break
     return warnings + notes[:WARNINGS_MAX]
-
-
-def flag_warnings(value: Value, exported: Export | None = None, before: Value = None) -> list[str]:
-    """Return the text of each warning among `flag_findings`."""
-    return [finding.text for finding in flag_findings(value, exported, before) if finding.is_warning]
 
 
 def _new_faults(
@@ -79,18 +76,23 @@ def _new_faults(
 ) -> Iterator[Finding]:
     for text in _faults_of_document(value, exported):
         if text not in _faults_of_document(before, old_flags):
-            yield Finding(text, is_invalid=True)
+            yield Finding(text, code=Code.INVALID)
     for name, why in exported.unreadable.items():
         if old_flags.unreadable.get(name) != why:
-            yield Finding(f"flagd's providers do not get flag {shown_name(name)}: it {why}", is_invalid=True)
+            text = f"flagd's providers do not get flag {shown_name(name)}: it {why}"
+            yield Finding(text, code=Code.INVALID, path=exported.named[name].path)
     for flag in changed:
         if not isinstance(flag.source, dict):
             continue
         what = "part of flag" if flag.audience else "flag"
         for mistake in _mistakes(flag):
             old = old_flags.named.get(flag.name)
-            if old is None or old.source != flag.source or mistake not in _mistakes(old):
-                yield Finding(f"programs cannot use {what} {shown_name(flag.name)}: {mistake}", is_invalid=True)
+            text = f"programs cannot use {what} {shown_name(flag.name)}: {mistake}"
+            finding = Finding(text, code=Code.INVALID, path=flag.path)
+            if old is None or mistake not in _mistakes(old):
+                yield finding
+            elif old.source != flag.source:
+                yield finding.as_note()
 
 
 def _faults_of_document(value: Value, exported: Export) -> Iterator[str]:
@@ -131,32 +133,43 @@ def _new_slips(
         if old == flag.source:
             continue
         if flag.kind is GROUP:
-            yield from map(Finding, _of_changed_group(flag, old))
-        elif slips := list(slips_in_flag(exported, flag)):
-            yield from _of_changed_flag(flag, slips, old_flags)
+            yield from (Finding(text, path=flag.path) for text in _of_changed_group(flag, old))
+        else:
+            yield from _of_changed_flag(flag, exported, old_flags)
     for path, segment in exported.listed_segments.items():
         yield from _of_segment(path, segment.entries, before)
     for path in sorted(exported.unused_user_lists):  # they affect no program yet
-        yield from (note(slip.text) for slip in _of_segment(path, find(value, path), before))
+        yield from (slip.as_note() for slip in _of_segment(path, find(value, path), before))
 
 
-def _of_changed_flag(flag: ExportedFlag, slips: list[Finding], old_flags: Export) -> list[Finding]:
-    if flag.kind is FLAGD and _misspelt(flag.source):  # `_mistakes` has better advice
+def _of_changed_flag(flag: ExportedFlag, exported: Export, old_flags: Export) -> list[Finding]:
+    slips = [*slips_in_flag(exported, flag)]
+    if slips and flag.kind is FLAGD and _misspelt(flag.source):  # `_mistakes` has better advice
         return []
     old = old_flags.at(flag.path)
-    known = set(slips_in_flag(old_flags, old)) if old else set()
-    return [slip.within(f"flag {shown_name(flag.name)}:") for slip in slips if slip not in known]
+    if slips and old:
+        known = set(slips_in_flag(old_flags, old))
+        slips = [slip for slip in slips if slip not in known]
+    if flag.audience is not None and flag.audience.included.rules:
+        was = Audience(find(old_flags.document, (*flag.path, ENABLED_FOR), {}), "")
+        if old is not None and old.source is True:
+            was = Audience({"percent": PERCENT}, "")
+        slips += (slip.within(f"in {ENABLED_FOR},") for slip in percent_beside_rules(was, flag.audience.included))
+    return [slip.within(f"flag {shown_name(flag.name)}:", flag.path) for slip in slips]
 
 
 def _of_segment(path: Path, segment: Value, before: Value) -> Iterator[Finding]:
     old = find(before, path, None)
     if old is segment or old == segment:
         return
-    slips = [*slips_in_audience(Audience(_without_old_users(segment, old), ""))]
+    audience = Audience(_without_old_users(segment, old), "")
+    slips = [*slips_in_audience(audience)]
     known = set(slips_in_audience(Audience(old, ""))) if slips else set()
+    if audience.rules and audience.percent:
+        slips += percent_beside_rules(Audience(old, ""), audience)
     for slip in slips:
         if slip not in known:
-            yield slip.within(f"in the segment {shown_name(path_text(path))},")
+            yield slip.within(f"in the segment {shown_name(path_text(path))},", path)
 
 
 def _without_old_users(segment: Value, old: Value) -> Value:

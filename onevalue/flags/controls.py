@@ -10,7 +10,6 @@ false, and it needs no field that flagd would reject.
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from math import isclose
 from typing import Any
 
 from onevalue.common.errors import InputError, RemoteProtocolError
@@ -19,14 +18,15 @@ from onevalue.document.paths import Path, find, path_text, with_key
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, parse_json
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.conditions import Condition
+from onevalue.flags.audiences.numbers import exact_number
 from onevalue.flags.audiences.spellings import percent_of
-from onevalue.flags.audiences.splits import split_problem
+from onevalue.flags.audiences.splits import split_problem, total_problem
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag, SettingWithExceptions
 from onevalue.flags.findings import first_warnings
 from onevalue.flags.flagd.definitions import faults_of
 from onevalue.flags.flagd.limits import unwrapped_rules
-from onevalue.flags.flagd.rules import PERCENT, shown, shown_name
+from onevalue.flags.flagd.rules import shown, shown_name
 from onevalue.flags.near_misses import near_misses
 from onevalue.flags.shapes import Kind
 from onevalue.flags.slips.fields import slips_in_flag
@@ -37,7 +37,6 @@ Entry = tuple[str, str]
 
 EXCEPTIONS_SHOWN_MAX = 10
 
-_ROUNDING_PERCENT = 1.001  # three times 33% means thirds
 _WEIGHT = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9})?%?")
 
 
@@ -74,10 +73,8 @@ def weights(text: str) -> dict[str, Value]:
         found[name] = int(number) if number.is_integer() else number
     if problem := split_problem(found):
         raise InputError(problem)
-    if "%" in text and not isclose(total, PERCENT, abs_tol=_ROUNDING_PERCENT):
-        raise InputError(
-            f"the percentages add up to {total:g}%, not 100%. Name every variant, as in light=90%,dark=10%"
-        )
+    if "%" in text and (problem := total_problem(total)):
+        raise InputError(problem)
     return found
 
 
@@ -115,7 +112,7 @@ def _attribute_value(text: str) -> Value:
     """Return a string, unless it is JSON that keeps its spelling, unlike 1.10."""
     with suppress(RemoteProtocolError):
         value = parse_json(text.encode())
-        if not isinstance(value, int | float) or canonical(value).decode() == text:
+        if type(value) not in {int, float} or exact_number(text) is not None:
             return value
     return text
 
@@ -170,6 +167,11 @@ def _rules_beside_wrapper(source: Mapping[str, Any]) -> dict[str, Value]:
 
 def problems_of(flags: Export, flag: ExportedFlag) -> list[str]:
     """Return why a flag, or a group that is almost one, may not do what it seems to."""
+    return defects_of(flags, flag) + first_warnings(slips_in_flag(flags, flag))
+
+
+def defects_of(flags: Export, flag: ExportedFlag) -> list[str]:
+    """Return the problems that keep programs from using all of a flag, unlike its slips."""
     found = [flag.fault] if flag.fault else []
     if flag.exceeded_limit and not flag.fault:
         found = [*flag.problems]
@@ -177,7 +179,6 @@ def problems_of(flags: Export, flag: ExportedFlag) -> list[str]:
         included = flag.audience.included.problems
         found = [f"{problem}, so it matches nobody" if problem in included else problem for problem in flag.problems]
     found += near_misses(flag.source, flag.path)
-    found += first_warnings(slips_in_flag(flags, flag))
     if (winner := flags.named[flag.name]) is not flag:
         found.append(f"programs that ask for {flag.name} get {path_text(winner.path)} instead")
     return found

@@ -13,7 +13,7 @@ from onevalue.flags.controls import Entry, flag_at, flag_to_turn_off, switch, wr
 from onevalue.flags.export import export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.flagd.rules import PERCENT, shown
-from onevalue.flags.rule_edits import RuleEdit, check_rule_edit
+from onevalue.flags.rule_edits import RuleEdit, check_rule_edit, with_moved_percent
 from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, RULES, SPLIT, Kind, is_switch
 
 
@@ -40,6 +40,11 @@ class Edit:
     def selects_users(self) -> bool:
         adds_rule = self.rule is not None and self.rule.field == ENABLED_FOR
         return adds_rule or self.percent is not None or any(self.entries.values())
+
+    @property
+    def is_zero(self) -> bool:
+        """Whether it sets the percentage of the flag, or of an existing rule, to 0."""
+        return self.percent == 0 or (self.rule is not None and self.rule.patch == {"percent": 0})
 
     @property
     def needs_object(self) -> bool:
@@ -135,6 +140,8 @@ def _creation(old: Value, edit: Edit) -> dict[str, Value]:
 
 
 def _audience_plan(flag: Value, edit: Edit) -> EditPlan:
+    if edit.rule is not None and edit.rule.takes_percent:
+        edit = replace(edit, percent=0, rule=with_moved_percent(flag, edit.rule))
     patch = audience_patch(flag, edit.percent, edit.entries, edit.exclusions)
     patch |= _labels_patch(Kind.AUDIENCE, edit.description, edit.owner)
     if edit.on is not None:

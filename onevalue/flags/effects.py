@@ -10,18 +10,21 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from onevalue.common.caching import cached_property
 from onevalue.common.escaping import ellipsized
 from onevalue.common.wording import abridged, first_few
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.conditions import Listed, Percent
+from onevalue.flags.audiences.containment import audience_is_within, rule_is_within
 from onevalue.flags.audiences.flag_audience import FlagAudience
 from onevalue.flags.audiences.rules import Rule
 from onevalue.flags.changes import affected_keys
-from onevalue.flags.controls import describe, is_on
+from onevalue.flags.controls import describe, is_boolean, is_on
 from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.findings import Code
 from onevalue.flags.flagd.rules import shown, shown_name
 from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, FLAGD, GROUP, is_segment, is_switch, name_of, segment_path
 
@@ -32,7 +35,7 @@ PHRASE_LENGTH_MAX = 120  # of one name or value
 _USE_DEFAULT = "so programs that still check it use the default in their code"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Effect:
     """How the meaning of one flag name changes.
 
@@ -51,6 +54,42 @@ class Effect:
         return f"{shown_name(self.name)}: {'; '.join(self.clauses)}"
 
     @property
+    def path(self) -> Path:
+        flag = self.new or self.old
+        assert flag is not None
+        return flag.path
+
+    @cached_property
+    def code(self) -> Code:
+        """WIDENS if anyone may gain the flag, and NARROWS if some may lose it while certainly nobody gains it."""
+        if self.new is None:
+            return Code.REMOVES
+        if not _gives_boolean(self.new):
+            return Code.CHANGES
+        if self.old is None or not _gives_boolean(self.old):
+            return Code.WIDENS if is_on_for_anyone(self.new) else Code.CHANGES
+        if not _is_within(self.new, self.old):
+            return Code.WIDENS
+        return Code.CHANGES if _is_within(self.old, self.new) else Code.NARROWS
+
+    @property
+    def may_give(self) -> bool:
+        """Whether anyone may gain something: a flag, a variant, another value, or the default in their code."""
+        old = self.old
+        new = self.new
+        if new is None or self.code is Code.WIDENS:
+            return True
+        if old is None:
+            return not _gives_boolean(new)
+        if new.exceptions:  # its flags have effects of their own
+            return old.values != new.values
+        return not _gives_boolean(new) or (is_on_for_anyone(new) and any(_of_splits(old, new)))
+
+    @property
+    def is_switched_off(self) -> bool:
+        return self.code is Code.NARROWS and self.new is not None and not is_on(self.new)
+
+    @property
     def is_side_effect(self) -> bool:
         """Whether the written keys do not show it.
 
@@ -60,7 +99,7 @@ class Effect:
             return False
         if self.new is None:
             return _has_switch(self.old)  # even if it was off: the default in the code may be true
-        if _is_on_for_anyone(self.old) and _loses_variants(self.old, self.new):
+        if is_on_for_anyone(self.old) and _loses_variants(self.old, self.new):
             return True
         return self.old.path != self.new.path or is_same(self.old.source, self.new.source)
 
@@ -77,7 +116,7 @@ def flag_effects(old: Value, new: Value) -> list[Effect]:
     if not names:
         return []
     before = _Flags(old, export(old))
-    after = _Flags(new, export(new, before.exported))
+    after = _Flags(new, export(new))
     for name, flag in after.exported.changed_since(before.exported):
         was = before.exported.named.get(name)
         if flag.exceptions or (was is not None and was.exceptions):
@@ -231,20 +270,31 @@ def _of_change(old: ExportedFlag, new: ExportedFlag, before: _Flags, after: _Fla
         ("keeps out", old.audience.excluded, new.audience.excluded),
     ):
         clauses += _of_members(verb, before.members(old, old_audience), after.members(new, new_audience))
+    if blocked := _added_in_vain(old.audience, new.audience, after.members(new, new.audience.excluded)):
+        clauses.append(f"still keeps out {_quoted('users', blocked)}")
     clauses += _of_splits(old, new)
     if clauses and not (old.enabled or new.enabled):
         clauses.append("is still off")
     return clauses
 
 
+def _added_in_vain(old: FlagAudience, new: FlagAudience, excluded: _Members) -> list[str]:
+    added = new.included.lists.get("users", frozenset()).difference(old.included.lists.get("users", ()))
+    return sorted(added.intersection(excluded.names.get("users", ())))
+
+
 def _of_setting(old: ExportedFlag, new: ExportedFlag, before: _Flags, after: _Flags) -> Iterator[str]:
     if not is_same(old.value, new.value):
         yield f"is {shown(new.value)} instead of {shown(old.value)}"
     earlier = {exception.flag.name: exception for exception in old.exceptions}
-    for flag, value in new.exceptions:
+    for position, exception in enumerate(new.exceptions):
+        flag, value = exception
         was = earlier.pop(flag.name, None)
         if was is None or not is_same(was.value, value) or _of_change(was.flag, flag, before, after):
-            yield f"is {shown(value)} with {shown_name(flag.name)}, which is {after.describe(flag)}"
+            clause = f"is {shown(value)} with {shown_name(flag.name)}, which is {after.describe(flag)}"
+            if any(rival.may_take_users_of(exception) for rival in new.exceptions[:position]):
+                clause += ", unless an earlier exception applies"
+            yield clause
     for flag, value in earlier.values():
         yield f"is no longer {shown(value)} with {shown_name(flag.name)}"
 
@@ -293,11 +343,11 @@ def _of_rule(verb: str, rule: str, old: Rule | None, new: Rule | None) -> str:
         return "" if old is None or old.is_void else f"no longer {verb} {old.describe()}, by {rule}"
     if old is None:
         return f"{verb} {new.describe()}, by {rule}"
-    is_wider = old.is_within(new)
-    is_narrower = new.is_within(old)
+    is_wider = rule_is_within(old, new)
+    is_narrower = rule_is_within(new, old)
     if is_wider and is_narrower:
         return ""
-    change = "changes"
+    change = "widens and narrows"
     if is_wider or is_narrower:
         change = "widens" if is_wider else "narrows"
     if old.describe() == new.describe():  # a segment or a long list has changed
@@ -315,9 +365,30 @@ def _of_definitions(old: ExportedFlag, new: ExportedFlag, before: _Flags, after:
     return [f"was {before.describe(old)}", f"is {after.describe(new)}"]
 
 
+def _gives_boolean(flag: ExportedFlag) -> bool:
+    if flag.kind is not FLAGD:
+        return _has_switch(flag)
+    has_value = flag.definition["state"] == "ENABLED" and flag.definition["defaultVariant"] is not None
+    return has_value and is_boolean(flag)
+
+
+def _is_within(inner: ExportedFlag, outer: ExportedFlag) -> bool:
+    """Return True if everyone who gets one boolean flag certainly gets the other."""
+    if not is_on_for_anyone(inner):
+        return True
+    if not is_on_for_anyone(outer):
+        return False
+    if outer.audience is None:
+        return not outer.definition.get("targeting")
+    if inner.audience is None:
+        return outer.audience.is_everyone
+    keeps_out_no_fewer = audience_is_within(outer.audience.excluded, inner.audience.excluded)
+    return keeps_out_no_fewer and audience_is_within(inner.audience.included, outer.audience.included)
+
+
 def _has_switch(flag: ExportedFlag) -> bool:
     return flag.kind in {AUDIENCE, FLAGD} or is_switch(flag.source)
 
 
-def _is_on_for_anyone(flag: ExportedFlag) -> bool:
+def is_on_for_anyone(flag: ExportedFlag) -> bool:
     return is_on(flag) and not (flag.audience and flag.audience.is_nobody)

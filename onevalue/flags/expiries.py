@@ -50,8 +50,8 @@ def expired(document: Value, due: Iterable[Expiry]) -> Value:
     return document
 
 
-def turning_on(document: Value, path: Path, expiries: Iterable[Expiry]) -> tuple[float, ExportedFlag] | None:
-    """Return when an expiry turns on a flag that has an audience and is off, and the flag at that time."""
+def turning_on(document: Value, path: Path, expiries: Iterable[Expiry]) -> ExportedFlag | None:
+    """Return what a flag that has an audience and is off will be, if an expiry turns it on."""
     flags = None
     for due in by_deadline(expiries):
         document = expired(document, due)
@@ -60,5 +60,5 @@ def turning_on(document: Value, path: Path, expiries: Iterable[Expiry]) -> tuple
         flags = export(document, flags)
         flag = flags.at(path)
         if flag is not None and is_on(flag):
-            return due[0].until, flag
+            return flag
     return None

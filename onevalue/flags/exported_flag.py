@@ -42,6 +42,19 @@ class SettingException(NamedTuple):
         assert self.flag.audience is not None
         return self.flag.audience
 
+    def may_take_users_of(self, later: "SettingException") -> bool:
+        """Return whether some users of a later exception may get another value from this one."""
+        if self.value == later.value or not (self.flag.enabled and later.flag.enabled):
+            return False
+        if self.audience.is_nobody or later.audience.is_nobody:
+            return False
+        if not later.audience.included.has_only_users:
+            return True
+        users = later.audience.included.users - self.audience.excluded.users
+        if self.audience.included.has_only_users:
+            users &= self.audience.included.users
+        return bool(users)
+
 
 class ExportedFlag:
     """One flag.
@@ -79,6 +92,11 @@ class ExportedFlag:
     def audience(self) -> FlagAudience | None:
         """Parsed on first use, because a program checks few of a company's flags."""
         return FlagAudience(self.source, self.name, self.segments) if self.kind is AUDIENCE else None
+
+    @property
+    def values(self) -> list[object]:
+        """A setting's plain value, and that of each exception with the name of its flag."""
+        return [self.value, *((exception.flag.name, exception.value) for exception in self.exceptions)]
 
     def is_on_for(self, user: object, attributes: Attributes, caller: Caller = PLAIN_CALLER) -> bool:
         """Return whether a user gets a flag that has an audience."""

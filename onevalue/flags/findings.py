@@ -1,41 +1,90 @@
-"""What a check has found in a flag, and how sure it is."""
+"""What the review of a change has found (review.py), and how sure it is."""
 
 from collections.abc import Iterable
-from enum import Enum
+from enum import StrEnum
 from itertools import islice
 from typing import NamedTuple, Self
+
+from onevalue.document.paths import Path, path_text
 
 WARNINGS_MAX = 10
 
 
-class Level(Enum):
+class Level(StrEnum):
     WARNING = "warning"  # there is evidence that programs get another value than was meant
+    SURPRISE = "surprise"  # the edit lets in users whom it does not name
     NOTE = "note"  # a guess, which never fails anything
+    EFFECT = "effect"  # what the change does
+
+
+class Code(StrEnum):
+    """What a finding is about. The values are promised, and docs/reference/flags.md explains each."""
+
+    WIDENS = "widens"
+    NARROWS = "narrows"
+    CHANGES = "changes"
+    REMOVES = "removes"
+
+    INVALID = "invalid"
+    SLIP = "slip"
+    EMPTY_RULE = "empty_rule"
+    PERCENT_BESIDE_RULES = "percent_beside_rules"
+    REPLACED_FLAG = "replaced_flag"
+    MOVED_SEGMENT = "moved_segment"
+
+    UNLIMITED_RULE = "unlimited_rule"
+    UNLISTED_VALUES = "unlisted_values"
+
+    SIMILAR_RULE = "similar_rule"
+    STILL_ON = "still_on"
+    STILL_OFF = "still_off"
+    STILL_EXCLUDED = "still_excluded"
+    EXCEPTIONS_APPLY = "exceptions_apply"
+    WIDENS_AT_EXPIRY = "widens_at_expiry"
+
+    JSON_PATCH = "json_patch"
+    OLDER_READER = "older_reader"
+    NO_ROOM = "no_room"
+
+
+_ACCEPTABLE = {Code.SLIP, Code.EMPTY_RULE, Code.PERCENT_BESIDE_RULES, Code.REPLACED_FLAG, Code.MOVED_SEGMENT}
 
 
 class Finding(NamedTuple):
-    """One result of a check. Only a warning fails `--warnings-as-errors`.
+    """One result of a review.
 
     Attributes:
-        is_invalid: whether programs cannot use what was written. `--yes` accepts only the other warnings.
+        code: a `Code`, unless it comes from a node of another release.
+        path: the flag, setting or segment. It is empty for the document as a whole.
     """
 
     text: str
     level: Level = Level.WARNING
-    is_invalid: bool = False
-    has_page_version: bool = False  # the page's dialog says the same in its own terms
+    code: str = Code.SLIP
+    path: Path = ()
 
     @property
     def is_warning(self) -> bool:
         return self.level is Level.WARNING
 
-    def within(self, place: str) -> Self:
+    @property
+    def is_acceptable(self) -> bool:
+        """Whether all programs can use what was written, so that `--yes` accepts it."""
+        return self.level is Level.SURPRISE or self.code in _ACCEPTABLE
+
+    def within(self, place: str, path: Path = ()) -> Self:
         """Return the finding with a prefix that says where it is, such as "flag nav:"."""
-        return self._replace(text=f"{place} {self.text}")
+        return self._replace(text=f"{place} {self.text}", path=path)
+
+    def as_note(self) -> Self:
+        return self._replace(level=Level.NOTE)
+
+    def to_json(self) -> dict[str, str]:
+        return {"code": self.code, "path": path_text(self.path), "level": self.level, "text": self.text}
 
 
-def note(text: str) -> Finding:
-    return Finding(text, Level.NOTE)
+def note(text: str, code: Code = Code.SLIP, path: Path = ()) -> Finding:
+    return Finding(text, Level.NOTE, code, path)
 
 
 def first_warnings(findings: Iterable[Finding]) -> list[str]:

@@ -4,12 +4,9 @@ Giving a flag to fewer users can take room too: at 100% it is a constant, but at
 That is how a team limits an incident, so such growth is never a reason to refuse a write.
 """
 
-from functools import cache
-
 from onevalue.document.paths import Path
 from onevalue.document.values import is_same
-from onevalue.flags.audiences.audience import Audience
-from onevalue.flags.audiences.spellings import segment_names
+from onevalue.flags.audiences.containment import audience_is_within
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag, ascii_json
 from onevalue.flags.shapes import SPLIT, VARIANT, is_switch
@@ -50,13 +47,12 @@ def _extra_size(exported: Export, name: str) -> int:
 
 
 class _Narrowing:
-    """Recognizes narrower audiences and further exclusions. Many flags may list one segment, which is compared once."""
+    """Recognizes narrower audiences and further exclusions."""
 
     def __init__(self, before: Export, after: Export) -> None:
         self._before = before
         self._after = after
         self._segments = after.listed_segments
-        self._is_no_wider = cache(_is_no_wider)
 
     def explains(self, flag: ExportedFlag) -> bool:
         if any(flag.path[: end + 1] in self._segments for end in range(len(flag.path))):
@@ -67,7 +63,7 @@ class _Narrowing:
         if old is None or new is None:
             return False
         if new.exceptions:  # it repeats the rules of its flags, which are judged instead
-            return _values_of(old) == _values_of(new)
+            return old.values == new.values
         return self._explains_audience(old, new)
 
     def _explains_audience(self, old: ExportedFlag, new: ExportedFlag) -> bool:
@@ -78,23 +74,4 @@ class _Narrowing:
             return new.split is None and included.written.keys() <= {"percent"}
         if old.audience is None or not is_same(old.source.get(SPLIT), new.source.get(SPLIT)):
             return False
-        for name in segment_names(included.entries).keys() & old.segments.keys() & new.segments.keys():
-            if not self._is_no_wider(old.segments[name], new.segments[name]):
-                return False
-        return _is_no_wider(old.audience.included, included)
-
-
-def _values_of(setting: ExportedFlag) -> list[object]:
-    return [setting.value, *((exception.flag.name, exception.value) for exception in setting.exceptions)]
-
-
-def _is_no_wider(old: Audience, new: Audience) -> bool:
-    for key, condition in new.written.items():
-        before = old.written.get(key)
-        if condition.is_nobody:
-            continue
-        if before is None:
-            return False
-        if not (is_same(before.given, condition.given) or condition.is_within(before)):
-            return False
-    return True
+        return audience_is_within(included, old.audience.included)

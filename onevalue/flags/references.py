@@ -14,7 +14,7 @@ from onevalue.document.values import Value, canonical
 from onevalue.flags.audiences.spellings import segment_names
 from onevalue.flags.changes import flags_below
 from onevalue.flags.expiries import Expiry, by_deadline, expired
-from onevalue.flags.findings import Finding
+from onevalue.flags.findings import Code, Finding
 from onevalue.flags.flagd.rules import shown_name
 from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, ENABLED_FOR, name_of, segment_path
 
@@ -49,10 +49,12 @@ def reference_warnings(old: Value, new: Value, expiries: Sequence[Expiry]) -> li
     texts: dict[_Reference, str] = {}
     for reference, text in _moves(old, new, expiries):
         texts.setdefault(reference, text)
-    warnings = [*dict.fromkeys(texts.values())]
+    flags = {text: reference.flag for reference, text in texts.items()}
+    warnings = [Finding(text, code=Code.MOVED_SEGMENT, path=path) for text, path in flags.items()]
     if len(warnings) > REFERENCE_WARNINGS_MAX:
-        warnings[REFERENCE_WARNINGS_MAX:] = ["further flags lose a segment, or use another one"]
-    return [*map(Finding, warnings)]
+        further = Finding("further flags lose a segment, or use another one", code=Code.MOVED_SEGMENT)
+        warnings[REFERENCE_WARNINGS_MAX:] = [further]
+    return warnings
 
 
 def _moves(old: Value, new: Value, expiries: Sequence[Expiry]) -> Iterator[tuple[_Reference, str]]:

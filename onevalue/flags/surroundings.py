@@ -23,9 +23,9 @@ def around_key(document: Value, path: Path) -> Value:
     return _around(document, [_outermost_leaf(document, path)])
 
 
-def around_changes(old: Value, new: Value) -> tuple[Value, Value]:
-    """Return two documents whose difference has the same effects on flags."""
-    keys = set()
+def around_changes(old: Value, new: Value, named: Path | None = None) -> tuple[Value, Value]:
+    """Return two documents whose difference has the same effects on flags. They keep `named`, even if it is equal."""
+    keys = {_outermost_leaf(new, named)} if named else set()
     for path in changed_paths(old, new):
         keys.add(_outermost_leaf(old, path))
         keys.add(_outermost_leaf(new, path))

@@ -8,6 +8,7 @@ from twisted.internet.defer import Deferred, succeed
 
 from onevalue.common.metrics import ClientFigures
 from onevalue.document.values import Value
+from onevalue.flags.findings import Finding
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Served, Traffic
 from onevalue.web.cursor_events import Cursors
@@ -42,9 +43,8 @@ class Extension:
 
     Attributes:
         reserved: see `Router`.
-        warnings: returns the problems that a value would cause the feature's clients, without full stops. It also
-            receives the previous value. Never raises.
-        notes: like `warnings`, for what may harm no client. A note never fails a command.
+        serves_flags: whether the response to each write names its mistakes in flags.
+        findings: returns what only this feature knows about a change, from the old and the new value. Never raises.
         newest: waits until this node has the cluster's newest write, or raises NotReadyError.
         gauges: returns the help text and the value of each of the feature's metrics, by name.
         written: returns a Deferred that fires when the feature's exported files contain the newest state. If the files
@@ -54,8 +54,8 @@ class Extension:
     routes: Callable[[Context, HttpParts], Sequence[Route]] = lambda *_: ()
     reserved: Mapping[bytes, Level] = field(default_factory=dict)
     description: Callable[[], Description] = Description
-    warnings: Callable[[Value, Value], Sequence[str]] | None = None
-    notes: Callable[[Value, Value], Sequence[str]] | None = None
+    serves_flags: bool = False
+    findings: Callable[[Value, Value], Sequence[Finding]] = lambda *_: ()
     calls: Mapping[str, CallHandler] = field(default_factory=dict)
     newest: Callable[[], Awaitable[object]] | None = None
     status: Callable[[], Mapping[str, object]] = dict

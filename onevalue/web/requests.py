@@ -274,3 +274,8 @@ def parse_integer(text: str, name: str, low: int, high: int) -> int:
 
 def _shown(text: str) -> str:
     return ascii(text if len(text) <= _SHOWN_MAX else text[:_SHOWN_MAX] + "...")
+
+
+def is_own_client(request: IRequest) -> bool:
+    """Return whether a request says that it comes from our command or one of our Python clients."""
+    return bool(request.getHeader(b"User-Agent") == b"onevalue")

@@ -120,10 +120,8 @@ def make_site(
     routes += core_routes(context, http, contact, openapi)
     for feature in extensions:
         routes += feature.routes(context, http)
-        if feature.warnings is not None:
-            writes.warning_checks.append(feature.warnings)
-        if feature.notes is not None:
-            writes.note_checks.append(feature.notes)
+        writes.reviews.serves_flags |= feature.serves_flags
+        writes.reviews.checks.append(feature.findings)
     described = {route.path for route in routes}
     routes += [Route(f"POST {path}", Level.OPEN, calls.receive) for path in calls.paths if path not in described]
     reserved: dict[bytes, Level] = {}

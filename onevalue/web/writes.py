@@ -1,6 +1,6 @@
 """Execute the writes of HTTP clients: record the author, write, await acknowledgements (`?ack=`), and respond."""
 
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import Any
 
@@ -8,15 +8,14 @@ from twisted.internet.defer import Deferred, ensureDeferred
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import BusyError
-from onevalue.document.json_patch import json_patch_warnings
-from onevalue.document.values import Value
-from onevalue.health.older_readers import OlderReaders
 from onevalue.replication.acknowledgements import Confirmed
 from onevalue.store.crdt.merging import is_intact
 from onevalue.store.state import State
 from onevalue.store.write_options import DEFAULTS, WriteOptions
 from onevalue.web.context import Context
+from onevalue.web.requests import is_own_client
 from onevalue.web.responses import ProblemError, respond_json, respond_json_bytes, state_text
+from onevalue.web.reviews import Reviews
 from onevalue.web.views.overrides import serialize_timer_changes
 from onevalue.web.write_request import Quorum, quorum_of, with_client
 
@@ -24,19 +23,11 @@ Write = Callable[[WriteOptions], Deferred[State] | Coroutine[Any, Any, State]]
 
 
 class Writes:
-    """Executes the writes of all routes that change the value.
-
-    Attributes:
-        warning_checks: functions that return the problems that a value would cause clients. They also receive the
-            value at the start of the request. The response lists these problems as warnings.
-        note_checks: likewise, for its notes.
-    """
+    """Executes the writes of all routes that change the value."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self._older_readers = OlderReaders(context.store, context.fleet, context.programs.table)
-        self.warning_checks: list[Callable[[Value, Value], Sequence[str]]] = []
-        self.note_checks: list[Callable[[Value, Value], Sequence[str]]] = []
+        self.reviews = Reviews(context)
 
     def execute(self, request: IRequest, write: Write, options: WriteOptions = DEFAULTS) -> Deferred[bytes]:
         """Call `write` on behalf of the client, and respond when enough nodes have acknowledged the new state."""
@@ -61,13 +52,8 @@ class Writes:
         state = await write(replace(options, authorizer=authorizer))
         request.setHeader(b"ETag", f'"{base.tag}"'.encode())
         scope = {} if authorizer is None else authorizer.describe()
-        return respond_json(request, {"value": state.newest, "warnings": self._warnings(state, base), "scope": scope})
-
-    def _warnings(self, state: State, base: State) -> list[str]:
-        warnings = json_patch_warnings(state.newest)
-        for check in self.warning_checks:
-            warnings += check(state.newest, base.newest)
-        return warnings + self._older_readers.warnings(state, base)
+        fields = self.reviews.of_dry_run(base, state, is_for_command=is_own_client(request))
+        return respond_json(request, {"value": state.newest, **fields, "scope": scope})
 
     def _respond_unreplicated(self, state: State, base: State, request: IRequest) -> bytes:
         store = self._context.store  # another node's state may have arrived during the commit
@@ -108,10 +94,7 @@ class Writes:
         # tag for their next If-Match from it, and would otherwise overwrite concurrent changes.
         request.setHeader(b"ETag", f'"{state.tag}"'.encode())
         facts = {"node": self._context.name, "last_contact_s": self._context.membership.last_contact_s()}
-        if warnings := self._warnings(state, base):
-            more = {**more, "warnings": warnings}
-        if notes := [note for check in self.note_checks for note in check(state.newest, base.newest)]:
-            more = {**more, "notes": notes}
+        more = {**more, **self.reviews.of_write(base, state)}
         if (changes := self._context.writer.timer_changes.get(state)) is not None:
             more = {**more, "timers": serialize_timer_changes(changes, self._context.countdown)}
         return respond_json_bytes(request, state_text(state, {**facts, **more}))

@@ -239,7 +239,7 @@ async def test_rules_are_edited_overridden_and_removed_as_a_whole(sandbox, brows
 
     await page.press("#percent-more")
     await page.press("#percent-steps :last-child")
-    await page.shows("#change-diff", "100% of all users get it, even if they match no rule")
+    await page.shows("#change-diff", "everyone matches, whatever the rules say")
     await page.click("#change-cancel")
     await page.press("[aria-label='Remove the rule r']")
     await page.confirm("nobody")

@@ -7,8 +7,9 @@ from onevalue.cli.apply.cluster import Live
 from onevalue.cli.apply.plan import Policy, Step, replaces_group
 from onevalue.cli.rollouts.runner import BACK
 from onevalue.cli.subcommand import printable
-from onevalue.document.paths import path_text
+from onevalue.document.paths import ABSENT, path_text
 from onevalue.document.values import type_name
+from onevalue.flags.shapes import is_rule_path
 from onevalue.store.crdt.rebasing import overlaps
 
 
@@ -30,6 +31,11 @@ def conflict_advice(conflicts: Sequence[Step], live: Live, policy: Policy, *, ha
     if not policy.prune and any(replaces_group(step.path, step.live, step.file) for step in conflicts):
         why = "the file replaces a group of keys with a single value"
         overwrite = f"--prune {overwrite}"
+    elif all(is_rule_path(step.path) and ABSENT not in (step.live, step.file) for step in conflicts):
+        why = (
+            "the file and the cluster have both changed the rules marked !. Together, the changes would let in users"
+            " whom neither does. To keep the cluster's change, such as a ramp's percentage, copy it into the file"
+        )
     elif overlaps(policy.stale, paths):
         why = (
             "the base is stale. An earlier apply, perhaps of a cancelled job, has already written keys marked ! from"

@@ -11,21 +11,26 @@ from onevalue.cli.apply.advice import conflict_advice, overwriting
 from onevalue.cli.apply.arguments import FILE_HELP, add_at_option, read_file, require_subtree
 from onevalue.cli.apply.cluster import Live, last_writes, read_live, require_contact, untouched
 from onevalue.cli.apply.plan import Action, Policy, Step, merge_patch_of, plan, result_of
-from onevalue.cli.apply.report import Report
+from onevalue.cli.apply.report import ReviewedReport
 from onevalue.cli.apply.stale_base import Mark, stale_keys
 from onevalue.cli.inputs.prompts import ask
 from onevalue.cli.inputs.value_arguments import key_name
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.output.progress import without_progress
 from onevalue.cli.output.terminal import node_noun, write_json
-from onevalue.cli.processes.shell_syntax import split_command
-from onevalue.cli.rollouts.preparation import add_stage_options, prepare, require_no_rollout
+from onevalue.cli.rollouts.options import RunOptions
+from onevalue.cli.rollouts.preparation import add_stage_options, prepare, require_no_rollout, run_options_of
 from onevalue.cli.rollouts.runner import BACK
 from onevalue.cli.status.fleet import NAMED_MAX, OTHER_HOSTS, QUICK_SETTLE_TIME_S, SETTLE_TIME_S, fleet_of
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, key_path, printable
 from onevalue.cli.writes.conflicts import check_overwritten
-from onevalue.cli.writes.flag_effects import print_effects, warn_about_references
-from onevalue.cli.writes.flag_warnings import warn_about_flags, warn_about_plan
+from onevalue.cli.writes.reviews import (
+    node_findings,
+    print_findings,
+    print_objections,
+    print_plan,
+    review_of,
+)
 from onevalue.cli.writes.write_warnings import DROPPED_MIN, Warnings, add_yes_option, warn_of_removals, warn_of_types
 from onevalue.cli.writes.writing import ATTEMPTS_MAX, Write, add_message_option
 from onevalue.client.nodes import Nodes
@@ -90,15 +95,15 @@ def apply(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if (options.check or options.every or options.check_every or options.ignore) and not options.stages:
         raise UsageError("--every, --check, --check-every and --ignore require --stages")
     warnings = Warnings(err)
-    options.check = [split_command("--check", command, warnings) for command in options.check or ()]
+    run_options = run_options_of(options, warnings)
     nodes = nodes_of(options, writes=not options.dry_run)
     base = ABSENT if options.base is None else read_file(options.base, (), None, None)
     file = read_file(options.file, options.at, warnings, lambda: _types(nodes.whole().value, base))
     host_count = require_contact(nodes, queries=not options.dry_run)
-    command = _Apply(nodes, host_count, file, base, options, out, err, warnings)
+    command = _Apply(nodes, host_count, file, base, options, run_options, out, err, warnings)
     if mark := Mark.of(base, file, options.at):
-        options.message = mark.added_to(options.message, is_staged=bool(options.stages))
-        command = command.with_stale_keys(mark)
+        message = mark.added_to(options.message, is_staged=bool(options.stages))
+        command = replace(command, run_options=run_options._replace(message=message)).with_stale_keys(mark)
     return command.run()
 
 
@@ -114,6 +119,7 @@ class _Apply:
     file: Value
     base: Any
     options: argparse.Namespace
+    run_options: RunOptions
     out: TextIO
     err: TextIO
     warnings: Warnings
@@ -197,7 +203,7 @@ class _Apply:
             )
         return []
 
-    def _review(self, report: Report) -> bool:
+    def _review(self, report: ReviewedReport) -> bool:
         """Warn about what a plan skips, and about its likely mistakes. Return whether it removes most keys."""
         at = self.options.at
         steps = report.steps
@@ -212,8 +218,7 @@ class _Apply:
             )
         old = report.live.value_for(self.file)
         new = result_of(old, steps)
-        print_effects(old, new, self.err)
-        warn_about_references(old, new, self.nodes, warnings, yes=self.options.yes)
+        print_plan(report.review, warnings, yes=self.options.yes)
         if self.options.yes:
             return False
         warn_of_types(old, new, "planned", warnings, notes=self.err)
@@ -226,16 +231,18 @@ class _Apply:
             return False
         return step.base is not ABSENT or overlaps(self.stale, [step.path])
 
-    def _show(self, steps: Sequence[Step], live: Live) -> Report:
+    def _show(self, steps: Sequence[Step], live: Live) -> ReviewedReport:
         """Print a plan, with the last writer of each key that was changed by hand."""
         by_hand = [step.path for step in steps if not (step.writes and is_same(step.base, step.live))]
-        report = Report(steps, live, last_writes(self.nodes, by_hand))
+        old = live.value_for(self.file)
+        review = review_of(old, result_of(old, steps), self.nodes)
+        report = ReviewedReport(steps, live, last_writes(self.nodes, by_hand), review)
         if not self.options.json:
             report.print(self.out)
             self.out.flush()
         return report
 
-    def _validate(self, report: Report, write: Write) -> int | None:
+    def _validate(self, report: ReviewedReport, write: Write) -> int | None:
         """Validate a write if an option asks for that. Return the exit status, or None if the write may proceed."""
         if not (self.options.dry_run or self.options.warnings_as_errors):
             return None
@@ -243,21 +250,18 @@ class _Apply:
             response = write.dry_run(self.nodes)
         except RefusedError as error:
             return self._finish(report, Exit.ERROR, f"the node would refuse this plan: {error}")
-        old = report.live.value_for(self.file)
-        warn_about_plan(
-            old, write.makes, response, self.warnings, yes=self.options.yes, is_dry_run=self.options.dry_run
-        )
+        print_objections(node_findings(response, report.review), self.warnings, yes=self.options.yes)
         status = self._stop_at_warnings(report)
         if status is not None or not self.options.dry_run:
             return status
         return self._finish(report, Exit.DONE, f"Would write {_count(report.steps)}")
 
-    def _stop_at_warnings(self, report: Report) -> int | None:
+    def _stop_at_warnings(self, report: ReviewedReport) -> int | None:
         if self.options.warnings_as_errors and self.warnings.getvalue():
             return self._finish(report, Exit.ERROR, f"nothing was written: {Warnings.FAILURE}")
         return None
 
-    def _write_while_valid(self, report: Report) -> int | None:
+    def _write_while_valid(self, report: ReviewedReport) -> int | None:
         """Write a plan, again and again if others write other keys. Return None if their writes change the plan."""
         for _ in range(ATTEMPTS_MAX):
             steps, live = self._plan(report.live)  # as late as possible, since any write in between fails the condition
@@ -267,7 +271,7 @@ class _Apply:
                 return self._roll_out(report, live) if self.options.stages else self._write(report, live)
         raise _contended()
 
-    def _write(self, report: Report, live: Live) -> int:
+    def _write(self, report: ReviewedReport, live: Live) -> int:
         before = live.reading
         options = self.options
         if before.state.stage is not None and not before.state.stage.id:
@@ -278,18 +282,18 @@ class _Apply:
         patch = merge_patch_of(before.value, report.steps) if needs_patch else None
         if patch is None:
             _require_visible(report.steps, "together with a null")
-            write = Write(new, new, "PUT", before.tag, message=options.message, force=options.force)
+            write = Write(new, new, "PUT", before.tag, message=self.run_options.message, force=options.force)
         else:
-            write = Write(patch, new, "PATCH", before.tag, message=options.message, force=options.force)
+            write = Write(patch, new, "PATCH", before.tag, message=self.run_options.message, force=options.force)
         if (status := self._validate(report, write)) is not None:
             return status
         written, where = _deliver(write, self.nodes, self.host_count, node_noun(self.out))
         if notice := check_overwritten(written, before, self.nodes):
             self.err.write(f"onevalue: {notice}\n")
-        warn_about_flags(shared(written.value, new), "written", self.err, written.document, before.value)
+        print_findings(node_findings(written.document, report.review), "written", self.err)
         return self._finish(report, Exit.DONE, f"Wrote {_count(report.steps)}{where}", written)
 
-    def _roll_out(self, report: Report, live: Live) -> int:
+    def _roll_out(self, report: ReviewedReport, live: Live) -> int:
         before = live.reading.without_rollout()  # an older node may have left remnants of one
         require_no_rollout(live.reading.state)
         new = result_of(before.value, report.steps)
@@ -297,22 +301,31 @@ class _Apply:
             raise CommandError("only an object can be rolled out in stages. Apply the file without --stages")
         _require_visible(report.steps, "in a rollout")
         try:
-            running = prepare(self.nodes, before, new, self.options, self.err, self.warnings)
+            running = prepare(
+                self.nodes,
+                before,
+                new,
+                self.run_options,
+                self.err,
+                self.warnings,
+                stage_texts=self.options.stages,
+                force=self.options.force,
+            )
         except RefusedError as error:
             if not self.options.dry_run or error.status not in {401, 403}:
                 raise
             return self._write(report, live)  # a reader may not query the hosts, but may validate the value
         if (status := self._validate(report, running.first_write)) is not None:
             return status
-        warn_about_flags(new, "rolling out", self.err, before=before.value)
         with without_progress():
             status = running.run()
         summary = f"Wrote {_count(report.steps)}" if running.promoted else ""
         return self._finish(report, status, summary, running.promoted)
 
-    def _finish(self, report: Report, status: int, summary: str, written: Reading | None = None) -> int:
+    def _finish(self, report: ReviewedReport, status: int, summary: str, written: Reading | None = None) -> int:
         if self.options.json:
-            write_json({**report.to_json(), "written": written and written.tag}, self.out)
+            findings = [finding.to_json() for finding in report.review.findings]
+            write_json({**report.to_json(), "findings": findings, "written": written and written.tag}, self.out)
         elif status == Exit.DONE:
             self.out.write(f"{summary}\n")
         if status != Exit.DONE and summary:

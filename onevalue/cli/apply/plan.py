@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
-from onevalue.cli.apply.audiences import respelled
-from onevalue.document.paths import ABSENT, Path, patched, replacing_patch, with_keys
+from onevalue.cli.apply.audiences import admits_others, respelled
+from onevalue.document.paths import ABSENT, Path, patched, replacing_patch, with_key, with_keys
 from onevalue.document.values import Value, is_same
 from onevalue.flags.audiences.spellings import percent_of
-from onevalue.flags.shapes import is_flag, is_rule_path, is_segment_with_users, merges_as_group
+from onevalue.flags.shapes import DISABLED_FOR, is_flag, is_rule_path, is_segment_with_users, merges_as_group
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within, value_at
 
@@ -102,8 +102,20 @@ class _Planner:
         removed = [step for step in steps if step.action is Action.REMOVE and len(step.path) == len(path) + 1]
         if file is ABSENT and live is not ABSENT and len(removed) == len(live):  # do not leave an empty group behind
             yield Step(Action.REMOVE, path, live, file, base)
+        elif self._merges_into_wider_rule(path, live, file, steps):
+            yield Step(Action.CONFLICT, path, live, file, base)
         else:
             yield from steps
+
+    def _merges_into_wider_rule(self, path: Path, live: Any, file: Any, steps: Sequence[Step]) -> bool:
+        # The file has `{country: [DE], percent: 1}`, and a ramp has reached 100%. If a commit adds FR, its reviewer
+        # reads 1%, but all of France would get the flag.
+        if not is_rule_path(path) or path[-3] == DISABLED_FOR or any(step.action is Action.CONFLICT for step in steps):
+            return False
+        if all(is_within(step.path, self.policy.overwrite) for step in steps if step.writes):
+            return False
+        merged = value_at(result_of(with_key({}, path, live), steps), path)
+        return admits_others(merged, live, file)
 
     def _is_group(self, path: Path, live: Any, file: Any, base: Any) -> bool:
         """Return whether to compare the keys of an object one by one, instead of the object as a whole."""

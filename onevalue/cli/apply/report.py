@@ -18,6 +18,7 @@ from onevalue.document.diffs import differences, within_lists
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import is_same, type_name
 from onevalue.flags.changes import changed_keys
+from onevalue.flags.review import Review
 from onevalue.flags.shapes import is_flag
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within
@@ -128,6 +129,13 @@ class Report:
 
     def _deadline(self, path: Path) -> float | None:
         return min((until for key, until in self.live.overrides.items() if overlaps([key], [path])), default=None)
+
+
+@dataclass(frozen=True, slots=True)
+class ReviewedReport(Report):
+    """The report of a plan that is to be written, unlike that of `diff`."""
+
+    review: Review
 
 
 def _in_file(step: Step) -> str:

@@ -17,7 +17,10 @@ from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.output.changes import change_lines, diff
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, path_in, printable, utc
-from onevalue.cli.writes.flag_effects import review_effects
+from onevalue.cli.writes.reviews import (
+    print_plan,
+    review_of,
+)
 from onevalue.cli.writes.writing import add_message_option, author
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, Response, document_of, reading_of
@@ -116,7 +119,7 @@ def restore(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     current = reading_of(plan["current"])
     has_effect = plan["writes"] or token_notes
     _print_plan(name, plan, current, err)
-    review_effects(current.value, plan["value"], nodes, err)
+    print_plan(review_of(current.value, plan["value"], nodes), err)
     err.writelines(f"{printable(note)}\n" for note in notes)
     if has_effect and not options.yes:
         _confirm_restore(current, err)

@@ -6,10 +6,13 @@ from typing import TextIO
 from onevalue.cli.inputs.sources import content_of, value_from
 from onevalue.cli.inputs.value_arguments import FILE_MARK, typed_value
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, path_in, printable
-from onevalue.cli.writes.flag_warnings import warn_about_flags
+from onevalue.cli.writes.reviews import (
+    print_findings,
+)
 from onevalue.cli.writes.write_warnings import Warnings
 from onevalue.common.errors import ConfigError, SchemaError
 from onevalue.document.values import VALUE_SIZE_DEFAULT, Value
+from onevalue.flags.review import Review
 from onevalue.store.schema import Schema
 from onevalue.store.schema_files import SCHEMA_SIZE_MAX
 
@@ -35,7 +38,7 @@ def check(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     refusal = None if schema is None else schema.refusal(value)
     if refusal is not None:
         raise CommandError(SchemaError(refusal))  # as the node would say
-    warn_about_flags(value, "valid", err)
+    print_findings(Review(None, value).remarks, "valid", err)
     if options.warnings_as_errors and warnings.getvalue():
         raise CommandError(Warnings.FAILURE)
     out.write(f"{options.file}: a node would take this value\n")

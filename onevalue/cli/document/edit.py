@@ -19,8 +19,10 @@ from onevalue.cli.output.changes import change_lines, credit, diff
 from onevalue.cli.output.progress import without_progress
 from onevalue.cli.output.terminal import indented
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, add_path
-from onevalue.cli.writes.flag_effects import review_effects
-from onevalue.cli.writes.flag_warnings import warn_about_flags
+from onevalue.cli.writes.reviews import (
+    print_plan,
+    review_of,
+)
 from onevalue.cli.writes.write_warnings import warn_of_types
 from onevalue.cli.writes.writing import Write, add_message_option, replacement, send_confirmed, warn_of_rollout
 from onevalue.client.responses import Reading, reading_of
@@ -71,8 +73,7 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         value = _edited(file, base.value, path, err)
         while not is_same(value, base.value):
             err.write(diff(base.value, value, err))
-            review_effects(base.value, value, nodes, err)
-            warn_about_flags(value, "valid", err, before=base.value)
+            print_plan(review_of(base.value, value, nodes), err)
             warn_of_types(base.value, value, "valid", err)
             write = replacement(value, base, options.message, force=options.force)
             warn_of_rollout(write, base, err)

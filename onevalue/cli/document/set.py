@@ -24,8 +24,12 @@ from onevalue.cli.subcommand import (
     tag_or_generation,
     within,
 )
-from onevalue.cli.writes.flag_effects import warn_about_references
-from onevalue.cli.writes.flag_warnings import replaced_flags, warn_about_missed_flags, warn_about_plan
+from onevalue.cli.writes.missed_flags import warn_about_missed_flags
+from onevalue.cli.writes.reviews import (
+    node_findings,
+    print_objections,
+    review_of,
+)
 from onevalue.cli.writes.ttl import add_for_option
 from onevalue.cli.writes.write_warnings import (
     DROPPED_MIN,
@@ -41,9 +45,10 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.limits import ACK_TIMEOUT_MAX_S, ACK_TIMEOUT_MIN_S, ACK_TIMEOUT_S
+from onevalue.document.diffs import differences
 from onevalue.document.paths import ABSENT, Path, find, patched, path_text, take_path, with_key
 from onevalue.document.values import Value, is_same
-from onevalue.flags.shapes import rule_around
+from onevalue.flags.shapes import is_flag, rule_around
 
 
 def add_set_options(parser: argparse.ArgumentParser) -> None:
@@ -147,7 +152,7 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
             raise CommandError(f"nothing was written: {Warnings.FAILURE}")
     elif not options.yes:
         confirm_write(keys, old, write.makes, out, err)
-    if not (is_shown or keys or options.from_history or any(replaced_flags(old, write.makes))):
+    if not (is_shown or keys or options.from_history or _replaces_flag(old, write.makes)):
         before = None  # the write does not depend on it, so a script need not wait for the fleet
     write = with_options(write, options)
     if before is not None:
@@ -160,6 +165,10 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         notes = key_warnings(others, before.value, new_keys=not is_shown)
         err.writelines(f"onevalue: written, and {note}\n" for note in notes)
     return Exit.DONE
+
+
+def _replaces_flag(old: Value, new: Value) -> bool:
+    return any(is_flag(before, path) and after is not ABSENT for path, before, after in differences(old, new))
 
 
 def _planned_write(
@@ -189,8 +198,8 @@ def _warn_in_advance(
     if not yes:
         _warn_of_removals(keys, old, write.makes, err)
         warn_of_types(old, write.makes, "planned", err)
-    warn_about_references(old, write.makes, nodes, err, yes=yes)
-    warn_about_plan(old, write.makes, write.dry_run(nodes), err, yes=yes)
+    review = review_of(old, write.makes, nodes)
+    print_objections(review.remarks + node_findings(write.dry_run(nodes), review), err, yes=yes)
     warn_about_missed_flags(keys, old, err, write.for_s or 0.0, done="this would write")
     err.writelines(f"onevalue: planned, and {warning}\n" for warning in key_warnings(keys, old, new_keys=False))
 

@@ -3,31 +3,29 @@
 import argparse
 import time
 from collections.abc import Callable
-from itertools import combinations
 from typing import Any, TextIO
 
 from onevalue.cli.document.get import key_in
 from onevalue.cli.document.set import add_write_options
 from onevalue.cli.flags.change import change, overrides_of
 from onevalue.cli.flags.listing import print_flags
-from onevalue.cli.flags.rules import check_rule_options
+from onevalue.cli.flags.request import FlagRequest
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.output.progress import without_progress
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.ramps.options import add_ramp_options, is_ramp, parse_steps
 from onevalue.cli.subcommand import Exit, Subcommand, UsageError, add_path, json_text, printable
 from onevalue.cli.writes.ttl import override_lines
+from onevalue.cli.writes.write_warnings import Warnings
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import InputError
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value, is_same
 from onevalue.flags import controls
 from onevalue.flags.export import export
-from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.near_misses import near_misses
 from onevalue.flags.rule_edits import parse_where
 from onevalue.flags.shapes import Kind, kind_of
-from onevalue.flags.slips.names import entry_mistake
 
 _POSITIONS = {"on": True, "true": True, "off": False, "false": False}
 
@@ -52,6 +50,8 @@ Each --add is an alternative. A rule combines conditions, all of which must hold
 
   onevalue flag .shop.nav 10% --rule germany --where plan=pro --where country=DE
   onevalue flag .shop.nav 50% --rule germany          change that rule's percentage, or ramp it with 50%,100%
+  onevalue flag .shop.nav --rule germany --exclude plan=free               take a value out of that rule
+  onevalue flag .shop.nav --restrict --rule germany --where country=DE     10% of all becomes 10% of Germany
 
   plan=pro,team    'plan!=free'    'seats>=50'    'seats<100'    'app_version>=2.10.0'
   'email=*@shop.example'    'locale=de-*'    segments=staff    percent_by=org"""
@@ -59,7 +59,9 @@ Each --add is an alternative. A rule combines conditions, all of which must hold
     parser.add_argument("to", nargs="?", type=_typed(_setting), metavar="on|off|PERCENT", help="the new setting")
     entries: dict[str, Any] = {"action": "append", "default": [], "type": _typed(controls.entry)}
     parser.add_argument("--add", metavar="LIST=NAME", help="add one name to the audience; repeatable", **entries)
-    parser.add_argument("--exclude", metavar="LIST=NAME", help="keep one name out of it; repeatable", **entries)
+    parser.add_argument(
+        "--exclude", metavar="LIST=NAME", help="keep one name out of it, or out of --rule; repeatable", **entries
+    )
     parser.add_argument("--remove", metavar="LIST=NAME", help="undo an --add or an --exclude; repeatable", **entries)
     parser.add_argument("--rule", metavar="NAME", help="create or change this rule; a percentage then applies to it")
     parser.add_argument(
@@ -69,6 +71,9 @@ Each --add is an alternative. A rule combines conditions, all of which must hold
         type=_typed(parse_where),
         metavar="CONDITION",
         help="set one condition of that rule, and keep the others; repeatable",
+    )
+    parser.add_argument(
+        "--restrict", action="store_true", help="move the flag's percentage into that new rule, so that nobody gains it"
     )
     parser.add_argument(
         "--split",
@@ -81,7 +86,14 @@ Each --add is an alternative. A rule combines conditions, all of which must hold
     parser.add_argument("--user", metavar="ID", help="evaluate the flag for this user")
     parser.add_argument("--with", dest="context", metavar="NAME=VALUE", help="an attribute of that user", **entries)
     add_write_options(parser)
-    parser.add_argument("-y", "--yes", action="store_true", help="do not ask before a plain boolean becomes an object")
+    parser.add_argument(
+        "-y",
+        "--yes",
+        action="store_true",
+        help="do not ask before a plain boolean becomes an object, or a rule lets in users whom you do not name",
+    )
+    parser.add_argument("--dry-run", action="store_true", help="show who would gain and lose, and write nothing")
+    Warnings.add_option(parser)
     add_ramp_options(parser)
     add_node_options(parser)
 
@@ -100,40 +112,28 @@ def _typed(parse: Callable[[str], object]) -> Callable[[str], object]:
     return parsed
 
 
-def _weights(texts: list[str]) -> dict[str, Value]:
-    try:
-        return controls.weights(",".join(texts))
-    except InputError as error:
-        raise UsageError(f"argument --split: {error}") from None
-
-
-def _setting(text: str) -> "Value | tuple[float, ...]":
+def _setting(text: str) -> bool | tuple[Value, ...]:
     if "," in text:
         return parse_steps(text)
     if text.lower() in _POSITIONS:
         return _POSITIONS[text.lower()]
     if text.isalpha():
         raise InputError(f"{text!r} is not on, off, or a percentage such as 25%")
-    return controls.percentage(text)
+    return (controls.percentage(text),)
 
 
 def flag(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    check_rule_options(options)
-    if options.split is not None:
-        options.split = _weights(options.split)
-    if is_ramp(options):
+    request = FlagRequest.parse(options)
+    if is_ramp(request, options):
         from onevalue.cli.ramps.command import ramp  # noqa: PLC0415  # a kill switch must start quickly
 
         with without_progress():
-            return ramp(options, out, err)
-    settings = (options.to, options.description, options.owner, options.split, options.rule)
-    writes = any(setting is not None for setting in settings) or bool(options.add or options.remove or options.exclude)
+            return ramp(request, options, out, err)
     evaluates = options.user is not None or bool(options.context)
-    _check_combination(options, writes=writes, evaluates=evaluates)
-    _check_entries(options)
-    nodes = nodes_of(options, writes=writes)
-    if writes:
-        change(options, nodes, out, err)
+    _check_combination(options, writes=request.writes, evaluates=evaluates)
+    nodes = nodes_of(options, writes=request.writes and not options.dry_run)
+    if request.writes:
+        change(request, options, nodes, out, err)
     else:
         _read(options, nodes, out, err, evaluates=evaluates)
     return Exit.DONE
@@ -144,21 +144,17 @@ def _check_combination(options: argparse.Namespace, *, writes: bool, evaluates: 
         raise UsageError("name one flag, such as .shop.nav")
     if writes and evaluates:
         raise UsageError("--user and --with only evaluate a flag. To add a user, use --add users=ID")
-    if not writes and (options.for_s or options.message or options.ack or options.if_match):
+    if not writes and (
+        options.for_s
+        or options.message
+        or options.ack
+        or options.if_match
+        or options.dry_run
+        or options.warnings_as_errors
+    ):
         raise UsageError("nothing to change: pass on, off, a percentage, or an option such as --add")
     if options.ack_timeout and not options.ack:
         raise UsageError("--ack-timeout requires --ack")
-
-
-def _check_entries(options: argparse.Namespace) -> None:
-    for one, other in combinations(("add", "exclude", "remove"), 2):
-        if both := {*getattr(options, one)} & {*getattr(options, other)}:
-            raise UsageError(f"cannot both {one} and {other} {printable('='.join(min(both)))}")
-    if options.force:
-        return
-    for entry in (*options.add, *options.exclude):
-        if mistake := entry_mistake(*entry):
-            raise UsageError(f"{printable(mistake)}. To store it as typed, pass --force")
 
 
 def _read(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO, *, evaluates: bool) -> None:
@@ -173,14 +169,15 @@ def _read(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO, *
     found = controls.flag_at(flags, path)
     notes = controls.problems_of(flags, found)
     if evaluates:
-        attributes = controls.attributes(options.context, found)
-        value, reason = _evaluate(found, options.user, attributes)
-        fields = {"value": value, "reason": reason}
-        lines = [f"{json_text(value)}: {reason}"]
-        if found.variant_flag is not None:
-            fields["variant"] = found.variant_flag.variant_of(options.user, attributes)
-            lines.append(f"variant: {fields['variant']}")
-        notes += controls.portability_notes(found, options.user)
+        from onevalue.features.flags.user_check import check_user  # noqa: PLC0415  # as above
+
+        check = check_user(found, options.user, options.context, limits_time=False)
+        fields = {"value": check.value, "reason": check.reason}
+        lines = [f"{json_text(check.value)}: {check.reason}"]
+        if check.variant is not None:
+            fields["variant"] = check.variant
+            lines.append(f"variant: {check.variant}")
+        notes += check.notes
     else:
         lines = [controls.describe(found)]
         fields = {"on": controls.is_on(found), "description": lines[0], "value": found.source}
@@ -201,18 +198,6 @@ def _is_group(item: Value, path: Path) -> bool:
     if path in {(), ("flags",)}:
         return True
     return kind_of(item, path) is Kind.GROUP and not near_misses(item, path)
-
-
-def _evaluate(found: ExportedFlag, user: str | None, attributes: dict[str, Any]) -> tuple[Value, str]:
-    if found.kind is Kind.AUDIENCE or found.exceptions:
-        return controls.explain(found, user, attributes)
-    if found.kind is Kind.PLAIN and found.source is not None:
-        return found.source, "it is the same for everyone"
-    from openfeature.evaluation_context import EvaluationContext  # noqa: PLC0415  # slow to import
-
-    from onevalue.features.flags.evaluation import Flag, explain_response  # noqa: PLC0415  # as above
-
-    return explain_response(found, Flag(found, {}).evaluate(EvaluationContext(user, attributes)))
 
 
 FLAG = Subcommand(add_flag_options, flag)

@@ -27,7 +27,11 @@ from onevalue.cli.subcommand import (
     tag_or_generation,
     utc,
 )
-from onevalue.cli.writes.flag_effects import print_effects, review_effects
+from onevalue.cli.writes.reviews import (
+    print_effects,
+    print_plan,
+    review_of,
+)
 from onevalue.cli.writes.ttl import timer_lines
 from onevalue.cli.writes.writing import Write, add_message_option, replacement, send_confirmed, warn_of_rollout
 from onevalue.client.nodes import Nodes
@@ -114,8 +118,8 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         err.write("That write was an undo, so this reapplies the change. For older writes, see `onevalue history`.\n")
     reason = options.message or f"{UNDO_PREFIX}{what}"
     write = replacement(proposal["value"], current, reason, force=True)  # the schema must not block an undo
-    _print_changes(write, current, proposal, err)
-    review_effects(current.value, write.makes, nodes, err)
+    _print_changes(write, current, proposal, nodes, err)
+    print_plan(review_of(current.value, write.makes, nodes), err)
     if not isinstance(options.tag, str) and is_ramp_rollback(undone.state.message):
         raise CommandError(
             "nothing was written: the ramp is already rolled back, and this would restore the percentage shown above."
@@ -135,14 +139,14 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     return Exit.DONE
 
 
-def _print_changes(write: Write, current: Reading, proposal: Document, err: TextIO) -> None:
+def _print_changes(write: Write, current: Reading, proposal: Document, nodes: Nodes, err: TextIO) -> None:
     """Show what an undo would do to the value, to a running rollout and to TTLs."""
     if not is_same(current.value, write.makes):
         err.write(diff(*_near_changes(current.value, write.makes), err))
         warn_of_rollout(write, current, err)
     elif current.state.stage is not None and "timers" not in proposal:
         err.write("This rolls back the whole rollout. On its nodes:\n" + diff(current.state.newest, write.makes, err))
-        print_effects(current.state.newest, write.makes, err)
+        print_effects(review_of(current.state.newest, write.makes, nodes), err)
     if "timers" in proposal:
         err.writelines(f"Then: {line}\n" for line in timer_lines(proposal["timers"]))
 

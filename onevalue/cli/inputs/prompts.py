@@ -1,10 +1,18 @@
 """Interactive prompts."""
 
+import os
 import sys
 from typing import TextIO
 
 from onevalue.cli.output.progress import without_progress
 from onevalue.cli.subcommand import CommandError
+
+
+def is_typed() -> bool:
+    """Return whether a person has typed the command. Within a script, it does not lead its process group."""
+    if not hasattr(os, "getpgrp"):  # Windows cannot tell
+        return False
+    return sys.stdin.isatty() and os.getpgrp() == os.getpid()
 
 
 def ask(question: str, err: TextIO) -> str:

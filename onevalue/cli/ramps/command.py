@@ -3,30 +3,38 @@
 import argparse
 import shlex
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import partial
-from io import StringIO
 from typing import TextIO
 
-from onevalue.cli.flags.change import change
-from onevalue.cli.flags.rules import refuse_bare_percentage, rule_path
+from onevalue.cli.flags.planning import check_in_advance, plan_change
+from onevalue.cli.flags.request import FlagRequest
 from onevalue.cli.inputs.value_arguments import key_name
 from onevalue.cli.nodes import nodes_of
 from onevalue.cli.output.terminal import write_json
-from onevalue.cli.processes.shell_syntax import split_command
-from onevalue.cli.ramps.options import RampTarget, steps_of
+from onevalue.cli.ramps.options import RampTarget, check_ramp
 from onevalue.cli.ramps.runner import RunningRamp
 from onevalue.cli.ramps.writes import RampWrites
 from onevalue.cli.rollouts.checks import Checks
 from onevalue.cli.rollouts.fleet_judge import FleetJudge
 from onevalue.cli.rollouts.hosts import query_before_rollout, reporting_hosts
+from onevalue.cli.rollouts.options import RunOptions
 from onevalue.cli.rollouts.oversight import Oversight
-from onevalue.cli.rollouts.preparation import EVERY_DEFAULT_S, checks_of, tags_of_healthy_fleet
+from onevalue.cli.rollouts.preparation import checks_of, run_options_of, tags_of_healthy_fleet
 from onevalue.cli.rollouts.runner import say
 from onevalue.cli.subcommand import CommandError, Exit, printable
+from onevalue.cli.writes.reviews import (
+    node_findings,
+    print_findings,
+)
+from onevalue.cli.writes.write_warnings import Warnings
+from onevalue.cli.writes.writing import Write
 from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Reading
 from onevalue.common.errors import InputError
 from onevalue.document.paths import ABSENT, Path, find, patched, similar_path, with_key
 from onevalue.document.values import Value
+from onevalue.features.ramps.position import Position
 from onevalue.features.rollouts.selections import Selection
 from onevalue.flags import controls
 from onevalue.flags.export import export
@@ -43,59 +51,75 @@ TTL_MAX_S = 600.0
 """A trial's TTL is twice `--every`, within these bounds. It is renewed when half of it has passed."""
 
 
-def ramp(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    steps = steps_of(options)
-    options.check = [split_command("--check", command, err) for command in options.check or ()]
-    options.every = options.every or EVERY_DEFAULT_S
-    checks = checks_of(options)
-    options.check_every = options.check_every or CHECK_EVERY_DEFAULT_S
-    nodes = nodes_of(options, writes=True)
-    flag = options.path
-    target = RampTarget(flag, options.rule)
-    if options.where:
-        _create_rule(options, nodes, err)
+def ramp(request: FlagRequest, options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    check_ramp(request, options)
+    warnings = Warnings(err)
+    run_options = run_options_of(options, warnings)
+    checks = checks_of(run_options)
+    run_options = run_options._replace(check_every_s=run_options.check_every_s or CHECK_EVERY_DEFAULT_S)
+    nodes = nodes_of(options, writes=not options.dry_run)
+    target = RampTarget(request.path, request.rule)
     # The position comes first, so that the ramp's first write fails if the flag changes after the checks below.
-    writes = RampWrites(nodes, target.path, min(TTL_MAX_S, max(TTL_MIN_S, 2 * options.every)))
-    value = nodes.whole().value
-    _require_flag(value, flag)
-    if options.rule is None:
-        refuse_bare_percentage(flag, find(value, flag), steps)
-    if writes.known.refusal:
-        raise CommandError(f"{printable(writes.known.refusal)}. Nothing was written")
-    before = writes.known.percent or 0
-    served = max([before, *writes.known.trials.values()])  # a killed command leaves its step
+    writes = RampWrites(nodes, target.path, min(TTL_MAX_S, max(TTL_MIN_S, 2 * run_options.every_s)))
+    before = nodes.whole()
+    creation = _plan_rule(request, before, writes.known)
+    percents = _remaining_steps(request, target, writes.known, err)
+    if percents:
+        outcome = plan_change(request, before)
+        running = _prepare(nodes, target, outcome.write.makes, percents, writes, checks, run_options, err)
+        check_in_advance(outcome, options, nodes, out, warnings)
+        if options.dry_run:
+            return Exit.DONE
+        review = outcome.review(nodes)
+        print_findings(review.remarks, "planned", err)
+        if creation is not None:
+            written = replace(creation, message=options.message).send(nodes)
+            print_findings(node_findings(written.document, review), "written", err)
+            say(err, f"Created the rule {request.rule} at 0%")
+            writes.await_rule()
+        if (status := running.run()) != Exit.DONE:
+            return status
+    if options.json:
+        write_json({"findings": []} if options.dry_run else nodes.whole().document, out)
+    return Exit.DONE
+
+
+def _plan_rule(request: FlagRequest, before: Reading, position: Position) -> Write | None:
+    """Raise CommandError unless the flag can be ramped. Return the write that creates the rule, if that is new.
+
+    It has a permanent 0%. Without that, it would take everyone who matches once a step expires.
+    """
+    _require_flag(before.value, request.path)
+    request.require_clear_percentage(find(before.value, request.path))
+    if request.where:
+        rule = find(before.value, request.rule_path, None)
+        if rule is None and position.lacks_only_rule(request.rule_path):
+            return plan_change(replace(request, percents=(0,)), before).write
+        if rule is not None and patched(rule, conditions_patch(rule, request.where)) != rule:
+            raise CommandError(
+                f"the rule {printable(request.rule_path[-1])} has other conditions, and a ramp changes only its"
+                " percentage. Nothing was written. Change them first, or omit --where"
+            )
+    if position.refusal:
+        raise CommandError(f"{printable(position.refusal)}. Nothing was written")
+    return None
+
+
+def _remaining_steps(request: FlagRequest, target: RampTarget, position: Position, err: TextIO) -> list[float]:
+    steps = [percent for percent in request.percents if percent]
+    before = position.percent or 0
+    served = max([before, *position.trials.values()])  # a killed command leaves its step
     if before >= steps[-1] and served > steps[-1]:
         raise CommandError(
             f"{target.name} is at {served:g}%, and a ramp only raises it, so nothing was written."
             f" To lower it: {target.command(steps[-1])}"
         )
     percents = [percent for percent in steps if percent > before]
-    if percents:
-        if len(percents) < len(steps):
-            say(err, f"{target.name} is at {before:g}%, so the ramp continues from there")
-        running = _prepare(nodes, value, percents, writes, checks, options, err)
-        if (status := running.run()) != Exit.DONE:
-            return status
-    else:
+    if not percents:
         say(err, f"{target.name} is at {before:g}% already, so nothing was written")
-    if options.json:
-        write_json(nodes.whole().document, out)
-    return Exit.DONE
-
-
-def _create_rule(options: argparse.Namespace, nodes: Nodes, err: TextIO) -> None:
-    """Write a new rule with a permanent 0%. Without that, it would take everyone who matches once a step expires."""
-    value = nodes.whole().value
-    _require_flag(value, options.path)
-    rule = find(value, rule_path(options), None)
-    if rule is None:
-        change(argparse.Namespace(**{**vars(options), "to": 0}), nodes, StringIO(), err)
-        say(err, f"Created the rule {options.rule} at 0%")
-    elif patched(rule, conditions_patch(rule, options.where)) != rule:
-        raise CommandError(
-            f"the rule {printable(options.rule)} has other conditions, and a ramp changes only its percentage."
-            " Nothing was written. Change them first, or omit --where"
-        )
+    elif len(percents) < len(steps):
+        say(err, f"{target.name} is at {before:g}%, so the ramp continues from there")
+    return percents
 
 
 def _require_flag(value: Value, path: Path) -> None:
@@ -137,24 +161,24 @@ def _failing(statuses: Mapping[str, HostStatus]) -> list[str]:
 
 def _prepare(
     nodes: Nodes,
+    target: RampTarget,
     value: Value,
     percents: Sequence[float],
     writes: RampWrites,
     checks: Checks,
-    options: argparse.Namespace,
+    options: RunOptions,
     err: TextIO,
 ) -> RunningRamp:
     """Raise UsageError if nothing would notice a failure."""
     statuses = _statuses(nodes, err)
     hosts = tuple(sorted(statuses))
-    target = RampTarget(options.path, options.rule)
     path = percent_path(target.path)
     before = writes.known.percent or 0
     judge = FleetJudge(
         trial=RampTrial(with_key(value, path, before), with_key(value, path, percents[-1])),
-        every_s=options.every,
-        has_checks=bool(options.check),
-        ignored=options.ignore or (),
+        every_s=options.every_s,
+        has_checks=bool(options.checks),
+        ignored=options.ignored,
         canaries_max=0,
     )
     oversight = Oversight(nodes, writes, judge, hosts, partial(say, err))

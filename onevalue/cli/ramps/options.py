@@ -5,6 +5,7 @@ import shlex
 from itertools import pairwise
 from typing import NamedTuple
 
+from onevalue.cli.flags.request import FlagRequest
 from onevalue.cli.inputs.value_arguments import key_name
 from onevalue.cli.rollouts.options import add_check_options
 from onevalue.cli.subcommand import UsageError, printable
@@ -53,9 +54,9 @@ def parse_steps(text: str) -> tuple[float, ...]:
     steps = []
     for item in text.split(","):
         percent = percent_of(item.strip())
-        if not percent:
-            raise InputError(f"{text!r} is not a percentage such as 0.5%, or steps above 0% such as 1%,10%,100%")
-        steps.append(percent)
+        if percent is None:
+            raise InputError(f"{text!r} is not a percentage such as 0.5%, or steps such as 1%,10%,100%")
+        steps.append(int(percent) if percent == int(percent) else percent)
     if any(later <= earlier for earlier, later in pairwise(steps)):
         raise InputError(f"the steps of a ramp must rise, unlike {text!r}")
     if len(steps) > STEPS_MAX:
@@ -63,16 +64,15 @@ def parse_steps(text: str) -> tuple[float, ...]:
     return tuple(steps)
 
 
-def is_ramp(options: argparse.Namespace) -> bool:
-    return isinstance(options.to, tuple) or any(getattr(options, name) for name in _RAMP_OPTIONS)
+def is_ramp(request: FlagRequest, options: argparse.Namespace) -> bool:
+    return len(request.percents) > 1 or any(getattr(options, name) for name in _RAMP_OPTIONS)
 
 
-def steps_of(options: argparse.Namespace) -> tuple[float, ...]:
-    """Return a ramp's percentages. Raise UsageError if the other arguments do not fit a ramp."""
-    if not options.path or not options.to or options.to is True:
+def check_ramp(request: FlagRequest, options: argparse.Namespace) -> None:
+    """Raise UsageError if the arguments do not fit a ramp."""
+    if not request.path or not any(request.percents):
         raise UsageError("a ramp needs a flag and percentages above 0%, such as .shop.nav 1%,10%,100%")
     for name in (*_OTHER_CHANGES, *_WRITE_OPTIONS):
         if getattr(options, name) not in (None, False, []):
             option = _OPTION_NAMES.get(name, name).replace("_", "-")
             raise UsageError(f"a ramp changes only the percentage, so it does not take --{option}")
-    return options.to if isinstance(options.to, tuple) else (options.to,)

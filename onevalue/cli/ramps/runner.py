@@ -115,6 +115,8 @@ class RunningRamp(Runner):
         ending = self.writes.ending
         assert ending is not None
         what = _what_ended(ending, self.writes.known)
+        if self.writes.is_zeroed(ending):
+            what = f"someone has set the flag to 0%. The rule stays at {ending.percent or 0:g}%"
         try:
             self.writes.withdraw(self._message("ramp: ended by another write"))
         except (ClientError, RemoteProtocolError) as error:

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from urllib.parse import urlencode
 
 from onevalue.cli.rollouts.writes import OUTCOME_TIME_MAX_S, RETRY_PAUSE_S
-from onevalue.cli.subcommand import CommandError
+from onevalue.cli.subcommand import CommandError, printable
 from onevalue.cli.writes.writing import author
 from onevalue.client.failover import Request
 from onevalue.client.nodes import Nodes
@@ -53,6 +53,24 @@ class RampWrites:
         self._uncertain: set[_Step] = set()  # writes that may have been made, or may still be
         self._renewal_s = inf
         self._message = ""
+        self._zeroings = self.known.zeroings
+
+    def await_rule(self) -> None:
+        """Read the position again, after the write that has created the rule. A balancer's next node may be behind."""
+        until_s = time.monotonic() + OUTCOME_TIME_MAX_S
+        self.known = self._read()
+        while self.known.percent is None and time.monotonic() < until_s:
+            time.sleep(RETRY_PAUSE_S)
+            self.known = self._read()
+        if self.known.refusal or self.known.percent:
+            why = self.known.refusal or "someone has just raised its percentage"
+            raise CommandError(f"the ramp has not started: {printable(why)}")
+
+    def is_zeroed(self, position: Position) -> bool:
+        """Return whether someone has set the whole flag to 0% since this ramp of one of its rules began."""
+        if self._zeroings is None:  # it began at a node of 0.7
+            self._zeroings = position.zeroings
+        return not {*(position.zeroings or ())} <= {*(self._zeroings or ())}
 
     def begin(self, stage: Selection, message: str, _canaries: Collection[str]) -> None:
         """Begin a step."""
@@ -144,7 +162,8 @@ class RampWrites:
         surroundings = self.known.surroundings
         step = self._adopt_uncertain(now)
         has_trial = self._trial in now.trials if self._trial else not now.trials
-        if now.surroundings != surroundings or now.version != self.known.version or not has_trial:
+        is_rewritten = now.surroundings != surroundings or now.version != self.known.version
+        if is_rewritten or not has_trial or self.is_zeroed(now):
             self.ending = now
             raise ConditionFailedError("another write has ended the ramp", 412, {})
         return step

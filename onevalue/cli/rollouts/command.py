@@ -10,14 +10,22 @@ from onevalue.cli.inputs.sources import STANDARD_INPUT
 from onevalue.cli.inputs.value_arguments import FILE_MARK, typed_value
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.output.terminal import node_noun, write_json
-from onevalue.cli.processes.shell_syntax import split_command
-from onevalue.cli.rollouts.preparation import STAGES_DEFAULT, add_stage_options, prepare, require_no_rollout
+from onevalue.cli.rollouts.preparation import (
+    STAGES_DEFAULT,
+    add_stage_options,
+    prepare,
+    require_no_rollout,
+    run_options_of,
+)
 from onevalue.cli.rollouts.runner import BACK
 from onevalue.cli.rollouts.writes import rollback_request
 from onevalue.cli.status.fleet import OTHER_HOSTS, shortfall
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, printable
-from onevalue.cli.writes.flag_effects import review_effects
-from onevalue.cli.writes.flag_warnings import missed_flags, warn_about_flags
+from onevalue.cli.writes.missed_flags import missed_flags
+from onevalue.cli.writes.reviews import (
+    print_plan,
+    review_of,
+)
 from onevalue.cli.writes.write_warnings import add_yes_option, confirm_write, key_warnings, warn_of_types
 from onevalue.cli.writes.writing import add_message_option, author
 from onevalue.client.failover import proposed_state
@@ -68,7 +76,7 @@ it."""
 def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if options.back == bool(options.value):
         raise UsageError("pass either a new value or --back")
-    options.check = [split_command("--check", command, err) for command in options.check or ()]
+    run_options = run_options_of(options, err)
     assignments = assignments_in(options.value)
     nodes = nodes_of(options, writes=True)
     if options.back:
@@ -86,10 +94,10 @@ def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         [text] = options.value
         new = typed_value(FILE_MARK + text if text == STANDARD_INPUT else text, before.value, err=err)
     new = _suitable(new, before.value)
-    review_effects(before.value, new, nodes, err)
+    print_plan(review_of(before.value, new, nodes), err)
     if not options.yes:
         confirm_write(keys, before.value, new, out, err)
-    running = prepare(nodes, before, new, options, err)
+    running = prepare(nodes, before, new, run_options, err, stage_texts=options.stages, force=options.force)
     _warn(keys, before.value, new, err)
     status = running.run()
     if options.json and running.promoted is not None:
@@ -133,7 +141,6 @@ def _is_rolled_back(before: State, after: State) -> bool:
 
 def _warn(keys: dict[Path, Value], old: Value, new: Value, err: TextIO) -> None:
     """Print the warnings of `set`, but suggest no `onevalue set`, which would reach all hosts at once."""
-    warn_about_flags(new, "rolling out", err, before=old)
     others = dict(keys)
     for miss in missed_flags(keys, old):
         advice = f"{miss.text} To change it, roll out {assignments_for(miss.right_values)}"

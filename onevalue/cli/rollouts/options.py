@@ -1,8 +1,21 @@
 """The options that rollouts and ramps share."""
 
 import argparse
+from collections.abc import Sequence
+from typing import NamedTuple
 
 from onevalue.cli.subcommand import seconds
+
+
+class RunOptions(NamedTuple):
+    """The options of `add_check_options` with their defaults, and the message of the run's writes."""
+
+    every_s: float
+    checks: Sequence[Sequence[str]]
+    check_every_s: float | None
+    ignored: Sequence[str]
+    message: str | None
+    as_json: bool
 
 
 def add_check_options(parser: "argparse._ActionsContainer", stage: str, check_every_default: str = "") -> None:

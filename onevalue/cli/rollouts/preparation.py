@@ -7,10 +7,11 @@ from difflib import get_close_matches
 from functools import partial
 from typing import TextIO
 
+from onevalue.cli.processes.shell_syntax import split_command
 from onevalue.cli.rollouts.checks import Checks
 from onevalue.cli.rollouts.fleet_judge import FleetJudge
 from onevalue.cli.rollouts.hosts import members_of, query_before_rollout, reporting_hosts
-from onevalue.cli.rollouts.options import add_check_options
+from onevalue.cli.rollouts.options import RunOptions, add_check_options
 from onevalue.cli.rollouts.oversight import Oversight
 from onevalue.cli.rollouts.runner import RunningRollout, say
 from onevalue.cli.rollouts.writes import RolloutWrites
@@ -117,9 +118,12 @@ def prepare(
     nodes: Nodes,
     before: Reading,
     new: dict[str, Value],
-    options: argparse.Namespace,
+    options: RunOptions,
     err: TextIO,
     warnings: TextIO | None = None,
+    *,
+    stage_texts: Sequence[str] | None,
+    force: bool,
 ) -> RunningRollout:
     """Return a rollout that is ready to run. Warnings about the stages go to `warnings`, or else to `err`.
 
@@ -128,7 +132,6 @@ def prepare(
         CommandError: the value is unsuitable, or at least half of the hosts are down, so this may be the minority
             side of a partition.
     """
-    options.every = options.every or EVERY_DEFAULT_S
     checks_of(options)  # refuse them before any query
     members = tags_of_healthy_fleet(nodes, "A rollout could overwrite changes made there")
     responses = query_before_rollout(nodes, members)
@@ -137,7 +140,7 @@ def prepare(
     if silent := sorted(members.keys() - responses.keys()):
         err.write(f"These nodes did not respond, so they get the value last: {' '.join(silent)}\n")
 
-    wanted = [stage.strip() for stage in ",".join(options.stages or [STAGES_DEFAULT]).split(",")]
+    wanted = [stage.strip() for stage in ",".join(stage_texts or [STAGES_DEFAULT]).split(",")]
     select = partial(stages_of, [*wanted, "100%"], hosts, canonical(new))  # always end with a stage for all hosts
     try:
         check_stages(wanted, {**members, **hosts})
@@ -150,15 +153,15 @@ def prepare(
     except OneValueError as error:
         raise CommandError(f"{error}. Nothing was written") from None
 
-    writes = RolloutWrites(nodes, before, new, force=options.force)
+    writes = RolloutWrites(nodes, before, new, force=force)
     is_paced = _is_paced(nodes, writes, first_hosts)
     if is_paced:
-        _keep_pace(options, err)
+        options = _paced(options, err)
     judge = FleetJudge(
         trial=Trial(before.value, new),
-        every_s=options.every,
-        has_checks=bool(options.check),
-        ignored=options.ignore or (),
+        every_s=options.every_s,
+        has_checks=bool(options.checks),
+        ignored=options.ignored,
         voters=voters,
         is_paced=is_paced,
         canaries_max=min(CANARIES_MAX, room_size // CANARY_SIZE),
@@ -168,7 +171,7 @@ def prepare(
     stages = select(oversight.sizes())
     if is_paced:
         stages = with_small_start(stages, oversight.sizes())
-    reporting = reporting_hosts(responses, options.ignore or ())
+    reporting = reporting_hosts(responses, options.ignored)
     oversight.require_witnesses(stages[0], reporting)
     return RunningRollout(
         nodes=nodes,
@@ -183,11 +186,22 @@ def prepare(
     )
 
 
-def checks_of(options: argparse.Namespace) -> Checks:
+def run_options_of(options: argparse.Namespace, err: TextIO) -> RunOptions:
+    return RunOptions(
+        every_s=options.every or EVERY_DEFAULT_S,
+        checks=[split_command("--check", command, err) for command in options.check or ()],
+        check_every_s=options.check_every,
+        ignored=options.ignore or (),
+        message=options.message,
+        as_json=options.json,
+    )
+
+
+def checks_of(options: RunOptions) -> Checks:
     """Return the checks of `--check`. Raise UsageError if one cannot be run."""
-    if options.check_every is not None and not options.check:
+    if options.check_every_s is not None and not options.checks:
         raise UsageError("--check-every requires --check")
-    checks = Checks(options.check, max(options.every, RESPONSE_TIME_MAX_S), keeps_stdout=options.json)
+    checks = Checks(options.checks, max(options.every_s, RESPONSE_TIME_MAX_S), keeps_stdout=options.as_json)
     checks.require_commands()
     return checks
 
@@ -201,15 +215,15 @@ def _is_paced(nodes: Nodes, writes: RolloutWrites, first_hosts: Sequence[str]) -
     return overlaps(scopes, changed_paths(writes.base, writes.new))
 
 
-def _keep_pace(options: argparse.Namespace, err: TextIO) -> None:
+def _paced(options: RunOptions, err: TextIO) -> RunOptions:
     """Raise UsageError if the stages are too short for the token. The node would refuse only the second write."""
-    if options.every >= STAGE_TIME_MIN_S:
-        return
-    checks_s = len(options.check) * max(options.every, RESPONSE_TIME_MAX_S)
-    if options.every + checks_s < STAGE_TIME_MIN_S:
+    if options.every_s >= STAGE_TIME_MIN_S:
+        return options
+    checks_s = len(options.checks) * max(options.every_s, RESPONSE_TIME_MAX_S)
+    if options.every_s + checks_s < STAGE_TIME_MIN_S:
         raise UsageError("--every: this token needs at least 1m for each stage. Nothing was written")
     err.write("onevalue: this token needs at least 1m for each stage, so --every is raised to that\n")
-    options.every = STAGE_TIME_MIN_S
+    return options._replace(every_s=STAGE_TIME_MIN_S)
 
 
 def _room_beside(whole: Value) -> int:

@@ -1,6 +1,5 @@
 """Run a rollout from the command line: follow its plan, and roll back on failure. Ramps share `Runner`."""
 
-import argparse
 import signal
 import time
 from abc import ABC, abstractmethod
@@ -15,6 +14,7 @@ from onevalue.cli.processes.program_runner import handling, not_ignored
 from onevalue.cli.rollouts.checks import Checks
 from onevalue.cli.rollouts.fleet_judge import Objection
 from onevalue.cli.rollouts.hosts import failure_of, members_of, query_hosts
+from onevalue.cli.rollouts.options import RunOptions
 from onevalue.cli.rollouts.oversight import Oversight, StageWrites
 from onevalue.cli.rollouts.writes import RolloutWrites
 from onevalue.cli.status.fleet import OTHER_HOSTS, shortfall
@@ -86,7 +86,7 @@ class Runner(ABC):
     writes: StageWrites
     oversight: Oversight
     checks: Checks
-    options: argparse.Namespace
+    options: RunOptions
     err: TextIO
 
     def __post_init__(self) -> None:
@@ -145,8 +145,8 @@ class Runner(ABC):
 
     def _follow_plan(self) -> int:
         self.oversight.start()
-        ignored = self.options.ignore or ()
-        steps = plan(self.stages, self.hosts, self.reporting, self.writes.run_id, self.options.every, ignored)
+        ignored = self.options.ignored
+        steps = plan(self.stages, self.hosts, self.reporting, self.writes.run_id, self.options.every_s, ignored)
         outcome: Any = None
         while True:
             step = steps.send(outcome)
@@ -168,7 +168,7 @@ class Runner(ABC):
 
     def _observe(self) -> None:
         """Wait for the stage's duration, then run the checks."""
-        due_s = time.monotonic() + self.options.every
+        due_s = time.monotonic() + self.options.every_s
         self._schedule_checks()
         while (left_s := due_s - time.monotonic()) > 0:
             self._wait(min(left_s, WATCH_INTERVAL_S))
@@ -178,8 +178,8 @@ class Runner(ABC):
         self._run_checks()
 
     def _schedule_checks(self) -> None:
-        if self.options.check_every is not None:
-            self._next_checks_s = time.monotonic() + self.options.check_every
+        if self.options.check_every_s is not None:
+            self._next_checks_s = time.monotonic() + self.options.check_every_s
 
     def _run_checks(self) -> None:
         """Run one round of checks, and keep watching the programs meanwhile."""
@@ -219,7 +219,7 @@ class Runner(ABC):
             self._print(f"Paused until these nodes respond or leave: {names}\n{_PAUSE_REMEDY}", once=True)
         elif self._objection is not None and not self._objection.is_routine:
             self._print(f"Waiting for the programs to prove the new value: {self._objection.text}", once=True)
-            pause_s = max(pause_s, min(self.options.every / 10, PROOF_PAUSE_MAX_S))
+            pause_s = max(pause_s, min(self.options.every_s / 10, PROOF_PAUSE_MAX_S))
         time.sleep(pause_s)
         if time.monotonic() >= self._next_checks_s:
             self._run_checks()
@@ -231,7 +231,7 @@ class Runner(ABC):
             self._refresh()
             staying = {member["name"] for member in members_of(self.nodes) if member["status"] in {"alive", "failed"}}
             left = [name for name in self.hosts if name not in staying]
-        needs_witness = not self.options.check and self.reporting.isdisjoint(self.oversight.stage.on)
+        needs_witness = not self.options.checks and self.reporting.isdisjoint(self.oversight.stage.on)
         harm, self._objection = self.oversight.conclude(left, needs_witness=needs_witness)
         self._require_no_harm(harm)
         missing_proof = "" if self._objection is None else self._objection.text

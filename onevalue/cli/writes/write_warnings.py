@@ -15,7 +15,16 @@ from onevalue.document.json_patch import is_json_patch
 from onevalue.document.paths import ABSENT, Path, find, is_in_other_group, similar_path
 from onevalue.document.values import Value, type_name
 from onevalue.flags.changes import changed_keys
-from onevalue.flags.shapes import is_audience_flag, is_flag, is_switch, merges_as_flag
+from onevalue.flags.shapes import (
+    DISABLED_FOR,
+    ENABLED_FOR,
+    SPLIT,
+    is_audience_flag,
+    is_flag,
+    is_inside_segment,
+    is_switch,
+    merges_as_flag,
+)
 from onevalue.store.crdt.registers import leaves
 
 DROPPED_MIN = 5  # a write that removes fewer keys than this is never questioned, however small the value
@@ -51,7 +60,10 @@ def add_yes_option(parser: argparse.ArgumentParser, what: str = "creating a key 
 
 def warn_of_removals(old: Value, new: Value, err: TextIO, dropped_min: int = DROPPED_MIN) -> bool:
     """Warn and return True if a write would remove most keys, or store a JSON Patch in their place."""
-    if not any(after is ABSENT or isinstance(before, dict) for _, before, after in differences(old, new)):
+    losses = [change for change in differences(old, new) if change.new is ABSENT or isinstance(change.old, dict)]
+    if not losses:
+        return False
+    if new and len(losses) == 1 and is_flag(losses[0].old, losses[0].path):  # its fields may be most of a small file
         return False
     keys = [path for path, leaf in leaves(old) if path and leaf != {}]
     dropped = sum(find(new, path) is ABSENT for path in keys)
@@ -111,7 +123,8 @@ def warn_of_types(old: Value, new: Value, done: str, err: TextIO, notes: TextIO 
     Nor does a fraction in place of an integer, because programs may well read that key as a float.
     """
     changes = [*within_lists(differences(old, new))]
-    err.writelines(f"onevalue: {done}, and {change}\n" for change in islice(_type_changes(changes), TYPE_WARNINGS_MAX))
+    retyped = islice(_type_changes(changes, new), TYPE_WARNINGS_MAX)
+    err.writelines(f"onevalue: {done}, and {change}\n" for change in retyped)
     converted = [path for path, before, after in changes if path and _is_conversion(before, after)]
     for path in converted[:TYPE_WARNINGS_MAX]:
         risk = "programs that read raw JSON take that object for true"
@@ -131,11 +144,13 @@ def _is_conversion(old: Value, new: Value) -> bool:
     return is_switch(old) and is_audience_flag(new)
 
 
-def _type_changes(changes: Iterable[Difference]) -> Iterator[str]:
+def _type_changes(changes: Iterable[Difference], document: Value) -> Iterator[str]:
     for path, old, new in changes:
         if not path or old is None or old is ABSENT or new is ABSENT:
             continue
         if _involves_flag(path, old, new) or _is_conversion(old, new):
+            continue
+        if type(old) is type(new) or _is_respelled(document, path, new):
             continue
         if type_name(old) != type_name(new):
             yield f"{key_name(path)} changed from {type_name(old)} to {type_name(new)}"
@@ -143,7 +158,23 @@ def _type_changes(changes: Iterable[Difference]) -> Iterator[str]:
             yield f"{key_name(path)} changed from a float to an integer. For typed clients, write {new}.0"
 
 
+def _is_respelled(document: Value, path: Path, new: Value) -> bool:
+    """Return whether a key is an entry of an audience or a split, where `DE` and `[DE, AT]` are equally valid."""
+    if new is None:  # an emptied line of YAML
+        return False
+    for end in range(1, len(path)):
+        item = find(document, path[:end])
+        if is_audience_flag(item):
+            return path[end] in {ENABLED_FOR, DISABLED_FOR, SPLIT} and end + 1 < len(path)
+    if not is_inside_segment(path):
+        return False
+    from onevalue.flags.export import export  # noqa: PLC0415  # slow to import
+
+    used = export(document).listed_segments
+    return any(path[:end] in used for end in range(len(path)))
+
+
 def _involves_flag(path: Path, old: Value, new: Value) -> bool:
-    """Return whether a key is or becomes a flag definition. flag_warnings.py has better warnings for those."""
+    """Return whether a key is or becomes a flag definition. The review has better warnings for those."""
     is_defined = path[:-1] == ("flags",) and merges_as_flag(new, path)
     return is_defined or is_flag(old, path)

@@ -10,7 +10,7 @@ from argparse import ArgumentTypeError
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TextIO
+from typing import TYPE_CHECKING, TextIO
 
 from onevalue.cli.inputs.prompts import ask
 from onevalue.cli.output.changes import VALUE_SHOWN_MAX, brief, change_lines
@@ -18,8 +18,12 @@ from onevalue.cli.output.terminal import write_json
 from onevalue.cli.status.fleet import QUICK_SETTLE_TIME_S, FleetReport, fleet_of, print_problems
 from onevalue.cli.subcommand import CommandError, json_text, printable
 from onevalue.cli.writes.conflicts import check_overwritten
-from onevalue.cli.writes.flag_effects import report_effects
-from onevalue.cli.writes.flag_warnings import warn_about_flags
+from onevalue.cli.writes.reviews import (
+    node_findings,
+    print_findings,
+    print_outcome,
+    review_of,
+)
 from onevalue.cli.writes.ttl import timer_lines
 from onevalue.client.failover import Request, proposed_state
 from onevalue.client.nodes import Nodes
@@ -29,13 +33,16 @@ from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProt
 from onevalue.common.limits import ACK_TIMEOUT_S
 from onevalue.document.diffs import differences
 from onevalue.document.key_tags import key_tags
-from onevalue.document.paths import ABSENT, Path, patched, with_keys
+from onevalue.document.paths import ABSENT, Path, find, patched, with_key, with_keys
 from onevalue.document.sharing import shared
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.flags.shapes import is_audience_flag, rule_around
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.registers import leaves
 from onevalue.store.state import MESSAGE_SIZE_MAX, author_named
+
+if TYPE_CHECKING:
+    from onevalue.flags.review import Asked, Review
 
 SILENCE_MAX_S = 2.0
 """If the node has had no peer contact for this long, even non-interactive writes wait to check replication."""
@@ -181,11 +188,12 @@ def send_and_report(
     as_json: bool = False,
     old: Value = None,
     is_reviewed: bool = False,
+    asked: "Asked | None" = None,
 ) -> Reading:
     """Send a write, and print and return the new state: its tag, or a summary on a terminal.
 
     `before` is the last state read, if any. Without it, `old` may give the previous value, for the flag warnings.
-    `is_reviewed` means that the user has seen the effects on flags.
+    `is_reviewed` means that the user has seen the review.
     Raises the errors of `Write.send` and `check_overwritten`.
     """
     if before is not None:
@@ -193,8 +201,7 @@ def send_and_report(
     try:
         written = write.send(nodes)
     except UnconfirmedError as error:  # the write was still applied
-        report_effects(old, write.makes, nodes, err, is_interactive=False)
-        warn_about_flags(write.makes, "written", err, before=old)
+        print_outcome(review_of(old, write.makes, nodes, asked, is_written=True), err, is_interactive=False)
         raise UnconfirmedError(f"{error}{_problems_suffix(nodes)}", error.status, error.document) from None
     written = _sharing_with(written, old)
     depends_on_state = before is not None and (write.method == "PATCH" or write.if_match is not None)
@@ -217,10 +224,22 @@ def send_and_report(
         err.write(f"onevalue: written, and superseded by {newer}\n")
     if notice:
         err.write(f"onevalue: {notice}\n")
-    if not is_reviewed:
-        report_effects(old, write.makes, nodes, err, is_interactive=is_interactive)
-    warn_about_flags(written.value, "written", err, written.document, old)
+    review = _review(old, write, written, nodes, asked)
+    if review is not None and not is_reviewed:
+        print_outcome(review, err, is_interactive=is_interactive)
+    print_findings(node_findings(written.document, review), "written", err)
     return written
+
+
+def _review(old: Value, write: Write, written: Reading, nodes: Nodes, asked: "Asked | None") -> "Review | None":
+    if not (isinstance(old, dict) or isinstance(written.value, dict)):
+        return None
+    if old is None and "warnings" in written.document:  # only the node knows which mistakes are new
+        return None
+    new = write.makes
+    if asked is not None:  # someone may have turned the flag off meanwhile
+        new = with_key(new, asked.path, find(written.value, asked.path))
+    return review_of(old, new, nodes, asked, is_written=True)
 
 
 def _sharing_with(parsed: Reading, old: Value) -> Reading:

@@ -32,7 +32,7 @@ WITHHELD_HELP = "1 while the node exports no flags, because its value may be old
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     """Build the OFREP routes, the sync server and the flags file, as far as the options enable them."""
     health = FlagHealth(parts, has_ofrep=config.ofrep, has_flagd=bool(config.flagd or config.flags_file))
-    built = Feature(warnings=health.warnings)
+    built = Feature(serves_flags=True)
     if config.ofrep:
         from onevalue.features.flags.ofrep import Ofrep
 
@@ -44,7 +44,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     WarmUp(world.reactor, parts.store).setServiceParent(gate)
     recorder = UseRecorder(parts)
     recorder.setServiceParent(gate)
-    built = replace(built, notes=health.notes)
+    built = replace(built, findings=health.findings)
     gauges = {"onevalue_flags_withheld": lambda: (WITHHELD_HELP, not gate.freshness.is_fresh)}
     if config.flags_file is not None:
         file = FlagsFile(reactor=world.reactor, store=parts.store, path=config.flags_file)

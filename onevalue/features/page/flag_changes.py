@@ -14,11 +14,10 @@ from onevalue.features.page.plans import Plan
 from onevalue.features.page.rule_forms import rule_edit, rule_removal
 from onevalue.features.page.segments import audience_of, flags_by_segment
 from onevalue.flags import controls
-from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.controls import Entry
 from onevalue.flags.edits import Edit, plan_edit, plan_segment_edit
 from onevalue.flags.export import export
-from onevalue.flags.shapes import ENABLED_FOR, Kind, is_audience_flag, is_segment, is_switch
+from onevalue.flags.shapes import ENABLED_FOR, Kind, is_segment, is_switch
 from onevalue.store.crdt.registers import is_within, leaves, value_at
 from onevalue.store.state import State, context_of
 
@@ -61,11 +60,13 @@ def plan_for(state: State, path: Path, action: str, text: str) -> Plan:
         plan = plan_edit(state.value, path, edit)
     if not plan.patch or (edit.rule is not None and edit.rule.patch == {}):
         return Plan({})
+    if edit.rule is not None and edit.rule.takes_percent:
+        _require_no_override(state, [key for key, _ in leaves(plan.patch, path)])
     if not (plan.creation or plan.conversion):
-        return Plan(patch_at(path, plan.patch), read=(path,) if plan.is_conditional else ())
+        return Plan(patch_at(path, plan.patch), read=(path,) if plan.is_conditional else (), edit=edit)
     base = patch_at(path, plan.creation or plan.conversion)
     _require_no_override(state, [path] if isinstance(old, bool) else [key[:-1] for key, _ in leaves(base)])
-    return Plan(patch_at(path, plan.temporary), base, read=(path,))
+    return Plan(patch_at(path, plan.temporary), base, read=(path,), edit=edit)
 
 
 def _require_no_override(state: State, converted: list[Path]) -> None:
@@ -133,20 +134,6 @@ def _creation(state: State, path: Path, form: Mapping[str, Any], *, is_flag: boo
     base = setting(document, path, patched(plan.creation, plan.patch))
     controls.flag_at(export(patched(state.value, base)), path)  # raises if programs would not get the flag
     return Plan({}, base, read=(path,))
-
-
-def percentage_warnings(old: Value, new: Value, path: Path) -> list[str]:
-    """Warn if a flag or segment gets its own percentage beside rules, or the reverse. The rules do not limit it."""
-    before, after = (_included(value_at(document, path)) for document in (old, new))
-    is_wider = after.percent > before.percent or after.rules.keys() - before.rules.keys()
-    if not (after.percent and after.rules and is_wider):
-        return []
-    remedy = "To reach only users who match a rule, set the percentage of all users to 0%, below the rules"
-    return [f"{after.percent:g}% of all users get it, even if they match no rule. {remedy}"]
-
-
-def _included(item: Value) -> Audience:
-    return controls.written_audience(item if is_audience_flag(item) else {ENABLED_FOR: item}, ENABLED_FOR)
 
 
 def comparison(old: Value, new: Value, path: Path) -> list[dict[str, str]]:

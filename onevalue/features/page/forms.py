@@ -11,7 +11,11 @@ from onevalue.document.values import VALUE_SIZE_MAX, parse_value
 SUGGESTED_NAME_LENGTH_MAX = 40
 
 _CONDITION = {"attribute": str, "operator": str, "values": [str]}
-_RULE = {**dict.fromkeys(("name", "field", "seen", "percent", "percent_by"), str), "conditions": [_CONDITION]}
+_RULE = {
+    **dict.fromkeys(("name", "field", "seen", "percent", "percent_by"), str),
+    "conditions": [_CONDITION],
+    "restricts": bool,
+}
 _FORM = {
     **dict.fromkeys(("description", "owner", "percent", "weights", "value", "flag", "name"), str),
     "entries": [str],

@@ -15,8 +15,8 @@ from onevalue.document.paths import ABSENT, Path, PathError, patched, path_of, p
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
 from onevalue.features.page.annotations import Annotations
 from onevalue.features.page.exception_changes import EXCEPTION_ACTIONS, plan_exception, plan_removal
-from onevalue.features.page.flag_changes import BECOMES_OBJECT, FLAG_ACTIONS, comparison, percentage_warnings, plan_for
-from onevalue.features.page.flag_effects import review_of
+from onevalue.features.page.flag_changes import BECOMES_OBJECT, FLAG_ACTIONS, comparison, plan_for
+from onevalue.features.page.flag_effects import serialize_review
 from onevalue.features.page.flag_trials import evaluation
 from onevalue.features.page.key_changes import rebased, rewriting_override, setting, switching
 from onevalue.features.page.last_writes import LastWrites
@@ -24,9 +24,9 @@ from onevalue.features.page.narration import narrate
 from onevalue.features.page.plans import Plan, keeping_rules_whole, rule_at
 from onevalue.features.page.row_log import Batch, RowLog
 from onevalue.features.page.rows import Rows
-from onevalue.flags.checks import flag_findings, flag_warnings
 from onevalue.flags.controls import describe
 from onevalue.flags.export import export
+from onevalue.flags.review import Asked
 from onevalue.flags.rule_edits import require_existing_rules
 from onevalue.flags.shapes import Kind
 from onevalue.store.crdt.rebasing import ends_rollout
@@ -38,6 +38,7 @@ from onevalue.web.context import Context
 from onevalue.web.requests import Body
 from onevalue.web.requests import text as query_text
 from onevalue.web.responses import ProblemError, respond_json
+from onevalue.web.reviews import review_of_plan
 from onevalue.web.server.request import BODY_SIZE_MAX
 
 ACTIONS = (
@@ -137,7 +138,7 @@ class KeyRoutes:
             return respond_json(request, {"writes": narrate(state.value, text)})
         if action == "review":  # of a whole value, as in an undo
             new = parse_value(text.encode(), VALUE_SIZE_MAX)
-            return respond_json(request, review_of(state, new, self._context.countdown)._asdict())
+            return respond_json(request, serialize_review(review_of_plan(self._context, state, new, old=state.value)))
         path = _path_in(body)
         is_first_flag = action == "create" and state.is_placeholder
         if not (isinstance(state.value, dict) or is_first_flag):
@@ -160,23 +161,21 @@ class KeyRoutes:
             refusal = error.reason
         scope = _shown_scope(path, action, named)
         found = [*within_lists(differences(value_at(state.value, scope), value_at(new, scope), scope))]
-        warnings += _new_findings(state.value, new)
-        review = review_of(state, new, self._context.countdown, path, action)
-        warnings += review.warnings
-        preview = {
+        asked = Asked(path, plan.edit) if plan.edit else None
+        review = serialize_review(review_of_plan(self._context, state, new, old=state.value, asked=asked), path, action)
+        preview: dict[str, object] = {
             "path": path_text(path),
             "patch": canonical(patch).decode(),
             "differences": [*map(_serialize, found[:DIFFERENCES_SHOWN_MAX])],
             "differences_count": len(found),
             "refusal": refusal,
-            "warnings": warnings,
+            **review,
+            "warnings": [*warnings, *review["warnings"]],
             "ends_rollout": state.stage is not None and ends_rollout(state.stage, state.value, new, named),
         }
         schema = self._context.writer.schema
         if refusal and schema is not None and schema.is_violated_at(path, new):
             preview["own_refusal"] = refusal
-        if review.effects:
-            preview["effects"] = review.effects
         preview |= _conditions(state, plan)
         if action in EXCEPTION_ACTIONS:
             preview["named"] = [*map(path_text, named)]
@@ -205,12 +204,6 @@ def _conditions(state: State, plan: Plan) -> dict[str, object]:
     return fields
 
 
-def _new_findings(old: Value, new: Value) -> list[str]:
-    texts = [finding.text for finding in flag_findings(new, before=old) if not finding.has_page_version]
-    known = set(flag_warnings(old)) if texts else set()  # this reads all flags
-    return [text for text in texts if text not in known]
-
-
 def _in_words(old: Value, new: Value, path: Path, named: list[Path], *, is_from_form: bool) -> dict[str, object]:
     """Describe the change of a flag or a segment. Empty for other keys."""
     if not isinstance(value_at(new, path), dict):
@@ -228,10 +221,9 @@ def _plan(state: State, path: Path, action: str, text: str, base: str | None) ->
     """Return the patches for an action, and warnings about them."""
     if action in FLAG_ACTIONS:
         plan = plan_for(state, path, action, text)
-        warnings = percentage_warnings(state.value, patched(state.value, plan.whole), path)
         if plan.base and isinstance(value_at(state.value, path), bool):
-            warnings.append(BECOMES_OBJECT)
-        return plan, warnings
+            return plan, [BECOMES_OBJECT]
+        return plan, []
     if action in EXCEPTION_ACTIONS:
         return plan_exception(state, path, action, text), []
     if action == "remove":

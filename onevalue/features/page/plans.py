@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 from onevalue.document.paths import ABSENT, Path, patch_at, patched
 from onevalue.document.values import Value
+from onevalue.flags.edits import Edit
 from onevalue.flags.shapes import is_rule_path, rule_around
 from onevalue.store.crdt.registers import leaves, value_at
 from onevalue.store.state import State
@@ -16,11 +17,13 @@ class Plan(NamedTuple):
         base: creates the flag, or converts it or one of its lists to the form that `patch` edits. It is permanent, even
             if `patch` has a duration.
         read: the keys on which the patches depend. The write is conditional on them.
+        edit: what the form of a flag or a segment has asked for.
     """
 
     patch: Value
     base: Value = None
     read: tuple[Path, ...] = ()
+    edit: Edit | None = None
 
     @property
     def whole(self) -> Value:
@@ -66,4 +69,4 @@ def keeping_rules_whole(state: State, plan: Plan) -> Plan:
         result = value_at(patched(state.value, patch), rule)
         if result is not ABSENT and is_temporary(state, rule):
             patch = combined(patch, patch_at(rule, result))
-    return Plan(patch, plan.base, (*plan.read, *plan.rules))
+    return plan._replace(patch=patch, read=(*plan.read, *plan.rules))

@@ -4,16 +4,16 @@ The operator is that of a comparison, or empty for a list of names. All values a
 """
 
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Any
 
-from onevalue.common.errors import InputError, RemoteProtocolError
+from onevalue.common.errors import InputError
 from onevalue.document.paths import replacing_patch
-from onevalue.document.values import Value, canonical, parse_json
+from onevalue.document.values import Value, canonical
 from onevalue.features.page.forms import unused_name
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.comparisons import COMPARISONS, Comparison, NumberBound, version_of
 from onevalue.flags.audiences.conditions import Condition, NameList, PercentBy
+from onevalue.flags.audiences.numbers import exact_number
 from onevalue.flags.audiences.rules import Rule
 from onevalue.flags.audiences.spellings import text_of
 from onevalue.flags.controls import percentage, written_audience
@@ -70,7 +70,7 @@ def rule_edit(flag: Value, form: Form) -> RuleEdit:
     name = form.get("name") or unused_name(_gist(form), rules)
     if name in rules:
         raise InputError(f"the rule {shown(name)} exists already. Choose another name")
-    return RuleEdit(name, patch, field)
+    return RuleEdit(name, patch, field, takes_percent=form.get("restricts", False))
 
 
 def _field_of(form: Form) -> str:
@@ -147,13 +147,17 @@ def _where(attribute: str, operator: str, values: list[str]) -> Where:
                 f"“{shown(attribute)}” and “{shown(value)}” would be taken literally. Check their spelling."
                 " Instead of signs such as * or >, choose an operator such as “ends with”"
             )
-    return Where(attribute, operator, [*values])
+    where = Where(attribute, operator, [*values])
+    if conditions := where.as_several():
+        raise InputError(
+            f"“{shown(conditions[1])}” would be a value of “{shown(attribute)}”. Add it as another condition"
+        )
+    return where
 
 
 def _number(text: str) -> Value:
     """Refuse 2.10, which is probably a version, and would be less than 2.9."""
-    with suppress(RemoteProtocolError):
-        number = parse_json(text.encode())
-        if type(number) in {int, float} and canonical(number).decode() == text:
-            return number
+    number = exact_number(text)
+    if number is not None:
+        return number
     raise InputError(f"“{shown(text)}” is not a plain number such as 50 or 2.5. Versions have their own operators")

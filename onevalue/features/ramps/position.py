@@ -4,7 +4,7 @@ A ramp keeps no state of its own. The last step that passed is the permanent per
 override of it. The ramp goes on while that override exists, and nobody else has written the percentage or the switch.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Final
 
@@ -34,6 +34,8 @@ class Position:
         is_by_ramp: whether the last such write was backdated, as a ramp's is.
         refusal: why the flag cannot be ramped; "" if it can.
         author: who last wrote the percentage or the switch, apart from ramps.
+        zeroings: for a rule, the ids of people's writes that hold the flag's own percentage at 0. A new one ends the
+            ramp. Release 0.7 sends none, and they are not in `version`, which all releases must compute alike.
     """
 
     generation: int
@@ -44,6 +46,10 @@ class Position:
     is_by_ramp: bool
     refusal: str
     author: str
+    zeroings: Sequence[str] | None = None
+
+    def lacks_only_rule(self, rule: Path) -> bool:
+        return self.refusal == _no_rule(rule)
 
     def to_json(self) -> dict[str, object]:
         return asdict(self)
@@ -60,8 +66,11 @@ def position_from_json(obj: object) -> Position:
             "is_by_ramp": bool(is_by_ramp),
             "refusal": str(refusal),
             "author": str(author),
+            **more,
         }:
-            return Position(generation, percent, trials, surroundings, version, is_by_ramp, refusal, author)
+            listed = more.get("zeroings")
+            zeroings = [*map(str, listed)] if isinstance(listed, list) else None
+            return Position(generation, percent, trials, surroundings, version, is_by_ramp, refusal, author, zeroings)
     raise RemoteProtocolError("invalid response: expected the position of a ramp")
 
 
@@ -89,7 +98,23 @@ def position_of(state: State, target: Path) -> Position:
         is_by_ramp=bool(percent_stamp.clock),
         refusal=refusal,
         author=last.author or last.host,
+        zeroings=_zeroings(state, target),
     )
+
+
+def _zeroings(state: State, target: Path) -> list[str]:
+    flag = flag_of_target(target)
+    key = percent_path(flag)
+    if flag == target or percent_of(find(state.value, key, None)) != 0:
+        return []
+    stamps = [state.view.stamp(key)]
+    stamps += [override.stamp for override in state.view.context.overrides if override.path == key]
+    return sorted(tag_of(canonical([*stamp.dot])) for stamp in stamps if not stamp.clock)  # a ramp's are backdated
+
+
+def _no_rule(path: Path) -> str:
+    """Nodes of 0.7 have no other sign of a missing rule, so never reword this."""
+    return f"{path_text(flag_of_target(path))} has no rule {path[-1]}"
 
 
 def _refusal(state: State, target: Path, keys: list[Path], other_overrides: list[Override]) -> str:
@@ -112,7 +137,7 @@ def _refusal(state: State, target: Path, keys: list[Path], other_overrides: list
 def _refusal_of_rule(state: State, path: Path) -> str:
     rule = find(state.view.permanent, path)
     if not isinstance(rule, dict):
-        return f"{path_text(flag_of_target(path))} has no rule {path[-1]}"
+        return _no_rule(path)
     if "percent" not in rule:
         return f"the rule {path[-1]} has no percentage, so it already takes everyone who matches"
     return ""

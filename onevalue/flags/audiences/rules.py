@@ -6,7 +6,6 @@ empty or invalid condition, it matches nobody. So does a percentage alone, which
 
 from collections.abc import Callable, Iterator
 from operator import methodcaller
-from typing import Self
 
 from onevalue.common.wording import abridged, counted
 from onevalue.document.values import Value
@@ -41,6 +40,7 @@ class Rule:
     Attributes:
         conditions: all but its percentage, including empty and invalid ones.
         share: its percentage. Without one, the rule takes everyone who meets the conditions.
+        required: the conditions and the percentage, except those that everyone meets.
         is_void: whether it is empty or invalid, or has such a condition.
     """
 
@@ -57,10 +57,10 @@ class Rule:
         parts = [*self.conditions, *filter(None, [self.share])]
         for part in parts:
             self.problems += part.problems
-        self._required = [part for part in parts if not part.is_everyone]
+        self.required = [part for part in parts if not part.is_everyone]
         self.is_void = bool(self.problems) or not parts or any(condition.is_empty for condition in self.conditions)
         self.is_nobody = self.is_void or any(part.is_nobody for part in parts)
-        self.is_everyone = not (self.is_nobody or self._required)
+        self.is_everyone = not (self.is_nobody or self.required)
 
     def _parse(self, entries: dict[str, Value], surroundings: Surroundings) -> None:
         for key in sorted(entries.keys() - {"percent", PERCENT_BY}):
@@ -108,7 +108,7 @@ class Rule:
     def matches(self, user: str, attributes: Attributes, caller: Caller) -> bool:
         if self.is_nobody:
             return False
-        for condition in self._required:  # noqa: SIM110  # a generator would slow every check of a flag
+        for condition in self.required:  # noqa: SIM110  # a generator would slow every check of a flag
             if not condition.matches(user, attributes, caller):
                 return False
         return True
@@ -117,7 +117,7 @@ class Rule:
         """Say which condition a context fails first; "" if it matches."""
         if self.is_void:
             return f"the rule {shown(self.name)} is {'invalid' if self.problems else 'incomplete'}"
-        for condition in self._required:
+        for condition in self.required:
             caller = RecordingCaller()
             if not condition.matches(user, attributes, caller):
                 verb = "takes only" if condition is self.share else "needs"
@@ -132,19 +132,10 @@ class Rule:
     def test(self, tests_of: Callable[[Condition], list[Value]]) -> Value:
         if self.is_everyone:
             return True
-        return {"and": [any_of(tests_of(condition)) for condition in self._required]}
-
-    def is_within(self, other: "Rule") -> bool:
-        """Return True if `other` certainly matches everyone whom this rule does."""
-        if self.is_nobody or other.is_nobody:
-            return self.is_nobody
-        return all(map(self._implies, other._required))  # noqa: SLF001  # the same class
-
-    def _implies(self, condition: Condition) -> bool:
-        return any(own.is_within(condition) for own in self._required)
+        return {"and": [any_of(tests_of(condition)) for condition in self.required]}
 
     def leaves(self) -> Iterator[Condition]:
-        for condition in self._required:
+        for condition in self.required:
             yield from condition.leaves()
 
     def describe(self) -> str:
@@ -209,9 +200,6 @@ class AnyRule(Condition):
     def leaves(self) -> Iterator[Condition]:
         for rule in self._usable:
             yield from rule.leaves()
-
-    def _is_within(self, other: Self) -> bool:
-        return all(any(map(rule.is_within, other._effective)) for rule in self._effective)
 
     def describe(self) -> str:
         phrases = [rule.describe() for rule in self._usable]

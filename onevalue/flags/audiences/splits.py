@@ -19,6 +19,7 @@ OFF = "off"  # the variant of the users who do not get the flag
 VARIANTS_MAX = 50
 VARIANT_LENGTH_MAX = 64
 
+_ROUNDING_PERCENT = 1.001  # three times 33% means thirds
 _VARIANT = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_.-]{{0,{VARIANT_LENGTH_MAX - 1}}}")  # what all providers read alike
 
 
@@ -89,6 +90,13 @@ def split_of(flag: dict[str, Value], name: str) -> Split | None:
     if not given or not isinstance(given, dict) or split_problem(given):
         return None
     return Split(given, name)
+
+
+def total_problem(total_percent: float) -> str:
+    """Return what is wrong with weights that were written as percentages, or ""."""
+    if abs(total_percent - PERCENT) <= _ROUNDING_PERCENT:
+        return ""
+    return f"the percentages add up to {total_percent:g}%, not 100%. Name every variant, as in light=90%,dark=10%"
 
 
 def split_problem(given: Value) -> str:

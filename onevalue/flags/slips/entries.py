@@ -7,6 +7,7 @@ from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.buckets import USER
 from onevalue.flags.audiences.comparisons import Not
 from onevalue.flags.audiences.conditions import NameList
+from onevalue.flags.audiences.numbers import resembles_version
 from onevalue.flags.audiences.spellings import BUILT_IN_LISTS, percent_of, text_of
 from onevalue.flags.findings import Finding, note
 from onevalue.flags.flagd.rules import PERCENT, shown
@@ -60,6 +61,7 @@ def _slips_in_lists(entries: list[NameList], has_segment: HasSegment, *, keeps_o
         yield from _list_without_space(entry)
         yield from _shortened_numbers(entry)
         yield from _nested_attributes(entry)
+        yield from _literal_version(entry)
 
 
 def _lists_of(audience: Audience) -> list[NameList]:
@@ -130,6 +132,14 @@ def _shortened_numbers(entry: NameList) -> Iterator[Finding]:
     for element in elements:
         if isinstance(element, float) and str(element) not in entry.names:
             yield note(f'{shown(entry.key)}: {element} is read as {text_of(element)}. For a string, write "{element}"')
+
+
+def _literal_version(entry: NameList) -> Iterator[Finding]:
+    if entry.key in BUILT_IN_LISTS or _unsupported_key(entry):
+        return
+    if version := min(filter(resembles_version, entry.names), default=None):
+        form = in_a_rule(entry.key, "version_at_least", version)
+        yield note(f"{shown(entry.key)} matches exactly {shown(version)}, and no later version. {form}")
 
 
 def _nested_attributes(entry: NameList) -> Iterator[Finding]:

@@ -9,13 +9,15 @@ from collections.abc import Iterator
 from functools import partial
 
 from onevalue.document.values import Value
-from onevalue.flags.audiences.splits import split_problem
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.conditions import PercentBy
+from onevalue.flags.audiences.splits import split_problem, total_problem
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
-from onevalue.flags.findings import Finding, note
+from onevalue.flags.findings import Code, Finding, note
 from onevalue.flags.flagd.limits import constant_when_off
 from onevalue.flags.flagd.rules import shown
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, FLAGD, SPLIT, are_rules
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, FLAGD, PERCENT_BY, SPLIT, are_rules
 from onevalue.flags.slips.entries import ineffective_exclusions, slips_in_audience
 from onevalue.flags.slips.words import (
     ENTRIES,
@@ -64,12 +66,30 @@ def slips_in_flag(flags: Export, flag: ExportedFlag) -> Iterator[Finding]:
         if slip.is_warning or isinstance(given, dict | bool):
             yield slip
     if problem := split_problem(flag.source.get(SPLIT)):
-        yield Finding(f"{SPLIT} is invalid, so programs get no variant: {problem}", is_invalid=True)
+        yield Finding(f"{SPLIT} is invalid, so programs get no variant: {problem}", code=Code.INVALID)
+    yield from _of_split(flag, flag.audience.included)
     has_segment = partial(flags.has_segment, flag.path)
     for field, audience in ((ENABLED_FOR, flag.audience.included), (DISABLED_FOR, flag.audience.excluded)):
         for slip in slips_in_audience(audience, has_segment):
             yield slip.within(f"in {field},")
     yield from ineffective_exclusions(flag.audience.included, flag.audience.excluded)
+
+
+def _of_split(flag: ExportedFlag, included: Audience) -> Iterator[Finding]:
+    if flag.split is None:
+        return
+    remedy = f"To give each the same variant, pass it as the user, or use one flag with {PERCENT_BY} instead of a split"
+    for name in sorted(flag.source):
+        if fold(name) == "splitby":
+            yield note(
+                f"{shown(name)} has no effect: variants divide the users of each {shown(flag.source[name])}. {remedy}"
+            )
+    leaves = [leaf for condition in included.conditions for leaf in condition.leaves()]
+    for subject in sorted({leaf.subject for leaf in leaves if isinstance(leaf, PercentBy)}):
+        yield note(f"{PERCENT_BY} does not apply to variants, so each {subject} sees all of them. {remedy}")
+    has_percentages = any(isinstance(weight, str) for weight in flag.source[SPLIT].values())
+    if has_percentages and (problem := total_problem(sum(flag.split.weights.values()))):
+        yield note(f"{SPLIT} gives {flag.split.describe()}, because {problem}")
 
 
 def _of_unknown_field(name: str, given: Value, *, is_on: bool) -> Finding:

@@ -4,8 +4,9 @@ from collections.abc import Iterator
 
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.comparisons import EndsWith, NumberBound
+from onevalue.flags.audiences.numbers import names_version, resembles_version
 from onevalue.flags.audiences.rules import Rule
-from onevalue.flags.findings import Finding, Level, note
+from onevalue.flags.findings import Code, Finding, note
 from onevalue.flags.flagd.rules import PERCENT, shown
 from onevalue.flags.shapes import PERCENT_BY, RULES
 
@@ -17,12 +18,22 @@ def slips_in_rule(rule: Rule) -> Iterator[Finding]:
         yield Finding("there is no condition, so it matches nobody")
     for condition in rule.conditions:
         if condition.is_empty:
-            yield Finding(f"{shown(condition.key)} lists nothing, so the rule matches nobody")
+            yield Finding(f"{shown(condition.key)} lists nothing, so the rule matches nobody", code=Code.EMPTY_RULE)
         elif isinstance(condition, EndsWith) and "mail" in condition.key.lower():
             yield from _bare_domains(condition)
-        elif isinstance(condition, NumberBound) and "version" in condition.key.lower():
+        elif isinstance(condition, NumberBound) and _may_be_version(condition, rule):
             form = f'"version_{condition.operator}": "{condition.given}"'
-            yield note(f"{shown(condition.key)} is compared as a number. For a version such as 2.10.1, write {form}")
+            major, minor, *_ = f"{condition.given}.0".split(".")
+            yield note(
+                f'{shown(condition.key)} is compared as a number, so a string such as "2.10" never matches.'
+                f" For a version, write {form}, which is {major}.{minor}.0 in --where"
+            )
+
+
+def _may_be_version(bound: NumberBound, rule: Rule) -> bool:
+    if names_version(bound.key) or resembles_version(str(bound.given)):
+        return True
+    return any(other.key == bound.key and other.needs_string for other in rule.conditions)
 
 
 def _bare_domains(condition: EndsWith) -> Iterator[Finding]:
@@ -32,21 +43,27 @@ def _bare_domains(condition: EndsWith) -> Iterator[Finding]:
             yield note(f"{shown(condition.key)} also matches ann@other{domain}. For that domain only, write @{domain}")
 
 
+def percent_beside_rules(old: Audience, new: Audience) -> Iterator[Finding]:
+    """Say that rules do not limit the percentage beside them, if a change raises that or adds a rule."""
+    if not new.percent or (new.percent <= old.percent and new.rules.keys() <= old.rules.keys()):
+        return
+    remedy = "For only the rules, set it to 0"
+    if new.percent < PERCENT:
+        text = f"the percent beside the rules includes {new.percent:g}% of all users, even if they match no rule"
+        yield note(f"{text}. {remedy}", Code.PERCENT_BESIDE_RULES)
+        return
+    text = f"percent is {PERCENT}, so everyone matches, whatever the rules say"
+    finding = Finding(f"{text}. {remedy}", code=Code.PERCENT_BESIDE_RULES)
+    # A launch ends at 100% beside its rules. But a first rule beside an earlier 100% was meant to restrict the flag.
+    is_failed_restriction = old.percent == PERCENT and not old.rules
+    yield finding if is_failed_restriction else finding.as_note()
+
+
 def slips_beside_rules(audience: Audience) -> Iterator[Finding]:
     attributes = sorted(audience.lists.keys() - {"users"})
-    if audience.rules and 0 < audience.percent < PERCENT and not audience.keeps_out:
-        text = (
-            f"the percent beside the rules includes {audience.percent:g}% of all users, even if they match no rule."
-            " For only the rules, set it to 0, as in: onevalue flag .PATH 0%"
-        )
-        yield Finding(text, level=Level.NOTE, has_page_version=True)
     if PERCENT_BY in attributes:
         form = f'"{RULES}": {{"NAME": {{"percent": 20, "{PERCENT_BY}": "org"}}}}'
         yield Finding(f"{PERCENT_BY} works only inside a rule, as in {form}")
-    elif audience.rules and audience.percent == PERCENT:
-        yield Finding(
-            f"percent is {PERCENT}, so everyone matches, whatever the rules say. For only the rules, set it to 0"
-        )
     elif attributes and 0 < audience.percent < PERCENT:
         listed = audience.written[attributes[0]]
         conditions = f'"{shown(listed.key)}": {shown([*sorted(audience.lists[listed.key])])}'

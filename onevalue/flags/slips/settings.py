@@ -9,7 +9,7 @@ from onevalue.document.values import Value
 from onevalue.flags.exceptions import can_have_exceptions, why_ignored, written_exceptions
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag, SettingException
-from onevalue.flags.findings import Finding, note
+from onevalue.flags.findings import Code, Finding, note
 from onevalue.flags.flagd.rules import shown, shown_name
 from onevalue.flags.privacy import has_public_rules
 from onevalue.flags.shapes import ENABLED_FOR, EXCEPTIONS, FLAGD, GROUP, RULES, is_audience_flag
@@ -29,7 +29,8 @@ def new_slips_in_settings(before: Export, after: Export, changed: Sequence[Expor
             entry = path_text((*flag.path[:-1], EXCEPTIONS, flag.path[-1], "FLAG"))
             yield Finding(
                 f"the setting {shown_name(flag.name)} gets rules in flagd's format, so `flags.get` returns the default"
-                f" in its code to everyone. Keep it plain, and put the value for a flag's users in {shown_name(entry)}"
+                f" in its code to everyone. Keep it plain, and put the value for a flag's users in {shown_name(entry)}",
+                path=flag.path,
             )
 
 
@@ -37,7 +38,8 @@ def _newly_public_rules(old: ExportedFlag | None, group: ExportedFlag) -> Iterat
     if has_public_rules(group.source, group.path) and not (old and has_public_rules(old.source, old.path)):
         yield note(
             f"{shown_name(group.name)} is not a flag, so a node with --ofrep sends its {RULES} to every browser."
-            f" If they select users, move them into {ENABLED_FOR}"
+            f" If they select users, move them into {ENABLED_FOR}",
+            path=group.path,
         )
 
 
@@ -45,16 +47,18 @@ def _of_order(old: ExportedFlag | None, setting: ExportedFlag) -> Iterator[Findi
     name = shown_name(setting.name)
     if old is None or _flag_names(old) != _flag_names(setting):
         order = first_few(_flag_names(setting), NAMED_MAX)
-        yield note(f"a user with several exceptions of {name} gets the first of: {order}")
+        yield note(f"a user with several exceptions of {name} gets the first of: {order}", path=setting.path)
     if old is None:
         return
     for position in _edited_positions(old, setting)[:NAMED_MAX]:
         edited = setting.exceptions[position]
-        rivals = [earlier for earlier in setting.exceptions[:position] if _may_take_users(earlier, edited)]
+        rivals = [earlier for earlier in setting.exceptions[:position] if earlier.may_take_users_of(edited)]
         if rivals:
             yield note(
                 f"the value {shown(edited.value)} of {name} does not reach users who have an earlier exception:"
-                f" {first_few([*map(_describe, rivals)], NAMED_MAX)}. To reach them, keep them out of that flag"
+                f" {first_few([*map(_describe, rivals)], NAMED_MAX)}. To reach them, keep them out of that flag",
+                Code.EXCEPTIONS_APPLY,
+                setting.path,
             )
 
 
@@ -74,20 +78,6 @@ def _offer_of(exception: SettingException) -> object:
     return exception.value, flag.enabled, flag.source[ENABLED_FOR], segments
 
 
-def _may_take_users(earlier: SettingException, later: SettingException) -> bool:
-    """Return whether some users of the later exception may get another value from the earlier one."""
-    if earlier.value == later.value or not (earlier.flag.enabled and later.flag.enabled):
-        return False
-    if earlier.audience.is_nobody or later.audience.is_nobody:
-        return False
-    if not later.audience.included.has_only_users:
-        return True
-    users = later.audience.included.users - earlier.audience.excluded.users
-    if earlier.audience.included.has_only_users:
-        users &= earlier.audience.included.users
-    return bool(users)
-
-
 def _describe(exception: SettingException) -> str:
     return f"{shown(exception.value)} for {exception.audience.describe()} ({shown_name(exception.flag.name)})"
 
@@ -104,8 +94,8 @@ def _newly_ignored(old: Value, new: Mapping[str, Value], path: Path) -> list[Fin
     known = {*_ignored(old_group, path)}
     added = [text for text in texts if text not in known]
     if _table_names_flag(new, path) or _table_names_flag(old_group, path):
-        return [Finding(text) for text in added]
-    return [note(text) for text in added]
+        return [Finding(text, path=(*path, EXCEPTIONS)) for text in added]
+    return [note(text, path=(*path, EXCEPTIONS)) for text in added]
 
 
 def _table_names_flag(group: Mapping[str, Value], path: Path) -> bool:

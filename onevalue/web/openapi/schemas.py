@@ -182,6 +182,7 @@ def _value(value_size_max: int) -> Part:
                 "timers": ref("TimerChanges"),
                 "warnings": listed(TEXT, description="problems that clients would have with the value"),
                 "notes": listed(TEXT, description="what only some setups would have a problem with"),
+                "findings": listed(ref("Finding")),
             },
         ),
         "Undo": record(
@@ -204,7 +205,10 @@ def _value(value_size_max: int) -> Part:
             ),
             description="the keys whose TTL the write changes",
         ),
-        "DryRun": record({"value": ref("Value"), "warnings": listed(TEXT), "scope": OBJECT}),
+        "DryRun": record(
+            {"value": ref("Value"), "warnings": listed(TEXT), "findings": listed(ref("Finding")), "scope": OBJECT}
+        ),
+        "Finding": record({"code": TEXT, "path": TEXT, "level": TEXT, "text": TEXT}),
         "Dismissed": record(_conflicts(), dict.fromkeys(("cleared", "refused", "unconfirmed"), listed(TEXT))),
         "History": record(
             {

@@ -51,6 +51,8 @@ class TypedInput(io.TextIOWrapper):
 class CommandTestCase(SynchronousTestCase):
     """Sends the command's requests to `self.node`, or responds from `self.script`, keyed by method and path."""
 
+    is_in_script = False  # otherwise, a command at a terminal was typed
+
     def setUp(self) -> None:
         self.node = WebNode(state=State(Generation(4), 42, "n2", 1_700_000_000.0))
         self.asked: list[tuple[str, Request, float]] = []
@@ -64,7 +66,8 @@ class CommandTestCase(SynchronousTestCase):
         scripted = self.script.get(f"{request.method} {request.path.partition('?')[0]}")
         if scripted:
             return scripted.pop(0)
-        wire_ = self.node.start_request(request.method, request.path, request.body or b"", dict(request.headers))
+        headers = {"User-Agent": "onevalue", **request.headers}
+        wire_ = self.node.start_request(request.method, request.path, request.body or b"", headers)
         until = self.node.clock.seconds() + RESPONSE_TIME_MAX_S
         while not (responses := wire_.take_responses()) and self.node.clock.seconds() < until:
             self.node.clock.advance(0.1)
@@ -125,6 +128,7 @@ class CommandTestCase(SynchronousTestCase):
             patch.object(sys, "stdout", out),
             patch.object(sys, "stderr", err),
             patch.object(sys, "stdin", given),
+            patch.object(os, "getpgrp", lambda: os.getppid() if self.is_in_script else os.getpid()),
             patch.object(wire, "exchange", self.exchange),
             patch.object(wire, "streaming", self.streaming),
             patch.dict(os.environ, self.environ, clear=True),

@@ -8,6 +8,8 @@ from types import SimpleNamespace
 from onevalue.cli.rollouts import checks
 from onevalue.client.failover import Lost, NotSent
 from onevalue.client.responses import Response
+from onevalue.common.members import VERSION_TAG
+from onevalue.common.version import RELEASE
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT
 from onevalue.store.journal.storage import MemoryStorage
 from onevalue.web.service import make_site
@@ -42,7 +44,7 @@ class RampTestCase(CommandTestCase):
         self.start_cluster()
 
     def start_cluster(self, seed=1):
-        self.cluster = ProgramCluster(seed=seed)
+        self.cluster = ProgramCluster(seed=seed, tags=[(VERSION_TAG, RELEASE)])
         for host in self.cluster.hosts[:2]:  # commands reach only these
             host.disk.history = MemoryStorage(HISTORY_MAX_DEFAULT)
             self.addCleanup(host.disk.history.close)

@@ -21,6 +21,7 @@ from onevalue import client
 from onevalue.cli import main
 from onevalue.cli.subcommand import Exit
 from onevalue.features.redis.commands import COMMANDS as REDIS_COMMANDS
+from onevalue.flags.findings import Code, Level
 from onevalue.gossip.agent.rpc import REQUESTS as RPC_COMMANDS
 from onevalue.node.config import OPTIONS
 from onevalue.node.options import Options
@@ -234,7 +235,9 @@ _RULES = (
 
 
 def flag_forms() -> Iterator[str]:
-    """Yield the forms of rules, variants and exceptions, each with what four users read."""
+    """Yield the kinds of findings, and the forms of rules, variants and exceptions, each with what four users read."""
+    yield from (f"finding code {code}" for code in Code)
+    yield from (f"finding level {level}" for level in Level)
     everyone = {"enabled": True, "enabled_for": {"percent": 100}}
     for rule in _RULES:
         yield _reads("enabled", {"x": {**everyone, "enabled_for": {"rules": {"r": rule}}}})

@@ -25,13 +25,14 @@ class Program:
 
 
 class ProgramCluster(Cluster):
-    def __init__(self, size=3, seed=1):
+    def __init__(self, size=3, seed=1, tags=()):
         super().__init__(seed, size, Link(LATENCIES["lan"]), Settings())
         self.programs = []
+        self.tags = tags
 
     def _config(self, host, join):
         config = super()._config(host, join)
-        return replace(config, cluster_size=len(self.hosts))
+        return replace(config, cluster_size=len(self.hosts), tags=(*config.tags, *self.tags))
 
     def start_all(self):
         for index in range(len(self.hosts)):

@@ -88,7 +88,7 @@ class EffectTests(CommandTestCase):
     def test_the_page_reviews_a_whole_value(self):
         review = self.node.preview("review", "", json.dumps({"shop": {"nav": NAV}})).json
         assert len(review["effects"]) == 1
-        assert len(review["warnings"]) == 1
+        assert [finding["code"] for finding in review["findings"]] == ["narrows", "invalid", "moved_segment"]
 
     def test_the_node_reports_a_broken_flag_until_it_is_repaired(self):
         self.messages("set", ".segments=null", "--force")

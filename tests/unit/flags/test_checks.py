@@ -5,9 +5,9 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.values import Value
-from onevalue.flags.checks import flag_warnings
 from onevalue.flags.findings import WARNINGS_MAX
 from onevalue.flags.flagd.rules import SHOWN_LENGTH_MAX
+from tests.support.flags.warnings import flag_warnings
 from tests.support.golden import check_wording
 
 ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}

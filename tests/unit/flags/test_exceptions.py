@@ -7,13 +7,14 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue import FixedFlags
 from onevalue.document.paths import patched
 from onevalue.flags import flagd_document
-from onevalue.flags.checks import flag_findings, flag_warnings
+from onevalue.flags.checks import flag_findings
 from onevalue.flags.effects import effect_lines, flag_effects
 from onevalue.flags.export import Export, export
 from onevalue.flags.growth import grown_flags
 from onevalue.store.schema import Schema
 from tests.support.flags.examples import on_for
 from tests.support.flags.ofrep import evaluate_flag, node_with
+from tests.support.flags.warnings import flag_warnings
 from tests.support.golden import check_wording
 from tests.support.web.secured_node import ADMIN, SecuredNode
 

@@ -11,9 +11,9 @@ from onevalue.document.values import canonical
 from onevalue.features.flags.sync_documents import Documents
 from onevalue.features.tokens.flag_effects import flags_losing_room
 from onevalue.flags import key_tree, room
-from onevalue.flags.checks import flag_warnings
 from onevalue.flags.export import Export, export
 from onevalue.flags.upgrade import misread
+from tests.support.flags.warnings import flag_warnings
 from tests.support.skips import takes_long
 
 STEPS = (

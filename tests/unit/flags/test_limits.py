@@ -9,12 +9,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue import FixedFlags
 from onevalue.document.paths import patched
 from onevalue.document.values import is_deeper
-from onevalue.flags.checks import flag_warnings
 from onevalue.flags.controls import switch
 from onevalue.flags.export import export
 from onevalue.flags.flagd.limits import RULE_NESTING_MAX, TOO_COSTLY
 from onevalue.flags.flagd.parser_limits import KEY_SIZE_MAX, NESTING_MAX
 from tests.support.flags.prepared import ACCUMULATOR, DOUBLING, ENDLESS_COMPARISON, flags_of, slow_rule
+from tests.support.flags.warnings import flag_warnings
 from tests.support.golden import check_wording
 
 ON = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}

@@ -2,8 +2,8 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.flags.checks import flag_warnings
 from tests.support.flags.audience_cases import generate
+from tests.support.flags.warnings import flag_warnings
 from tests.support.golden import check_wording
 
 RESOURCE = {"kind": "FeatureFlag", "spec": {"flagSpec": {"flags": {}}}}

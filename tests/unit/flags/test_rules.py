@@ -16,7 +16,7 @@ from onevalue.document.paths import patched
 from onevalue.flags import controls
 from onevalue.flags.audiences.comparisons import AFFIXES_MAX
 from onevalue.flags.audiences.rules import CONDITIONS_MAX, RULES_MAX
-from onevalue.flags.checks import flag_findings, flag_warnings
+from onevalue.flags.checks import flag_findings
 from onevalue.flags.effects import flag_effects
 from onevalue.flags.export import export
 from onevalue.openfeature import Provider
@@ -25,6 +25,7 @@ from tests.support.flags.audience_cases import TEAM, generate
 from tests.support.flags.examples import STAFF, on_for, with_rule
 from tests.support.flags.prepared import flags_of
 from tests.support.flags.rule_cases import generate_rules, random_context, random_rule
+from tests.support.flags.warnings import flag_warnings
 from tests.support.golden import check_wording
 from tests.support.skips import takes_long
 from tests.support.store.writes import EMPTY, write
@@ -238,9 +239,10 @@ class EffectTests(SynchronousTestCase):
             rules = rng.sample([rule, rule | random_rule(rng, has_segments=False)], 2)
             documents = [{"nav": with_rule(**rule)} for rule in rules]
             effects = flag_effects(*documents)
-            verb = effects[0].clauses[0].split()[0] if effects else "keeps"
+            verb = effects[0].clauses[0].partition(" the rule")[0] if effects else "keeps"
             verbs.add(verb)
             old, new = (export(document).flags["nav"] for document in documents)
             changes = {new.is_on_for(*context) - old.is_on_for(*context) for context in contexts}
-            assert changes <= {"keeps": {0}, "widens": {0, 1}, "narrows": {-1, 0}, "changes": {-1, 0, 1}}[verb], rules
+            allowed = {"keeps": {0}, "widens": {0, 1}, "narrows": {-1, 0}, "widens and narrows": {-1, 0, 1}}
+            assert changes <= allowed[verb], rules
         assert len(verbs) == 4

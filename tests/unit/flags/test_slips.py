@@ -100,6 +100,6 @@ class SlipTests(SynchronousTestCase):
     def test_real_names_and_attributes_are_not_reported(self):
         documents = excluding("@carl:matrix.org", "[::1]", "auth0|7", "o\u2019brien", "-1001", ["-abc"], "/api/", "N/A")
         documents += with_entries(targetingKey="ann", after="signup", host="web$")
-        documents += with_entries(org={"acme": True}, country="New Zealand", parent=5, version=2.5, beta="True")
+        documents += with_entries(org={"acme": True}, country="New Zealand", parent=5, ratio=0.5, beta="True")
         for document in documents:
             assert flag_findings(document) == []

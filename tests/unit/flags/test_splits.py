@@ -8,10 +8,10 @@ from openfeature.evaluation_context import EvaluationContext
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue import FixedFlags
-from onevalue.flags.checks import flag_warnings
 from onevalue.flags.effects import flag_effects
 from onevalue.flags.export import export
 from tests.support.flags.prepared import flags_of
+from tests.support.flags.warnings import flag_warnings
 from tests.support.golden import check_wording
 
 THIRDS = {"light": 50, "dark": 25, "blue": 25}

@@ -28,19 +28,20 @@ class UpgradeTests(SynchronousTestCase):
         n2 = replace(make_member("n2"), tags={HTTP_TAG: "http:8080", KEYS_TAG: "1", VERSION_TAG: release})
         self.node.context.membership.set_members(make_member("n1"), n2)
 
-    def warnings(self, patch):
+    def warnings(self, patch, field="warnings"):
         body = json.dumps(patch).encode()
         response = self.node.request("PATCH", "/v1/value", body, {"Content-Type": "application/merge-patch+json"})
         assert response.status == 200
-        return response.json.get("warnings", [])
+        return response.json.get(field, [])
 
     def test_a_new_form_names_the_older_members_until_they_are_upgraded(self):
         assert self.warnings({"nav": {"enabled_for": {"users": {"ann": True}}}}) == problems(self.node) == []
-        for change in (
-            {"enabled_for": RULES},
-            *({"disabled_for": {"rules": {name: {"plan": "free"}}}} for name in "ab"),
+        for change, field in (
+            ({"enabled_for": RULES}, "warnings"),
+            ({"disabled_for": {"rules": {"a": {"plan": "free"}}}}, "notes"),  # nothing blocks an exclusion
+            ({"disabled_for": {"rules": {"b": {"plan": "trial"}}}}, "notes"),
         ):
-            [warning] = self.warnings({"nav": change})
+            [warning] = self.warnings({"nav": change}, field)
             assert problems(self.node) == [warning]
             check_wording(warning)
         assert self.warnings({"other": 1}) == []

@@ -88,7 +88,8 @@ class RuleTests(FlagTestCase):
         message = self.refused(".shop.nav 50%")
         check_wording(message)
         assert "still on for 10% of users with plan pro" in self.flag(".shop.nav 0%")[1]
-        for line in message.splitlines()[1:]:
+        _, of_rule, _, at_once = message.splitlines()
+        for line in (of_rule, at_once):
             assert self.run_(*shlex.split(line.partition("onevalue ")[2]))[0] == 0
         assert self.nav == on_for(percent=50, rules={"r": {"plan": "pro", "percent": 50}})
 

@@ -25,7 +25,7 @@ class CommandTests(CommandTestCase):
         return err
 
     def test_steps_must_be_rising_percentages(self):
-        for steps in ("0,5%", "1,10,100", "10%,1%", "1%,1%", "0%,10%", "1%,", "1%,101%"):
+        for steps in ("0,5%", "1,10,100", "10%,1%", "1%,1%", "0%,0%", "1%,", "1%,101%"):
             check_wording(self.usage("flag", ".shop.nav", steps).splitlines()[-2])
 
     def test_a_ramp_changes_nothing_else(self):

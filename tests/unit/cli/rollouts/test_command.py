@@ -178,7 +178,7 @@ class RolloutTests(CommandTestCase):
         self.node = SecuredNode()
         self.environ["ONEVALUE_TOKEN"] = self.node.create("ci", write=[".pay"], rollout=[".shop.release"])
         started = []
-        self.patch(RunningRollout, "run", lambda running: started.append(running.options.every) or Exit.DONE)
+        self.patch(RunningRollout, "run", lambda running: started.append(running.options.every_s) or Exit.DONE)
         statuses = []
         for key, every in ((".shop.release", "5s"), (".shop.release", "40s"), (".pay.new", "5s")):
             self.members_respond({"n1": '{"tag": "5-0", "applied": null}'})

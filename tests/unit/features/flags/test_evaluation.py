@@ -16,9 +16,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.values import Value
 from onevalue.features.flags.evaluation import REQUEST_TIME_MAX_S, RULES_TIME_MAX_S, evaluate_all, evaluate_in_batches
-from onevalue.flags.checks import flag_warnings
 from onevalue.flags.flagd.rules import OPERATORS
 from tests.support.flags.prepared import flags_of, slow_rule
+from tests.support.flags.warnings import flag_warnings
 from tests.support.skips import takes_long
 
 ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}

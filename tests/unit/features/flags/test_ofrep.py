@@ -13,13 +13,13 @@ from onevalue.common.tokens import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.features.flags.ofrep import REQUEST_SIZE_MAX
-from onevalue.flags.checks import flag_warnings
 from onevalue.flags.key_tree import PATH_DEPTH_MAX, PATH_LENGTH_MAX
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.fakes import TurnClock
 from tests.support.flags.ofrep import FLAGS, ON, evaluate_flag, node_with
 from tests.support.flags.prepared import flags_of
+from tests.support.flags.warnings import flag_warnings
 from tests.support.golden import check_wording
 from tests.support.node.setup import parse
 from tests.support.web.node import Response, WebNode, start_service, unchunked

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli.writes.flag_warnings import warn_about_flags
+from onevalue.cli.writes.reviews import node_findings, print_findings
 from onevalue.features.flags.feature import RECORD_INTERVAL_S, UseRecorder
 from onevalue.flags import flagd_document
 from onevalue.flags.export import export
@@ -180,5 +180,5 @@ class ReportTests(SyncTestCase):
         responses = [node.put(json.dumps(dict.fromkeys(teams, TEAM)).encode()).json for teams in ("a", "ab", "abc")]
         assert ["notes" in response for response in responses] == [False, True, False]
         printed = io.StringIO()
-        warn_about_flags({}, "written", printed, {"notes": responses[1]["notes"]})
+        print_findings(node_findings(responses[1], None), "written", printed)
         check_wording(printed.getvalue())

@@ -188,7 +188,9 @@ class FormTests(SynchronousTestCase):
     def test_a_plain_switch_keeps_its_position_when_it_is_converted(self):
         for is_on, audience in ((True, {"percent": 100, "users": {"a": True}}), (False, {"users": {"a": True}})):
             node = PageNode({"f": is_on})
-            assert node.preview("include", ".f", "users=a").json["warnings"] == [BECOMES_OBJECT]
+            conversion, *stays_off = node.preview("include", ".f", "users=a").json["warnings"]
+            assert conversion == BECOMES_OBJECT
+            assert len(stays_off) == (not is_on)
             node.change("include", ".f", "users=a")
             assert node.value == {"f": {"enabled": is_on, "enabled_for": audience}}
 

@@ -1,6 +1,7 @@
 """POST /v1/page/preview: the patch for a change of one key, and the result of writing it."""
 
 import json
+from unittest.mock import ANY
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -20,6 +21,8 @@ class PreviewTests(SynchronousTestCase):
             "differences": [{"path": ".shop.rps", "old": "1", "new": str(2**60)}],
             "differences_count": 1,
             "refusal": None,
+            "findings": [{"code": "changes", "path": ".shop.rps", "level": "effect", "text": ANY}],
+            "effects": [],
             "warnings": [],
             "ends_rollout": False,
         }
@@ -89,8 +92,11 @@ class EditorTests(SynchronousTestCase):
 
     def test_only_the_edited_fields_are_written(self):
         patch = {"flags": {"f": {"targeting": self.EDITED["targeting"]}}}
-        for meanwhile in ({"state": "DISABLED"}, {"metadata": {"owner": "ann"}}, {"variants": {"on": None}}):
+        for meanwhile in ({"state": "DISABLED"}, {"metadata": {"owner": "ann"}}):
             assert self.save(meanwhile, self.EDITED) == (patch, [])
+        written, [remark] = self.save({"variants": {"on": None}}, self.EDITED)
+        assert written == patch
+        assert remark.startswith("programs cannot use flag f")
 
     def test_without_edits_nothing_is_written(self):
         for meanwhile in ({"state": "DISABLED"}, None, False):

@@ -99,8 +99,8 @@ class FormTests(SynchronousTestCase):
     def test_a_percentage_beside_rules_gets_a_warning(self):
         node = PageNode({"nav": with_rule(**GERMANY), "all": on_for(percent=100)})
         assert "25% of all users" in node.preview("percent", ".nav", "25%").json["warnings"][0]
-        assert "100% of all users" in node.preview_form("rule", ".all", rule=PRO).json["warnings"][0]
-        assert node.preview_form("rule", ".nav", rule=PRO).json["warnings"] == []
+        assert "everyone matches" in node.preview_form("rule", ".all", rule=PRO).json["warnings"][0]
+        assert node.preview_form("rule", ".nav", rule={**PRO, "percent": "5%"}).json["warnings"] == []
 
     def test_the_line_of_code_passes_any_attribute(self):
         node = PageNode({"nav": on_for({"org.id": [7], "org.tier": "a", "class": "b"}, percent=100)})

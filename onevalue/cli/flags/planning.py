@@ -1,0 +1,109 @@
+"""Plan the write for a `FlagRequest`, and review it before anything is written. Ramps do the same."""
+
+import argparse
+from dataclasses import dataclass, replace
+from typing import TextIO
+
+from onevalue.cli.flags.request import FlagRequest
+from onevalue.cli.inputs.assignments import patch_of, sets_list_element
+from onevalue.cli.inputs.value_arguments import key_name
+from onevalue.cli.output.terminal import write_json
+from onevalue.cli.subcommand import CommandError
+from onevalue.cli.writes import reviews
+from onevalue.cli.writes.write_warnings import Warnings
+from onevalue.cli.writes.writing import Write
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Reading
+from onevalue.document.paths import ABSENT, Path, find, patch_at, patched, similar_path
+from onevalue.document.values import Value, type_name
+from onevalue.flags.controls import flag_at
+from onevalue.flags.edits import EditPlan, plan_edit
+from onevalue.flags.export import export
+from onevalue.flags.findings import Finding
+from onevalue.flags.review import Asked, Review
+from onevalue.flags.surroundings import around_key
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedChange:
+    before: Reading
+    asked: Asked
+    patches: EditPlan
+    write: Write
+
+    @property
+    def is_prepared(self) -> bool:
+        """Whether it is an override, of which a part is first written permanently."""
+        return bool(self.write.for_s and (self.patches.creation or self.patches.conversion))
+
+    def review(self, nodes: Nodes) -> Review:
+        return reviews.review_of(self.before.value, self.write.makes, nodes, self.asked)
+
+    def validate(self, nodes: Nodes, review: Review | None = None) -> list[Finding]:
+        """Raise if the node would refuse the change. Return what it adds to the review."""
+        write = self.write
+        if self.is_prepared and self.asked.edit.rule:  # a new rule is permanent
+            write = replace(write, for_s=None)
+        return reviews.node_findings(write.dry_run(nodes), review)
+
+
+def plan_change(request: FlagRequest, before: Reading) -> PlannedChange:
+    """Raise CommandError or InputError if the flag cannot take the request."""
+    path = request.path
+    old = find(before.value, path, None)
+    pending = find(before.state.newest, path, None)
+    if old is None and pending is not None:
+        raise CommandError(f"only a rollout has {key_name(path)}. To remove it everywhere: onevalue rollout --back")
+    edit = request.edit_of(old)
+    if find(before.value, path) is ABSENT and (request.restrict or not edit.selects_users):
+        similar = similar_path(before.value, path)
+        hint = f"A similar key is {key_name(similar)}" if similar else "A percentage, such as 0%, creates it"
+        raise CommandError(f"there is no flag {key_name(path)}, so nothing was written. {hint}")
+    patches = plan_edit(around_key(before.value, path), path, edit, pending)
+    write = _whole_write(before, path, patches)
+    if patches.creation:
+        flag_at(export(around_key(write.makes, path)), path)  # raises if programs would not get the flag
+    return PlannedChange(before, Asked(path, edit), patches, write)
+
+
+def _whole_write(before: Reading, path: Path, plan: EditPlan) -> Write:
+    if plan.creation:
+        return flag_write(before, path, patched(plan.creation, plan.patch), is_new=True)
+    write = flag_write(before, path, plan.patch)
+    return write.depending_on([path], before) if plan.conversion or plan.is_conditional else write
+
+
+def flag_write(before: Reading, path: Path, patch: Value, *, is_new: bool = False) -> Write:
+    if before.state.is_placeholder:
+        return Write(patch_at(path, patch), patch_at(path, patch), if_match=before.tag)
+    if not isinstance(before.value, dict):
+        raise CommandError(
+            f"the document is {type_name(before.value)}, not an object. To replace it: onevalue set '{{}}'"
+        )
+    if sets_list_element({path: patch}, before.value):
+        raise CommandError(f"{key_name(path)} is inside a list. `onevalue edit` changes it")
+    sent = patch_of({path: patch}, before.value) if is_new else patch_at(path, patch)
+    is_conditional = is_new or find(patch, ("targeting",)) is not ABSENT
+    write = Write(sent, patched(before.value, sent), method="PATCH")
+    return write.depending_on([path], before) if is_conditional else write
+
+
+def check_in_advance(
+    planned: PlannedChange, options: argparse.Namespace, nodes: Nodes, out: TextIO, warnings: Warnings
+) -> None:
+    """Carry out `--dry-run` and `--warnings-as-errors`. Raise CommandError if the latter fails."""
+    if not (options.dry_run or options.warnings_as_errors):
+        return
+    review = planned.review(nodes)
+    of_node = planned.validate(nodes, review)
+    if options.dry_run:
+        reviews.print_plan(review, warnings, yes=options.yes)
+        reviews.print_findings(of_node, "planned", warnings)
+    else:
+        reviews.print_objections(review.remarks + of_node, warnings, yes=options.yes)
+    if options.dry_run and options.json:
+        write_json({"findings": [finding.to_json() for finding in review.findings + of_node]}, out)
+    if options.warnings_as_errors and warnings.getvalue():
+        raise CommandError(f"nothing was written: {Warnings.FAILURE}")
+    if options.dry_run and not options.json:
+        out.write(f"Would write {key_name(planned.asked.path)}\n")

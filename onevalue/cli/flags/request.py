@@ -1,0 +1,191 @@
+"""What `onevalue flag` is asked to change: check the arguments, and turn them into the edit of a stored flag."""
+
+import argparse
+import shlex
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import combinations
+from typing import Self
+
+from onevalue.cli.inputs.value_arguments import key_name
+from onevalue.cli.subcommand import CommandError, UsageError, json_text, printable
+from onevalue.common.errors import InputError
+from onevalue.document.paths import Path, find
+from onevalue.document.values import Value
+from onevalue.flags import controls
+from onevalue.flags.controls import Entry
+from onevalue.flags.edits import Edit
+from onevalue.flags.flagd.rules import PERCENT
+from onevalue.flags.rule_edits import RuleEdit, Where, conditions_patch, exclusions_patch
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, RULES
+from onevalue.flags.slips.names import entry_mistake
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FlagRequest:
+    """The fields are named after the options. `percents` has one percentage, the steps of a ramp, or nothing."""
+
+    path: Path
+    on: bool | None
+    percents: tuple[float, ...]
+    add: tuple[Entry, ...]
+    exclude: tuple[Entry, ...]
+    remove: tuple[Entry, ...]
+    rule: str | None
+    where: tuple[Where, ...]
+    restrict: bool
+    split: Mapping[str, Value] | None
+    description: str | None
+    owner: str | None
+
+    @classmethod
+    def parse(cls, options: argparse.Namespace) -> Self:
+        """Raise UsageError if the arguments contradict each other, or would be taken literally."""
+        request = cls(
+            path=options.path,
+            on=options.to if isinstance(options.to, bool) else None,
+            percents=options.to if isinstance(options.to, tuple) else (),
+            add=tuple(options.add),
+            exclude=tuple(options.exclude),
+            remove=tuple(options.remove),
+            rule=options.rule,
+            where=tuple(options.where),
+            restrict=options.restrict,
+            split=_weights(options.split),
+            description=options.description,
+            owner=options.owner,
+        )
+        _check_rule(request, is_temporary=bool(options.for_s))
+        for one, other in combinations(("add", "exclude", "remove"), 2):
+            if both := {*getattr(request, one)} & {*getattr(request, other)}:
+                raise UsageError(f"cannot both {one} and {other} {printable('='.join(min(both)))}")
+        if not options.force:
+            _check_names(request)
+        return request
+
+    @property
+    def writes(self) -> bool:
+        if self.percents or self.add or self.remove or self.exclude:
+            return True
+        return any(setting is not None for setting in (self.on, self.description, self.owner, self.split, self.rule))
+
+    @property
+    def rule_path(self) -> Path:
+        assert self.rule is not None
+        return (*self.path, ENABLED_FOR, RULES, self.rule)
+
+    def command(self, *words: str) -> str:
+        """Return another command for the same flag, to suggest it."""
+        return printable(shlex.join(["onevalue", "flag", key_name(self.path), *words]))
+
+    def edit_of(self, flag: Value) -> Edit:
+        """Return the edit of the stored flag, which is None if it is missing. For a ramp, that is its last step."""
+        edit = Edit(on=self.on, description=self.description, owner=self.owner, split=self.split)
+        if self.rule is not None:
+            return replace(edit, rule=self._rule_edit(self.rule, flag))
+        entries = dict.fromkeys(self.add, True)
+        exclusions = dict.fromkeys(self.exclude, True)
+        for entry in self.remove:
+            fields = fields_with(flag, entry)
+            if not fields and "," in entry[1]:
+                raise CommandError(f"{printable(not_listed(entry))}. For several names, repeat --remove")
+            if DISABLED_FOR in fields:
+                exclusions[entry] = False
+            if fields != [DISABLED_FOR]:  # also if it is not listed, which makes a temporary removal permanent
+                entries[entry] = False
+        edit = replace(edit, entries=entries, exclusions=exclusions)
+        if self.percents:
+            return replace(edit, percent=self.percents[-1])
+        if flag is None and self.split and self.on is None and not self.add:  # a split alone is for everyone
+            return replace(edit, percent=PERCENT)
+        return edit
+
+    def _rule_edit(self, name: str, flag: Value) -> RuleEdit:
+        if self.exclude:
+            patch = exclusions_patch(flag, name, self.exclude)
+        else:
+            patch = conditions_patch(find(flag, (ENABLED_FOR, RULES, name), None), self.where)
+        if self.percents:
+            patch["percent"] = self.percents[-1]
+        return RuleEdit(name, patch, takes_percent=self.restrict)
+
+    def require_clear_percentage(self, flag: Value) -> None:
+        """Raise CommandError for a percentage of all users that may have been meant for one of the flag's rules."""
+        if self.rule is not None or not self.percents or not self.percents[0]:
+            return
+        audience = controls.written_audience(flag, ENABLED_FOR)
+        shares = {name: rule.share.percent for name, rule in audience.rules.items() if rule.share is not None}
+        if audience.percent or not shares:
+            return
+        lowest = min(shares, key=shares.__getitem__)
+        is_ramp = len(self.percents) > 1
+        if is_ramp and shares[lowest] == PERCENT:  # a ramp only raises, so it cannot mean these rules
+            return
+        steps = ",".join(f"{percent:g}%" for percent in self.percents)
+        why = f"{key_name(self.path)} has percentages only in its rules, and this one would apply to all users"
+        lines = [
+            f"{why}. Nothing was written.",
+            f"  For a rule:               {self.command(steps, '--rule', lowest)}",
+            f"  For all users, as a ramp: {self.command(f'0%,{steps}')}",
+        ]
+        if not is_ramp:
+            assignment = f"{key_name((*self.path, ENABLED_FOR, 'percent'))}={self.percents[0]:g}"
+            lines.append(f"  For all users, at once:   onevalue set {printable(shlex.quote(assignment))}")
+        raise CommandError("\n".join(lines))
+
+
+def _weights(texts: Sequence[str] | None) -> dict[str, Value] | None:
+    if texts is None:
+        return None
+    try:
+        return controls.weights(",".join(texts))
+    except InputError as error:
+        raise UsageError(f"argument --split: {error}") from None
+
+
+def _check_rule(request: FlagRequest, *, is_temporary: bool) -> None:
+    if request.restrict and (request.percents or not request.where):
+        raise UsageError("--restrict keeps the flag's percentage, as in: --restrict --rule germany --where country=DE")
+    if request.rule is None:
+        if request.where:
+            raise UsageError("--where is a condition of a rule, so name one, as in --rule pro_germany")
+        return
+    if request.on is not None:
+        raise UsageError("on and off switch the whole flag. For one rule, pass 100% or 0%")
+    if request.add or request.remove:
+        raise UsageError("--add and --remove do not change a rule. Pass its new condition with --where")
+    if request.exclude and request.where:
+        raise UsageError("pass either --where or --exclude. As a condition, an exclusion is --where 'plan!=free'")
+    if request.percents or request.exclude or request.restrict:
+        return
+    if is_temporary:
+        raise UsageError("with --for, a rule needs a percentage, such as 100%. A new rule goes back to 0% afterwards")
+    if not request.where:
+        removal = shlex.quote(printable(f"{key_name(request.rule_path)}=null"))
+        raise UsageError(f"--rule needs a percentage, --where or --exclude. To remove the rule: onevalue set {removal}")
+
+
+def _check_names(request: FlagRequest) -> None:
+    mistakes = [entry_mistake(*entry) for entry in (*request.add, *request.exclude)]
+    for where in request.where:
+        if conditions := where.as_several():
+            options = " ".join(f"--where {shlex.quote(condition)}" for condition in conditions)
+            mistakes.append(f"{conditions[1]} would be a value of {where.attribute}. For several conditions: {options}")
+    if request.rule is not None:
+        for attribute, name in request.exclude:
+            if "," in name:
+                mistakes.append(f"{name} would be one value of {attribute}. For several, repeat --exclude")
+    for mistake in filter(None, mistakes):
+        raise UsageError(f"{printable(mistake)}. To store it as typed, pass --force")
+
+
+def fields_with(flag: Value, entry: Entry) -> list[str]:
+    """Return which of `enabled_for` and `disabled_for` list an entry."""
+    kind, name = entry
+    audiences = {part: controls.written_audience(flag, part) for part in (ENABLED_FOR, DISABLED_FOR)}
+    return [part for part, audience in audiences.items() if name in audience.written_names().get(kind, ())]
+
+
+def not_listed(entry: Entry) -> str:
+    kind, name = entry
+    return f"{kind} has no {json_text(name)}, so nothing was removed"

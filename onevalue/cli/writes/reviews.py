@@ -1,0 +1,125 @@
+"""Display the review of a write (flags/review.py). All of it goes to standard error, which scripts do not parse.
+
+Example: `onevalue: written, but programs cannot use flag sale: state must be ENABLED or DISABLED`.
+"""
+# ruff: noqa: PLC0415  # importing the flags is slow, and the write of a number does not need them
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from functools import cache
+from typing import TYPE_CHECKING, TextIO
+
+from onevalue.cli.subcommand import printable
+from onevalue.cli.writes.write_warnings import Warnings
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, document_of
+from onevalue.common.errors import ClientError, RemoteProtocolError
+from onevalue.common.escaping import ellipsized
+from onevalue.document.paths import path_text
+from onevalue.document.values import Value
+from onevalue.flags.findings import Code, Finding, Level, note
+from onevalue.flags.surroundings import around_changes
+
+if TYPE_CHECKING:
+    from onevalue.flags.expiries import Expiry
+    from onevalue.flags.review import Asked, Review
+
+WARNING_LENGTH_MAX = 500
+
+
+def review_of(
+    old: Value, new: Value, nodes: Nodes, asked: "Asked | None" = None, *, is_written: bool = False
+) -> "Review":
+    from onevalue.flags.expiries import expiries_in, outlasting
+    from onevalue.flags.review import Review
+
+    @cache
+    def expiries() -> "list[Expiry]":
+        pending = []
+        with suppress(ClientError, RemoteProtocolError):  # only messages need them, and those must not fail a write
+            pending = expiries_in(document_of(nodes.read("/v1/status")).get("temporary") or ())
+        return pending if is_written else outlasting(pending, old, new)
+
+    return Review(*around_changes(old, new, asked.path if asked else None), asked, expiries)
+
+
+def print_plan(review: "Review", err: TextIO, *, yes: bool = False) -> None:
+    """Print the whole review of a write that is yet to be made."""
+    print_effects(review, err)
+    print_findings(accepted(review.remarks, yes=yes), "planned", err)
+
+
+def print_objections(findings: Iterable[Finding], err: TextIO, *, yes: bool) -> None:
+    """Print what fails `--warnings-as-errors`. The write itself prints the notes."""
+    objections = [finding for finding in accepted(findings, yes=yes) if finding.level is not Level.NOTE]
+    print_findings(objections, "planned", err)
+
+
+def print_outcome(review: "Review", err: TextIO, *, is_interactive: bool) -> None:
+    """Print the review of a completed write that had no plan. Of the effects, a script gets only the side effects."""
+    from onevalue.flags.effects import effect_lines
+
+    if review.has_earlier_flags and is_interactive:
+        print_effects(review, err)
+    elif review.has_earlier_flags and not review.is_kill_switch:
+        side_effects = [effect for effect in review.effects if effect.is_side_effect]
+        print_findings(map(note, effect_lines(side_effects)), "written", err)
+    print_findings([remark for remark in review.remarks if remark.level is not Level.SURPRISE], "written", err)
+
+
+def print_effects(review: "Review", err: TextIO) -> None:
+    from onevalue.flags.effects import effect_lines
+
+    if not review.is_kill_switch and (lines := effect_lines(review.effects)):
+        err = Warnings.uncounted(err)
+        err.write("Effects on flags:\n")
+        err.writelines(f"    {printable(line)}\n" for line in lines)
+
+
+def print_findings(findings: Iterable[Finding], done: str, err: TextIO) -> None:
+    """`done` is the word for what has succeeded despite the warnings, such as "written"."""
+    for finding in findings:
+        text = ellipsized(printable(finding.text), WARNING_LENGTH_MAX)
+        if finding.level is Level.NOTE:
+            Warnings.uncounted(err).write(f"onevalue: note: {text}\n")
+        else:
+            err.write(f"onevalue: {done}, but {text}\n")
+
+
+def accepted(findings: Iterable[Finding], *, yes: bool) -> Iterator[Finding]:
+    for finding in findings:
+        yield finding.as_note() if yes and finding.is_acceptable else finding
+
+
+def node_findings(response: Document, review: "Review | None") -> list[Finding]:
+    """Return what a node's response adds to our own review, such as the readers that are too old."""
+    own = review.remarks if review else []
+    if "findings" in response:
+        found = [*_of_current_node(response, own)]
+    else:
+        found = [*_of_older_node(response, own)]
+    return review.ranked(found) if review else found
+
+
+def _of_current_node(response: Document, own: list[Finding]) -> Iterator[Finding]:
+    known = {(finding.code, path_text(finding.path)) for finding in own}
+    for fields in _listed(response, "findings"):
+        match fields:
+            case {"code": str(code), "path": str(path), "level": "warning" | "note" as level, "text": str(text)}:
+                if (code, path) not in known:
+                    yield Finding(text, Level(level), code)
+
+
+def _of_older_node(response: Document, own: list[Finding]) -> Iterator[Finding]:
+    """Up to 0.7, a node sends only texts."""
+    known = {finding.text for finding in own}
+    for text in map(str, _listed(response, "warnings")):
+        if text not in known:
+            yield Finding(text, code=Code.INVALID)
+    for text in map(str, _listed(response, "notes")):
+        yield note(text, Code.NO_ROOM)
+
+
+def _listed(response: Document, field: str) -> list[object]:
+    items = response.get(field)
+    return items if isinstance(items, list) else []

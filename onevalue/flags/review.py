@@ -1,0 +1,144 @@
+"""The one review of a change of flags. The command, ramps, `apply`, the page and the node only display its findings.
+
+    checks.py         what is invalid, or probably a slip
+    effects.py        who gains and who loses
+    references.py     segments that a flag loses
+    consequences.py   what the change leaves undone or sets off
+    surprises.py      users whom the edit lets in without naming them
+
+A review is a pure function of its arguments. Each part is computed when it is first read, so that a kill switch pays
+only for what is shown.
+"""
+
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from typing import NamedTuple
+
+from onevalue.common.caching import cached_property
+from onevalue.document.paths import Path, find
+from onevalue.document.values import Value
+from onevalue.flags import consequences
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.checks import flag_findings
+from onevalue.flags.edits import Edit
+from onevalue.flags.effects import EFFECTS_SHOWN_MAX, Effect, flag_effects
+from onevalue.flags.export import export
+from onevalue.flags.findings import WARNINGS_MAX, Code, Finding, Level
+from onevalue.flags.flagd.rules import PERCENT
+from onevalue.flags.references import may_move_references, reference_warnings
+from onevalue.flags.shapes import ENABLED_FOR, is_switch, name_of
+from onevalue.flags.surprises import surprises
+from onevalue.flags.switches import only_turns_off
+
+
+class Asked(NamedTuple):
+    """The edit of one flag or segment. A file or a value names what it means, and has none."""
+
+    path: Path
+    edit: Edit
+
+
+class Review:
+    """The review of the change from the document `old` to `new`."""
+
+    def __init__(
+        self, old: Value, new: Value, asked: Asked | None = None, expiries: consequences.Expiries = tuple
+    ) -> None:
+        self._old = old
+        self._new = new
+        self._asked = asked
+        self._expiries = expiries
+        self.has_earlier_flags = isinstance(old, dict)
+
+    @property
+    def findings(self) -> list[Finding]:
+        """All of them: the effects, and then the remarks."""
+        effects = self.effects[:EFFECTS_SHOWN_MAX]
+        return [*(Finding(effect.text, Level.EFFECT, effect.code, effect.path) for effect in effects), *self.remarks]
+
+    @cached_property
+    def effects(self) -> list[Effect]:
+        return flag_effects(self._old, self._new)
+
+    @cached_property
+    def remarks(self) -> list[Finding]:
+        """The warnings, surprises and notes."""
+        found = [*self._mistakes]
+        if self.has_earlier_flags and not self.is_kill_switch:
+            found += self._moved_segments
+            found += consequences.replaced_flags(self._old, self._new)
+            found += self._surprises()
+            found += islice(self._consequences(), WARNINGS_MAX)
+        return self.ranked(found)
+
+    @property
+    def mistakes(self) -> list[Finding]:
+        """The remarks that cost so little that a node can return them for every write."""
+        return self.ranked(self._mistakes)
+
+    def ranked(self, findings: Iterable[Finding]) -> list[Finding]:
+        """Give findings their final level, also those of a node. None may block a change that only takes flags away."""
+        return [finding.as_note() if self._is_waived(finding) else finding for finding in findings]
+
+    def _is_waived(self, finding: Finding) -> bool:
+        if finding.level is Level.NOTE or self._may_give:
+            return False
+        if finding.code is Code.EMPTY_RULE and self._asked is not None:  # its last value was excluded
+            return True
+        return any(effect.code is Code.NARROWS and self._is_deliberate(effect) for effect in self.effects)
+
+    @cached_property
+    def is_kill_switch(self) -> bool:
+        return self._old != self._new and only_turns_off(self._old, self._new)
+
+    @cached_property
+    def _mistakes(self) -> list[Finding]:
+        return flag_findings(self._new, before=self._old)
+
+    @cached_property
+    def _moved_segments(self) -> list[Finding]:
+        if not may_move_references(self._old, self._new):
+            return []
+        return reference_warnings(self._old, self._new, self._expiries())
+
+    @cached_property
+    def _may_give(self) -> bool:
+        return not self.has_earlier_flags or any(effect.may_give for effect in self.effects)
+
+    def _is_deliberate(self, narrowing: Effect) -> bool:
+        """A mistake can narrow a flag too. `disabled_for: {users: "acme, initech"}` does, but keeps out neither."""
+        assert narrowing.new is not None
+        if narrowing.is_switched_off:
+            return True
+        for finding in (*self._mistakes, *self._moved_segments):
+            is_in_segment = finding.path[-2:-1] == ("segments",) and finding.path[-1] in narrowing.new.segments
+            is_related = finding.path in {(), narrowing.path} or is_in_segment
+            if is_related and finding.is_warning and finding.code is not Code.EMPTY_RULE:
+                return False
+        return True
+
+    def _surprises(self) -> Iterable[Finding]:
+        if self._asked is None:
+            return ()
+        path, edit = self._asked
+        if edit.rule is None or edit.rule.field != ENABLED_FOR or find(self._old, path, None) is None:
+            return ()
+        return surprises(included_at(self._old, path), included_at(self._new, path), edit.rule.name, path)
+
+    def _consequences(self) -> Iterator[Finding]:
+        if self._asked is not None and (flag := export(self._new).at(self._asked.path)):
+            yield from consequences.shortfalls(self._asked.edit, flag, self._new, self._expiries)
+        for effect in self.effects:
+            yield from consequences.remaining_exceptions(effect)
+            yield from consequences.later_widening(effect, self._old, self._new, self._expiries)
+
+
+def included_at(document: Value, path: Path) -> Audience:
+    """Return whom a flag, a plain switch or a segment includes."""
+    flag = export(document).at(path)
+    if flag is not None and flag.audience is not None:
+        return flag.audience.included
+    item = find(document, path, None)
+    if is_switch(item):
+        item = {"percent": PERCENT} if item else {}
+    return Audience(item, name_of(path))

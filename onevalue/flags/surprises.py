@@ -1,0 +1,82 @@
+"""Find the edits of a rule that let in users whom they do not name, and what their author probably meant."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from onevalue.common.wording import first_few
+from onevalue.document.paths import Path
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.comparisons import Not
+from onevalue.flags.audiences.conditions import Condition
+from onevalue.flags.audiences.containment import audience_is_within
+from onevalue.flags.audiences.rules import RULES_SHOWN_MAX, Rule
+from onevalue.flags.findings import Code, Finding, Level, note
+from onevalue.flags.flagd.rules import shown
+from onevalue.flags.rule_edits import RuleEdit
+from onevalue.flags.slips.words import fold, resembles
+
+TYPO_LENGTH_MIN = 5  # shorter names, such as `de` and `dk`, differ in one character on purpose
+
+
+def surprises(old: Audience, new: Audience, name: str, path: Path) -> Iterator[Finding]:
+    """Review the edit of the rule `name`, in the `enabled_for` of an existing flag, or in a segment."""
+    rule = new.rules.get(name)
+    if rule is None or audience_is_within(new, old):
+        return
+    if name in old.rules:
+        if lifted := _lifted_conditions(old.rules[name], rule):
+            clauses = " and ".join(condition.clause() for condition in lifted)
+            text = f"the rule {shown(name)} loses the condition {clauses}, so it lets in {_users_of(rule)}"
+            yield Finding(text, Level.SURPRISE, Code.UNLISTED_VALUES, path)
+    elif rule.share is None:
+        text = f"the new rule {shown(name)} has no percentage, so it lets in {_users_of(rule)}"
+        if old.rules:
+            text += f". The existing rules stay: {first_few([*map(shown, old.rules)], RULES_SHOWN_MAX)}"
+        yield Finding(text, Level.SURPRISE, Code.UNLIMITED_RULE, path)
+    elif similar := _similar_rule(old, name):
+        yield note(f"the rule {shown(name)} is new, and the rule {shown(similar)} stays", Code.SIMILAR_RULE, path)
+
+
+def likely_edit(old: Audience, edit: RuleEdit) -> RuleEdit:
+    """Return what was probably meant instead of a new rule without a percentage."""
+    if similar := _similar_rule(old, edit.name):
+        return replace(edit, name=similar)
+    if old.percent:
+        return replace(edit, takes_percent=True)
+    return replace(edit, patch={**(edit.patch or {}), "percent": 0})
+
+
+def _users_of(rule: Rule) -> str:
+    return rule.describe() if rule.share else f"all {rule.describe()}"
+
+
+def _lifted_conditions(old: Rule, new: Rule) -> list[Condition]:
+    """Return the conditions that no longer hold, unless the new rule says which values it admits in their place.
+
+    `country=DE,AT` and `seats>=20` say so. `country!=FR` does not.
+    """
+    named = set()
+    for condition in new.conditions:
+        is_kept = any(type(was) is type(condition) and was.given == condition.given for was in _on(condition, old))
+        if not (is_kept or isinstance(condition, Not)):
+            named.add(condition.key)
+    lifted = []
+    for was in old.conditions:
+        still_holds = any(condition.is_within(was) for condition in _on(was, new))
+        if not (still_holds or was.key in named):
+            lifted.append(was)
+    return lifted
+
+
+def _on(condition: Condition, rule: Rule) -> list[Condition]:
+    """Return a rule's conditions on the same attribute."""
+    return [other for other in rule.conditions if other.key == condition.key]
+
+
+def _similar_rule(audience: Audience, name: str) -> str | None:
+    is_numbered = name[-1:].isdigit()  # `wave_2` follows `wave_1`
+    typos_max = 0 if is_numbered or len(name) < TYPO_LENGTH_MIN else 1
+    for other in audience.rules:
+        if resembles(fold(name), fold(other), typos_max):
+            return other
+    return None

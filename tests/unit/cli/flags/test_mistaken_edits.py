@@ -1,0 +1,318 @@
+"""Edits that would not do what their author means, and what the command does about each."""
+
+import json
+import shlex
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+
+from onevalue.cli.subcommand import Exit
+from onevalue.common.members import HTTP_TAG, KEYS_TAG, VERSION_TAG
+from tests.support.cli.command_in_memory import json_response
+from tests.support.cli.flag_command import FlagTestCase
+from tests.support.cli.ramp_cluster import RampTestCase
+from tests.support.fakes import make_member
+from tests.support.flags.examples import on_for, with_rule
+from tests.support.flags.population import first_percent, living_in, users_with
+from tests.support.golden import check_wording
+
+GERMANY = on_for(rules={"germany": {"plan": "pro", "country": "DE", "percent": 10}})
+MISTYPED = ".shop.nav --rule Germany --where plan=pro,team"
+RULE = ".shop.nav.enabled_for.rules.r"
+
+
+class EditTestCase(FlagTestCase):
+    @property
+    def rule(self):
+        return self.nav["enabled_for"]["rules"]["r"]
+
+    def remarks(self, line):
+        findings = json.loads(self.flag(f"{line} --dry-run --json")[0])["findings"]
+        return {finding["code"]: finding["level"] for finding in findings if finding["level"] != "effect"}
+
+    def apply(self, base, file, *options):
+        directory = Path(self.enterContext(TemporaryDirectory()))
+        for name, keys in (("base.json", base), ("prod.json", file)):
+            (directory / name).write_text(json.dumps({"shop": keys}))
+        files = [f"{directory}/prod.json", "--base", f"{directory}/base.json"]
+        return self.run_("apply", *files, "--prune", "--warnings-as-errors", *options)
+
+
+class SurpriseTests(EditTestCase):
+    def take_alternative(self, flag, line):
+        """Decline the question, and type the command that it offers."""
+        self.hold(flag)
+        status, _, err = self.at_terminal("flag", *shlex.split(line), types="n\n")
+        assert status == 1
+        assert self.nav == flag
+        check_wording(err)
+        offered = err.splitlines()[1].partition("onevalue ")[2]
+        assert self.at_terminal(*shlex.split(offered))[0] == 0
+
+    def test_a_mistyped_name_offers_the_existing_rule(self):
+        self.take_alternative(GERMANY, MISTYPED)
+        assert self.nav == on_for(rules={"germany": {"plan": ["pro", "team"], "country": "DE", "percent": 10}})
+
+    def test_a_first_rule_offers_to_restrict_the_percentage(self):
+        self.take_alternative(on_for(percent=10), ".shop.nav --rule r --where country=DE")
+        assert users_with(self.node.value) == first_percent(10) & living_in("DE")
+
+    def test_another_rule_offers_to_start_at_nobody(self):
+        self.take_alternative(GERMANY, ".shop.nav --rule r --where 'seats>=50'")
+        assert self.rule == {"seats": {"at_least": 50}, "percent": 0}
+
+    def test_a_negation_in_place_of_a_list_offers_an_exclusion(self):
+        self.take_alternative(with_rule(country=["DE", "FR"]), ".shop.nav --rule r --where country!=FR")
+        assert users_with(self.node.value) == living_in("DE")
+
+    def test_a_second_negation_offers_to_keep_the_first(self):
+        self.take_alternative(with_rule(plan={"not": "free"}), ".shop.nav --rule r --where plan!=trial")
+        assert self.rule == {"plan": {"not": ["free", "trial"]}}
+
+    def test_a_person_can_confirm_it(self):
+        self.hold(GERMANY)
+        assert self.at_terminal("flag", *MISTYPED.split(), types="y\n")[0] == 0
+        assert len(users_with(self.node.value)) == 500
+
+    def test_a_script_and_yes_write_it_and_say_so(self):
+        for run, is_in_script, more in (
+            (self.run_, False, []),
+            (self.at_terminal, True, []),
+            (self.at_terminal, False, ["--yes"]),
+            (self.run_, False, ["--yes", "--warnings-as-errors"]),
+        ):
+            self.hold(GERMANY)
+            self.is_in_script = is_in_script
+            status, _, err = run("flag", *MISTYPED.split(), *more)
+            assert status == 0
+            assert err.count("written, but the new rule Germany") == 1
+
+    def test_it_fails_only_a_strict_flag_command(self):
+        self.hold(GERMANY)
+        self.refused(f"{MISTYPED} --warnings-as-errors")
+        assert self.run_("set", RULE + '={"plan": "team"}', "--warnings-as-errors")[0] == 0
+
+    def test_an_edit_that_names_its_users_is_none(self):
+        self.hold(with_rule(country="DE", plan={"not": "free"}, seats={"at_least": 50}))
+        for condition in ("country=AT", "plan!=free,trial", "plan=free", "seats>=20", "os!=ios", "seats!=70"):
+            assert self.remarks(f".shop.nav --rule r --where {condition}") == {}, condition
+        assert self.remarks(".shop.sale --rule r --where plan=pro") == {}
+
+    def test_a_similar_name_with_a_percentage_gets_a_note(self):
+        self.hold(GERMANY)
+        assert self.remarks(".shop.nav 10% --rule germnay --where plan=team") == {"similar_rule": "note"}
+        assert self.remarks(".shop.nav 10% --rule germany2 --where plan=team") == {}
+
+
+class TakingAwayTests(EditTestCase):
+    def add_older_node(self):
+        self.add_responding_members(n2={})
+        older = replace(make_member("n2"), tags={HTTP_TAG: "http:8080", KEYS_TAG: "1", VERSION_TAG: "0.6.0"})
+        self.node.context.membership.set_members(make_member("n1", http="http:8080"), older)
+
+    def test_excluding_the_last_value_leaves_a_rule_that_matches_nobody(self):
+        for spelling in ("FR", ["FR"], {"FR": True}):
+            self.hold(with_rule(country=spelling, plan="pro"))
+            self.flag(".shop.nav --rule r --exclude country=FR --warnings-as-errors")
+            assert users_with(self.node.value) == set()
+
+    def test_excluding_a_value_that_the_rule_lacks_says_so(self):
+        self.hold(with_rule(country="FR"))
+        assert 'country has no "fr"' in self.flag(".shop.nav --rule r --exclude country=fr")[1]
+
+    def test_temporary_ones_go_back(self):
+        for flag, line in (
+            (with_rule(country=["DE", "FR"], percent=10), "--rule r --exclude country=FR"),
+            (on_for(percent=10), "--restrict --rule r --where country=DE"),
+        ):
+            self.hold(flag)
+            before = users_with(self.node.value)
+            self.flag(f".shop.nav {line} --for 1h")
+            assert users_with(self.node.value) == first_percent(10) & living_in("DE")
+            assert users_with(self.node.store.current.view.permanent) == before
+
+    def test_mistakes_write_nothing(self):
+        self.hold(on_for(percent=10, rules={"r": {"plan": "pro"}}), sale=GERMANY)
+        usage = ("--restrict", "5% --restrict --rule x --where a=b", "--rule r --exclude a=b --where c=d", "--dry-run")
+        messages = [self.refused(f".shop.nav {line}", 2) for line in (*usage, "--rule r --exclude country=FR,AT")]
+        impossible = (
+            ".shop.nav --restrict --rule r --where a=b",
+            ".shop.nav --restrict --rule x --where percent_by=org",
+            ".shop.sale --restrict --rule x --where a=b",
+            ".shop.nva --restrict --rule x --where a=b",
+            ".shop.nav --rule x --exclude a=b",
+            ".shop.nav --rule r --exclude segments=staff",
+            ".shop.sales 5% --warnings-as-errors",
+        )
+        messages += map(self.refused, impossible)
+        check_wording("".join(messages))
+
+    def test_a_restriction_does_not_make_a_temporary_percentage_permanent(self):
+        self.hold(on_for(percent=10))
+        self.flag(".shop.nav 50% --for 1h")
+        assert "has an override" in self.refused(".shop.nav --restrict --rule r --where a=b")
+        form = {"conditions": [{"attribute": "a", "values": ["b"]}], "restricts": True}
+        assert b"has an override" in self.node.preview_form("rule", ".shop.nav", rule=form).body
+
+    def test_an_older_reader_blocks_only_a_write_that_gives_something(self):
+        base = {"nav": with_rule(plan="pro", percent=50), "rps": 1, "sale": False}
+        self.hold(**base)
+        self.add_older_node()
+        lowered = {**base, "nav": with_rule(plan="pro", percent=5)}
+        status, _, err = self.apply(base, lowered, "--dry-run")
+        assert status == 0, err
+        for gain in ({"rps": 2}, {"sale": True}, {"new": 1}, {"nav": with_rule(plan="pro", percent=60)}):
+            assert self.apply(base, lowered | gain, "--dry-run")[0] == 1, gain
+
+    def test_the_warning_of_an_older_node_does_not_block_it_either(self):
+        self.hold(on_for(percent=50))
+        for percent, status in (("60%", 1), ("5%", 0)):
+            self.script["PATCH /v1/value/dry-run"] = [json_response(200, {"warnings": ["old"], "notes": ["full"]})]
+            self.flag(f".shop.nav {percent} --warnings-as-errors", status)
+
+    def test_a_slip_in_an_exclusion_blocks_only_that_exclusion(self):
+        base = {"nav": on_for(percent=50), "checkout": True}
+        self.hold(**base)
+        file = {**base, "nav": {**base["nav"], "disabled_for": {"users": "acme, initech"}}}
+        assert self.apply(base, file)[0] == 1
+        assert self.apply(base, {**file, "checkout": False})[0] == 0
+
+
+class ConditionTests(EditTestCase):
+    def test_two_conditions_in_one_option_are_refused(self):
+        self.hold(with_rule(a=1))
+        line = ".shop.nav --rule r --where plan=pro,team,country=DE,AT,seats>=5"
+        assert "--where plan=pro,team --where country=DE,AT --where 'seats>=5'" in self.refused(line, 2)
+        self.flag(f"{line} --force")
+        self.flag(".shop.nav --rule r --where key=YQ==,Yg==,YWI=")
+        form = {"conditions": [{"attribute": "plan", "values": ["pro", "country=DE"]}]}
+        assert b"another condition" in self.node.preview_form("rule", ".shop.nav", rule=form).body
+
+    def test_a_version_replaces_the_number_that_it_corrects(self):
+        self.hold(with_rule(app_version={"at_least": 3}))
+        self.flag(".shop.nav --rule r --where app_version>=3.0.0")
+        assert self.rule == {"app_version": {"version_at_least": "3.0.0"}}
+
+    def test_a_likely_version_gets_a_note(self):
+        for conditions in ("ios>=17.4", "ios=17.4", "ios>=17.0.0 --where ios<18"):
+            self.hold(with_rule(a=1))
+            check_wording(self.flag(f".shop.nav --rule r --where {conditions} --warnings-as-errors")[1])
+        assert self.remarks(".shop.nav --rule r --where score>=0.5") == {}
+
+    def test_a_check_says_when_string_and_number_differ(self):
+        for condition in ({"at_least": 17.4}, {"version_at_least": "17.4"}):
+            self.hold(with_rule(ios=condition))
+            [note] = self.node.preview("evaluate", ".shop.nav", "ios=17.5").json["notes"]
+            assert note in self.flag(".shop.nav --with ios=17.5")[1]
+            check_wording(note)
+            assert self.flag(".shop.nav --with ios=16.5")[1] == ""
+
+    def test_a_raise_announces_that_a_condition_will_expire(self):
+        self.hold(with_rule(plan="pro", percent=1))
+        self.run_("set", f"{RULE}.country=DE", "--for", "1h")
+        assert self.remarks(".shop.nav 100% --rule r") == {"widens_at_expiry": "note"}
+        check_wording(self.flag(".shop.nav 100% --rule r")[1])
+        assert self.remarks(".shop.nav 5% --rule r") == {}
+
+    def test_a_new_value_names_the_exceptions_that_still_apply(self):
+        self.hold(on_for(users=["acme"]), rps=100, exceptions={"rps": {"nav": 5000}})
+        check_wording(self.run_("set", ".shop.rps=10")[2])
+        self.flag(".shop.nav off")
+        assert self.run_("set", ".shop.rps=5")[2] == ""
+
+    def test_a_split_that_divides_otherwise_than_it_seems_gets_a_note(self):
+        halves = {"split": {"light": "50%", "dark": "50%"}}
+        for flag in (
+            with_rule(percent=20, percent_by="org") | halves,
+            on_for(percent=100) | halves | {"split_by": "org"},
+            on_for(percent=100) | {"split": {"dark": "10%"}},
+        ):
+            status, _, err = self.run_("check", json.dumps({"nav": flag}), "--warnings-as-errors")
+            assert status == 0
+            check_wording(err)
+
+
+class CommitTests(EditTestCase):
+    def test_a_new_country_conflicts_with_a_ramped_percentage(self):
+        base = {"nav": with_rule(country=["DE"], percent=1)}
+        file = {"nav": with_rule(country=["DE", "FR"], percent=1)}
+        self.hold(with_rule(country=["DE"], percent=100))
+        status, out, err = self.apply(base, file)
+        assert status == Exit.CONDITION
+        assert users_with(self.node.value) == living_in("DE")
+        check_wording(out + err)
+        assert self.apply(base, {"nav": with_rule(country=["DE", "FR"], percent=100)}, "--dry-run")[0] == 0
+        assert self.apply(base, file, "--overwrite", RULE)[0] == 0
+        assert self.nav == file["nav"]
+
+    def test_so_does_a_new_segment(self):
+        self.hold(with_rule(segments=["a"], percent=100), segments={name: {"users": [name]} for name in "ab"})
+        base, file = ({"nav": with_rule(segments=names, percent=1)} for names in (["a"], ["a", "b"]))
+        assert self.apply(base, file)[0] == Exit.CONDITION
+
+    def test_a_merge_that_admits_nobody_else_passes(self):
+        base = {"country": ["DE", "US"], "percent": 10}
+        for live, file in (
+            ({"percent": 100}, {"country": ["DE"]}),
+            ({"percent": 0}, {"country": ["DE", "FR"]}),
+            ({"country": dict.fromkeys(["DE", "US", "AT"], True)}, {"country": ["DE", "US", "FR"]}),
+        ):
+            self.hold(with_rule(**base | live))
+            assert self.apply({"nav": with_rule(**base)}, {"nav": with_rule(**base | file)})[0] == 0, live
+
+    def test_one_name_may_become_a_list_in_a_segment_but_not_in_a_setting(self):
+        base = {"nav": on_for(segments=["eu"]), "segments": {"eu": {"country": "DE"}, "hls": {"codec": "av1"}}}
+        self.hold(**base)
+        for change, status in (({"hls": {"codec": ["av1"]}}, 1), ({"eu": {"country": ["DE", "AT"]}}, 0)):
+            assert self.apply(base, {**base, "segments": base["segments"] | change})[0] == status
+
+    def test_a_first_rule_beside_an_earlier_100_percent_still_fails(self):
+        for flag in (True, on_for(percent=100)):
+            self.hold(flag)
+            assert self.apply({"nav": flag}, {"nav": on_for(percent=100, rules={"r": {"country": "DE"}})})[0] == 1
+
+
+@pytest.mark.thorough
+class RampTests(RampTestCase):
+    def hold(self, flag):
+        self.write_flag(0, flag)
+        self.cluster.run_for(1)
+
+    @property
+    def audience(self):
+        self.cluster.run_for(1)
+        return self.states()[1].value["shop"]["nav"]["enabled_for"]
+
+    def test_a_refused_ramp_leaves_no_rule(self):
+        status, _, _ = self.run_("flag", ".shop.nav", "10%,50%", "--rule", "r", "--where", "plan=pro")
+        assert status == Exit.USAGE  # nothing would notice a failure
+        self.write_flag(0, {"enabled": False})
+        self.write_flag(0, {"enabled": True}, "&for=600")
+        self.cluster.run_for(1)
+        assert "has an override" in self.ramp("10%,50%", "--rule", "r", "--where", "plan=pro")[1]
+        assert self.audience == {"percent": 0}
+
+    def test_a_failed_ramp_beside_rules_returns_to_nobody(self):
+        self.check = lambda env: int(env["ONEVALUE_PERCENT"] == "50")
+        for percent, steps in ((100, "10%,50%"), (20, "0%,10%,50%")):
+            self.hold(with_rule(plan="pro", percent=percent))
+            _, err = self.ramp(steps, "--every", "2s")
+            assert "of all users" in err
+            assert "Rolled back to 0%" in err
+            assert self.audience["percent"] == 0
+        assert "0%,10%,50%" in self.ramp("10%,50%")[1]
+
+    def test_a_single_percentage_beside_full_rules_is_refused(self):
+        self.hold(with_rule(plan="pro", percent=100))
+        assert "0%,10%" in self.ramp("10%")[1]
+
+    def test_zero_percent_ends_the_ramp_of_a_rule(self):
+        for query in ("", "&for=600"):
+            self.hold(with_rule(plan="pro", percent=0))
+            self.after(30, self.write_flag, 1, {"enabled_for": {"percent": 0}}, query)
+            status, err = self.ramp("1%,10%,100%", "--rule", "r")
+            assert status == Exit.CONDITION
+            assert self.audience["rules"]["r"]["percent"] == 1
+        check_wording(err.splitlines()[-1])
