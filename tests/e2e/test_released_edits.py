@@ -1,0 +1,113 @@
+"""Scripts that edit flags work as they did in earlier releases. Only a command that was typed asks about a surprise."""
+
+import json
+import os
+import pty
+import shlex
+import subprocess
+
+import pytest
+from twisted.internet.threads import deferToThread
+
+from tests.lab.nodes import ONEVALUE
+from tests.lab.processes import environment
+from tests.lab.releases import ROOT, code_of, commit_of
+from tests.support.flags.examples import on_for, with_rule
+from tests.support.waiting import ensure_deferred
+
+SCRIPT_TIME_MAX_S = 240
+
+COMMANDS_OF_0_7 = """\
+set .shop.checkout=true
+flag .shop.nav 1%
+flag .shop.nav 10%,50%,100% --every 0.2s --check 'sh -c "test $ONEVALUE_PERCENT -lt 50"'
+flag .shop.nav --add users=acme --for 14d
+flag .shop.nav --exclude users=initech --description 'The new menu' --owner storefront
+flag .shop.nav 10% --rule germany --where plan=pro --where country=DE
+flag .shop.nav --rule germany --where plan=pro,team
+flag .shop.nav 0%
+flag .shop.nav 25%
+flag .shop.nav 25% --rule germany
+flag .shop.nav --rule large --where 'seats>=50'
+flag .shop.nav --rule germany --where 'country!=FR'
+set .shop.nav.enabled_for.rules.large=null
+flag .shop.colours --split light=50,dark=25,blue=25
+flag .shop.nav off -m INC-412
+""".splitlines()
+
+
+async def shell(sandbox, node, code, script, *, has_terminal=False, typed=b""):
+    """Run a script whose `$ONEVALUE` has this code. Return its exit status and standard error."""
+    environ = environment(sandbox.directory) | {"PYTHONPATH": str(code), "ONEVALUE_URL": node.url}
+    keyboard, terminal = pty.openpty()
+    try:
+        os.write(keyboard, typed)
+        ended = await deferToThread(
+            subprocess.run,
+            ["bash", "-c", script.replace("$ONEVALUE ", f"{shlex.join(ONEVALUE)} ")],
+            stdin=terminal if has_terminal else subprocess.DEVNULL,
+            stdout=terminal if has_terminal else subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+            text=True,
+            env=environ,
+            cwd=sandbox.directory,
+            start_new_session=True,
+            timeout=SCRIPT_TIME_MAX_S,
+        )
+    finally:
+        os.close(keyboard)
+        os.close(terminal)
+    return ended.returncode, ended.stderr
+
+
+@pytest.mark.parametrize("has_terminal", [True, pytest.param(False, marks=pytest.mark.extended)])
+@ensure_deferred
+async def test_a_script_of_0_7_gets_the_same_documents_and_statuses(sandbox, has_terminal):
+    codes = {"old": code_of(commit_of("0.7")), "new": str(ROOT)}
+    nodes = {name: await sandbox.node(name, environ={"PYTHONPATH": code}).start() for name, code in codes.items()}
+    statuses = []
+    for command in COMMANDS_OF_0_7:
+        results = {}
+        for name, node in nodes.items():
+            script = f"$ONEVALUE {command}; exit $?"
+            status, _ = await shell(sandbox, node, codes[name], script, has_terminal=has_terminal, typed=b"n\n")
+            results[name] = status, (await node.value())["value"]
+        assert results["new"] == results["old"], command
+        statuses.append(status)
+    assert sum(statuses) == 2  # the ramp and the bare percentage
+
+
+@ensure_deferred
+async def test_a_typed_command_asks(sandbox):
+    node = await sandbox.node("n1").start()
+    document = {"nav": with_rule(country=["DE", "FR"])}
+    await node.call("PUT", "/v1/value", data=json.dumps(document).encode())
+    script = "exec $ONEVALUE flag .nav --rule r --where 'country!=FR'"  # it leads its group, as under job control
+    status, errors = await shell(sandbox, node, ROOT, script, has_terminal=True, typed=b"n\n")
+    assert status == 1
+    assert "--exclude country=FR" in errors
+    assert (await node.value())["value"] == document
+
+
+@pytest.mark.parametrize("release", ["0.6", "0.7"])
+@ensure_deferred
+async def test_yes_of_an_older_command_accepts_a_slip(sandbox, release):
+    node = await sandbox.node("n1", options=["--ofrep"]).start()
+    (sandbox.directory / "prod.json").write_text(json.dumps({"nav": on_for(host=["*.example.com"])}))
+    for options, expected in (("", 1), ("--yes", 0)):
+        script = f"$ONEVALUE apply prod.json --warnings-as-errors {options}"
+        status, errors = await shell(sandbox, node, code_of(commit_of(release)), script)
+        assert status == expected, errors
+
+
+@ensure_deferred
+async def test_a_node_of_0_7_does_not_fail_a_finished_launch(sandbox):
+    node = await sandbox.node("n1", options=["--ofrep"], environ={"PYTHONPATH": code_of(commit_of("0.7"))}).start()
+    script = """\
+set -e
+$ONEVALUE flag .nav 0%
+$ONEVALUE flag .nav 100% --rule staff --where team=ours --every 0.2s --check true
+$ONEVALUE set .nav.enabled_for.percent=100 --warnings-as-errors
+"""
+    status, errors = await shell(sandbox, node, ROOT, script)
+    assert status == 0, errors
