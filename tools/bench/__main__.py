@@ -25,6 +25,7 @@ from tools.bench import (
     page,
     peers,
     receipts,
+    switches,
     sync_peer,
     throughput,
 )
@@ -47,6 +48,7 @@ BENCHMARKS: dict[str, Callable[..., str]] = {
     "programs": flag_delivery.programs,
     "receipts": receipts.receipts,
     "overhead": overhead.overhead,
+    "switches": switches.switches,
     "flagd": sync_peer.flagd,
     "idle": sync_peer.idle,
     "footprint": footprint.footprint,

@@ -43,15 +43,15 @@ def overhead(directory: Path, *, quick: bool) -> str:
             reads_us = [[*pool.map(_read_cpu_us, [nodes[1] for nodes in clusters])] for _ in rounds]
     with_flags_mib = [_memory_with_flags_mib(directory, code) for code in codes]
     ratios = [
-        _median_ratio("a read of 60 flags, CPU µs", reads_us),
-        _median_ratio(f"a write to {STREAMS:,} streams on 1 of 3 nodes, CPU ms", writes_ms),
-        _median_ratio("the memory of that node, MiB", [with_streams_mib]),
-        _median_ratio(f"the memory of a single node with {LARGEST.label}, MiB", [with_flags_mib]),
+        median_ratio("a read of 60 flags, CPU µs", reads_us),
+        median_ratio(f"a write to {STREAMS:,} streams on 1 of 3 nodes, CPU ms", writes_ms),
+        median_ratio("the memory of that node, MiB", [with_streams_mib]),
+        median_ratio(f"the memory of a single node with {LARGEST.label}, MiB", [with_flags_mib]),
     ]
     return ratio_table("Against the previous release", ratios)
 
 
-def _median_ratio(label: str, rounds: Sequence[Sequence[float]]) -> Ratio:
+def median_ratio(label: str, rounds: Sequence[Sequence[float]]) -> Ratio:
     """Return the round with the median ratio."""
     ours, previous = sorted(rounds, key=lambda pair: pair[0] / pair[1])[len(rounds) // 2]
     return Ratio(label, ours, previous, RATIO_MAX)
