@@ -121,6 +121,7 @@ lock: $(VENV)/installed ## update the locked versions: the libraries of the Debi
 		--universal $$(sed -nE 's/^([a-z0-9-]+)==.*/--no-emit-package \1/p' deploy/requirements.lock) \
 		--output-file tools/constraints.lock
 	cd tools/javascript && npm update --package-lock-only --omit-lockfile-registry-resolved --no-audit --no-fund
+	cd client/node && npm update --package-lock-only --ignore-scripts --no-audit --no-fund
 
 release: $(VENV)/installed-release ## build the files of a release in build/release; needs Debian 12
 	$(BIN)/python tools/build_release.py

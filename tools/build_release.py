@@ -1,4 +1,4 @@
-"""Build the files of a release in build/release: wheels, sdists, the Debian package, its components, and checksums.
+"""Build the files of a release in build/release: wheels, sdists, the npm and Debian packages, and checksums.
 
 With --twice, build the last commit in two new clones instead, and fail unless all files are identical.
 """
@@ -14,6 +14,7 @@ import tempfile
 from pathlib import Path
 
 from build_debian import CLONE, HOME, build_package, make_reproducible, output
+from build_provider import pack
 
 RELEASE = Path("build", "release")
 CHECKSUMS = "SHA256SUMS"
@@ -26,6 +27,7 @@ def build(directory: Path) -> None:
         output(sys.executable, "-m", "build", "--outdir", directory, project)
     for sdist in directory.glob("*.tar.gz"):
         repack(sdist, commit_time)
+    pack(directory)
     (wheel,) = directory.glob("onevalue-*.whl")
     list_components(build_package(wheel, directory, commit_time))
     lines = [f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n" for file in sorted(directory.iterdir())]

@@ -1,4 +1,4 @@
-"""`make lint`: run ESLint and Prettier on JavaScript, and `tsc --checkJs` on that in onevalue/.
+"""`make lint`: run ESLint and Prettier on JavaScript and TypeScript, and `tsc` on onevalue/ and client/node/.
 
 The files in tools/javascript/exempt.txt are skipped. The Makefile installs the linters into the Python environment.
 """
@@ -8,6 +8,8 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
+
+from build_provider import compiled
 
 CLONE = Path(__file__).parents[1]
 EXEMPT = CLONE / "tools/javascript/exempt.txt"
@@ -21,7 +23,7 @@ TSC = ("tsc", "--checkJs", "--noEmit", "--strict", "--skipLibCheck", "--target",
 
 def all_scripts() -> set[str]:
     """Return the JavaScript files that git does not ignore, including those that are not committed yet."""
-    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.js", "*.mjs", "*.cjs"]
+    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.js", "*.mjs", "*.cjs", "*.ts"]
     names = subprocess.check_output(command, cwd=CLONE, text=True).split("\0")
     return {name for name in names if (CLONE / name).is_file()}
 
@@ -66,6 +68,7 @@ def main() -> None:
         results = [passes(*PRETTIER, "--write", *checked)]
     else:
         results = [passes(*ESLINT, *checked), passes(*PRETTIER, "--check", *checked), types_pass(scripts, exempt)]
+        compiled()  # raises with the errors of tsc
     if not all(results):
         sys.exit(1)
 

@@ -221,19 +221,19 @@ class VariantFlag(ExportedFlag):
     def __init__(self, switch: ExportedFlag, split: Split) -> None:
         path = (*switch.path, "variant")
         super().__init__(f"{switch.name}.variant", path, VARIANT, None, is_private=switch.is_private)
-        self._switch = copy(switch)  # the original will refer to this flag
+        self.switch = copy(switch)  # the original will refer to this flag
         self._split = split
 
     def variant_of(self, user: object, attributes: Attributes, caller: Caller = PLAIN_CALLER) -> str:
-        if self._switch.is_on_for(user, attributes, caller):
+        if self.switch.is_on_for(user, attributes, caller):
             return self._split.variant_of(user, caller)
         return OFF
 
     def _build_definition(self, *, is_short: bool = False) -> dict[str, Value]:
-        audience = self._switch.audience
+        audience = self.switch.audience
         variants: dict[str, Value] = {name: name for name in (*self._split.weights, OFF)}
         definition: dict[str, Value] = {"state": "ENABLED", "variants": variants, "defaultVariant": OFF}
-        if self._switch.enabled and audience is not None and not audience.is_nobody:
+        if self.switch.enabled and audience is not None and not audience.is_nobody:
             choice = self._split.rule()
             if not audience.is_everyone:
                 definition["targeting"] = audience.rule(is_short=is_short, on=choice)
@@ -254,11 +254,11 @@ class VariantFlag(ExportedFlag):
     @cached_property
     def size(self) -> int:
         names = [*self._split.weights]
-        return self._switch.size + len(ascii_json([self._split.rule(), names, names])) + len('"targeting":,')
+        return self.switch.size + len(ascii_json([self._split.rule(), names, names])) + len('"targeting":,')
 
     @cached_property
     def extra_size(self) -> int:
-        return self._switch.extra_size
+        return self.switch.extra_size
 
 
 class SettingWithExceptions(ExportedFlag):

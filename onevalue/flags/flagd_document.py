@@ -1,11 +1,14 @@
 """The document that one of flagd's providers gets. Each selector has its own, and with it its own size limits."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from operator import attrgetter
 
 from onevalue.common.caching import cached_property
+from onevalue.common.problems import NAMED_MAX, Problem
+from onevalue.common.wording import first_few
 from onevalue.document.values import Value, is_same
 from onevalue.flags.exported_flag import ExportedFlag, ascii_json
+from onevalue.flags.flagd.rules import shown
 from onevalue.flags.shares import Need, divide
 
 EXPORT_SIZE_MAX = 3 * 1024 * 1024
@@ -90,6 +93,19 @@ class FlagdDocument:
         return sorted(self._entries.texts)
 
     @property
+    def served(self) -> Mapping[str, ExportedFlag]:
+        """The flags of `names`."""
+        if self._entries is None:
+            return self._wanted
+        return {name: self._wanted[name] for name in self._entries.texts}
+
+    def definition_text(self, name: str) -> str:
+        """Return the JSON that `text` has for one of `names`."""
+        if self._entries is None:
+            return self._wanted[name].text
+        return self._entries.texts[name].removeprefix(f"{ascii_json(name)}:")
+
+    @property
     def text(self) -> bytes:
         if self._entries is None:
             entries = [f"{ascii_json(name)}:{flag.text}" for name, flag in self._wanted.items()]
@@ -124,6 +140,20 @@ class FlagdDocument:
         if self._wanted is self.selected or _fit(self._wanted):
             return None
         return _Entries(self._wanted)
+
+
+def room_problems(document: FlagdDocument, readers: str, remedy: str) -> Iterator[Problem]:
+    """Report the flags that do not fit in a document that this node serves."""
+    remedy += ", or shorten the segments, loops and shared rules of those flags"
+    if document.oversized:
+        yield Problem(f"some flags are too large for {readers}: {_listed(document.oversized)}", remedy, here=True)
+    elif document.shortened:
+        text = f"some flags are so large that {readers} match only string attributes reliably"
+        yield Problem(f"{text}: {_listed(document.shortened)}", remedy, here=True)
+
+
+def _listed(names: frozenset[str]) -> str:
+    return first_few([shown(name) for name in sorted(names)], NAMED_MAX)
 
 
 def _fit(flags: Mapping[str, ExportedFlag]) -> bool:

@@ -14,7 +14,7 @@ from twisted.application.service import Service
 from onevalue.node.config import OPTIONS, NodeConfig
 from onevalue.web.extension import Extension
 
-EVERY_NODE = ("ttl", "rollouts", "ramps", "tokens", "metrics", "page", "audit", "backup", "receipts")
+EVERY_NODE = ("ttl", "rollouts", "ramps", "tokens", "metrics", "page", "audit", "backup", "receipts", "flag_stream")
 """The features that are always enabled."""
 
 

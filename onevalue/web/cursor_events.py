@@ -45,14 +45,14 @@ class Cursors:
 
     def __init__(self, wall_clock: Callable[[], float], cluster_name: str, reaches_all: Callable[[], bool]) -> None:
         self.wall_clock = wall_clock
-        self._cluster_name = cluster_name
+        self.cluster_name = cluster_name
         self._reaches_all_during = lru_cache(1)(lambda _second: reaches_all())
         self._parse = lru_cache(PARSED_CACHED_MAX)(_parse)
         self._held: WeakValueDictionary[bytes, _Lease] = WeakValueDictionary()
 
     def announcement(self, heartbeat_s: float) -> bytes:
         """Return the `cursors` event, with which a stream begins."""
-        return named_event("cursors", canonical({"heartbeat_s": heartbeat_s, "cluster_name": self._cluster_name}))
+        return named_event("cursors", canonical({"heartbeat_s": heartbeat_s, "cluster_name": self.cluster_name}))
 
     def reaches_all(self) -> bool:
         """Check at most once a second, because each check goes through all members."""
@@ -67,15 +67,19 @@ class Cursors:
         text = request.content.read() if request.method == b"POST" else request.getHeader(b"OneValue-Cursor")
         if text is None:
             return None
+        events = CursorEvents(self, states, self.admit(text, states))
+        request.notifyFinish().addBoth(events.release)
+        return events
+
+    def admit(self, text: bytes, states: StateTopic) -> _Lease | None:
+        """Lease the cursor that a program presents; None if it is unreadable. Raises like `events_for`."""
         cursor = self._parse(text) if len(text) <= CURSOR_SIZE_MAX else None
         if cursor is None:
-            return CursorEvents(self, states, None)
+            return None
         member = states.snapshot.cursor
         if not (cursor.is_comparable(member) and cursor.is_covered_by(member)):
             self._require_room(cursor)
-        events = CursorEvents(self, states, self.lease(cursor))
-        request.notifyFinish().addBoth(events.release)
-        return events
+        return self.lease(cursor)
 
     def lease(self, cursor: Cursor) -> _Lease:
         """Count a cursor towards CURSORS_SIZE_MAX while the result is referenced. Equal cursors share one."""

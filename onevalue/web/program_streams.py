@@ -16,6 +16,7 @@ from onevalue.common.silent_hosts import disable_user_timeout, silence_s
 from onevalue.common.stream_ids import addressed_id
 from onevalue.programs.registry import Programs
 from onevalue.programs.streams import Ending, Traits
+from onevalue.store.stage import Place
 from onevalue.store.state import ORIGIN_LENGTH_MAX
 from onevalue.web.event_stream import BEHIND_TIME_MAX_S, EventStream, named_event
 from onevalue.web.server.request import LimitedRequest
@@ -43,8 +44,8 @@ class ProgramStream:
         self._request = request
         self._channel = request.channel  # the request forgets it when the connection is lost
 
-    def begin(self, stream: EventStream) -> None:
-        """List the program until the request ends, and send it its place if it asks for that."""
+    def begin(self, stream: EventStream) -> Place:
+        """List the program until the request ends. Return its place, and send it that if it asks."""
         request = self._request
         address = program_address(request.getClientAddress(), request.getHost())
         traits = _traits(request, address, self._host)
@@ -61,6 +62,7 @@ class ProgramStream:
         disable_user_timeout(request.transport)
         self._channel.extension_s = self._extension_s
         request.notifyFinish().addBoth(self._ended)
+        return place
 
     def checking(self, beat: Callable[[], None]) -> Callable[[], None]:
         """Return a function that sends a heartbeat, or else closes the stream if its host has ignored the last ones."""
@@ -88,6 +90,10 @@ class ProgramStream:
         self._programs.disconnect(self.id, Ending.CLOSED if is_by_program else Ending.ENDED)
 
 
+def selector_of(request: LimitedRequest) -> str:
+    return _header(request, b"OneValue-Select")
+
+
 def _traits(request: LimitedRequest, address: str, member: str) -> Traits:
     stage_host = _stage_host(request)
     hostname = _header(request, b"OneValue-Hostname")
@@ -103,7 +109,7 @@ def _traits(request: LimitedRequest, address: str, member: str) -> Traits:
         hostname = stage_host or member
     pid = _header(request, b"OneValue-Pid")
     return Traits(
-        selector=_header(request, b"OneValue-Select") or None,
+        selector=selector_of(request) or None,
         hostname=hostname,
         pid=int(pid) if re.fullmatch("[0-9]{1,10}", pid) else 0,
         stage_host=stage_host,

@@ -1,4 +1,4 @@
-"""Watchers: the streams /v1/watch and /v1/live, and long polls (`?wait=30`).
+"""Watchers: the streams /v1/watch, /v1/flags and /v1/live, and long polls (`?wait=30`).
 
 Notifications fan out over several turns of the reactor, and each watcher receives the state that is current when its
 turn comes. A watcher therefore never sees an older state after a newer one, and rapid changes may be coalesced.
@@ -7,7 +7,7 @@ turn comes. A watcher therefore never sees an older state after a newer one, and
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -16,6 +16,7 @@ from twisted.internet.task import LoopingCall
 from onevalue.common.host_counts import HostCounts
 from onevalue.common.scheduler import FanOut, cancel
 from onevalue.programs.registry import Programs
+from onevalue.store.stage import Place
 from onevalue.store.state import State, generation_of
 from onevalue.store.store import Store
 from onevalue.web.counters import Traffic
@@ -25,7 +26,7 @@ from onevalue.web.program_streams import PROGRAM_HEADER, ProgramStream
 from onevalue.web.requests import is_true
 from onevalue.web.responses import ProblemError
 from onevalue.web.server.request import LimitedRequest
-from onevalue.web.state_events import PATCHES_HEADER, FileStream, NewestState, PatchEvents, WrittenState
+from onevalue.web.state_events import PATCHES_HEADER, FileStream, NewestState, PatchEvents, StateTopic, WrittenState
 
 WATCHERS_PERCENT_MAX = 80
 """The share of connections that may be watchers; further ones get 503. The rest is reserved for other requests."""
@@ -48,6 +49,19 @@ PROGRAM_HEARTBEAT_INTERVAL_S = 5.0
 PREAMBLE = b": each event is the state of the value\n"
 
 T = TypeVar("T")
+
+
+class ProgramTopic(Topic, Protocol):
+    """The events of one program. `place` is set before the first is read."""
+
+    place: Place
+
+    def beat(self, stream: EventStream) -> None:
+        """Send a heartbeat."""
+
+
+class OpenTopic(Protocol):
+    def __call__(self, states: StateTopic, *, is_rebuilt: bool) -> ProgramTopic: ...
 
 
 @dataclass(eq=False, slots=True)
@@ -138,9 +152,29 @@ class Watchers:
         newest = self._local if is_true(request.args, "local") else self._whole
         if newest is self._local and self._is_outdated():
             return _refused(request, ProblemError(503, "this node does not have its cluster's document yet; retry"), 1)
+        return self._when_caught_up(request, lambda: self._begin_watch(request, newest))
+
+    def follow(self, request: LimitedRequest, open_topic: OpenTopic) -> bytes | Deferred[bytes]:
+        """Respond with a program's stream as `watch` does, but with a feature's events in place of the states."""
+        return self._when_caught_up(request, lambda: self._begin_following(request, open_topic))
+
+    def _when_caught_up(
+        self, request: LimitedRequest, begin: Callable[[], bytes | Deferred[bytes]]
+    ) -> bytes | Deferred[bytes]:
         if self._catch_up is not None and self._lacks_held(request):
-            return maybeDeferred(self._catch_up).addCallback(lambda _: self._begin_watch(request, newest))
-        return self._begin_watch(request, newest)
+            return maybeDeferred(self._catch_up).addCallback(lambda _: begin())
+        return begin()
+
+    def _begin_following(self, request: LimitedRequest, open_topic: OpenTopic) -> Deferred[bytes]:
+        if not request.getHeader(PROGRAM_HEADER):
+            raise ProblemError(400, "name the program in the header OneValue-Program")
+        self._require_capacity(request)
+        topic = open_topic(self._whole, is_rebuilt=self._lacks_held(request))
+        program = ProgramStream(self._programs, self._store.host, request)
+        stream = EventStream(request, named_event("receipts", program.id.encode()), [topic], [None])
+        topic.place = program.begin(stream)
+        self._program_heartbeats.add(stream, program.checking(partial(topic.beat, stream)))
+        return self._start(request, stream)
 
     def _begin_watch(self, request: LimitedRequest, newest: NewestState) -> bytes | Deferred[bytes]:
         if (response := self._response_without_stream(request)) is not None:

@@ -27,6 +27,7 @@ TITLES = {
     "twisted": "Twisted",
     "exec": "`watch --exec`",
     "openfeature": "`Provider`",
+    "typescript": "`OneValueProvider`",
     "python": "Python",
     "node": "Node.js",
     "go": "Go",
@@ -43,7 +44,7 @@ def run(scenario, programs, quick):
     if quick and scenario.is_audited:
         programs = [name for name in programs if name not in {"go", "java", "openfeature"}]
     if scenario.older_release:
-        programs = [name for name in programs if name != "openfeature"]  # no earlier release has it
+        programs = [name for name in programs if name not in {"openfeature", "typescript"}]  # too new
     directory = Path(tempfile.mkdtemp(prefix="conformance-"))
     with ExitStack() as cleanup:
         world = World(directory, cleanup, programs, is_secured=scenario.is_secured)

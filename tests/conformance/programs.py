@@ -27,6 +27,7 @@ from math import inf
 from pathlib import Path
 
 from tests.lab.namespaces import LOCAL
+from tests.lab.node_provider import provider_command
 from tests.lab.programs import Program
 
 DRIVERS = Path(__file__).parent / "drivers"
@@ -34,7 +35,7 @@ GUIDE = Path(__file__).parents[2] / "docs/guides/providers.md"
 BUILD_TIME_MAX_S = 900
 RESULTS_TIME_MAX_S = 120
 
-OUR_CLIENTS = ("watch", "twisted", "exec", "openfeature")
+OUR_CLIENTS = ("watch", "twisted", "exec", "openfeature", "typescript")
 PROVIDERS = ("python", "node", "go", "java")
 PROGRAMS = OUR_CLIENTS + PROVIDERS
 
@@ -96,6 +97,8 @@ def example_of(provider):
 
 
 def command_of(name):
+    if name == "typescript":
+        return provider_command(DRIVERS / "node/our_provider.mjs", DRIVERS / "node/protocol.mjs")
     if name in OUR_CLIENTS:
         return [sys.executable, str(DRIVERS / "python" / _OUR_DRIVERS[name])]
     directory = built(name)

@@ -18,7 +18,7 @@ UPLOADS = tuple(
 def may_differ(program, case):
     """Return whether docs/reference/flags.md lists a difference for this case."""
     read = {key: found for key, found in case.attributes.items() if key in case.reads}
-    if program in PROVIDERS and isinstance(read.get("plan"), dict):
+    if program in {*PROVIDERS, "typescript"} and isinstance(read.get("plan"), dict):
         return True
     return program == "java" and ("percent" in case.reads or read.get("app") in [*SHORT_VERSIONS])
 

@@ -2,9 +2,11 @@
 
 import sys
 from importlib.util import find_spec
+from pathlib import Path
 
 import pytest
 
+from tests.lab.node_provider import provider_command
 from tests.lab.npm import require_package
 from tests.support.client.outages import Expected, check_outages
 from tests.support.manual.blocks import blocks_of
@@ -42,6 +44,13 @@ async def test_python_clients_start_during_an_outage_and_follow_the_node_later(s
     node = await sandbox.node("n").start()
     driver = find_spec("tests.support.client.outage_driver").origin
     await check_outages(node, sandbox.directory, [sys.executable, driver], PYTHON_WAYS)
+
+
+@ensure_deferred
+async def test_the_provider_for_node_does_so(sandbox):
+    command = provider_command(Path(__file__).parents[1] / "support/client/outage_driver.mjs")
+    node = await sandbox.node("n").start()
+    await check_outages(node, sandbox.directory, command, {"provider": Expected(), "provider_waiting": Expected()})
 
 
 @pytest.mark.extended

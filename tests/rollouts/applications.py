@@ -21,6 +21,7 @@ from tests.lab.releases import code_of, commit_of
 
 FLAG = "shop.parser"
 PROGRAMS = Path(__file__).with_name("programs")
+DRIVEN = (*PROVIDERS, "typescript")  # the kinds that run in a conformance driver
 GRACE_S = 5
 GUNICORN_BOOT_ERROR = 3
 """If a worker exits with this status, the master exits too, and so leaves the restart to the supervisor."""
@@ -97,7 +98,7 @@ class Application:
         shutil.copy(PROGRAMS / "apply.sh", directory / f"{self.name}.sh")
 
     def command(self):
-        if self.kind in PROVIDERS:
+        if self.kind in DRIVEN:
             return [*command_of(self.kind), FLAG]
         gunicorn = str(Path(sys.executable).with_name("gunicorn"))
         commands = {
@@ -198,7 +199,7 @@ class Replica(Program):
 
     def _schedule_failure(self):
         """Return the timer that crashes or freezes a provider's driver, if the value does that."""
-        if self.application.kind not in PROVIDERS or self.value is GOOD:
+        if self.application.kind not in DRIVEN or self.value is GOOD:
             return None
         signals = {"crash": "KILL", "freeze": "STOP"}
         timer = threading.Timer(self.value.delay_s, self.process.signal_group, [signals[self.value.effect]])

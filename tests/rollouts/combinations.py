@@ -46,7 +46,7 @@ FAILOVER = Event("a failover beforehand", before=(RestartMember("n1"), RestartMe
 
 CHOICES = (
     (Layout.HOSTS, Layout.NAT, Layout.HAPROXY),
-    ("gunicorn", "node"),
+    ("gunicorn", "node", "typescript"),
     (AT_ONCE, BACKS_OFF, GIVES_UP, REPLACES),
     (GOOD, CRASH, CRASH_FROM_CACHE, LATE_CRASH, FREEZE),
     (NOTHING, DEPLOYMENT, RECYCLING, SCALING, JOB, RESTART, FAILOVER),
@@ -111,6 +111,7 @@ IN_CI = (
     Combination(Layout.NAT, "gunicorn", AT_ONCE, LATE_CRASH, SCALING),
     Combination(Layout.HAPROXY, "node", GIVES_UP, FREEZE, FAILOVER),
     Combination(Layout.HAPROXY, "node", REPLACES, CRASH, NOTHING),
+    Combination(Layout.HAPROXY, "typescript", AT_ONCE, CRASH, NOTHING),
 )
 """These have each choice at least once."""
 

@@ -74,6 +74,7 @@ PURE = (
     *(f"features.rollouts.{name}" for name in ("older_release", "node_judge", "news")),
     *(f"features.rollouts.{name}" for name in ("selections", "wording")),
     "features.ramps.position",
+    *(f"features.flag_stream.{name}" for name in ("cursors", "entries")),
     "cli.ramps.older_release",
     "store.ramp_steps",
     "cli.rollouts.fleet_judge",

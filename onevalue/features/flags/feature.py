@@ -12,9 +12,10 @@ from onevalue.common.problems import Problem
 from onevalue.common.scheduler import cancel
 from onevalue.common.services import RepeatingService
 from onevalue.features.flags.freshness import Freshness
-from onevalue.features.flags.health import FlagHealth, room_problems
+from onevalue.features.flags.health import FlagHealth
 from onevalue.features.flags.warm_up import WarmUp
 from onevalue.flags.export import export
+from onevalue.flags.flagd_document import room_problems
 from onevalue.flags.selectors import selects_all
 from onevalue.node.assembly import Parts, join_targets
 from onevalue.node.config import NodeConfig

@@ -20,11 +20,12 @@ from onevalue.common.services import ClientConnection, ClientsService, readable_
 from onevalue.common.silent_hosts import shorten_keepalive, silence_s
 from onevalue.common.wording import and_more, counted
 from onevalue.features.flags.freshness import Freshness
-from onevalue.features.flags.health import FlagHealth, room_problems
+from onevalue.features.flags.health import FlagHealth
 from onevalue.features.flags.sync_callers import Origin
 from onevalue.features.flags.sync_documents import RecentWrites, StagedDocuments
 from onevalue.features.flags.sync_protocol import METHODS, READ_TIME_MAX_S, Status, SyncConnection
 from onevalue.flags.flagd.rules import shown
+from onevalue.flags.flagd_document import room_problems
 from onevalue.flags.selectors import selects_all
 from onevalue.health.minority import MinorityGate
 from onevalue.node.assembly import Parts

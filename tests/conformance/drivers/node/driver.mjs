@@ -1,44 +1,7 @@
-// The conformance driver for flagd's Node.js provider. ../../programs.py describes the protocol.
-import { createInterface } from 'node:readline';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { FlagdProvider } from '@openfeature/flagd-provider';
-import { OpenFeature } from '@openfeature/server-sdk';
-
-const SAMPLE_INTERVAL_MS = 50;
+// The conformance driver for flagd's Node.js provider.
+import { FlagdProvider } from "@openfeature/flagd-provider";
+import { OpenFeature } from "@openfeature/server-sdk";
+import { serve } from "./protocol.mjs";
 
 await OpenFeature.setProviderAndWait(new FlagdProvider()).catch(console.error); // the provider retries
-const client = OpenFeature.getClient();
-
-async function evaluate(questions) {
-  let results = '';
-  for (const { flag, user, attributes, kind } of questions) {
-    const context = user ? { ...attributes, targetingKey: user } : { ...attributes };
-    if (kind === 'string') {
-      results += (await client.getStringValue(flag, '-', context))[0];
-      continue;
-    }
-    if (kind === 'integer') {
-      results += String(await client.getNumberValue(flag, -1, context))[0];
-      continue;
-    }
-    const details = await client.getBooleanDetails(flag, false, context);
-    results += details.errorCode ? '-' : Number(details.value);
-  }
-  return results;
-}
-
-async function follow(flags) {
-  let last = '';
-  for (;;) {
-    const results = await evaluate(flags.map((flag) => ({ flag })));
-    if (results !== last) console.log('reads', results);
-    last = results;
-    await sleep(SAMPLE_INTERVAL_MS);
-  }
-}
-
-follow(process.argv.slice(2));
-for await (const line of createInterface({ input: process.stdin })) {
-  console.log('results', await evaluate(JSON.parse(line)));
-}
-process.exit(0);
+await serve();

@@ -1,0 +1,175 @@
+// The file from which a program starts while no node responds.
+//
+// There is one for each selector and set of URLs, which any number of processes may share. It has a line of header and
+// a line of flags, and is replaced atomically. Its modification time says when a process last knew it to be current.
+import { createHash, randomUUID } from "node:crypto";
+import { constants, type Stats } from "node:fs";
+import * as fs from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
+import { reasonOf, Trouble, warn } from "./log";
+import type { Settings } from "./options";
+import { generationOf } from "./protocol";
+import type { Saved } from "./store";
+
+const FORMAT = 1;
+const FILE_SIZE_MAX = 64 * 1024 * 1024;
+const HEADER_SIZE_MAX = 256;
+const ABANDONED_AFTER_MS = 3_600_000; // the age at which the temporary file of a killed process is removed
+const REFRESH_INTERVAL_MS = 60_000; // how often a connected process marks the file as current
+const SAVED_BYTES_PER_MS = 4096; // frequent changes are saved together, so that they cost at most this much
+
+interface Header {
+  format: number;
+  checksum: string;
+  generation: number;
+  time: number;
+}
+
+/** No method throws, because a program must run without its cache too. */
+export class CacheFile {
+  readonly path: string;
+  readonly #content: () => Saved | undefined;
+  readonly #trouble = new Trouble();
+  /** That of the file which this process last read or wrote. */
+  #checksum = "";
+  #currentAtMs = 0;
+  #savedAtMs = -Infinity;
+  #pauseMs = 0;
+  #timer: NodeJS.Timeout | undefined;
+  #isQueued = false;
+  #saving = Promise.resolve();
+
+  constructor({ cacheDir, urls, select }: Settings, content: () => Saved | undefined) {
+    this.path = join(cacheDir, `flags-${hashOf(JSON.stringify([select, urls.toSorted()]))}.jsonl`);
+    this.#content = content;
+  }
+
+  async load(): Promise<{ saved: Saved; ageMs: number } | undefined> {
+    await this.#removeAbandoned().catch(() => undefined); // the directory is new, or another process was faster
+    try {
+      const { header, body, modifiedMs } = await this.#read(FILE_SIZE_MAX);
+      if (header.checksum !== hashOf(body)) throw new Error("it was edited or damaged: its checksum does not match");
+      this.#checksum = header.checksum;
+      this.#currentAtMs = modifiedMs;
+      return { saved: JSON.parse(body) as Saved, ageMs: Math.max(0, Date.now() - modifiedMs) };
+    } catch (error) {
+      const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
+      if (!isMissing) warn(`ignoring the cache file ${this.path}: ${reasonOf(error)}`);
+      return undefined;
+    }
+  }
+
+  /** Records that the flags are up to date. The file says so within a minute. */
+  markCurrent(): void {
+    this.#currentAtMs = Date.now();
+    if (performance.now() - this.#savedAtMs > REFRESH_INTERVAL_MS) this.saveSoon();
+  }
+
+  saveSoon(): void {
+    const waitMs = Math.max(0, this.#savedAtMs + this.#pauseMs - performance.now());
+    this.#timer ??= setTimeout(() => void this.flush(), waitMs).unref();
+  }
+
+  /** Begins a postponed save at once, and waits until the file is written. */
+  flush(): Promise<void> {
+    if (this.#timer && !this.#isQueued) {
+      this.#isQueued = true;
+      this.#saving = this.#saving.then(() => this.#save());
+    }
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    return this.#saving;
+  }
+
+  async #save(): Promise<void> {
+    this.#isQueued = false;
+    const saved = this.#content();
+    if (!saved) return;
+    const body = JSON.stringify(saved);
+    const header = { format: FORMAT, checksum: hashOf(body), generation: generationOf(saved.tag), time: saved.time };
+    this.#savedAtMs = performance.now();
+    this.#pauseMs = body.length / SAVED_BYTES_PER_MS;
+    try {
+      if (await this.#hasNewerThan(header)) return;
+      await this.#replace(`${JSON.stringify(header)}\n${body}`);
+      this.#checksum = header.checksum;
+      this.#trouble.report("");
+    } catch (error) {
+      const reason = (error as NodeJS.ErrnoException).code ?? reasonOf(error);
+      const effect = "A process that starts while no node responds will use older flags, or its defaults";
+      this.#trouble.report(`cannot write the cache file ${this.path}: ${reason}. ${effect}`);
+    }
+  }
+
+  /** Returns whether another running process has saved a later write, as when this one's node is partitioned. */
+  async #hasNewerThan(ours: Header): Promise<boolean> {
+    const found = await this.#read(HEADER_SIZE_MAX).catch(() => undefined);
+    if (!found || found.header.checksum === this.#checksum) return false;
+    if (found.modifiedMs > this.#currentAtMs + REFRESH_INTERVAL_MS) return true; // this process keeps lost writes
+    if (Date.now() - found.modifiedMs > 2 * REFRESH_INTERVAL_MS) return false; // no process keeps that file current
+    const isRepetition = ours.checksum === this.#checksum;
+    return found.header.time > ours.time && (isRepetition || found.header.generation > ours.generation);
+  }
+
+  async #read(sizeMax: number): Promise<{ header: Header; body: string; modifiedMs: number }> {
+    const file = await fs.open(this.path, constants.O_RDONLY | constants.O_NONBLOCK);
+    try {
+      const status = await file.stat();
+      requirePrivate(status);
+      const { buffer } = await file.read({ buffer: Buffer.alloc(Math.min(status.size, sizeMax)) });
+      const [first = "", body = ""] = buffer.toString().split("\n");
+      return { header: headerIn(first), body, modifiedMs: status.mtimeMs };
+    } finally {
+      await file.close();
+    }
+  }
+
+  async #replace(text: string): Promise<void> {
+    const owner = (await fs.lstat(this.path).catch(() => undefined))?.uid;
+    if (owner && process.geteuid?.() === 0) {
+      throw new Error(`it belongs to user ${owner}. Run as that user, or use another directory`);
+    }
+    await fs.mkdir(dirname(this.path), { recursive: true, mode: 0o700 });
+    const temporary = `${this.path}.${randomUUID()}.tmp`;
+    try {
+      await fs.writeFile(temporary, text, { mode: 0o600, flag: "wx", flush: true });
+      await fs.utimes(temporary, new Date(), new Date(this.#currentAtMs));
+      await fs.rename(temporary, this.path);
+    } catch (error) {
+      await fs.rm(temporary, { force: true });
+      throw error;
+    }
+  }
+
+  async #removeAbandoned(): Promise<void> {
+    const directory = dirname(this.path);
+    for (const name of await fs.readdir(directory)) {
+      if (!name.startsWith(basename(this.path)) || !name.endsWith(".tmp")) continue;
+      const path = join(directory, name);
+      if (Date.now() - (await fs.stat(path)).ctimeMs > ABANDONED_AFTER_MS) await fs.unlink(path);
+    }
+  }
+}
+
+function hashOf(text: string): string {
+  return createHash("sha256").update(text).digest("hex").slice(0, 16);
+}
+
+function headerIn(line: string): Header {
+  let header: Header | null;
+  try {
+    header = JSON.parse(line) as Header | null;
+  } catch {
+    throw new Error("it is damaged: it is not valid JSON");
+  }
+  if (header?.format !== FORMAT) throw new Error("it is damaged, or another release of OneValue wrote it");
+  return header;
+}
+
+function requirePrivate(status: Stats): void {
+  if (!status.isFile()) throw new Error("it is not a regular file");
+  if (!process.geteuid) return; // Windows
+  if (![0, process.geteuid()].includes(status.uid) || status.mode & constants.S_IWOTH) {
+    throw new Error("another user could have changed it. Use a directory of this program's own");
+  }
+}

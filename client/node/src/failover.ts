@@ -1,0 +1,86 @@
+// Open a stream at the first node that responds.
+import type { IncomingMessage } from "node:http";
+import { post, type Request, StatusError } from "./http";
+import { reasonOf } from "./log";
+import type { Settings } from "./options";
+
+/** How long to wait for a response before trying the next URL too. */
+const HEDGE_AFTER_MS = 1000;
+
+/** After the last URL, silent ones are tried again with growing delays: a load balancer may pick another node. */
+const REPETITIONS_MAX = 3;
+
+/** How long the last attempt may take. Earlier ones stay open as long. */
+const LAST_ATTEMPT_MS = 4000;
+
+export interface Opened {
+  url: string;
+  response: IncomingMessage;
+}
+
+/** Throws an error with the reason of each URL if none responds with a stream. The caller must close the result. */
+export async function openStream(
+  settings: Settings,
+  urls: string[],
+  request: Request,
+  signal: AbortSignal,
+): Promise<Opened> {
+  const failures = new Map<string, string>();
+  const pending = new Set<AbortController>();
+  let opened: Opened | undefined;
+  let wake = (): void => undefined;
+
+  async function attempt(url: string): Promise<void> {
+    const controller = new AbortController();
+    pending.add(controller);
+    try {
+      const response = await post(settings, url, request, controller.signal);
+      if (opened) response.destroy();
+      else opened = { url, response };
+    } catch (error) {
+      failures.set(url, reasonOf(error) + adviceFor(error));
+    }
+    pending.delete(controller);
+    wake();
+  }
+
+  /** Waits until a stream is open, the time is up, or the condition holds. */
+  function wait(ms: number, condition: () => boolean): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, ms).unref();
+      wake = () => {
+        if (!opened && !signal.aborted && !condition()) return;
+        clearTimeout(timer);
+        resolve();
+      };
+      wake();
+    });
+  }
+
+  const onAbort = () => wake();
+  signal.addEventListener("abort", onAbort);
+  try {
+    for (const url of urls) {
+      if (opened || signal.aborted) break;
+      void attempt(url);
+      await wait(HEDGE_AFTER_MS, () => failures.has(url));
+    }
+    for (let count = 0; count < REPETITIONS_MAX && pending.size && !opened && !signal.aborted; count++) {
+      void attempt(urls[count % urls.length] as string);
+      await wait(Math.min(HEDGE_AFTER_MS * 2 ** count, LAST_ATTEMPT_MS), () => !pending.size);
+    }
+    if (opened) return opened;
+    throw new Error(settings.urls.map((url) => `${url}: ${failures.get(url) ?? "timed out"}`).join("; "));
+  } finally {
+    signal.removeEventListener("abort", onAbort);
+    for (const controller of pending) controller.abort();
+  }
+}
+
+function adviceFor(error: unknown): string {
+  if (!(error instanceof StatusError)) return "";
+  if (error.status === 401) return ". Set ONEVALUE_TOKEN to a valid token, and use nodes of release 0.8 or newer";
+  // An older node requires an administrator's token for any POST that it does not know.
+  if ([403, 404, 405].includes(error.status)) return ". Nodes need release 0.8, and a proxy must pass POST /v1/flags";
+  return "";
+}

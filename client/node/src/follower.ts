@@ -1,0 +1,197 @@
+// Keep a store up to date: from the cache file at first, and then from one stream after another.
+import { randomUUID } from "node:crypto";
+import { hostname } from "node:os";
+import { addAbortSignal } from "node:stream";
+import { CacheFile } from "./cache";
+import { type Opened, openStream } from "./failover";
+import { eventsOf, pause, type Request } from "./http";
+import { firstFew, reasonOf, Trouble, warn } from "./log";
+import type { Settings } from "./options";
+import type { FlagsEvent, Place } from "./protocol";
+import { Receipts } from "./receipts";
+import type { FlagStore } from "./store";
+
+const START_TIME_MAX_MS = 5000;
+const CACHED_START_TIME_MAX_MS = 3000;
+const SILENCE_MAX_MS = 12_000; // heartbeats come every 5 s
+const RETRY_MIN_MS = 250;
+const RETRY_MAX_MS = 2000;
+const CACHE_CURRENT_FOR_MS = 600_000; // any written state replaces an older file
+
+export interface Listener {
+  onChange(names: string[]): void;
+  onOutage(message: string): void;
+  onRecovery(): void;
+}
+
+export class Follower {
+  /** Why no node is followed; empty while one is. */
+  outage = "";
+  readonly #stopped = new AbortController();
+  readonly #processId = randomUUID();
+  readonly #cache: CacheFile | undefined;
+  readonly #troubles = { outage: new Trouble(), kept: new Trouble(), oversized: new Trouble() };
+  /** The age of the cache file at the start, until the program takes anything from a node. */
+  #cacheAgeMs: number | undefined;
+  #place: Place | undefined;
+  #isCurrent = false;
+  #retryMs = RETRY_MIN_MS;
+  #endStart = (): void => undefined;
+
+  constructor(
+    private readonly settings: Settings,
+    private readonly store: FlagStore,
+    private readonly listener: Listener,
+  ) {
+    if (settings.cacheDir) this.#cache = new CacheFile(settings, () => store.saved());
+  }
+
+  /** Returns once a node has sent flags, all have failed, or the time is up. It never throws. */
+  async start(): Promise<void> {
+    const cached = await this.#cache?.load();
+    if (this.#isStopped()) return;
+    if (cached && !this.store.facts) {
+      this.store.restore(cached.saved);
+      this.#cacheAgeMs = cached.ageMs;
+    }
+    const waitMs = cached ? CACHED_START_TIME_MAX_MS : START_TIME_MAX_MS;
+    const reason = `${this.settings.urls.join(", ")}: no response within ${waitMs / 1000} s`;
+    const timer = setTimeout(() => this.#reportOutage(reason), waitMs); // also keeps the process alive meanwhile
+    await new Promise<void>((resolve) => {
+      this.#endStart = resolve;
+      void this.#run();
+    });
+    clearTimeout(timer);
+    await this.#cache?.flush();
+  }
+
+  async stop(): Promise<void> {
+    this.#stopped.abort();
+    this.#endStart();
+    await this.#cache?.flush();
+  }
+
+  #isStopped(): boolean {
+    return this.#stopped.signal.aborted;
+  }
+
+  async #run(): Promise<void> {
+    const { signal } = this.#stopped;
+    let { urls } = this.settings;
+    const broken = new Map<string, string>(); // why each URL's stream ended before it had flags
+    while (!this.#isStopped()) {
+      try {
+        const opened = await openStream(this.settings, urls, this.#request(), signal);
+        urls = [...urls.filter((url) => url !== opened.url), opened.url]; // the others come first once it fails
+        const failure = await this.#follow(opened);
+        const isRepeated = broken.has(opened.url);
+        if (failure) broken.set(opened.url, `${opened.url}: ${failure}`);
+        else broken.clear();
+        if (failure && isRepeated) this.#reportOutage([...broken.values()].join("; "));
+      } catch (error) {
+        this.#reportOutage(reasonOf(error));
+      }
+      await pause((this.#retryMs * (1 + Math.random())) / 2, signal);
+      this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MAX_MS);
+    }
+  }
+
+  #request(): Request {
+    const { facts } = this.store;
+    const about: Record<string, string> = {
+      Program: this.settings.name,
+      Select: this.settings.select,
+      "Entry-Point": this.settings.entryPoint,
+      Process: this.#processId,
+      Hostname: hostname(),
+      Pid: String(process.pid),
+      Place: "new",
+    };
+    if (this.#place) {
+      about.Host = this.#place.member;
+      about.Place = this.#place.is_remote ? "remote" : "local";
+    }
+    if (facts) about.Held = facts.tag;
+    if (this.#cacheAgeMs !== undefined)
+      about.Cache = this.#cacheAgeMs > CACHE_CURRENT_FOR_MS ? "outdated" : "current";
+    const headers: Record<string, string> = { Accept: "text/event-stream" };
+    for (const [name, text] of Object.entries(about)) {
+      headers[`OneValue-${name}`] = encodeURIComponent(text.replace(/\p{Surrogate}/gu, "?"));
+    }
+    return { path: "/v1/flags", body: JSON.stringify(facts?.cursor ?? {}), headers };
+  }
+
+  /** Reads a stream to its end. Returns why it had no flags, or an empty string if it had some. */
+  async #follow({ url, response }: Opened): Promise<string> {
+    const ended = new AbortController();
+    let receipts: Receipts | undefined;
+    let hasFlags = false;
+    let failure = "the response has no flags";
+    this.store.beginStream();
+    try {
+      addAbortSignal(this.#stopped.signal, response.setTimeout(SILENCE_MAX_MS));
+      for await (const [kind, data] of eventsOf(response)) {
+        if (kind === "receipts") receipts = new Receipts(this.settings, url, data, ended.signal);
+        if (kind === "place") this.#place = JSON.parse(data) as Place;
+        if (kind === "probe") receipts?.repeat();
+        if (kind === "flags") {
+          this.#receive(JSON.parse(data) as FlagsEvent, url, receipts);
+          hasFlags = true;
+        }
+        if (hasFlags && this.#isCurrent) this.#cache?.markCurrent();
+      }
+    } catch (error) {
+      failure = reasonOf(error);
+    }
+    ended.abort();
+    response.destroy();
+    return hasFlags ? "" : failure;
+  }
+
+  #receive(event: FlagsEvent, url: string, receipts: Receipts | undefined): void {
+    const { store } = this;
+    const changed = store.receive(event, performance.now());
+    const isIgnored = event.behind?.cursor === null;
+    const kept = firstFew(store.kept.map((name) => `.${name}`));
+    const keepsLostWrites = kept !== "" && event.behind?.reaches_all === true;
+    this.#isCurrent = !isIgnored && !keepsLostWrites;
+    this.#retryMs = RETRY_MIN_MS;
+    if (changed.length) this.listener.onChange(changed);
+    if (isIgnored && store.facts) {
+      receipts?.confirm(store.facts.tag, "");
+    } else {
+      receipts?.confirm(event.tag, kept);
+      this.#cacheAgeMs = undefined;
+      this.#cache?.saveSoon();
+    }
+
+    const oversized = firstFew(event.oversized);
+    this.#troubles.oversized.report(oversized && `these flags are too large, and so false or missing: ${oversized}`);
+    this.#troubles.kept.report(
+      kept && `the node lacks newer writes; keeping ${kept}. If they are lost, write these keys again`,
+    );
+    if (this.outage) {
+      this.outage = "";
+      this.#troubles.outage.report("");
+      warn(`receiving flags from ${url}`);
+      this.listener.onRecovery();
+    }
+    this.#endStart();
+  }
+
+  #reportOutage(reason: string): void {
+    if (this.#isStopped()) return;
+    const isNew = !this.outage;
+    this.outage = `using ${this.#fallback()}, because no node sends flags: ${reason}`;
+    this.#troubles.outage.report(this.outage);
+    if (isNew) this.listener.onOutage(this.outage);
+    this.#endStart();
+  }
+
+  #fallback(): string {
+    if (this.#cache && this.#cacheAgeMs !== undefined) {
+      return `the cache file ${this.#cache.path} (${Math.round(this.#cacheAgeMs / 1000)} s old at the start)`;
+    }
+    return this.store.facts ? "the last flags" : "the program's defaults";
+  }
+}

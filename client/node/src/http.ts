@@ -1,0 +1,91 @@
+// Requests to nodes. No timer or open connection of this module keeps a process alive.
+import { readFileSync } from "node:fs";
+import * as http from "node:http";
+import * as https from "node:https";
+import { setTimeout as delay } from "node:timers/promises";
+import type { Settings } from "./options";
+
+const RESPONSE_TIME_MAX_MS = 10_000;
+const BODY_LENGTH_MAX = 65_536;
+const LINE_LENGTH_MAX = 64 * 1024 * 1024;
+
+export interface Request {
+  path: string;
+  body: string;
+  headers?: Record<string, string>;
+}
+
+export class StatusError extends Error {
+  constructor(
+    readonly status: number,
+    detail: string,
+  ) {
+    super(`status ${status}${detail && ` (${detail})`}`);
+  }
+}
+
+/** Waits for some time, or until the signal is aborted. */
+export async function pause(ms: number, signal: AbortSignal): Promise<void> {
+  await delay(ms, undefined, { ref: false, signal }).catch(() => undefined);
+}
+
+/** Returns a response with status 200, or throws. It fails once the connection is silent for too long. */
+export async function post(
+  { token, caFile }: Settings,
+  url: string,
+  { path, body, headers }: Request,
+  signal: AbortSignal,
+): Promise<http.IncomingMessage> {
+  const isSecure = url.startsWith("https:");
+  const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
+    const request = (isSecure ? https : http).request(url + path, {
+      method: "POST",
+      headers: { "Content-Type": "application/json", "User-Agent": "onevalue", ...headers },
+      agent: false, // neither the application's proxy, nor idle connections that would count against the node's limit
+      ca: isSecure && caFile ? readFileSync(caFile) : undefined,
+      timeout: RESPONSE_TIME_MAX_MS,
+      signal,
+    });
+    let received: http.IncomingMessage | undefined;
+    request.on("socket", (socket) => socket.unref());
+    request.on("timeout", () => (received ?? request).destroy(new Error("timed out")));
+    request.on("error", reject);
+    request.on("response", (message) => {
+      received = message;
+      resolve(message.setEncoding("utf8"));
+    });
+    if (token) request.setHeader("Authorization", `Bearer ${token}`);
+    request.end(body);
+  });
+  if (response.statusCode === 200) return response;
+  const detail = await fieldOf(response, "detail").catch(() => ""); // a proxy's response is not JSON
+  throw new StatusError(response.statusCode ?? 0, typeof detail === "string" ? detail : "");
+}
+
+/** Returns one field of a short JSON response. */
+export async function fieldOf(response: AsyncIterable<string>, name: string): Promise<unknown> {
+  let text = "";
+  for await (const piece of response) {
+    text += piece;
+    if (text.length > BODY_LENGTH_MAX) throw new Error(`the response exceeds ${BODY_LENGTH_MAX} characters`);
+  }
+  return (JSON.parse(text) as Record<string, unknown>)[name];
+}
+
+/** Yields a node's server-sent events, whose data is always one line. A comment has the kind "heartbeat". */
+export async function* eventsOf(response: AsyncIterable<string>): AsyncGenerator<[kind: string, data: string]> {
+  let kind = "";
+  let line = "";
+  for await (const piece of response) {
+    const [end = "", ...beginnings] = piece.split("\n");
+    line += end;
+    if (line.length > LINE_LENGTH_MAX) throw new Error(`an event exceeds ${LINE_LENGTH_MAX} characters`);
+    for (const next of beginnings) {
+      if (line.startsWith("event: ")) kind = line.slice("event: ".length);
+      else if (line.startsWith("data: ")) yield [kind, line.slice("data: ".length)];
+      else if (line.startsWith(":")) yield ["heartbeat", ""];
+      else if (!line) kind = "";
+      line = next;
+    }
+  }
+}

@@ -1,0 +1,2 @@
+export type { OneValueOptions } from "./options";
+export { OneValueProvider } from "./provider";

@@ -1,0 +1,59 @@
+// Choose between the program's version of a flag and that of a node which lacks some of the program's writes.
+//
+// A definition is compiled from several keys, so the two cannot be merged. The program keeps its own until the node
+// has a new write of one of those keys, and never lets a switch move that the node has not written.
+import { applyEdit, idOf, isWithin, valueAt, type Writes } from "./paths";
+import type { Entry, Switch } from "./protocol";
+
+/** Returns what the program reads next. Undefined means that there is no such flag. */
+export function choose(ours: Entry | undefined, theirs: Entry | undefined, writes: Writes): Entry | undefined {
+  if (!isTouched(ours, writes) && !isTouched(theirs, writes)) return ours;
+  if (!theirs) return ours && staysOff(ours, writes) ? ours : undefined;
+  if (theirs.is_group) return ours && staysOff(ours, writes) ? ours : mergedGroup(ours, theirs, writes);
+  if (isKilled(theirs, writes)) return theirs;
+  const unwritten = theirs.switches.filter(([key]) => !writes.replace(key));
+  return unwritten.some((each) => wouldMove(each, ours, theirs)) ? ours : theirs;
+}
+
+export function isTouched(entry: Entry | null | undefined, writes: Writes): boolean {
+  return entry?.sources.some((key) => writes.touch(key)) ?? false;
+}
+
+/** Returns whether a switch of this entry is in its off position. */
+export function isOff({ definition }: Entry, [, position]: Switch): boolean {
+  if (typeof position === "boolean") return !position;
+  if (definition.state === "DISABLED") return true;
+  const hasRule = Object.keys(definition.targeting ?? {}).length > 0;
+  return !hasRule && definition.variants[definition.defaultVariant] === false;
+}
+
+function isKilled(entry: Entry, writes: Writes): boolean {
+  return entry.switches.some((each) => isOff(entry, each) && writes.replace(each[0]));
+}
+
+/** Without its flag, the program would use a default, which may be true. */
+function staysOff(entry: Entry, writes: Writes): boolean {
+  return entry.switches.some(
+    (each) => isOff(entry, each) && isWithin(each[0], entry.key) && !writes.replace(each[0]),
+  );
+}
+
+function wouldMove([key, position]: Switch, ours: Entry | undefined, theirs: Entry): boolean {
+  const same = ours?.switches.find(([ourKey]) => idOf(ourKey) === idOf(key));
+  if (same) return same[1] !== position;
+  return isWithin(key, theirs.key); // we have removed or reshaped the flag. Any other switch is a new exception's
+}
+
+/** A group's value is plain JSON, so it merges by key. */
+function mergedGroup(ours: Entry | undefined, theirs: Entry, writes: Writes): Entry {
+  const merged = structuredClone(theirs); // later events edit the node's groups in place
+  if (writes.replace(theirs.key)) return merged;
+  const { variants } = merged.definition;
+  const theirValue = variants.value;
+  variants.value = ours?.is_group ? structuredClone(ours.definition.variants.value ?? {}) : {};
+  for (const key of writes.below(theirs.key)) {
+    const path = key.slice(theirs.key.length);
+    applyEdit(variants.value, [path, valueAt(theirValue, path)]);
+  }
+  return merged;
+}

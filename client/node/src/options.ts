@@ -1,0 +1,103 @@
+// The provider's options, with the defaults and environment variables of the Python client.
+import { isIPv6 } from "node:net";
+import { homedir } from "node:os";
+import { basename, resolve } from "node:path";
+
+const DEFAULT_PORT = 8080;
+const DEFAULT_URL = `http://127.0.0.1:${DEFAULT_PORT}`;
+const SELECTOR_LENGTH_MAX = 256; // keeps the request's headers within the limits of proxies
+const NAME_LENGTH_MAX = 64;
+
+export interface OneValueOptions {
+  /** The nodes, separated by commas. Default: `ONEVALUE_URL`, or the node on this host. */
+  url?: string | undefined;
+  /** A token that may read. Default: `ONEVALUE_TOKEN`. */
+  token?: string | undefined;
+  /** The program's name in `status` and rollouts. Default: `ONEVALUE_PROGRAM`, `OTEL_SERVICE_NAME`, or the script. */
+  name?: string | undefined;
+  /** The groups of flags to receive, such as `shop,billing`. Default: `ONEVALUE_SELECT`, or all. */
+  select?: string | undefined;
+  /** Where to save the flags, for a start during an outage. Default: `ONEVALUE_CACHE_DIR`, or nowhere. */
+  cacheDir?: string | undefined;
+  /** The certificates to trust, as a PEM file. Default: `ONEVALUE_CA_FILE`, or those of Node.js. */
+  caFile?: string | undefined;
+}
+
+/** An empty string means none. */
+export interface Settings {
+  urls: string[];
+  token: string;
+  name: string;
+  entryPoint: string;
+  select: string;
+  cacheDir: string;
+  caFile: string;
+}
+
+const VARIABLES: Record<keyof OneValueOptions, string> = {
+  url: "ONEVALUE_URL",
+  token: "ONEVALUE_TOKEN",
+  name: "ONEVALUE_PROGRAM",
+  select: "ONEVALUE_SELECT",
+  cacheDir: "ONEVALUE_CACHE_DIR",
+  caFile: "ONEVALUE_CA_FILE",
+};
+
+/** Throws a TypeError for an option that could never work. */
+export function settingsOf(options: OneValueOptions, environment = process.env): Settings {
+  for (const [name, value] of Object.entries(options)) {
+    if (!Object.hasOwn(VARIABLES, name)) {
+      throw new TypeError(`unknown option ${name}; the options are ${Object.keys(VARIABLES).join(", ")}`);
+    }
+    if (value !== undefined && typeof value !== "string") throw new TypeError(`the option ${name} must be a string`);
+  }
+  const given = (name: keyof OneValueOptions) => options[name] ?? unquoted(environment[VARIABLES[name]]);
+  const select = given("select");
+  if (select.length > SELECTOR_LENGTH_MAX) {
+    throw new TypeError(`select has ${select.length} characters (limit ${SELECTOR_LENGTH_MAX})`);
+  }
+  const entryPoint = basename(process.argv[1] ?? "node");
+  const name = given("name") || unquoted(environment.OTEL_SERVICE_NAME) || entryPoint;
+  return {
+    urls: urlsIn(given("url")),
+    token: tokenIn(given("token")),
+    name: name.slice(0, NAME_LENGTH_MAX),
+    entryPoint,
+    select,
+    cacheDir: absolute(given("cacheDir")),
+    caFile: absolute(given("caFile")),
+  };
+}
+
+function unquoted(text = ""): string {
+  return text.trim().replace(/^["'](.*)["']$/s, "$1");
+}
+
+function absolute(path: string): string {
+  return path && resolve(path.replace(/^~(?=\/|$)/, () => homedir()));
+}
+
+function urlsIn(text: string): string[] {
+  if (/[@?#]/.test(text)) throw new TypeError("a node's URL cannot have a password or a query. Set ONEVALUE_TOKEN");
+  const nodes = text.split(/[\s,;"']+/).filter(Boolean);
+  return nodes.length ? nodes.map(urlOf) : [DEFAULT_URL];
+}
+
+function urlOf(node: string): string {
+  let url = node.replace(/(?<!\/)\/(v1(\/(value|watch|flags|status)?)?)?$/, "");
+  if (!url.includes("/")) {
+    const host = isIPv6(url) ? `[${url}]` : url;
+    url = /:[^\]:]*$/.test(host) ? `http://${host}` : `http://${host}:${DEFAULT_PORT}`;
+  }
+  if (!/^https?:\/\//.test(url) || !URL.canParse(url)) {
+    throw new TypeError(`"${node}" is not a valid node address. Use HOST, HOST:PORT or a URL such as ${DEFAULT_URL}`);
+  }
+  return url;
+}
+
+/** Also accepts a line of the token file, and the value of a header. */
+function tokenIn(text: string): string {
+  const token = /^\s*(?:read|write|bearer)\s+(\S+)/i.exec(text)?.[1] ?? text.trim();
+  if (/[^ -~]/.test(token)) throw new TypeError("the token must consist of printable ASCII characters");
+  return token;
+}

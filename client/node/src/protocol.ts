@@ -1,0 +1,67 @@
+// The events of POST /v1/flags, which onevalue/features/flag_stream sends.
+import type { Flag } from "@openfeature/flagd-core";
+import type { FlagMetadata, JsonValue } from "@openfeature/server-sdk";
+
+export type Path = string[];
+
+/** Says which writes some flags contain. Only nodes interpret its fields. */
+export type Cursor = Record<string, JsonValue>;
+
+/** The key of a switch, and its position. */
+export type Switch = [Path, JsonValue];
+
+/** A path within a group and its new value, which is missing after a removal. */
+export type Edit = [Path, JsonValue?];
+
+export interface Entry {
+  definition: Flag;
+  key: Path;
+  /** The keys that decide the flag's values. */
+  sources: Path[];
+  /** The flag's own switches, or those of a setting's exceptions. */
+  switches: Switch[];
+  is_group?: true;
+}
+
+export interface FlagsEvent {
+  tag: string;
+  time: number;
+  /** False while the node has only its initial value. */
+  is_written: boolean;
+  /** What has changed outside any rollout since the stream's last event. Null removes a flag. */
+  flags: Record<string, Entry | null>;
+  groups: Record<string, Edit[]>;
+  /** The changed fields of the node's cursor. Null removes a field. */
+  cursor: Cursor;
+  /** All flags that a rollout changes for this program. */
+  stage: Record<string, Entry | null>;
+  metadata: FlagMetadata;
+  /** The flags that are false or missing, because they exceed the size limit. */
+  oversized: string[];
+  /** The switches that are on beneath an override. */
+  suspended: Path[];
+  /** Null if the node has all of the program's writes. */
+  behind: Behind | null;
+}
+
+export interface Behind {
+  /** The keys whose last write at the node is new to the program. */
+  written: Path[];
+  /** The switches that are on at the node because an override has ended. */
+  resumed: Path[];
+  stage: "take" | "keep" | "drop";
+  /** How the program's next cursor differs from the node's. Null if the program takes nothing. */
+  cursor: Cursor | null;
+  /** Whether the node reaches all its peers. The writes that it lacks are then probably lost. */
+  reaches_all: boolean;
+}
+
+/** Decides which stage of a rollout the program is in. */
+export interface Place {
+  member: string;
+  is_remote: boolean;
+}
+
+export function generationOf(tag: string): number {
+  return Number.parseInt(tag, 10);
+}

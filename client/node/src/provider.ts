@@ -1,0 +1,100 @@
+import { FlagdCore } from "@openfeature/flagd-core";
+import {
+  ErrorCode,
+  type EvaluationContext,
+  type FlagValue,
+  type FlagValueType,
+  type JsonValue,
+  type Logger,
+  OpenFeatureEventEmitter,
+  type Provider,
+  ProviderEvents,
+  type ResolutionDetails,
+} from "@openfeature/server-sdk";
+import { CompiledFlags } from "./evaluation";
+import { Follower } from "./follower";
+import { type OneValueOptions, type Settings, settingsOf } from "./options";
+import { FlagStore } from "./store";
+
+/** Evaluates OneValue's flags in memory, and follows their changes in the background. */
+export class OneValueProvider implements Provider {
+  readonly metadata = { name: "onevalue" };
+  readonly runsOn = "server";
+  readonly events = new OpenFeatureEventEmitter();
+  readonly #settings: Settings;
+  readonly #store = new FlagStore();
+  readonly #flags = new CompiledFlags(this.#store);
+  readonly #core = new FlagdCore(this.#flags);
+  #follower: Follower | undefined;
+
+  /** @throws TypeError if an option or its environment variable is malformed. */
+  constructor(options: OneValueOptions = {}) {
+    this.#settings = settingsOf(options);
+  }
+
+  /** Waits a few seconds for flags. It never rejects, so that the program also starts during an outage. */
+  async initialize(): Promise<void> {
+    void this.#follower?.stop();
+    let hasStarted = false;
+    const follower = new Follower(this.#settings, this.#store, {
+      onChange: (flagsChanged) => {
+        this.#flags.forget(flagsChanged);
+        if (hasStarted) this.events.emit(ProviderEvents.ConfigurationChanged, { flagsChanged });
+      },
+      onOutage: (message) => {
+        if (hasStarted) this.#emitOutage(message);
+      },
+      onRecovery: () => {
+        if (hasStarted) this.events.emit(ProviderEvents.Ready);
+      },
+    });
+    this.#follower = follower;
+    await follower.start();
+    hasStarted = true;
+    // The SDK reports READY as soon as this method returns, so an outage is reported after that.
+    setImmediate(() => {
+      if (follower.outage) this.#emitOutage(follower.outage);
+    });
+  }
+
+  async onClose(): Promise<void> {
+    await this.#follower?.stop();
+  }
+
+  resolveBooleanEvaluation(name: string, fallback: boolean, context: EvaluationContext, logger?: Logger) {
+    return this.#resolve("boolean", name, fallback, context, logger);
+  }
+
+  resolveStringEvaluation(name: string, fallback: string, context: EvaluationContext, logger?: Logger) {
+    return this.#resolve("string", name, fallback, context, logger);
+  }
+
+  resolveNumberEvaluation(name: string, fallback: number, context: EvaluationContext, logger?: Logger) {
+    return this.#resolve("number", name, fallback, context, logger);
+  }
+
+  resolveObjectEvaluation<T extends JsonValue>(
+    name: string,
+    fallback: T,
+    context: EvaluationContext,
+    logger?: Logger,
+  ) {
+    return this.#resolve("object", name, fallback, context, logger);
+  }
+
+  async #resolve<T extends FlagValue>(
+    type: FlagValueType,
+    name: string,
+    fallback: T,
+    context: EvaluationContext,
+    logger?: Logger,
+  ): Promise<ResolutionDetails<T>> {
+    if (this.#store.facts) return this.#core.resolve(type, name, fallback, context, logger);
+    const errorMessage = "no node has sent flags yet";
+    return { value: fallback, reason: "ERROR", errorCode: ErrorCode.PROVIDER_NOT_READY, errorMessage };
+  }
+
+  #emitOutage(message: string): void {
+    this.events.emit(this.#store.facts ? ProviderEvents.Stale : ProviderEvents.Error, { message });
+  }
+}

@@ -1,0 +1,62 @@
+// Confirm the states of one stream to its node, which counts the programs that have a change.
+import { fieldOf, pause, post, StatusError } from "./http";
+import type { Settings } from "./options";
+
+const RETRY_MS = 2000;
+const REFUSED_RETRY_MS = 60_000;
+const MISDIRECTED_RETRY_MS = 50; // 409 comes from a node that cannot forward the receipt
+const MISDIRECTED_MAX = 50;
+
+export class Receipts {
+  #body = "";
+  #isDue = false;
+  #isSending = false;
+  #failures = 0;
+
+  /** @param signal is aborted when the stream ends. */
+  constructor(
+    private readonly settings: Settings,
+    private readonly url: string,
+    private readonly id: string,
+    private readonly signal: AbortSignal,
+  ) {}
+
+  /** Confirms the state with this tag. `kept` names the flags in which the program has newer writes. */
+  confirm(tag: string, kept: string): void {
+    const body = JSON.stringify({ id: this.id, tag, kept });
+    if (body === this.#body) return;
+    this.#body = body;
+    this.repeat();
+  }
+
+  /** Sends the last receipt again, to show that the program still responds. */
+  repeat(): void {
+    this.#isDue = this.#body !== "";
+    if (!this.#isSending) void this.#sendWhileDue();
+  }
+
+  async #sendWhileDue(): Promise<void> {
+    this.#isSending = true;
+    while (this.#isDue && !this.signal.aborted) {
+      this.#isDue = false;
+      await pause(await this.#send(), this.signal);
+    }
+    this.#isSending = false;
+  }
+
+  /** Returns how long to wait before the next receipt. */
+  async #send(): Promise<number> {
+    try {
+      const response = await post(this.settings, this.url, { path: "/v1/heartbeat", body: this.#body }, this.signal);
+      const seconds = await fieldOf(response, "pause_s");
+      this.#failures = 0;
+      return typeof seconds === "number" ? Math.min(1000 * seconds, RETRY_MS) : RETRY_MS;
+    } catch (error) {
+      this.#isDue = true;
+      this.#failures++;
+      const status = error instanceof StatusError ? error.status : 503;
+      if (status === 409 && this.#failures < MISDIRECTED_MAX) return MISDIRECTED_RETRY_MS;
+      return status >= 500 || status === 409 || status === 429 ? RETRY_MS : REFUSED_RETRY_MS;
+    }
+  }
+}

@@ -1,0 +1,166 @@
+// The flags that a program reads, across successive streams and without I/O.
+import { isDeepStrictEqual } from "node:util";
+import type { FlagMetadata } from "@openfeature/server-sdk";
+import { choose, isOff, isTouched } from "./kept";
+import { applyEdit, idOf, Writes } from "./paths";
+import type { Behind, Cursor, Entry, FlagsEvent } from "./protocol";
+
+/**
+ * How long a program remembers writes that its node lacks, once their flags agree. Agreement alone proves too little:
+ * a switch went off, on and off again, and the node may yet receive the second write without the third.
+ */
+const CATCH_UP_TIME_MAX_MS = 600_000;
+
+/** What describes the program's flags, apart from themselves. */
+export interface Facts {
+  tag: string;
+  time: number;
+  isWritten: boolean;
+  cursor: Cursor;
+  metadata: FlagMetadata;
+  /** The ids of the switches that turn on when their override ends. */
+  suspended: string[];
+}
+
+/** The content of the cache file. It has no rollout's values, because they may be what crashed the last process. */
+export interface Saved extends Facts {
+  flags: [string, Entry][];
+}
+
+/** What the node of one stream has. */
+class NodeState {
+  readonly flags = new Map<string, Entry>();
+  cursor: Cursor = {};
+  agreesSinceMs = Infinity;
+
+  /** Returns the names that the event changes. */
+  apply(event: FlagsEvent): string[] {
+    for (const [name, entry] of Object.entries(event.flags)) put(this.flags, name, entry);
+    for (const [name, edits] of Object.entries(event.groups)) {
+      for (const edit of edits) applyEdit(this.flags.get(name)?.definition.variants.value, edit);
+    }
+    this.cursor = changedCursor(this.cursor, event.cursor);
+    return [...Object.keys(event.flags), ...Object.keys(event.groups)];
+  }
+}
+
+export class FlagStore {
+  /** Undefined until a node or the cache file has supplied flags. */
+  facts: Facts | undefined;
+  /** The flags in which the program has newer writes than its node. */
+  kept: string[] = [];
+  #node = new NodeState();
+  /** The node's own map, once that has all of the program's writes. */
+  #flags = new Map<string, Entry>();
+  #stage = new Map<string, Entry | null>();
+
+  get(name: string): Entry | undefined {
+    const staged = this.#stage.get(name);
+    return staged === undefined ? this.#flags.get(name) : (staged ?? undefined);
+  }
+
+  restore({ flags, ...facts }: Saved): void {
+    this.#flags = new Map(flags);
+    this.facts = facts;
+  }
+
+  saved(): Saved | undefined {
+    return this.facts?.isWritten ? { ...this.facts, flags: [...this.#flags] } : undefined;
+  }
+
+  beginStream(): void {
+    this.#node = new NodeState();
+  }
+
+  /** Applies an event of the current stream, and returns the names of the flags that have changed. */
+  receive(event: FlagsEvent, nowMs: number): string[] {
+    const node = this.#node;
+    const { facts } = this;
+    const flagsBefore = this.#flags;
+    const stageBefore = this.#stage;
+    const changedAtNode = node.apply(event);
+    const isFollowing = flagsBefore === node.flags;
+    const hasWaited = nowMs >= node.agreesSinceMs + CATCH_UP_TIME_MAX_MS;
+    if (!event.behind || !facts || isFollowing || hasWaited) {
+      this.#takeAll(event);
+    } else {
+      this.#takeNewWrites(event, event.behind, facts);
+      const agrees = event.behind.cursor && !this.kept.length;
+      node.agreesSinceMs = agrees ? Math.min(node.agreesSinceMs, nowMs) : Infinity;
+    }
+    const changed = isFollowing ? changedAtNode : differing(flagsBefore, this.#flags);
+    const relabelled = isDeepStrictEqual(facts?.metadata, this.facts?.metadata) ? [] : this.#flags.keys();
+    return [...new Set([...changed, ...differing(stageBefore, this.#stage), ...relabelled])];
+  }
+
+  #takeAll({ tag, time, is_written: isWritten, metadata, suspended, stage }: FlagsEvent): void {
+    this.#flags = this.#node.flags;
+    this.#stage = new Map(Object.entries(stage));
+    this.kept = [];
+    this.facts = { tag, time, isWritten, metadata, cursor: this.#node.cursor, suspended: suspended.map(idOf) };
+  }
+
+  #takeNewWrites(event: FlagsEvent, behind: Behind, facts: Facts): void {
+    const theirs = this.#node.flags;
+    const resumed = behind.resumed.filter((key) => facts.suspended.includes(idOf(key)));
+    const written = [...behind.written, ...resumed];
+    const writes = new Writes(written);
+    if (behind.cursor) {
+      const writtenIds = new Set(written.map(idOf));
+      const suspended = [...facts.suspended.filter((id) => !writtenIds.has(id)), ...this.#suspendedBy(event, facts)];
+      this.facts = {
+        ...facts,
+        time: Math.max(facts.time, event.time),
+        cursor: changedCursor(this.#node.cursor, behind.cursor),
+        suspended: [...new Set(suspended)],
+      };
+    }
+
+    const ours = this.#flags;
+    this.#flags = new Map();
+    for (const name of namesIn(ours, theirs))
+      put(this.#flags, name, choose(ours.get(name), theirs.get(name), writes));
+    const kept = new Set(differing(this.#flags, theirs));
+    this.kept = [...kept].filter((name) => !(this.#flags.get(name) ?? theirs.get(name))?.is_group).sort();
+
+    if (behind.stage === "take") {
+      this.#stage = new Map(Object.entries(event.stage).filter(([name]) => !kept.has(name)));
+    } else if (behind.stage === "keep") {
+      this.#stage = new Map(
+        [...this.#stage].filter(([name]) => !isTouched(this.get(name) ?? ours.get(name), writes)),
+      );
+    } else {
+      this.#stage = new Map();
+    }
+  }
+
+  /** Returns the node's suspended switches, except those that the program has turned off permanently. */
+  #suspendedBy(event: FlagsEvent, facts: Facts): string[] {
+    const ids = new Set(event.suspended.map(idOf));
+    if (!ids.size) return [];
+    for (const entry of this.#flags.values()) {
+      for (const each of entry.switches) {
+        const id = idOf(each[0]);
+        if (isOff(entry, each) && !facts.suspended.includes(id)) ids.delete(id);
+      }
+    }
+    return [...ids];
+  }
+}
+
+function put(flags: Map<string, Entry>, name: string, entry: Entry | null | undefined): void {
+  if (entry) flags.set(name, entry);
+  else flags.delete(name);
+}
+
+function namesIn(one: Map<string, unknown>, other: Map<string, unknown>): Set<string> {
+  return new Set([...one.keys(), ...other.keys()]);
+}
+
+function differing(one: Map<string, unknown>, other: Map<string, unknown>): string[] {
+  return [...namesIn(one, other)].filter((name) => !isDeepStrictEqual(one.get(name), other.get(name)));
+}
+
+function changedCursor(cursor: Cursor, changes: Cursor): Cursor {
+  return Object.fromEntries(Object.entries({ ...cursor, ...changes }).filter(([, field]) => field !== null));
+}

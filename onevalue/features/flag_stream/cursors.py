@@ -1,0 +1,76 @@
+"""The cursor of a program that holds flags, and what that program may take from a node that lacks some of its writes.
+
+The Python client orders states itself when their version vectors cannot be compared. Here the node does that for the
+program, with the same code, so the cursor has one more field, `state`.
+"""
+
+from collections.abc import Collection, Mapping
+from typing import NamedTuple
+
+from onevalue.client.held_state import Held
+from onevalue.client.responses import Reading
+from onevalue.common.types import Generation
+from onevalue.document.paths import Path
+from onevalue.document.values import Value
+from onevalue.flags.switches import is_off, is_position
+from onevalue.store.crdt.cursor import Cursor, update_for
+from onevalue.store.crdt.registers import EMPTY_OBJECT, register_text
+from onevalue.store.crdt.stamps import Timer
+from onevalue.store.state import State, context_of
+
+
+def state_field(state: State, cluster_name: str) -> Value:
+    return [state.generation, state.time, context_of(state).founded, cluster_name]
+
+
+def held_of(field: object, *, is_cached: bool = False, is_outdated: bool = False) -> Held | None:
+    """Parse a `state_field` as a state without a value. Return None if it is unreadable."""
+    match field:
+        case [int(generation), int(time) | float(time), int(founded) | float(founded), str(cluster_name)]:
+            state = State(Generation(generation), None, time=time)
+            reading = Reading(state, "", {"founded": float(founded)})  # JavaScript writes 5.0 as 5
+            return Held(reading, cluster_name=cluster_name, is_cached=is_cached, is_outdated=is_outdated)
+    return None
+
+
+class NewWrites(NamedTuple):
+    """What a node has that a program lacks.
+
+    Attributes:
+        written: the keys that were set or removed.
+        resumed: the switches that the end of an override turns on. That is not a write: beneath the override, the
+            program may have a newer one that turned the switch off.
+        cursor: the program's cursor afterwards.
+    """
+
+    written: list[Path]
+    resumed: list[Path]
+    takes_rollout: bool
+    cursor: Cursor
+
+
+def new_writes(cursor: Cursor, state: State, expired: Collection[Timer]) -> NewWrites:
+    update = update_for(cursor, state, expired)
+    written = {*update.removed, *(path for path, text in update.written.items() if text != EMPTY_OBJECT)}
+    before = _overridden(cursor)
+    after = _overridden(update.cursor)
+    written.update(path for path, _ in after - before)
+    ended = {path for path, _ in before - after} - written
+    resumed = {path for path in ended if _may_be_on(path, register_text(state.value, path))}
+    return NewWrites(sorted(written | (ended - resumed)), sorted(resumed), update.takes_rollout, update.cursor)
+
+
+def suspended_switches(hidden: Mapping[Path, bytes]) -> list[Path]:
+    """Return the switches that are on beneath an override."""
+    return sorted(path for path, text in hidden.items() if _may_be_on(path, text))
+
+
+def _overridden(cursor: Cursor) -> set[tuple[Path, Timer]]:
+    return {(override.path, override.timer) for override in cursor.context.overrides if override.text != EMPTY_OBJECT}
+
+
+def _may_be_on(path: Path, text: bytes) -> bool:
+    """A missing key counts, because the program then uses its default."""
+    if path[-1:] == ("defaultVariant",):
+        return text != b'"off"'
+    return not text or (is_position(text) and not is_off(text))

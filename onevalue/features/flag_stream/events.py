@@ -1,0 +1,196 @@
+"""The `flags` events of POST /v1/flags. client/node/src/protocol.ts describes their fields.
+
+All streams with one selector share the work of comparing and encoding.
+"""
+
+import json
+from collections.abc import Callable
+from typing import Final
+from weakref import WeakKeyDictionary
+
+from onevalue.client.held_state import Held, foreign_state, supersedes
+from onevalue.common.caching import cached_property
+from onevalue.document.values import object_text
+from onevalue.features.flag_stream.cursors import NewWrites, held_of, new_writes, state_field, suspended_switches
+from onevalue.features.flag_stream.entries import Entries
+from onevalue.flags.exported_flag import ascii_json
+from onevalue.flags.selectors import selects_all
+from onevalue.store.crdt.cursor import Cursor
+from onevalue.store.crdt.stamps import Timer
+from onevalue.store.stage import Place
+from onevalue.web.cursor_events import CursorEvents, Cursors
+from onevalue.web.event_stream import EventStream, named_event
+from onevalue.web.server.request import LimitedRequest
+from onevalue.web.state_events import Snapshot, StateTopic
+
+_IGNORED: Final = b'{"written":[],"resumed":[],"stage":"keep","cursor":null,"reaches_all":false}'
+"""The field `behind` for a program that takes nothing from the node's state."""
+
+
+class Version:
+    """A selector's flags in one state. A stream keeps the last one that it sent, so this does not keep the state."""
+
+    def __init__(self, snapshot: Snapshot, selector: str, cluster_name: str) -> None:
+        state = snapshot.state
+        self.entries = Entries(state.value, selector)
+        self.cursor = snapshot.cursor
+        self._selector = selector
+        self._staged_value = state.newest
+        self._state_field = state_field(state, cluster_name)
+        self._facts = {
+            "tag": _json(state.tag),
+            "time": _json(state.time),
+            "is_written": _json(state.count > 0),
+            "metadata": _json(self.entries.document.metadata),
+            "oversized": _json(sorted(self.entries.document.oversized)),
+            "suspended": _json(suspended_switches(snapshot.sent.hidden)),
+        }
+        self._events: WeakKeyDictionary[Version, dict[tuple[bool, bytes], bytes]] = WeakKeyDictionary()
+
+    @cached_property
+    def _stage(self) -> bytes:
+        return Entries(self._staged_value, self._selector).differing_from(self.entries)
+
+    def event_since(self, sent: "Version", behind: bytes, *, is_in_stage: bool) -> bytes:
+        events = self._events.setdefault(sent, {})
+        if (is_in_stage, behind) not in events:
+            events[is_in_stage, behind] = self.encode(sent, behind, is_in_stage=is_in_stage)
+        return events[is_in_stage, behind]
+
+    def encode(self, sent: "Version | None", behind: bytes, *, is_in_stage: bool) -> bytes:
+        if sent is None:
+            fields = self.entries.changes_since(None)
+            cursor = self.cursor.fields
+        else:
+            fields = self.entries.changes_since(sent.entries)
+            cursor = sent.cursor.changes_to(self.cursor)
+        fields["cursor"] = _json({**cursor, "state": self._state_field})
+        fields["stage"] = self._stage if is_in_stage else b"{}"
+        fields["behind"] = behind
+        return named_event("flags", object_text(fields | self._facts))
+
+
+class Feed:
+    """The newest `Version` of one selector.
+
+    Args:
+        record_unselected: notes that all flags are served in one document, which scoped tokens must then not overfill.
+    """
+
+    def __init__(self, selector: str, cluster_name: str, record_unselected: Callable[[], None]) -> None:
+        self.selector = selector
+        self.cluster_name = cluster_name
+        self.newest: Version | None = None
+        self._record_unselected = record_unselected
+
+    def note_use(self) -> None:
+        if selects_all(self.selector):
+            self._record_unselected()
+
+    def at(self, snapshot: Snapshot) -> Version:
+        if self.newest is None or self.newest.cursor is not snapshot.cursor:  # each snapshot has a cursor of its own
+            self.newest = Version(snapshot, self.selector, self.cluster_name)
+        return self.newest
+
+
+class FlagEvents(CursorEvents):
+    """The topic of one stream. Reading `event` counts as sending it.
+
+    Args:
+        is_rebuilt: whether the voters of a strict cluster have nothing as new as the program's state.
+
+    Raises:
+        ProblemError: 503 if this node would have to hold too many large cursors.
+    """
+
+    def __init__(
+        self, cursors: Cursors, states: StateTopic, feed: Feed, request: LimitedRequest, *, is_rebuilt: bool
+    ) -> None:
+        text = request.content.read()
+        cache = request.getHeader(b"OneValue-Cache")
+        is_outdated = cache == b"outdated"
+        super().__init__(cursors, states, None if is_outdated else cursors.admit(text, states))
+        self.place = Place("")
+        self._feed = feed
+        self._held = _held_in(text, is_cached=cache is not None, is_outdated=is_outdated or is_rebuilt)
+        self._held_tag = request.getHeader(b"OneValue-Held")
+        self._last: Version | None = None
+
+    @property
+    def event(self) -> bytes:
+        snapshot = self._states.snapshot
+        stage = snapshot.state.stage
+        is_in_stage = stage is not None and stage.includes(self.place)
+        behind = self._behind(snapshot, is_in_stage=is_in_stage)
+        sent = self._last
+        self._last = self._feed.at(snapshot)
+        if sent is None:  # this event is large, and the snapshot limits how many it remembers
+            return snapshot.derived(_first_event, self._last, behind, is_in_stage)
+        return self._last.event_since(sent, behind, is_in_stage=is_in_stage)
+
+    def beat(self, stream: EventStream) -> None:
+        super().beat(stream)
+        self._feed.note_use()
+
+    def _behind(self, snapshot: Snapshot, *, is_in_stage: bool) -> bytes:
+        """Return the field `behind`, and advance the program's cursor. Once it is null, it stays so."""
+        if self._held is None or self._replaces(snapshot, self._held):
+            self._held = None
+            self._program = None
+            return b"null"
+        cursor = self._comparable_cursor(snapshot)
+        if cursor is None:
+            return _IGNORED
+        writes = snapshot.derived(_new_writes, cursor, self._expired(snapshot))
+        self._program = self._cursors.lease(writes.cursor)
+        self._reached_all = self._cursors.reaches_all()
+        fields = {
+            "written": writes.written,
+            "resumed": writes.resumed,
+            "stage": _stage_choice(writes, snapshot.cursor, is_in_stage=is_in_stage),
+            "cursor": snapshot.cursor.changes_to(writes.cursor),
+            "reaches_all": self._reached_all,
+        }
+        return _json(fields)
+
+    def _replaces(self, snapshot: Snapshot, held: Held) -> bool:
+        """Return whether the program takes all flags of this state."""
+        member = held_of(state_field(snapshot.state, self._feed.cluster_name))
+        assert member is not None
+        is_unrelated = self._program is not None and self._program.cursor.is_unrelated(snapshot.cursor)
+        if foreign_state(held, member, is_unrelated=is_unrelated):
+            return True
+        if (cursor := self._comparable_cursor(snapshot)) is not None:
+            return cursor.is_covered_by(snapshot.cursor)
+        if self._held_tag == snapshot.state.tag.encode() or not held.reading.state.count:
+            return True
+        return supersedes(member.reading, held.reading, is_rebuilt=held.is_outdated)
+
+
+def _stage_choice(writes: NewWrites, member: Cursor, *, is_in_stage: bool) -> str:
+    """Say what a program that is ahead does about rollouts: take the node's stage, keep its own, or read none."""
+    ours = writes.cursor.rollout
+    if writes.takes_rollout or (is_in_stage and ours is not None and ours == member.rollout):
+        return "take"
+    return "drop" if ours is None else "keep"
+
+
+def _held_in(text: bytes, *, is_cached: bool, is_outdated: bool) -> Held | None:
+    try:
+        return held_of(json.loads(text)["state"], is_cached=is_cached, is_outdated=is_outdated)
+    except (ValueError, LookupError, TypeError, OverflowError, RecursionError):
+        return None
+
+
+def _first_event(
+    _snapshot: Snapshot, version: Version, behind: bytes, is_in_stage: bool
+) -> bytes:
+    return version.encode(None, behind, is_in_stage=is_in_stage)
+
+
+def _new_writes(snapshot: Snapshot, cursor: Cursor, expired: frozenset[Timer]) -> NewWrites:
+    return new_writes(cursor, snapshot.state, expired)
+
+
+def _json(value: object) -> bytes:
+    return ascii_json(value).encode()

@@ -1,0 +1,44 @@
+// What both drivers for Node.js do. ../../programs.py describes the protocol.
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { OpenFeature } from "@openfeature/server-sdk";
+
+const SAMPLE_INTERVAL_MS = 50;
+
+const client = OpenFeature.getClient();
+
+async function evaluate(questions) {
+  let results = "";
+  for (const { flag, user, attributes, kind } of questions) {
+    const context = user ? { ...attributes, targetingKey: user } : { ...attributes };
+    if (kind === "string") {
+      results += (await client.getStringValue(flag, "-", context))[0];
+      continue;
+    }
+    if (kind === "integer") {
+      results += String(await client.getNumberValue(flag, -1, context))[0];
+      continue;
+    }
+    const details = await client.getBooleanDetails(flag, false, context);
+    results += details.errorCode ? "-" : Number(details.value);
+  }
+  return results;
+}
+
+async function follow(flags) {
+  let last = "";
+  for (;;) {
+    const results = await evaluate(flags.map((flag) => ({ flag })));
+    if (results !== last) console.log("reads", results);
+    last = results;
+    await sleep(SAMPLE_INTERVAL_MS);
+  }
+}
+
+export async function serve() {
+  follow(process.argv.slice(2));
+  for await (const line of createInterface({ input: process.stdin })) {
+    console.log("results", await evaluate(JSON.parse(line)));
+  }
+  process.exit(0);
+}
