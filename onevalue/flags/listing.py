@@ -86,7 +86,8 @@ def state_of(flag: ExportedFlag) -> FlagState:
     if flag.audience is not None:
         if flag.audience.is_nobody:
             return FlagState.OFF
-        return FlagState.ON if _is_for_everyone(flag) else FlagState.PARTLY_ON
+        is_divided = flag.split is not None and not flag.split.has_one_variant
+        return FlagState.ON if flag.audience.is_everyone and not is_divided else FlagState.PARTLY_ON
     if _has_rules(flag):
         return FlagState.PARTLY_ON
     return FlagState.ON

@@ -79,17 +79,23 @@ def _expires_partly(layers: Layers, rule: Path) -> bool:
 
 def partly_undone_rule(before: Layers, now: Layers, undone: Layers) -> Path | None:
     """Return a rule of which an undo would leave or restore only a part. `before` preceded the undone write."""
-    for sides in (
-        (before.visible, now.visible, undone.visible),
-        (before.permanent, now.permanent, undone.permanent),
-    ):
-        for rule in _rules_around(diff(*sides[1:])):
-            earlier, current, result = (_conditions(side, rule) for side in sides)
-            # Undoing the addition of a condition removes it. But no undo removes what the rule has had all along.
-            kept = earlier & current if earlier and current else earlier | current
-            if result and not result >= kept:
-                return rule
-    return _made_of_overrides(now, undone) or _partly_expiring(now, undone)
+    return (
+        partly_reverted_rule(before.visible, now.visible, undone.visible)
+        or partly_reverted_rule(before.permanent, now.permanent, undone.permanent)
+        or _made_of_overrides(now, undone)
+        or _partly_expiring(now, undone)
+    )
+
+
+def partly_reverted_rule(before: Value, now: Value, undone: Value) -> Path | None:
+    """Like `partly_undone_rule`, for documents without their overrides."""
+    for rule in _rules_around(diff(now, undone)):
+        earlier, current, result = (_conditions(side, rule) for side in (before, now, undone))
+        # Undoing the addition of a condition removes it. But no undo removes what the rule has had all along.
+        kept = earlier & current if earlier and current else earlier | current
+        if result and not result >= kept:
+            return rule
+    return None
 
 
 def _rules_around(keys: Iterable[Path]) -> list[Path]:

@@ -54,7 +54,7 @@ def _print_removable(flags: Export, paths: list[Path], err: TextIO) -> None:
         names = switches if flag is not None and is_switch(flag.source) else launches
         names.append(printable(path_text(path)))
     for heading, names in (
-        ("ready to remove, after 30 days fully on or off", launches),
+        ("ready to remove after 30 days fully on or off, but keep the kill switches", launches),
         ("unchanged for 30 days, but perhaps kill switches", switches),
     ):
         if names:

@@ -3,15 +3,16 @@
 import argparse
 import shlex
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
+from itertools import islice
 from typing import TextIO
 from urllib.parse import urlencode
 
 from onevalue.cli.history.command import find_in_history, history_command, last_change, undo_command
-from onevalue.cli.history.pages import entries_in
+from onevalue.cli.history.pages import WANTED_DEFAULT, History, entries_in
 from onevalue.cli.inputs.prompts import confirm
 from onevalue.cli.inputs.value_arguments import key_name
 from onevalue.cli.nodes import add_node_options, nodes_of
@@ -36,9 +37,9 @@ from onevalue.cli.writes.ttl import timer_lines
 from onevalue.cli.writes.writing import Write, add_message_option, replacement, send_confirmed, warn_of_rollout
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of, reading_of
-from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
+from onevalue.common.errors import ClientError, ConditionFailedError, RefusedError, RemoteProtocolError
 from onevalue.common.escaping import ellipsized
-from onevalue.document.diffs import differing_names
+from onevalue.document.diffs import changed_paths, differing_names
 from onevalue.document.paths import (
     ABSENT,
     Path,
@@ -53,8 +54,10 @@ from onevalue.document.paths import (
 )
 from onevalue.document.sharing import shared
 from onevalue.document.values import Value, is_same
+from onevalue.flags.shapes import rule_around
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within
+from onevalue.store.rule_guards import partly_reverted_rule
 from onevalue.store.transition import Transition
 from onevalue.store.write_messages import UNDO_PREFIX, is_ramp_rollback, is_undo
 
@@ -114,8 +117,8 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if path:
         what = f"{ellipsized(key_name(path), CELL_SHOWN_MAX)} in {what}"
     err.write(f"This reverts {what}, written {utc(undone.state.time)} by {credit(undone.state)}\n")
-    if not isinstance(options.tag, str) and is_undo(undone.state.message):
-        err.write("That write was an undo, so this reapplies the change. For older writes, see `onevalue history`.\n")
+    if not isinstance(options.tag, str):
+        _warn_of_reapplying(undone, changed_paths(current.value, proposal["value"]), nodes, err)
     reason = options.message or f"{UNDO_PREFIX}{what}"
     write = replacement(proposal["value"], current, reason, force=True)  # the schema must not block an undo
     _print_changes(write, current, proposal, nodes, err)
@@ -137,6 +140,28 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         rebase = partial(_rebased, propose, proposal)
         send_confirmed(write, current, rebase, nodes, out, err, as_json=options.json)
     return Exit.DONE
+
+
+def _warn_of_reapplying(undone: Reading, keys: Sequence[Path], nodes: Nodes, err: TextIO) -> None:
+    advice = "For older writes, see `onevalue history`."
+    if is_undo(undone.state.message):
+        err.write(f"That write was an undo, so this reapplies the change. {advice}\n")
+    elif undone.state.message and (reverted := _reverted_by(undone, keys, nodes)):  # `undo -m` leaves no mark
+        err.write(f"That write reverted {reverted.tag}, so this reapplies the change. {advice}\n")
+
+
+def _reverted_by(write: Reading, keys: Sequence[Path], nodes: Nodes) -> Reading | None:
+    """Return the previous change of these keys, if it is recent and a write has restored the values from before it."""
+    with suppress(ClientError, RemoteProtocolError):  # only a warning needs the history
+        for entry, change in islice(History(nodes, write.generation - 1).transitions(), WANTED_DEFAULT):
+            old = change.old
+            if old is not None and not _agree(old.value, entry.value, keys):
+                return entry if _agree(old.value, write.value, keys) else None
+    return None
+
+
+def _agree(one: Value, other: Value, keys: Sequence[Path]) -> bool:
+    return all(is_same(find(one, key), find(other, key)) for key in keys)
 
 
 def _print_changes(write: Write, current: Reading, proposal: Document, nodes: Nodes, err: TextIO) -> None:
@@ -307,6 +332,11 @@ def _key_proposal(nodes: Nodes, change: Reading, path: Path) -> Document:
     now = reading_of(proposal.get("current")).value
     timers = proposal.get("timers", ())
     value = with_key_from(now, path, proposal["value"])
+    if rule := partly_reverted_rule(proposal["value"], now, value):
+        raise CommandError(
+            f"nothing was written: that would leave only a part of the rule {key_name(rule)}, which matches more users."
+            f"\nTo revert the whole rule:\n  {undo_command(rule)}"
+        )
     own = [timer for timer in timers if overlaps([tuple(timer["names"])], [path])]
     if text_at(path, value) == text_at(path, now) and not own:
         why = f"nothing was written: undoing {tag} would not change {key_name(path)}"
@@ -324,8 +354,12 @@ def _untouched(problem: Document) -> dict[Path, Value]:
     if "before" not in problem:
         return {}
     before = reading_of(problem["before"]).value
-    paths = map(path_of, problem.get("parts") or ())
-    return {path: find(before, path) for path in paths}
+    untouched = {}
+    for path in map(path_of, problem.get("parts") or ()):
+        rule = rule_around(path)
+        if rule is None or find(before, rule) is not ABSENT:  # the rest of a new rule would match more users
+            untouched[path] = find(before, path)
+    return untouched
 
 
 def _partial_reverts(untouched: dict[Path, Value]) -> list[str]:

@@ -58,11 +58,16 @@ class Split:
     def _bucket_counts(self) -> dict[str, int]:
         return {name: end - start for name, (start, end) in zip(self._names, pairwise([0, *self._ends]), strict=True)}
 
+    @property
+    def has_one_variant(self) -> bool:
+        """Whether all users get the same, as at the end of an experiment."""
+        return BUCKETS in self._bucket_counts().values()
+
     def rule(self) -> Value:
         """Return the JsonLogic of `variant_of`."""
-        counts = {name: count for name, count in self._bucket_counts().items() if count}
-        if len(counts) == 1:
+        if self.has_one_variant:
             return self.anonymous_variant
+        counts = {name: count for name, count in self._bucket_counts().items() if count}
         return label_of_bucket(self._seed, counts, self.anonymous_variant)
 
     def moved_percent(self, before: "Split") -> float:

@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import time
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -10,6 +11,7 @@ import pytest
 
 from onevalue.cli.subcommand import Exit
 from onevalue.common.members import HTTP_TAG, KEYS_TAG, VERSION_TAG
+from onevalue.flags.listing import SETTLED_AFTER_S
 from tests.support.cli.command_in_memory import json_response
 from tests.support.cli.flag_command import FlagTestCase
 from tests.support.cli.ramp_cluster import RampTestCase
@@ -232,6 +234,38 @@ class ConditionTests(EditTestCase):
             status, _, err = self.run_("check", json.dumps({"nav": flag}), "--warnings-as-errors")
             assert status == 0
             check_wording(err)
+
+
+class LaterStepTests(EditTestCase):
+    def test_undo_leaves_no_part_of_a_new_rule(self):
+        self.hold(on_for())
+        self.flag(".shop.nav 10% --rule r --where plan=pro")
+        check_wording(self.run_("undo", f"{RULE}.percent", "--yes")[2])
+        created = self.node.store.current.tag
+        self.flag(".shop.nav --rule r --where plan=team")
+        assert self.run_("undo", f"{RULE}.percent", "--yes")[0] == 1
+        assert "percent=null" not in self.run_("undo", created, "--yes")[2]
+        assert self.rule == {"plan": "team", "percent": 10}
+
+    def test_undo_removes_a_condition_that_was_added_later(self):
+        self.hold(with_rule(plan="pro"))
+        self.flag(".shop.nav 10% --rule r --where country=DE")
+        assert self.run_("undo", f"{RULE}.country", "--yes")[0] == 0
+        assert self.rule == {"plan": "pro", "percent": 10}
+
+    def test_the_undo_of_an_undo_with_a_message_gets_a_warning(self):
+        self.hold(True, rps=10)
+        self.run_("set", ".shop.rps=0", "-m", "a bad value")
+        self.run_("set", ".search.rps=1")
+        assert "reapplies" not in self.run_("undo", ".shop.rps", "--yes", "-m", "INC-412")[2]
+        assert "reapplies" in self.run_("undo")[2]
+        assert "reapplies" in self.run_("undo", ".shop.rps")[2]
+
+    def test_an_experiment_with_one_variant_left_is_ready_to_remove(self):
+        everyone = on_for(percent=100)
+        self.hold(everyone | {"split": {"dark": 1, "light": 0}}, running=everyone | {"split": {"dark": 1, "light": 1}})
+        self.patch(time, "time", lambda: self.node.store.current.time + SETTLED_AFTER_S + 1)
+        assert self.flag(".shop")[1].endswith("but keep the kill switches: .shop.nav\n")
 
 
 class CommitTests(EditTestCase):
