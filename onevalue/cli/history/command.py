@@ -125,9 +125,9 @@ def _write_document(readings: Iterator[Reading], pages: History, out: TextIO) ->
     out.write(json_for(json.loads(text), out) if out.isatty() else f"{text}\n")
 
 
-def last_change(nodes: Nodes, path: Path, err: TextIO) -> tuple[Reading, Transition]:
+def last_change(pages: History, path: Path, err: TextIO) -> tuple[Reading, Transition]:
     """Return the last write that changed a key, for `undo`. Raise CommandError if the node's history has none."""
-    return next(_changes_of(path, History(nodes), "undo", err))
+    return next(_changes_of(path, pages, "undo", err))
 
 
 def _changes_of(path: Path, pages: History, subcommand: str, err: TextIO) -> Iterator[tuple[Reading, Transition]]:

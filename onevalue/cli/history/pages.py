@@ -40,6 +40,7 @@ class History:
         self._nodes = nodes
         self._wanted = wanted
         self._max_generation = min(max_generation, GENERATION_MAX)
+        self._transitions = self._pair_entries()
 
     def entries(self) -> Iterator[Reading]:
         for page in self._pages():
@@ -48,7 +49,13 @@ class History:
                 yield entry
 
     def transitions(self) -> Iterator[tuple[Reading, Transition]]:
-        """Pair each entry with the change since the newest known state of a lower generation."""
+        """Pair each entry with the change since the newest known state of a lower generation.
+
+        A second call continues where the first caller has stopped.
+        """
+        return self._transitions
+
+    def _pair_entries(self) -> Iterator[tuple[Reading, Transition]]:
         newer: list[Reading] = []
         for _, group in groupby(self.entries(), _place):
             older = list(group)  # within a generation, the winner is listed first

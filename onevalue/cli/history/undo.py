@@ -102,8 +102,9 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     elif wanted is not None and wanted.isdigit():
         wanted = find_in_history(nodes, wanted).tag
     change = None
+    history = History(nodes)
     if path:
-        change, transition = last_change(nodes, path, err)
+        change, transition = last_change(history, path, err)
         with _explaining_creation(transition, path):
             proposal = _key_proposal(nodes, change, path)
         wanted = reading_of(proposal.get("undoes")).tag
@@ -118,7 +119,7 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         what = f"{ellipsized(key_name(path), CELL_SHOWN_MAX)} in {what}"
     err.write(f"This reverts {what}, written {utc(undone.state.time)} by {credit(undone.state)}\n")
     if not isinstance(options.tag, str):
-        _warn_of_reapplying(undone, changed_paths(current.value, proposal["value"]), nodes, err)
+        _warn_of_reapplying(undone, changed_paths(current.value, proposal["value"]), history, err)
     reason = options.message or f"{UNDO_PREFIX}{what}"
     write = replacement(proposal["value"], current, reason, force=True)  # the schema must not block an undo
     _print_changes(write, current, proposal, nodes, err)
@@ -142,20 +143,20 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     return Exit.DONE
 
 
-def _warn_of_reapplying(undone: Reading, keys: Sequence[Path], nodes: Nodes, err: TextIO) -> None:
+def _warn_of_reapplying(undone: Reading, keys: Sequence[Path], history: History, err: TextIO) -> None:
     advice = "For older writes, see `onevalue history`."
     if is_undo(undone.state.message):
         err.write(f"That write was an undo, so this reapplies the change. {advice}\n")
-    elif undone.state.message and (reverted := _reverted_by(undone, keys, nodes)):  # `undo -m` leaves no mark
+    elif undone.state.message and (reverted := _reverted_by(undone, keys, history)):  # `undo -m` leaves no mark
         err.write(f"That write reverted {reverted.tag}, so this reapplies the change. {advice}\n")
 
 
-def _reverted_by(write: Reading, keys: Sequence[Path], nodes: Nodes) -> Reading | None:
+def _reverted_by(write: Reading, keys: Sequence[Path], history: History) -> Reading | None:
     """Return the previous change of these keys, if it is recent and a write has restored the values from before it."""
     with suppress(ClientError, RemoteProtocolError):  # only a warning needs the history
-        for entry, change in islice(History(nodes, write.generation - 1).transitions(), WANTED_DEFAULT):
+        for entry, change in islice(history.transitions(), max(0, WANTED_DEFAULT - history.length)):
             old = change.old
-            if old is not None and not _agree(old.value, entry.value, keys):
+            if old is not None and entry.generation < write.generation and not _agree(old.value, entry.value, keys):
                 return entry if _agree(old.value, write.value, keys) else None
     return None
 
