@@ -14,19 +14,12 @@ from onevalue.document.values import Value
 from onevalue.flags.changes import changed_keys
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
-from onevalue.flags.shapes import GROUP, is_flag, kind_of
-
-BROWSER_FLAGS = "browser_flags"
+from onevalue.flags.shapes import BROWSER_FLAGS, GROUP, is_flag, kind_of
 
 
 def is_browser_list(item: Any, path: Path) -> bool:
     """Return whether a key is such a list. A switch, a string or a flag with that name is not."""
     return path[-1:] == (BROWSER_FLAGS,) and isinstance(item, dict | list) and not is_flag(item, path)
-
-
-def is_browser_entry(path: Path) -> bool:
-    """Return whether a path is like `.shop.browser_flags.nav`, where `true` lists a name and is not a switch."""
-    return path[-2:-1] == (BROWSER_FLAGS,)
 
 
 def browser_list_path(key: Path) -> Path:

@@ -8,15 +8,17 @@ from onevalue.common.wording import first_few
 from onevalue.document.diffs import differences
 from onevalue.document.paths import ABSENT, Path, find, path_text
 from onevalue.document.values import Value, canonical, is_same
+from onevalue.flags.browser_flags import changed_listings, is_listed, is_served, why_not_served
+from onevalue.flags.changes import changed_keys
 from onevalue.flags.controls import EXCEPTIONS_SHOWN_MAX, describe, is_on
 from onevalue.flags.edits import Edit
-from onevalue.flags.effects import Effect, flag_effects, is_on_for_anyone
+from onevalue.flags.effects import EFFECTS_SHOWN_MAX, Effect, flag_effects, is_on_for_anyone
 from onevalue.flags.expiries import Expiry, by_deadline, expired, outlasting, turning_on
 from onevalue.flags.export import export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.findings import WARNINGS_MAX, Code, Finding, note
 from onevalue.flags.flagd.rules import shown, shown_name
-from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, ENABLED_FOR, FLAGD, rule_around
+from onevalue.flags.shapes import AUDIENCE, BROWSER_FLAGS, DISABLED_FOR, ENABLED_FOR, FLAGD, name_of, rule_around
 
 Expiries = Callable[[], Sequence[Expiry]]
 """Returns the expiries that follow a write. A command must query a node for them, and most writes need none."""
@@ -44,6 +46,32 @@ def _replaced_flags(old: Value, new: Value) -> Iterator[Finding]:
         if flag.kind is FLAGD and path[:-1] == ("flags",):
             text = "flagd's providers reject a --value-file that has a plain flag. Give them --flags-file"
             yield Finding(text, code=Code.REPLACED_FLAG, path=path)
+
+
+def publications(old: Value, new: Value) -> list[Finding]:
+    """Say which keys browsers start or stop getting through `browser_flags`."""
+    unlisted, listed = changed_listings(old, new)
+    keys = {*unlisted, *listed}
+    keys.update(path for path, _, _ in changed_keys(old, new) if is_listed(new, path))
+    if not keys:
+        return []
+    before = export(old)
+    after = export(new)
+    found = []
+    for key in sorted(keys):
+        name = shown_name(name_of(key))
+        match is_served(before, key), is_served(after, key):
+            case False, True:
+                found.append(note(f"{name} becomes public: any visitor can evaluate it", Code.BECOMES_PUBLIC, key))
+            case True, False:
+                text = f"{name} stops being public, so browsers fall back to the default in their code"
+                found.append(note(text, Code.BECOMES_PRIVATE, key))
+            case False, False if not is_listed(old, key):
+                text = f"{name} is in {BROWSER_FLAGS}, but browsers do not get it: {why_not_served(after, key)}"
+                found.append(note(text, Code.NOT_PUBLIC, key))
+    if rest := found[EFFECTS_SHOWN_MAX:]:
+        found[EFFECTS_SHOWN_MAX:] = [rest[0]._replace(text=f"{len(rest)} more keys change for browsers", path=())]
+    return found
 
 
 def remaining_exceptions(effect: Effect) -> Iterator[Finding]:

@@ -26,7 +26,17 @@ from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.findings import Code
 from onevalue.flags.flagd.rules import shown, shown_name
-from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, FLAGD, GROUP, is_segment, is_switch, name_of, segment_path
+from onevalue.flags.shapes import (
+    AUDIENCE,
+    DISABLED_FOR,
+    FLAGD,
+    GROUP,
+    is_browser_entry,
+    is_segment,
+    is_switch,
+    name_of,
+    segment_path,
+)
 
 EFFECTS_SHOWN_MAX = 50
 MEMBERS_SHOWN_MAX = 10
@@ -387,7 +397,7 @@ def _is_within(inner: ExportedFlag, outer: ExportedFlag) -> bool:
 
 
 def _has_switch(flag: ExportedFlag) -> bool:
-    return flag.kind in {AUDIENCE, FLAGD} or is_switch(flag.source)
+    return flag.kind in {AUDIENCE, FLAGD} or (is_switch(flag.source) and not is_browser_entry(flag.path))
 
 
 def is_on_for_anyone(flag: ExportedFlag) -> bool:

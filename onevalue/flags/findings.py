@@ -42,6 +42,10 @@ class Code(StrEnum):
     EXCEPTIONS_APPLY = "exceptions_apply"
     WIDENS_AT_EXPIRY = "widens_at_expiry"
 
+    BECOMES_PUBLIC = "becomes_public"
+    BECOMES_PRIVATE = "becomes_private"
+    NOT_PUBLIC = "not_public"
+
     JSON_PATCH = "json_patch"
     OLDER_READER = "older_reader"
     NO_ROOM = "no_room"

@@ -69,6 +69,8 @@ class Review:
             found += consequences.replaced_flags(self._old, self._new)
             found += self._surprises()
             found += islice(self._consequences(), WARNINGS_MAX)
+        if self._old is not None and not self.is_kill_switch:
+            found += self._publications
         return self.ranked(found)
 
     @property
@@ -96,6 +98,10 @@ class Review:
         return flag_findings(self._new, before=self._old)
 
     @cached_property
+    def _publications(self) -> list[Finding]:
+        return consequences.publications(self._old, self._new)
+
+    @cached_property
     def _moved_segments(self) -> list[Finding]:
         if not may_move_references(self._old, self._new):
             return []
@@ -103,7 +109,9 @@ class Review:
 
     @cached_property
     def _may_give(self) -> bool:
-        return not self.has_earlier_flags or any(effect.may_give for effect in self.effects)
+        if self._publications or not self.has_earlier_flags:
+            return True
+        return any(effect.may_give for effect in self.effects)
 
     def _is_deliberate(self, narrowing: Effect) -> bool:
         """A mistake can narrow a flag too. `disabled_for: {users: "acme, initech"}` does, but keeps out neither."""

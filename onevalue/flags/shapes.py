@@ -19,6 +19,7 @@ SPLIT = "split"
 RULES = "rules"
 PERCENT_BY = "percent_by"
 EXCEPTIONS = "exceptions"
+BROWSER_FLAGS = "browser_flags"
 STATES = ("ENABLED", "DISABLED")
 
 
@@ -153,6 +154,11 @@ def rule_around(path: Path) -> Path | None:
 def is_inside_segment(path: Path) -> bool:
     """Return whether a path is like `.segments.staff.users.ann`, where `true` lists a name and is not a switch."""
     return "segments" in path[:-2]
+
+
+def is_browser_entry(path: Path) -> bool:
+    """Return whether a path is like `.shop.browser_flags.nav`, where `true` lists a name and is not a switch."""
+    return path[-2:-1] == (BROWSER_FLAGS,)
 
 
 def segment_path(document: Value, flag_path: Path, name: str) -> Path | None:

@@ -9,12 +9,12 @@ from collections.abc import Collection
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
-from onevalue.flags.shapes import EXCEPTIONS, GROUP, kind_of
+from onevalue.flags.shapes import BROWSER_FLAGS, EXCEPTIONS, GROUP, kind_of
 
 KEPT_GROUP_LENGTH_MAX = 12  # a group this small keeps all its keys, because it may be a misspelt flag
 KEYS_MAX = 100  # for more keys, the whole document is used
 
-_SHARED = frozenset(("segments", "$evaluators", "metadata"))
+_SHARED = frozenset(("segments", "$evaluators", "metadata", BROWSER_FLAGS))
 """The keys that flags elsewhere depend on."""
 
 

@@ -6,8 +6,7 @@ Size limits measure a document so that flipping a switch never changes the resul
 from onevalue.common.errors import TooLargeError
 from onevalue.document.diffs import differences
 from onevalue.document.values import VALUE_SIZE_MAX, Value, require_length
-from onevalue.flags.browser_flags import is_browser_entry
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, is_browser_entry
 
 _PAIRS = ((b"true", b"false"), (b'"ENABLED"', b'"DISABLED"'))  # the second is one byte longer
 _TARGETING_KEYS = {ENABLED_FOR, DISABLED_FOR, "segments", "targeting", "$evaluators"}

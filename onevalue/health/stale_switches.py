@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
-from onevalue.flags.browser_flags import is_browser_entry
+from onevalue.flags.shapes import is_browser_entry
 from onevalue.store.crdt.registers import is_within, leaves, register_of, value_at
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.journal.sqlite_rows import from_blob, has_table, skipping_damage

@@ -18,8 +18,10 @@ from onevalue.flags.changes import changed_keys
 from onevalue.flags.shapes import (
     DISABLED_FOR,
     ENABLED_FOR,
+    EXCEPTIONS,
     SPLIT,
     is_audience_flag,
+    is_browser_entry,
     is_flag,
     is_inside_segment,
     is_switch,
@@ -110,6 +112,8 @@ def key_warnings(keys: Mapping[Path, Value], before: Value, *, new_keys: bool) -
 
 def _similar(path: Path, keys: Mapping[Path, Value], before: Value) -> Path | None:
     """Return the stored key that a new one resembles, unless the write sets that key too, as a renaming does."""
+    if is_browser_entry(path) or EXCEPTIONS in path[-3:-1]:  # these are named after other keys
+        return None
     similar = similar_path(before, path)
     if similar is None or similar in keys or is_in_other_group(path, similar):
         return None

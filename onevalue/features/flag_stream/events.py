@@ -182,9 +182,7 @@ def _held_in(text: bytes, *, is_cached: bool, is_outdated: bool) -> Held | None:
         return None
 
 
-def _first_event(
-    _snapshot: Snapshot, version: Version, behind: bytes, is_in_stage: bool
-) -> bytes:
+def _first_event(_snapshot: Snapshot, version: Version, behind: bytes, is_in_stage: bool) -> bytes:
     return version.encode(None, behind, is_in_stage=is_in_stage)
 
 
