@@ -224,7 +224,7 @@ groups:
           description: "The log has the details, under the id that was returned to the client. Please report it."
 
       - alert: OneValueFull
-        expr: onevalue_http_watchers / onevalue_http_watchers_max > 0.9 or onevalue_http_connections / onevalue_http_connections_max > 0.9 or onevalue_rpc_clients / onevalue_rpc_clients_max > 0.9 or onevalue_redis_clients / onevalue_redis_clients_max > 0.9 or onevalue_flagd_clients / onevalue_flagd_clients_max > 0.9
+        expr: onevalue_http_watchers / onevalue_http_watchers_max > 0.9 or onevalue_http_connections / onevalue_http_connections_max > 0.9 or onevalue_rpc_clients / onevalue_rpc_clients_max > 0.9 or onevalue_redis_clients / onevalue_redis_clients_max > 0.9 or onevalue_flagd_clients / onevalue_flagd_clients_max > 0.9 or onevalue_ofrep_public_clients / onevalue_ofrep_public_clients_max > 0.9
         for: 5m
         labels: {severity: ticket}
         annotations:

@@ -34,9 +34,7 @@ class EarlyPorts:
         return self._listen(self._reactor.listenTCP, _FreeTcpPort, *args, **keywords)
 
     def listenSSL(self, port: int, factory: Any, contextFactory: Any, **keywords: Any) -> Any:
-        return self.listenTCP(
-            port, TLSMemoryBIOFactory(contextFactory, isClient=False, wrappedFactory=factory), **keywords
-        )
+        return self.listenTCP(port, _TlsFactory(contextFactory, isClient=False, wrappedFactory=factory), **keywords)
 
     def listenUDP(self, *args: Any, **keywords: Any) -> Any:
         return self._listen(self._reactor.listenUDP, _FreeUdpPort, *args, **keywords)
@@ -52,6 +50,13 @@ class EarlyPorts:
         port.startListening()
         _LOG.warn("this host does not have the address of {where} yet: the port waits for it", where=where)
         return port
+
+
+class _TlsFactory(TLSMemoryBIOFactory):
+    def buildProtocol(self, addr: Any) -> Any:
+        """Pass on a full server's refusal. Twisted would wrap the None, log a traceback, and keep the socket open."""
+        wrapped = self.wrappedFactory.buildProtocol(addr)
+        return None if wrapped is None else self.protocol(self, wrapped)
 
 
 class _FreeTcpPort(tcp.Port):

@@ -184,14 +184,21 @@ class RequestTime:
     """Shares the reactor's time fairly among HTTP connections, however many requests they pipeline.
 
     Requests are served at once while the turn's budget lasts. A connection with further requests joins a queue, which
-    is served round-robin, one request each, for TURN_TIME_S per turn. So gossip, timers and new clients run every few
+    is served round-robin, one request each, for `turn_s` per turn. So gossip, timers and new clients run every few
     milliseconds.
+
+    Args:
+        pause_s: returns how long to wait before the budget is renewed.
 
     Attributes:
         spent_s: the time spent on requests in this turn, and perhaps in short turns before it.
     """
 
-    def __init__(self, reactor: IReactorTime) -> None:
+    def __init__(
+        self, reactor: IReactorTime, turn_s: float = TURN_TIME_S, pause_s: Callable[[], float] = lambda: 0.0
+    ) -> None:
+        self._turn_s = turn_s
+        self._pause_s = pause_s
         self._reactor = reactor
         self._measured_s = 0.0
         self._waiting: deque[Callable[[], None]] = deque()
@@ -201,7 +208,7 @@ class RequestTime:
     @property
     def over(self) -> bool:
         """Whether this reactor turn's time budget is used up, so that further requests must wait."""
-        return self.spent_s >= TURN_TIME_S
+        return self.spent_s >= self._turn_s
 
     def begin_work(self) -> None:
         self._measured_s = self._reactor.seconds()
@@ -211,13 +218,13 @@ class RequestTime:
         now_s = self._reactor.seconds()
         self.spent_s += max(0.0, now_s - self._measured_s)  # the reactor's clock may have been set back
         self._measured_s = now_s
-        if self.spent_s >= HALF_TURN_S:
+        if self.spent_s >= self._turn_s / 2:
             self.mark_next()
 
     def mark_next(self) -> None:
         """Reset the budget in the next reactor turn."""
         if self._call is None:
-            self._call = self._reactor.callLater(0, self._serve_waiting)
+            self._call = self._reactor.callLater(self._pause_s(), self._serve_waiting)
 
     def wait(self, serve: Callable[[], None]) -> None:
         """Call `serve` in a later reactor turn, after the connections that are already waiting."""
@@ -230,14 +237,14 @@ class RequestTime:
         self._call = None
 
     def _serve_waiting(self) -> None:
-        end_s = self._reactor.seconds() + TURN_TIME_S
+        end_s = self._reactor.seconds() + self._turn_s
         try:
             while self._waiting and self._reactor.seconds() < end_s:
-                self.spent_s = TURN_TIME_S - ONE_REQUEST_S
+                self.spent_s = self._turn_s - ONE_REQUEST_S
                 self._waiting.popleft()()
         finally:
             self.spent_s = 0.0
-            self._call = self._reactor.callLater(0, self._serve_waiting) if self._waiting else None
+            self._call = self._reactor.callLater(self._pause_s(), self._serve_waiting) if self._waiting else None
 
 
 class Worker:

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from onevalue.common.caching import cached_property
 from onevalue.document.paths import Path
 from onevalue.document.values import Value
-from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.audience import Audience, digest_of
 from onevalue.flags.audiences.callers import PLAIN_CALLER, Attributes, Caller
 from onevalue.flags.audiences.flag_audience import FlagAudience
 from onevalue.flags.audiences.splits import OFF, Split
@@ -109,6 +109,14 @@ class ExportedFlag:
     @cached_property
     def definition(self) -> dict[str, Value]:
         return self._build_definition()
+
+    @cached_property
+    def digest(self) -> str:
+        """A hash of all in the document that decides a valid flag's value. Unlike `text`, it expands no segment."""
+        own = self.definition if self.kind is FLAGD else self.value
+        segments = {name: segment.digest for name, segment in self.segments.items()}
+        exceptions = [(exception.flag.digest, exception.value) for exception in self.exceptions]
+        return digest_of([self.name, own, segments, exceptions])
 
     def outline(self) -> dict[str, Value]:
         """Return `definition` with an empty rule, for callers of `variant_of`. Kept rules slow garbage collection."""
@@ -223,6 +231,10 @@ class VariantFlag(ExportedFlag):
         super().__init__(f"{switch.name}.variant", path, VARIANT, None, is_private=switch.is_private)
         self.switch = copy(switch)  # the original will refer to this flag
         self._split = split
+
+    @cached_property
+    def digest(self) -> str:
+        return digest_of([self.name, self._switch.digest])
 
     def variant_of(self, user: object, attributes: Attributes, caller: Caller = PLAIN_CALLER) -> str:
         if self.switch.is_on_for(user, attributes, caller):

@@ -61,6 +61,7 @@ REDIS_PORT_DEFAULT = 6379
 
 FLAGD_PORT_DEFAULT = 8015
 FLAGD_PROXIED_PORT_DEFAULT = 8016
+OFREP_PUBLIC_PORT_DEFAULT = 8017
 
 AGENT_DEFAULT: Address = (LOOPBACK, RPC_PORT_DEFAULT)
 
@@ -221,6 +222,14 @@ class NodeConfig:
         "--ofrep: serve feature flags over OFREP ([feature-flags.md](../guides/feature-flags.md))",
         yes_or_no,
         False,
+        feature="flags",
+    )
+    ofrep_public: HttpAddress | None = option(
+        "--ofrep-public [HOST:]PORT: serve the flags that `browser_flags` lists to anyone's browser"
+        " ([ofrep.md](../guides/ofrep.md)), on loopback unless HOST is given. Also takes a description, as `--http`"
+        " does",
+        partial(read_local_http, default_port=OFREP_PUBLIC_PORT_DEFAULT),
+        None,
         feature="flags",
     )
     flagd: HttpAddress | None = option(

@@ -99,7 +99,7 @@ def refuse_overwriting(given: Mapping[str, str], options: Mapping[str, Option]) 
     for output, (field, text) in product(outputs, given.items()):
         target = Path(given[output])
         named = [text] if options[field].usage.endswith(" FILE") and field != output else []
-        if field in {"http", "flagd"}:  # a description can name files: ssl:8443:certKey=cert.pem:privateKey=key.pem
+        if field in {"http", "flagd", "ofrep_public"}:  # a description can name files: ssl:8443:certKey=cert.pem
             named = [part.partition("=")[2] for part in text.split(":")]
         if target.exists() and any(path.exists() and path.samefile(target) for path in map(Path, named)):
             other = options[field].name

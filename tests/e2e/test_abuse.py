@@ -15,8 +15,7 @@ from onevalue.replication.dissemination import PULL_PAUSE_S
 from onevalue.replication.rumours import encode_event
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.web.server.connection import LINGER_TIME_MAX_S, REQUEST_TIME_MAX_S
-from onevalue.web.server.factory import SWEEP_INTERVAL_S
-from onevalue.web.server.request import BODY_SIZE_MAX
+from onevalue.web.server.factory import BODY_SIZE_MAX, SWEEP_INTERVAL_S
 from tests.lab.http_client import HTTP_PORT
 from tests.lab.nodes import GOSSIP_PORT
 from tests.lab.sandbox import Node, Sandbox

@@ -170,7 +170,7 @@ async def test_shutdown_ends_streams_and_long_polls(sandbox: Sandbox) -> None:
     client.close()
 
 
-@pytest.mark.without("redis", "flagd")  # their clients have a part of the connections
+@pytest.mark.without("redis", "flagd", "ofrep-public")  # their clients have a part of the connections
 @ensure_deferred
 async def test_connection_limits_follow_from_the_open_file_limit(sandbox: Sandbox) -> None:
     node: Node = sandbox.node("n1", keep=False)

@@ -7,7 +7,13 @@ reason: `@pytest.mark.without("key-file")`. Options on the test's own command li
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from onevalue.node.config import FLAGD_PORT_DEFAULT, OPTIONS, REDIS_PORT_DEFAULT, RPC_PORT_DEFAULT
+from onevalue.node.config import (
+    FLAGD_PORT_DEFAULT,
+    OFREP_PUBLIC_PORT_DEFAULT,
+    OPTIONS,
+    REDIS_PORT_DEFAULT,
+    RPC_PORT_DEFAULT,
+)
 
 KEY = "b25lIGtleSBmb3IgYWxsIG5vZGVzIG9mIGEgdGVzdCE="
 
@@ -76,6 +82,7 @@ def every_option(directory: Path, name: str, host: str, without: Sequence[str] =
         "label": "tests",
         "cors-origin": ORIGIN,
         "ofrep": "yes",
+        "ofrep-public": f"{host}:{OFREP_PUBLIC_PORT_DEFAULT}",
         "flagd": f"{host}:{FLAGD_PORT_DEFAULT}",
         "flags-file": str(directory / f"{name}.flags"),
         "audit-file": str(directory / f"{name}.audit"),

@@ -65,7 +65,12 @@ class Node(NodeProcess):
     def variables(self) -> dict[str, str]:
         options = every_option(self.directory, self.name, self.host, self.without)
         if self.gossip_port != GOSSIP_PORT:
-            for variable in options.keys() & {"ONEVALUE_FLAGD", "ONEVALUE_REDIS", "ONEVALUE_RPC"}:
+            for variable in options.keys() & {
+                "ONEVALUE_FLAGD",
+                "ONEVALUE_OFREP_PUBLIC",
+                "ONEVALUE_REDIS",
+                "ONEVALUE_RPC",
+            }:
                 options[variable] = f"{self.host}:{reserve_port()}"
         return options | super().variables()
 

@@ -120,7 +120,7 @@ class ProxyTests(SynchronousTestCase):
         locations = re.findall(r"location /(?:onevalue/)? \{[^}]*proxy_pass[^}]*\}", "".join(pages))
         assert locations
         for location in locations:
-            assert f"client_max_body_size {constant('web.server.request.BODY_SIZE_MAX') // 2**20}m;" in location
+            assert f"client_max_body_size {constant('web.server.factory.BODY_SIZE_MAX') // 2**20}m;" in location
 
 
 class ArchitectureTests(SynchronousTestCase):

@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from tools.bench import (
+    browsers,
     capacity,
     checks,
     flag_delivery,
@@ -39,6 +40,7 @@ BENCHMARKS: dict[str, Callable[..., str]] = {
     "day": day,
     "reads": throughput.reads,
     "flags": throughput.flags,
+    "browsers": browsers.browsers,
     "checks": checks.checks,
     "writes": throughput.writes,
     "key": latency.key,

@@ -107,7 +107,13 @@ def reporting_program(
 
 @contextmanager
 def cluster(
-    count: int, directory: Path, *options: str, strict: bool = False, flagd_port: int = 0, code: Path = ROOT
+    count: int,
+    directory: Path,
+    *options: str,
+    strict: bool = False,
+    flagd_port: int = 0,
+    public_port: int = 0,
+    code: Path = ROOT,
 ) -> Iterator[list[Server]]:
     """Run a cluster, and wait until all nodes are ready. With `strict`, all nodes are voters."""
     hosts, names = addresses(count), [f"n{number}" for number in range(count)]
@@ -123,6 +129,8 @@ def cluster(
                 node.join = hosts[:1]
             if flagd_port:
                 node.options += ("--flagd", f"{host}:{flagd_port}")
+            if public_port:
+                node.options += ("--ofrep-public", f"{host}:{public_port}")
             nodes.append(stack.enter_context(serving(host, node.spawn())))
             if not strict:  # a voter is not ready before a majority runs
                 nodes[-1].wait_for("/readyz")

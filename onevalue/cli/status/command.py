@@ -39,6 +39,12 @@ NEXT_LINE = "\n" + " " * LABEL_WIDTH  # continues the text of a label
 
 NOT_EXPOSED = "no port is open to other hosts without a key or token"
 HIDDEN_FROM_OFREP = "OFREP omits these keys, because they look like misplaced audiences. To serve one, rename it"
+PUBLIC_REFUSALS = {
+    "clients_refused": "with the port full",
+    "overloaded": "under overload",
+    "withheld": "while flags were withheld",
+    "malformed": "malformed, slow or too large",
+}
 
 JOURNAL_LABELS = {"behind": "commit_pending"}  # a healthy node also waits a while before it saves addresses and clocks
 
@@ -144,6 +150,8 @@ def _terminal_summary(document: Document, fleet: FleetReport, out: TextIO) -> di
     lines["nodes"] = _hosts(document, fleet)
     if fleet.programs:
         lines["programs"] = fleet.programs
+    if public_port := document.get("ofrep_public"):
+        lines["browsers"] = _public_port(public_port)
     lines["node"] = _this_node(document)
     lines |= _labelled("security", exposure or [NOT_EXPOSED])
     if fleet.cluster:
@@ -179,6 +187,16 @@ def _state_of(document: Document) -> Document:
     if not isinstance(state, dict):
         raise RemoteProtocolError("invalid response: the state is missing")
     return state
+
+
+def _public_port(figures: Document) -> str:
+    """Any visitor can cause a refusal, so refusals fail no health check."""
+    clients = f"{cell(figures.get('clients'))} of {cell(figures.get('clients_max'))} connections"
+    text = f"{clients} at {cell(figures.get('address'))}"
+    refusals = [f"{cell(figures[event])} {why}" for event, why in PUBLIC_REFUSALS.items() if figures.get(event)]
+    if refusals:
+        text += f"{NEXT_LINE}refused since this node started: {', '.join(refusals)}"
+    return text
 
 
 def _this_node(document: Document) -> str:

@@ -6,12 +6,20 @@ uses all of an idle node's time, and finishes one request before it begins the n
 
 from collections import OrderedDict
 from collections.abc import Callable, Generator
-from typing import NamedTuple
+from math import inf
+from typing import Generic, NamedTuple, TypeVar
 
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IReactorTime
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
+from onevalue.common.scheduler import cancel
+from onevalue.store.store import Change
+from onevalue.web.context import Context
+
+T = TypeVar("T")
+
+DELIVERY_TIME_S = 0.05  # how long after a change its delivery to nodes and programs goes before bulk requests
 SLICE_TIME_S = 0.002
 PAUSE_FOR_WRITES_S = 0.008  # after each slice. The journal's thread needs the GIL, so ending the turn is not enough
 
@@ -23,31 +31,54 @@ class OverloadedError(Exception):
     """A request has waited for WAIT_TIME_MAX_S."""
 
 
-class _Job(NamedTuple):
-    steps: Generator[None, None, bytes]
+class WriteActivity:
+    """Knows whether the node is storing or delivering a write."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._changed_s = -inf
+        context.store.observe(self._on_change)
+
+    def _on_change(self, _change: Change) -> None:
+        self._changed_s = self._context.now
+
+    def pause_s(self) -> float:
+        """Return how long to pause after a slice of work for browsers."""
+        if self._context.writer.is_busy or self._context.now < self._changed_s + DELIVERY_TIME_S:
+            return PAUSE_FOR_WRITES_S
+        return 0.0
+
+
+class _Job(NamedTuple, Generic[T]):
+    steps: Generator[None, None, T]
     deadline_s: float
 
 
-class BulkQueue:
-    """The requests that are not yet evaluated. `has_writes` says whether the node is storing or delivering a write."""
+class BulkQueue(Generic[T]):
+    """The requests that are not yet evaluated. `pause_s` returns the pause after a slice."""
 
-    def __init__(self, reactor: IReactorTime, has_writes: Callable[[], bool]) -> None:
+    def __init__(self, reactor: IReactorTime, pause_s: Callable[[], float]) -> None:
         self._reactor = reactor
-        self._has_writes = has_writes
-        self._jobs: OrderedDict[Deferred[bytes], _Job] = OrderedDict()
-        self._begun: _Job | None = None
+        self._pause_s = pause_s
+        self._next: IDelayedCall | None = None
+        self._jobs: OrderedDict[Deferred[T], _Job[T]] = OrderedDict()
+        self._begun: _Job[T] | None = None
         self._spent_s = 0.0  # of the current slice, which several short requests share
         self._is_active = False  # a slice is running or scheduled
 
-    def run(self, steps: Generator[None, None, bytes]) -> Deferred[bytes]:
+    def run(self, steps: Generator[None, None, T]) -> Deferred[T]:
         """Fire with the result of the steps, or fail with OverloadedError before the first one."""
-        done: Deferred[bytes] = Deferred(self._forget)
+        done: Deferred[T] = Deferred(self._forget)
         self._jobs[done] = _Job(steps, self._reactor.seconds() + WAIT_TIME_MAX_S)
         if not self._is_active:
             self._run_slice()
         return done
 
-    def _forget(self, done: Deferred[bytes]) -> None:
+    def stop(self) -> None:
+        """Cancel the next slice. Call this once all requests have ended."""
+        cancel(self._next)
+
+    def _forget(self, done: Deferred[T]) -> None:
         del self._jobs[done]
 
     def _run_slice(self) -> None:
@@ -60,7 +91,7 @@ class BulkQueue:
             self._is_active = False
             return
         self._spent_s = 0.0
-        self._reactor.callLater(PAUSE_FOR_WRITES_S if self._has_writes() else 0, self._run_slice)
+        self._next = self._reactor.callLater(self._pause_s(), self._run_slice)
 
     def _step(self, now: float) -> None:
         done, job = next(iter(self._jobs.items()))

@@ -117,9 +117,12 @@ class Flag:
         value = {} if variant is None else {"value": variants[variant]}
         if value and float in map(type, variants.values()):  # typed clients reject a 1 where they expect 0.5
             value["value"] = float(value["value"])
-        more = {"reason": reason, "variant": variant or "", "metadata": self._metadata}
+        more = {"reason": reason, **self._labels(variant or "")}
         # The order of a document's keys depends on its history, and all nodes must serialize a response alike.
         return 200, json.dumps({"key": self._key, **_with_sorted_keys(value), **more}).encode()
+
+    def _labels(self, variant: str, /) -> dict[str, object]:
+        return {"variant": variant, "metadata": self._metadata}
 
 
 def _with_sorted_keys(fields: dict[str, Any]) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""The `--ofrep`, `--flagd` and `--flags-file` feature. Each part imports its libraries only if its option is set."""
+"""`--ofrep`, `--ofrep-public`, `--flagd` and `--flags-file`. Each imports its libraries only if its option is set."""
 # ruff: noqa: PLC0415
 
 from collections.abc import Callable, Iterator
@@ -8,6 +8,7 @@ from typing import Any
 from twisted.application.service import MultiService
 from twisted.logger import Logger
 
+from onevalue.common.addresses import HttpAddress
 from onevalue.common.problems import Problem
 from onevalue.common.scheduler import cancel
 from onevalue.common.services import RepeatingService
@@ -30,8 +31,8 @@ RECORD_INTERVAL_S = 600.0
 WITHHELD_HELP = "1 while the node exports no flags, because its value may be older than what programs have."
 
 
-def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
-    """Build the OFREP routes, the sync server and the flags file, as far as the options enable them."""
+def feature(config: NodeConfig, world: World, parts: Parts) -> list[Feature]:
+    """Build the OFREP routes, the public port, the sync server and the flags file, as far as options enable them."""
     health = FlagHealth(parts, has_ofrep=config.ofrep, has_flagd=bool(config.flagd or config.flags_file))
     built = Feature(serves_flags=True)
     if config.ofrep:
@@ -39,21 +40,44 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
 
         built = replace(built, routes=lambda context, http: Ofrep(context, http.watchers, health).routes())
         built = replace(built, status=health.ofrep_status, description=_ofrep_description)
-    if config.flagd is None and config.flags_file is None:
-        return built
+    if not (config.flagd or config.flags_file or config.ofrep_public):
+        return [built]
     gate = ExportGate(parts, has_peers=bool(join_targets(config, world)), join_timeout_s=config.join_timeout_s)
+    built = replace(built, copies=[gate], gauges=gate.gauges)
+    if config.flagd or config.flags_file:
+        built = _with_flagd(built, config, world, parts, health, gate)
+    if config.ofrep_public:
+        return [built, _public_feature(config.ofrep_public, world, parts, gate.freshness)]
+    return [built]
+
+
+def _public_feature(address: HttpAddress, world: World, parts: Parts, freshness: Freshness) -> Feature:
+    from onevalue.features.flags.public_port import PublicPort
+
+    port = PublicPort(address, world, parts, freshness)
+    field = {"type": "object", "description": "the address, clients, requests and refusals of --ofrep-public"}
+    return Feature(
+        services=[port],
+        clients=port.figures,
+        connections_max=port.connections_max,
+        description=lambda: Description(status={"ofrep_public": field}),
+    )
+
+
+def _with_flagd(
+    built: Feature, config: NodeConfig, world: World, parts: Parts, health: FlagHealth, gate: "ExportGate"
+) -> Feature:
     WarmUp(world.reactor, parts.store).setServiceParent(gate)
     recorder = UseRecorder(parts)
     recorder.setServiceParent(gate)
     built = replace(built, findings=health.findings)
-    gauges = {"onevalue_flags_withheld": lambda: (WITHHELD_HELP, not gate.freshness.is_fresh)}
     if config.flags_file is not None:
         file = FlagsFile(reactor=world.reactor, store=parts.store, path=config.flags_file)
         gate.freshness.became_fresh.connect(lambda: file.setServiceParent(gate))  # which starts it
         parts.health.checks.append(file.problems)
         parts.health.checks.append(lambda: _file_problems(health))
         recorder.uses.append(lambda: True)
-        gauges["onevalue_flags_file_healthy"] = lambda: (HEALTHY_HELP, file.problem is None)
+        built = replace(built, gauges=lambda: gate.gauges() | file.gauges())
         built = replace(built, written=file.written)
     if config.flagd is not None:
         from onevalue.features.flags.sync_server import SyncService
@@ -66,7 +90,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
             from onevalue.features.flags.sync_proxied import ProxiedPort
 
             built = replace(built, services=[server, ProxiedPort(server, config.flagd_proxied)])
-    return replace(built, copies=[gate], gauges=lambda: {name: read() for name, read in gauges.items()})
+    return built
 
 
 def _ofrep_description() -> Description:
@@ -98,7 +122,7 @@ class UseRecorder(RepeatingService):
 
 
 class ExportGate(MultiService):
-    """Holds back the sync stream and the flags file until `Freshness` allows them."""
+    """Holds back the sync stream, the public port and the flags file until `Freshness` allows them."""
 
     _log = Logger()
     _timeout = None
@@ -115,6 +139,9 @@ class ExportGate(MultiService):
         cancel(self._timeout)
         return super().stopService()
 
+    def gauges(self) -> dict[str, tuple[str, float]]:
+        return {"onevalue_flags_withheld": (WITHHELD_HELP, not self.freshness.is_fresh)}
+
     def _initial_sync_ended(self) -> None:
         self.freshness.initial_sync_ended()
         if not self.freshness.is_fresh:
@@ -127,6 +154,9 @@ class FlagsFile(ValueFile):
 
     name = "flags file"
     _exported: tuple[State, bytes] | None = None
+
+    def gauges(self) -> dict[str, tuple[str, float]]:
+        return {"onevalue_flags_file_healthy": (HEALTHY_HELP, self.problem is None)}
 
     def content(self, state: State) -> bytes:
         if self._exported is None or self._exported[0] is not state:

@@ -10,7 +10,6 @@ import hashlib
 import json
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import suppress
-from math import inf
 
 from openfeature.evaluation_context import EvaluationContext
 from openfeature.exception import FlagNotFoundError, GeneralError, InvalidContextError, OpenFeatureError, ParseError
@@ -19,13 +18,13 @@ from twisted.python.failure import Failure
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.tokens import Right
-from onevalue.features.flags.bulk_queue import WAIT_TIME_MAX_S, BulkQueue, OverloadedError
+from onevalue.features.flags.bulk_queue import WAIT_TIME_MAX_S, BulkQueue, OverloadedError, WriteActivity
 from onevalue.features.flags.evaluation import Flag, Response, error_response, evaluate_in_batches
 from onevalue.features.flags.health import FlagHealth
 from onevalue.features.flags.public_flags import PublicFlags, concerns_browsers
 from onevalue.flags.audiences.spellings import text_of
 from onevalue.store.state import generation_of
-from onevalue.store.store import Change, Store
+from onevalue.store.store import Store
 from onevalue.web.context import Context
 from onevalue.web.event_stream import event
 from onevalue.web.last_change import LastChange
@@ -41,9 +40,9 @@ REQUEST_SIZE_MAX = 16 * 1024
 CATCH_UP_TIME_MAX_S = 3.0
 """How long a bulk request waits for the state that another member has announced to the browser."""
 
-DELIVERY_TIME_S = 0.05  # how long after a change its delivery to nodes and programs goes before bulk requests
 RETRY_AFTER_S = 5
 
+FLAGS_PATH = "/ofrep/v1/evaluate/flags"
 EVENTS = "/ofrep/v1/events"
 PREAMBLE = b": each event says that the value has changed\n"
 PAUSE_IN_BACKGROUND_S = 120  # time after which a hidden browser tab closes its event stream
@@ -76,23 +75,14 @@ class Ofrep:
         self._health = health
         self._topics = (Refetch(context.store),)
         self._flags: PublicFlags | None = None
-        self._queue = BulkQueue(context.clock, self._has_writes)
-        self._changed_s = -inf
-        context.store.observe(self._on_change)
-
-    def _on_change(self, _change: Change) -> None:
-        self._changed_s = self._context.now
-
-    def _has_writes(self) -> bool:
-        return self._context.writer.is_busy or self._context.now < self._changed_s + DELIVERY_TIME_S
+        self._queue: BulkQueue[bytes] = BulkQueue(context.clock, WriteActivity(context).pause_s)
 
     def routes(self) -> list[Route]:
         """Declare the routes. OFREP has its own OpenAPI description, so ours omits them."""
-        flags = "/ofrep/v1/evaluate/flags"
         return [
-            Route(f"POST {flags}", Level.READ, self.evaluate_all, label=f"{flags}/"),
-            Route(f"POST {flags}/", Level.READ, self.evaluate_all),
-            Route(f"POST {flags}/{{key}}", Level.READ, self.evaluate, rule=f"{flags}/<path:key>"),
+            Route(f"POST {FLAGS_PATH}", Level.READ, self.evaluate_all, label=f"{FLAGS_PATH}/"),
+            Route(f"POST {FLAGS_PATH}/", Level.READ, self.evaluate_all),
+            Route(f"POST {FLAGS_PATH}/{{key}}", Level.READ, self.evaluate, rule=f"{FLAGS_PATH}/<path:key>"),
             Route(f"GET {EVENTS}", Level.READ, self.watch),
         ]
 
@@ -103,7 +93,7 @@ class Ofrep:
                 self._health.requested(key)
                 raise FlagNotFoundError(f"the document has no flag {key!r}")
             flag = public.prepared(key)
-            *_, last_batch = _batches([flag], request.content.read())
+            *_, last_batch = evaluate_request([flag], request.content.read())
             status, text = last_batch[flag]
         except OpenFeatureError as error:
             status, text = error_response(error, key)
@@ -143,7 +133,7 @@ class Ofrep:
         responses: dict[Flag, Response] = {}
         try:
             flags = yield from self._current().prepare_all()
-            for batch in _batches(flags, request.content.read()):
+            for batch in evaluate_request(flags, request.content.read()):
                 responses |= batch
                 yield
         except OpenFeatureError as error:
@@ -153,7 +143,7 @@ class Ofrep:
         found = b", ".join([responses[flag][1] for flag in flags])
         text = b'{"flags": [%b], "eventStreams": %b}' % (found, json.dumps(self._streams()).encode())
         with suppress(ProblemError):  # the protocol's own example has an unquoted tag; treat it as a mismatch
-            if client_has(request, hashlib.sha256(text).hexdigest()[:16]):
+            if client_has(request, content_tag(text)):
                 return b""
         return respond_json_bytes(request, text)
 
@@ -183,7 +173,7 @@ class Ofrep:
         return self._flags
 
 
-def _batches(flags: Sequence[Flag], body: bytes) -> Iterator[dict[Flag, Response]]:
+def evaluate_request(flags: Sequence[Flag], body: bytes) -> Iterator[dict[Flag, Response]]:
     """Evaluate flags for the user in a request. An unusable context fails only the flags that depend on it."""
     try:
         user = user_of(body)
@@ -192,6 +182,10 @@ def _batches(flags: Sequence[Flag], body: bytes) -> Iterator[dict[Flag, Response
             yield {flag: flag.static or error_response(error, flag.exported.name)}
     else:
         yield from evaluate_in_batches(flags, user)
+
+
+def content_tag(text: bytes) -> str:
+    return hashlib.sha256(text).hexdigest()[:16]
 
 
 def _refuse(failure: Failure, request: LimitedRequest) -> bytes:

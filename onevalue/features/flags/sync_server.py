@@ -167,7 +167,7 @@ class SyncService(ClientsService):
         return [b"h2"]
 
     def buildProtocol(self, addr: IAddress | None) -> "Connection":  # noqa: ARG002  # Factory's signature
-        """Return the protocol for a new client. It enforces the limits itself, since TLS cannot wrap None."""
+        """Return the protocol for a new client. It enforces the limits itself."""
         return Connection(self)
 
     def when_there_is_time(self, work: Callable[[], None]) -> None:

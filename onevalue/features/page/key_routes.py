@@ -39,7 +39,7 @@ from onevalue.web.requests import Body
 from onevalue.web.requests import text as query_text
 from onevalue.web.responses import ProblemError, respond_json
 from onevalue.web.reviews import review_of_plan
-from onevalue.web.server.request import BODY_SIZE_MAX
+from onevalue.web.server.factory import BODY_SIZE_MAX
 
 ACTIONS = (
     "set",

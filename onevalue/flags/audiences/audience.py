@@ -4,6 +4,7 @@ An audience is parsed once, into conditions (conditions.py), any one of which su
 flag's two audiences.
 """
 
+import hashlib
 import json
 from collections.abc import Mapping
 
@@ -76,6 +77,11 @@ class Audience:
     def _in_order(self, places: Mapping[str, int]) -> list[Condition]:
         conditions = [condition for condition in self.written.values() if not condition.is_empty]
         return sorted(conditions, key=lambda condition: places.get(condition.key, 0))
+
+    @cached_property
+    def digest(self) -> str:
+        """A hash of all that decides who is in this segment."""
+        return digest_of([self._name, self.entries])
 
     @property
     def percent(self) -> float:
@@ -203,6 +209,10 @@ def _parse_entry(key: str, given: Value, surroundings: Surroundings) -> Conditio
         form = f'"{RULES}": {{"NAME": {{"{shown(key)}": {shown(given)}}}}}'
         condition.problems = [f"{shown(key)} can be compared only inside a rule, as in {form}"]
     return condition
+
+
+def digest_of(inputs: object) -> str:
+    return hashlib.sha256(json.dumps(inputs, sort_keys=True).encode()).hexdigest()
 
 
 def _size_of(rule: Value) -> int:

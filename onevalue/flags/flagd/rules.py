@@ -172,6 +172,18 @@ class Rules:
         return self._cache[name, fatal]
 
 
+def may_read_time(rule: Value) -> bool:
+    """Return False only if a portable rule cannot read `$flagd.timestamp`. A computed name could be that one."""
+    if isinstance(rule, list):
+        return any(map(may_read_time, rule))
+    if not isinstance(rule, dict):
+        return False
+    for name in _arguments(rule.get("var"))[:1]:
+        if isinstance(name, dict | list) or ("$flagd" in str(name) and name != "$flagd.flagKey"):
+            return True
+    return any(map(may_read_time, rule.values()))
+
+
 def shown_name(name: str) -> str:
     """Format the name or path of a flag. Long names often differ only at the end, so only absurd ones are cut."""
     if name and name.isprintable():

@@ -25,7 +25,7 @@ from zope.interface import implementer
 
 from onevalue.web.responses import ProblemError, problem_body
 from onevalue.web.server.factory import LimitedSite
-from onevalue.web.server.request import ANY_PATH, BODY_SIZE_MAX, TOO_LARGE, LimitedRequest
+from onevalue.web.server.request import ANY_PATH, LimitedRequest
 
 HEADER_LINE_SIZE_MAX = 8192
 """The maximum size in bytes of the request line (status 414 if exceeded) or of one header (status 431)."""
@@ -290,7 +290,7 @@ class LimitedChannel(HTTPChannel):
         try:
             return bool(super().headerReceived(line))
         except ValueError:  # int() refuses a Content-Length of thousands of digits
-            self.refuse(413, TOO_LARGE)
+            self.refuse(413, self.site.too_large)
             return False
 
     def allHeadersReceived(self) -> None:
@@ -321,8 +321,8 @@ class LimitedChannel(HTTPChannel):
             return 400, "the path must begin with one /"
         if not _is_utf8(path):
             return 400, "the path is not UTF-8"
-        if self.length is not None and self.length > BODY_SIZE_MAX:
-            return 413, TOO_LARGE
+        if self.length is not None and self.length > self.site.body_size_max:
+            return 413, self.site.too_large
         return None
 
     def lineLengthExceeded(self, _line: bytes) -> None:

@@ -15,6 +15,7 @@ from twisted.web.server import Site
 
 from onevalue.common.host_counts import CONNECTIONS_PER_ADDRESS_PERCENT_MAX, HostCounts, remote_host
 from onevalue.common.scheduler import RequestTime, Scheduler
+from onevalue.document.values import TEXT_SIZE_MAX, VALUE_SIZE_MAX
 from onevalue.web.counters import Served, Traffic
 from onevalue.web.responses import ErrorLog
 from onevalue.web.server.response_cache import ResponseCache
@@ -30,6 +31,11 @@ FILES_RESERVED = 224
 
 SPARE_FILES_MAX = 18_000
 """Files beyond all of these, which let a member serve 20,000 flagd streams if its file limit permits."""
+
+BODY_SIZE_MAX = TEXT_SIZE_MAX
+"""The maximum size of a request body in bytes; a larger one gets status 413. Individual routes have lower limits."""
+
+TOO_LARGE = f"a body may have at most {BODY_SIZE_MAX} bytes, and a value {VALUE_SIZE_MAX} bytes of canonical JSON"
 
 SWEEP_INTERVAL_S = 1.0  # interval at which deadlines are checked
 
@@ -69,6 +75,8 @@ class LimitedSite(Site):
     """
 
     noisy = False
+    body_size_max = BODY_SIZE_MAX
+    too_large = TOO_LARGE
     protocol: Callable[[], Channel]  # type: ignore[assignment]  # Twisted's own is a wrapper that adds HTTP/2
     reactor: IReactorTime
     resource: IResource

@@ -8,15 +8,10 @@ from twisted.web.http import parse_qs
 from twisted.web.server import Request
 
 from onevalue.common.scheduler import next_turn
-from onevalue.document.values import TEXT_SIZE_MAX, VALUE_SIZE_MAX, is_dense
+from onevalue.document.values import is_dense
 from onevalue.web.counters import UNROUTED
 from onevalue.web.responses import respond_problem
 from onevalue.web.server.factory import Channel, LimitedSite
-
-BODY_SIZE_MAX = TEXT_SIZE_MAX
-"""The maximum size of a request body in bytes; a larger one gets status 413. Individual routes have lower limits."""
-
-TOO_LARGE = f"a body may have at most {BODY_SIZE_MAX} bytes, and a value {VALUE_SIZE_MAX} bytes of canonical JSON"
 
 LARGE_BODY_SIZE = 16 * 1024
 """A request with a body of this size is queued in `site.large_requests`, because parsing it may take 50 ms."""
@@ -46,8 +41,8 @@ class LimitedRequest(Request):
     def handleContentChunk(self, data: bytes) -> None:
         """Append to the body, or refuse the request if that exceeds a limit."""
         site = self.channel.site
-        if self.content.tell() + len(data) > BODY_SIZE_MAX:
-            self.channel.refuse(413, TOO_LARGE)
+        if self.content.tell() + len(data) > site.body_size_max:
+            self.channel.refuse(413, site.too_large)
         elif site.bodies_size + len(data) > BODIES_SIZE_MAX:
             self.channel.refuse(503, "there are too many large requests; try again")
         else:

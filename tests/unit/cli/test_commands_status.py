@@ -263,6 +263,12 @@ class StatusTests(CommandTestCase):
     def test_a_terminal_names_the_keys_that_ofrep_hides(self) -> None:
         assert "hidden   .nav.enabled_fro" in self.terminal_lines(hidden_from_ofrep=[".nav.enabled_fro"])
 
+    def test_a_terminal_shows_the_refusals_of_the_public_port(self) -> None:
+        figures = {"address": "0.0.0.0:8017", "clients": 3, "clients_max": 20, "clients_refused": 7, "withheld": 0}
+        lines = self.terminal_lines(ofrep_public=figures)
+        assert "browsers 3 of 20 connections at 0.0.0.0:8017" in lines
+        assert "         refused since this node started: 7 with the port full" in lines
+
     def test_a_terminal_has_a_line_for_each_problem_and_remedy(self) -> None:
         n3_is_down = N2_IS_DOWN | {"text": "n3 is down", "mend": "start n3 again"}
         assert self.terminal_lines(problems=[N2_IS_DOWN, n3_is_down])[:4] == [

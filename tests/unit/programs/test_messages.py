@@ -10,7 +10,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.programs.messages import encode_changes, parse_changes, parse_revision
 from onevalue.programs.stream_changes import BATCH_LENGTH_MAX, BEHIND_LISTED_MAX, Changes
 from onevalue.programs.streams import NAME_SIZE_MAX, Ending, Stream, Traits
-from onevalue.web.server.request import BODY_SIZE_MAX
+from onevalue.web.server.factory import BODY_SIZE_MAX
 
 STREAM = Stream(id="r-1", member="n1", name="api", address="10.2.0.7", began_s=3, ended_s=8, ending=Ending.SILENT)
 

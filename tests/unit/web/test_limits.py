@@ -21,6 +21,7 @@ from onevalue.web.server.connection import (
     RESPONSE_TIME_MAX_S,
 )
 from onevalue.web.server.factory import (
+    BODY_SIZE_MAX,
     CALLERS_MAX,
     CONNECTIONS_MAX,
     FILES_RESERVED,
@@ -29,7 +30,7 @@ from onevalue.web.server.factory import (
     connections_admitted,
     spare_files,
 )
-from onevalue.web.server.request import BODY_SIZE_MAX, DENSE_WAIT_MAX_S
+from onevalue.web.server.request import DENSE_WAIT_MAX_S
 from onevalue.web.watch import ADDRESS_RESERVE_PERCENT
 from tests.support.fakes import TurnClock
 from tests.support.skips import takes_long

@@ -56,6 +56,12 @@ class StaleSwitchTests(SynchronousTestCase):
         self.later(STALE_AGE_MAX_S - STALE_AGE_MIN_S)
         assert self.listed() == []
 
+    def test_an_entry_of_browser_flags_is_not_a_switch(self) -> None:
+        self.write({"nav": True, "browser_flags": {"nav": True}})
+        self.write({"nav": False, "browser_flags": {"nav": False}})
+        self.later(STALE_AGE_MIN_S)
+        assert self.paths() == [".nav"]
+
     def test_only_previously_true_values_count(self) -> None:
         self.write({"a": {"b.c d": True, "deep": {"on": True, "rest": 1}}, "n": 1, "gone": True, "back": True})
         self.write({"a": {"b.c d": True, "deep": {"on": True, "rest": 1}}, "n": 1})

@@ -1,0 +1,162 @@
+"""What browsers cost a node at `--ofrep-public`, and how much they delay a kill switch."""
+
+import json
+import re
+import statistics
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+from typing import NamedTuple
+
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.processes import Process, environment
+from tests.lab.releases import code_of, commit_of
+from tests.support.waiting import until
+from tools.bench.day import company
+from tools.bench.latency import WRITE_INTERVAL_S
+from tools.bench.load import CONNECTIONS, COUNTER
+from tools.bench.processes import TIMEOUT_S, Server, cluster
+from tools.bench.tables import Ratio, ratio_table
+
+PUBLIC_PORT = 8017
+BASELINE = commit_of("0.7")
+CROWD_CONNECTIONS = 500
+
+HEADERS = {
+    "Connection": "keep-alive",
+    "sec-ch-ua-platform": '"Linux"',
+    "User-Agent": "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0 Safari/537.36",
+    "sec-ch-ua": '"Chromium";v="140", "Not=A?Brand";v="24"',
+    "Content-Type": "application/json; charset=utf-8",
+    "sec-ch-ua-mobile": "?0",
+    "Accept": "*/*",
+    "Sec-Fetch-Site": "same-origin",
+    "Sec-Fetch-Mode": "cors",
+    "Sec-Fetch-Dest": "empty",
+    "Referer": "https://shop.example/cart",
+    "Accept-Encoding": "gzip, deflate, br, zstd",
+    "Accept-Language": "en-US,en;q=0.9",
+}
+
+SCRIPT = """
+wrk.method = "POST"
+{headers}
+local body, is_polling, user = [[{body}]], {is_polling}, 0
+request = function()
+  if not is_polling then user = user + 1 end
+  wrk.body = body:gsub("{counter}", user)
+  return wrk.format()
+end
+if is_polling then
+  response = function(status, headers) wrk.headers["If-None-Match"] = headers["ETag"] end
+end
+"""
+
+
+class Browsers(NamedTuple):
+    """Tabs that poll with the last ETag, or else first visitors, each of whom is another user."""
+
+    node: Server
+    port: int
+    is_polling: bool
+
+    def command(self, directory: Path, connections: int, duration_s: float) -> list[str]:
+        origin = f"http://{self.node.host}:{self.port}"
+        headers = [f"wrk.headers[{name!r}] = {value!r}" for name, value in {**HEADERS, "Origin": origin}.items()]
+        body = json.dumps({"context": {"targetingKey": f"user-{COUNTER}", **company.USER}})
+        script = directory / "browsers.lua"
+        script.write_text(
+            SCRIPT.format(
+                headers="\n".join(headers), body=body, is_polling=json.dumps(self.is_polling), counter=COUNTER
+            )
+        )
+        options = ["-t1", f"-c{connections}", f"-d{duration_s:.0f}s", "--timeout=10s", "-s", str(script)]
+        return ["wrk", *options, f"{origin}/ofrep/v1/evaluate/flags"]
+
+    def cpu_us(self, directory: Path) -> float:
+        """Return the node's CPU time for one request."""
+        before_s = self.node.cpu_s()
+        output = subprocess.check_output(self.command(directory, CONNECTIONS, 2), text=True, timeout=TIMEOUT_S)
+        cpu_s = self.node.cpu_s() - before_s
+        found = re.search(r"([1-9]\d*) requests in", output)
+        if found is None or "Non-2xx" in output or "Socket errors" in output:
+            raise RuntimeError(f"requests failed:\n{output}")
+        return 1e6 * cpu_s / int(found[1])
+
+
+def browsers(directory: Path, *, quick: bool) -> str:
+    """Polls and first evaluations at the public port, and a kill switch while that port is saturated."""
+    return ratio_table("The public port", [*_costs(directory, quick=quick), *_switches(directory, quick=quick)])
+
+
+def _flags(count: int) -> dict[str, object]:
+    return {name: flag for _, name, flag in company.company_flags(count)}
+
+
+def _store(node: Server, groups: dict[str, object]) -> None:
+    node.request("PUT", "/v1/value?force=true", json.dumps({**groups, "segments": {"staff": company.STAFF}}).encode())
+
+
+@contextmanager
+def _public_node(directory: Path, flag_count: int, node_count: int = 1) -> Iterator[Server]:
+    with cluster(node_count, directory, public_port=PUBLIC_PORT) as [node, *_]:
+        flags = _flags(flag_count)
+        _store(node, {"shop": {**flags, "browser_flags": [*flags]}})
+        yield node
+
+
+def _costs(directory: Path, *, quick: bool) -> Iterator[Ratio]:
+    with ExitStack() as stack:
+        large = stack.enter_context(_public_node(directory, 250))
+        small = stack.enter_context(_public_node(directory, 50))
+        [old] = stack.enter_context(cluster(1, directory, "--ofrep", code=Path(code_of(BASELINE))))
+        _store(old, {"flags": _flags(250)})
+        loads = (
+            Browsers(large, PUBLIC_PORT, is_polling=True),
+            Browsers(small, PUBLIC_PORT, is_polling=True),
+            Browsers(old, HTTP_PORT, is_polling=True),
+            Browsers(large, PUBLIC_PORT, is_polling=False),
+            Browsers(old, HTTP_PORT, is_polling=False),
+        )
+        rounds = [[load.cpu_us(directory) for load in loads] for _ in range(1 if quick else 5)]
+    poll, small_poll, old_poll, first, old_first = map(statistics.median, zip(*rounds, strict=True))
+    yield Ratio("CPU µs of an unchanged poll of 250 flags, to `--ofrep` in 0.7", poll, old_poll, 0.25)
+    yield Ratio("CPU µs of a first evaluation of them, to the same", first, old_first, 0.7)
+    yield Ratio("CPU µs of an unchanged poll of 250 flags, to one of 50", poll, small_poll, 1.2)
+
+
+def _switches(directory: Path, *, quick: bool) -> Iterator[Ratio]:
+    count = 10 if quick else 100
+    with _public_node(directory, 250, node_count=3) as node:
+        quiet_ms = statistics.median(_switch_times_ms(node, count))
+        for crowd, is_polling in (("polls", True), ("first visitors", False)):
+            with _saturating(Browsers(node, PUBLIC_PORT, is_polling), directory):
+                p95_ms = statistics.quantiles(_switch_times_ms(node, count), n=20, method="inclusive")[-1]
+            yield Ratio(f"a switch's p95 in ms while {crowd} saturate it, to the quiet median", p95_ms, quiet_ms, 4)
+
+
+@contextmanager
+def _saturating(crowd: Browsers, directory: Path) -> Iterator[None]:
+    def figures() -> dict[str, int]:
+        return dict(json.loads(crowd.node.request("GET", "/v1/status"))["ofrep_public"])
+
+    until(lambda: not figures()["clients"], TIMEOUT_S, "the end of the last crowd")
+    warm_count = figures()["requests"] + 2 * CROWD_CONNECTIONS
+    command = crowd.command(directory, CROWD_CONNECTIONS, 2 * TIMEOUT_S)
+    with closing(Process("wrk", command, environment(directory), directory)) as process:
+        until(lambda: figures()["requests"] >= warm_count, TIMEOUT_S, "the crowd's first requests")
+        yield
+        process.assert_running()
+
+
+def _switch_times_ms(node: Server, count: int) -> list[float]:
+    times_ms = []
+    for number in range(count):
+        patch = {"shop": {company.switch_of(company.TEAMS[0]): {"enabled": number % 2 == 1}}}
+        time.sleep(WRITE_INTERVAL_S)
+        began_s = time.monotonic()
+        node.request("PATCH", "/v1/value?ack=all", json.dumps(patch).encode())
+        times_ms.append(1000 * (time.monotonic() - began_s))
+    return times_ms
