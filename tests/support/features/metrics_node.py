@@ -27,7 +27,7 @@ def full_node() -> WebNode:
     serf.start(0.0)
     receive_alive(serf, "n2", 2)
     files = ["--value-file=/tmp/value", "--value-dir=/tmp/values", "--flags-file=/tmp/flags"]
-    node = WebNode(SqliteLike(), options=[*files, "--rpc=::1", "--redis=1", "--flagd=2"])
+    node = WebNode(SqliteLike(), options=[*files, "--rpc=::1", "--redis=1", "--flagd=2", "--ofrep-public=3"])
     [redis] = [server for each in node.features for server in each.services if isinstance(server, RedisService)]
     redis.database.requests["get"] += 1
     node.membership.engine_figures = replace(figures_of(serf), agent_connected=True)
