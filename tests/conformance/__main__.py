@@ -41,6 +41,7 @@ STARTING = threading.Semaphore(2)
 
 def run(scenario, programs, quick):
     """Return the finished world. Keep its logs if anything went wrong."""
+    programs = [name for name in programs if name in scenario.programs]
     if quick and scenario.is_audited:
         programs = [name for name in programs if name not in {"go", "java", "openfeature"}]
     if scenario.older_release:
@@ -166,6 +167,7 @@ def main():
         sys.exit(f"cannot run the conformance suite: {reason}")
     words = arguments.words or [""]
     chosen = [scenario for scenario in SCENARIOS if any(word in f"{scenario.row} {scenario.name}" for word in words)]
+    chosen = [scenario for scenario in chosen if set(programs) & set(scenario.programs)]
     if arguments.quick:
         chosen = [scenario for scenario in chosen if not scenario.is_slow]
     if not chosen:

@@ -3,6 +3,7 @@
 The two differ when a member loses power. HAProxy closes its sessions, so programs notice at once. NAT closes nothing.
 """
 
+from tests.lab.certificates import Authority
 from tests.lab.network import ROUTER
 from tests.lab.processes import Process, environment
 from tests.support.project.manifests import DEPLOY
@@ -26,10 +27,10 @@ def set_nat(router, members, *, is_staggered=False):
     router.set_rules(f"chain service {{ type nat hook prerouting priority -100; {' '.join(rules)} }}")
 
 
-def start_haproxy(router, configuration, directory):
+def start_haproxy(router, configuration, directory, **variables):
     command = ["haproxy", "-db", "-f", str(configuration)]
     log = directory / "haproxy.log"
-    return Process("haproxy", command, environment(directory), directory, machine=router, stdout=log)
+    return Process("haproxy", command, environment(directory) | variables, directory, machine=router, stdout=log)
 
 
 class Nat:
@@ -37,6 +38,7 @@ class Nat:
 
     def __init__(self, router, members):
         self._router = router
+        self.program_variables = {}
         self.send_to(members[:1])
 
     def send_to(self, members):
@@ -60,7 +62,11 @@ class Haproxy:
         self._others = members[1:]
         for member in self._others:
             member.machine.drop_packets([ROUTER])
-        self._process = start_haproxy(router, DEPLOY / "haproxy.cfg", members[0].directory)
+        self.program_variables = {}
+        self._process = self._start(members[0].directory)
+
+    def _start(self, directory):
+        return start_haproxy(self._router, DEPLOY / "haproxy.cfg", directory)
 
     def send_to(self, members):
         """Do nothing: the health checks decide."""
@@ -79,3 +85,18 @@ class Haproxy:
         self._process.assert_running()
         log = self._process.output
         return all(f"{proxy}/{member.name} is {state}" in log for proxy in ("flagd", "http") for member in self._others)
+
+
+class TlsHaproxy(Haproxy):
+    """The same with TLS for the programs. The members keep plain HTTP, which the steps use."""
+
+    def _start(self, directory):
+        authority = Authority.new(directory)
+        pair = authority.pair("proxy", ROUTER)
+        pem = directory / "both.pem"
+        pem.write_bytes(pair.certificate.read_bytes() + pair.key.read_bytes())
+        lines = (DEPLOY / "haproxy.cfg").read_text("utf-8").splitlines(keepends=True)
+        configuration = directory / "haproxy.cfg"
+        configuration.write_text("".join(line for line in lines if "check-ssl" not in line), "utf-8")
+        self.program_variables = {"ONEVALUE_URL": f"https://{ROUTER}:8080", "ONEVALUE_CA_FILE": str(authority.file)}
+        return start_haproxy(self._router, configuration, directory, ONEVALUE_PROXY_PEM=str(pem))

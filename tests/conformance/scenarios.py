@@ -6,7 +6,7 @@ from tests.conformance import company_steps as company
 from tests.conformance import count_steps as count
 from tests.conformance import steps as do
 from tests.conformance import upgrade_steps as upgrading
-from tests.conformance.balancers import Haproxy, Nat
+from tests.conformance.balancers import Haproxy, Nat, TlsHaproxy
 from tests.conformance.document import BANNER, CHECKOUT, SEARCH, audience, trials
 from tests.conformance.programs import OUR_CLIENTS, PROGRAMS, PROVIDERS
 from tests.conformance.rules import evaluation_of_rules
@@ -41,6 +41,7 @@ class Scenario:
     """A story, and what programs must read.
 
     Attributes:
+        programs: those that can take part.
         goes_back: a known exception. These programs read a killed switch as on again, and the steps expect that.
         final_count: the last step of an audited scenario.
         is_slow: whether `--quick` leaves it out.
@@ -54,6 +55,7 @@ class Scenario:
     name: str
     steps: tuple
     balancer: type = Nat
+    programs: tuple = PROGRAMS
     goes_back: tuple = ()
     final_count: count.AllCounted = count.AllCounted()  # noqa: RUF009  # it is frozen
     is_slow: bool = False
@@ -657,11 +659,18 @@ def behind_haproxy(scenario):
     return replace(scenario, name=f"{scenario.name}, behind HAProxy", steps=tuple(steps), balancer=Haproxy)
 
 
+def with_tls(scenario):
+    proxied = behind_haproxy(scenario)
+    name = f"{proxied.name} with TLS"
+    return replace(proxied, name=name, balancer=TlsHaproxy, programs=("watch", "typescript"), is_slow=True)
+
+
 SCENARIOS = (
     *MEANING,
     *CHANGE,
     *SINGLE_FAILURES,
     *map(behind_haproxy, SINGLE_FAILURES),
+    *map(with_tls, SINGLE_FAILURES),
     *DIVERGED_MEMBERS,
     UNREACHABLE_MEMBER,
     SILENT_HOSTS,

@@ -144,7 +144,7 @@ class World:
         return self._pods[name]
 
     def launch(self, name, pod, older_release=None):
-        environ = settings_of(name)
+        environ = settings_of(name) | self.balancer.program_variables
         if name in OUR_CLIENTS:
             environ |= tree(older_release, is_upgraded=older_release is None)
         program = Driver(name, FOLLOWED, environ, self.directory, self.pod(pod))

@@ -48,8 +48,8 @@ export class CacheFile {
     await this.#removeAbandoned().catch(() => undefined); // the directory is new, or another process was faster
     try {
       const { header, body, modifiedMs } = await this.#read(FILE_SIZE_MAX);
+      this.#checksum = header.checksum; // also of a damaged file, so that any flags replace it
       if (header.checksum !== hashOf(body)) throw new Error("it was edited or damaged: its checksum does not match");
-      this.#checksum = header.checksum;
       this.#currentAtMs = modifiedMs;
       return { saved: JSON.parse(body) as Saved, ageMs: Math.max(0, Date.now() - modifiedMs) };
     } catch (error) {

@@ -3,7 +3,7 @@
 // A definition is compiled from several keys, so the two cannot be merged. The program keeps its own until the node
 // has a new write of one of those keys, and never lets a switch move that the node has not written.
 import { applyEdit, idOf, isWithin, valueAt, type Writes } from "./paths";
-import type { Entry, Switch } from "./protocol";
+import type { Entry, Path, Switch } from "./protocol";
 
 /** Returns what the program reads next. Undefined means that there is no such flag. */
 export function choose(ours: Entry | undefined, theirs: Entry | undefined, writes: Writes): Entry | undefined {
@@ -19,8 +19,42 @@ export function isTouched(entry: Entry | null | undefined, writes: Writes): bool
   return entry?.sources.some((key) => writes.touch(key)) ?? false;
 }
 
+export function offPosition([key, position]: Switch): false | "DISABLED" | "off" {
+  if (typeof position === "boolean") return false;
+  return key.at(-1) === "state" ? "DISABLED" : "off";
+}
+
+/** Returns an entry with one switch off, for an override that ends above a write which the node lacks. */
+export function switchedOff(entry: Entry, key: Path): Entry {
+  const index = entry.switches.findIndex(([ourKey]) => idOf(ourKey) === idOf(key));
+  if (index < 0 && !(entry.is_group && isWithin(key, entry.key))) return entry;
+  const result = structuredClone(entry);
+  const { definition, switches } = result;
+  const { variants } = definition;
+  const found = switches[index];
+  if (!found) {
+    const path = key.slice(entry.key.length);
+    const position = valueAt(variants.value, path);
+    if (position !== undefined) applyEdit(variants.value, [path, offPosition([key, position])]);
+    return result;
+  }
+  const off = offPosition(found);
+  found[1] = off;
+  if (off === "DISABLED") {
+    definition.state = off;
+  } else if (off === "off") {
+    definition.defaultVariant = off;
+  } else if (idOf(key) === idOf(entry.key)) {
+    variants.value = false;
+  } else {
+    delete definition.targeting; // a setting loses all its exceptions, because they are one rule
+    if (isWithin(key, entry.key)) definition.defaultVariant = "off";
+  }
+  return result;
+}
+
 /** Returns whether a switch of this entry is in its off position. */
-export function isOff({ definition }: Entry, [, position]: Switch): boolean {
+function isOff({ definition }: Entry, [, position]: Switch): boolean {
   if (typeof position === "boolean") return !position;
   if (definition.state === "DISABLED") return true;
   const hasRule = Object.keys(definition.targeting ?? {}).length > 0;

@@ -38,8 +38,8 @@ export interface FlagsEvent {
   metadata: FlagMetadata;
   /** The flags that are false or missing, because they exceed the size limit. */
   oversized: string[];
-  /** The switches that are on beneath an override. */
-  suspended: Path[];
+  /** Each switch that has an override, and whether it is on beneath that. */
+  overridden: [Path, boolean][];
   /** Null if the node has all of the program's writes. */
   behind: Behind | null;
 }

@@ -1,9 +1,9 @@
 // The flags that a program reads, across successive streams and without I/O.
 import { isDeepStrictEqual } from "node:util";
 import type { FlagMetadata } from "@openfeature/server-sdk";
-import { choose, isOff, isTouched } from "./kept";
+import { choose, isTouched, offPosition, switchedOff } from "./kept";
 import { applyEdit, idOf, Writes } from "./paths";
-import type { Behind, Cursor, Entry, FlagsEvent } from "./protocol";
+import type { Behind, Cursor, Entry, FlagsEvent, Path } from "./protocol";
 
 /**
  * How long a program remembers writes that its node lacks, once their flags agree. Agreement alone proves too little:
@@ -18,8 +18,8 @@ export interface Facts {
   isWritten: boolean;
   cursor: Cursor;
   metadata: FlagMetadata;
-  /** The ids of the switches that turn on when their override ends. */
-  suspended: string[];
+  /** Whether each overridden switch is on when its override ends, by the id of its key. */
+  isOnBeneath: Record<string, boolean>;
 }
 
 /** The content of the cache file. It has no rollout's values, because they may be what crashed the last process. */
@@ -93,33 +93,34 @@ export class FlagStore {
     return [...new Set([...changed, ...differing(stageBefore, this.#stage), ...relabelled])];
   }
 
-  #takeAll({ tag, time, is_written: isWritten, metadata, suspended, stage }: FlagsEvent): void {
+  #takeAll({ tag, time, is_written: isWritten, metadata, overridden, stage }: FlagsEvent): void {
     this.#flags = this.#node.flags;
     this.#stage = new Map(Object.entries(stage));
     this.kept = [];
-    this.facts = { tag, time, isWritten, metadata, cursor: this.#node.cursor, suspended: suspended.map(idOf) };
+    const isOnBeneath = Object.fromEntries(overridden.map(([key, isOn]) => [idOf(key), isOn]));
+    this.facts = { tag, time, isWritten, metadata, cursor: this.#node.cursor, isOnBeneath };
   }
 
   #takeNewWrites(event: FlagsEvent, behind: Behind, facts: Facts): void {
     const theirs = this.#node.flags;
-    const resumed = behind.resumed.filter((key) => facts.suspended.includes(idOf(key)));
-    const written = [...behind.written, ...resumed];
-    const writes = new Writes(written);
+    const isKilled = (key: Path) => facts.isOnBeneath[idOf(key)] === false;
+    const killed = behind.resumed.filter(isKilled);
+    const writes = new Writes([...behind.written, ...behind.resumed.filter((key) => !isKilled(key))]);
     if (behind.cursor) {
-      const writtenIds = new Set(written.map(idOf));
-      const suspended = [...facts.suspended.filter((id) => !writtenIds.has(id)), ...this.#suspendedBy(event, facts)];
       this.facts = {
         ...facts,
         time: Math.max(facts.time, event.time),
         cursor: changedCursor(this.#node.cursor, behind.cursor),
-        suspended: [...new Set(suspended)],
+        isOnBeneath: this.#nextBeneath(event, behind, facts),
       };
     }
 
     const ours = this.#flags;
     this.#flags = new Map();
-    for (const name of namesIn(ours, theirs))
-      put(this.#flags, name, choose(ours.get(name), theirs.get(name), writes));
+    for (const name of namesIn(ours, theirs)) {
+      const chosen = choose(ours.get(name), theirs.get(name), writes);
+      put(this.#flags, name, chosen && killed.reduce(switchedOff, chosen));
+    }
     const kept = new Set(differing(this.#flags, theirs));
     this.kept = [...kept].filter((name) => !(this.#flags.get(name) ?? theirs.get(name))?.is_group).sort();
 
@@ -134,17 +135,17 @@ export class FlagStore {
     }
   }
 
-  /** Returns the node's suspended switches, except those that the program has turned off permanently. */
-  #suspendedBy(event: FlagsEvent, facts: Facts): string[] {
-    const ids = new Set(event.suspended.map(idOf));
-    if (!ids.size) return [];
-    for (const entry of this.#flags.values()) {
-      for (const each of entry.switches) {
-        const id = idOf(each[0]);
-        if (isOff(entry, each) && !facts.suspended.includes(id)) ids.delete(id);
-      }
+  /** Beneath a new override of the node lies the program's own position, which may be newer than the node's. */
+  #nextBeneath(event: FlagsEvent, behind: Behind, facts: Facts): Facts["isOnBeneath"] {
+    const changed = new Set([...behind.written, ...behind.resumed].map(idOf));
+    const next = Object.fromEntries(Object.entries(facts.isOnBeneath).filter(([id]) => !changed.has(id)));
+    const begun = new Set(event.overridden.map(([key]) => idOf(key)).filter((id) => changed.has(id)));
+    if (!begun.size) return next;
+    for (const [key, position] of [...this.#flags.values()].flatMap((entry) => entry.switches)) {
+      const id = idOf(key);
+      if (begun.has(id)) next[id] = facts.isOnBeneath[id] ?? position !== offPosition([key, position]);
     }
-    return [...ids];
+    return next;
   }
 }
 

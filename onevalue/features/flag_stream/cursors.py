@@ -60,9 +60,14 @@ def new_writes(cursor: Cursor, state: State, expired: Collection[Timer]) -> NewW
     return NewWrites(sorted(written | (ended - resumed)), sorted(resumed), update.takes_rollout, update.cursor)
 
 
-def suspended_switches(hidden: Mapping[Path, bytes]) -> list[Path]:
-    """Return the switches that are on beneath an override."""
-    return sorted(path for path, text in hidden.items() if _may_be_on(path, text))
+def overridden_switches(hidden: Mapping[Path, bytes]) -> list[tuple[Path, bool]]:
+    """Return each switch that has an override, and whether it is on beneath that."""
+    switches = [path for path, text in hidden.items() if not text or is_position(text) or _is_variant(path)]
+    return [(path, _may_be_on(path, hidden[path])) for path in sorted(switches)]
+
+
+def _is_variant(path: Path) -> bool:
+    return path[-1:] == ("defaultVariant",)
 
 
 def _overridden(cursor: Cursor) -> set[tuple[Path, Timer]]:
@@ -71,6 +76,6 @@ def _overridden(cursor: Cursor) -> set[tuple[Path, Timer]]:
 
 def _may_be_on(path: Path, text: bytes) -> bool:
     """A missing key counts, because the program then uses its default."""
-    if path[-1:] == ("defaultVariant",):
+    if _is_variant(path):
         return text != b'"off"'
     return not text or (is_position(text) and not is_off(text))

@@ -1,0 +1,36 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { settingsOf } from "../dist/options.js";
+
+test("nodes are written as for the Python client", () => {
+  const { urls } = settingsOf({}, { ONEVALUE_URL: '"n1, n2:81;::1 https://flags.example/a/v1/value http://v1/"' });
+  const expected = ["http://n1:8080", "http://n2:81", "http://[::1]:8080", "https://flags.example/a", "http://v1"];
+  assert.deepEqual(urls, expected);
+});
+
+test("an option overrides its variable, unless it is undefined", () => {
+  const settings = settingsOf({ name: "a", select: undefined }, { ONEVALUE_PROGRAM: "b", ONEVALUE_SELECT: "shop" });
+  assert.equal(settings.name, "a");
+  assert.equal(settings.select, "shop");
+});
+
+test("a token may be a line of the token file", () => {
+  assert.equal(settingsOf({}, { ONEVALUE_TOKEN: "read secret shop\n" }).token, "secret");
+});
+
+test("an option that could never work is refused, without showing secrets", () => {
+  const mistakes = [
+    { selector: "shop" },
+    { select: ["shop"] },
+    { select: "a".repeat(257) },
+    { url: "ftp://n1" },
+    { url: "http://ann:secret@n1" },
+    { token: "secret\nsecret" },
+  ];
+  for (const options of mistakes) {
+    assert.throws(
+      () => settingsOf(options, {}),
+      (error) => error instanceof TypeError && !error.message.includes("secret"),
+    );
+  }
+});

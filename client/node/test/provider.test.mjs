@@ -1,0 +1,99 @@
+// The provider against scripted nodes. OneValue's end-to-end tests run it against real ones.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { afterEach, beforeEach, mock, test } from "node:test";
+import { OpenFeature, ProviderEvents } from "@openfeature/server-sdk";
+import { OneValueProvider } from "onevalue-provider";
+import { eventsOf } from "../dist/http.js";
+
+const client = OpenFeature.getClient();
+let servers, warnings;
+
+beforeEach(() => {
+  servers = [];
+  warnings = [];
+  mock.method(console, "warn", (line) => warnings.push(line));
+});
+
+afterEach(async () => {
+  await OpenFeature.clearProviders();
+  for (const server of servers) server.close().closeAllConnections();
+});
+
+async function node(respond) {
+  const server = createServer((request, response) => respond(response, request)).listen(0, "127.0.0.1");
+  servers.push(server);
+  await once(server, "listening");
+  return `127.0.0.1:${server.address().port}`;
+}
+
+function send(response, value) {
+  const definition = { state: "ENABLED", variants: { value }, defaultVariant: "value" };
+  const flags = { limit: { definition, key: ["limit"], sources: [["limit"]], switches: [] } };
+  const empty = { groups: {}, cursor: {}, stage: {}, metadata: {}, oversized: [], overridden: [], behind: null };
+  const event = { tag: `${value}-a`, time: 1, is_written: true, flags, ...empty };
+  response.write(`event: flags\ndata: ${JSON.stringify(event)}\n\n`);
+}
+
+function start(...urls) {
+  return OpenFeature.setProviderAndWait(new OneValueProvider({ url: urls.join(), cacheDir: "" }));
+}
+
+function next(event) {
+  return new Promise((resolve) => client.addHandler(event, resolve));
+}
+
+const FAILURES = {
+  "is silent": () => undefined,
+  "is of an older release": (response) => response.writeHead(404).end(),
+  "is a web server": (response) => response.end("<html>"),
+  "sends a malformed event": (response) => response.write("event: flags\ndata: {}\n\n"),
+};
+
+for (const [name, fail] of Object.entries(FAILURES)) {
+  test(`the next node is used if the first ${name}`, async () => {
+    await start(await node(fail), await node((response) => send(response, 1)));
+    assert.equal(await client.getNumberValue("limit", 0), 1);
+  });
+}
+
+test("a start without flags says why, and uses defaults", async () => {
+  await start(await node((response) => response.writeHead(401).end('{"detail": "unknown token"}')));
+  await next(ProviderEvents.Error);
+  assert.match(warnings.join(), /defaults.*unknown token.*ONEVALUE_TOKEN/);
+  assert.equal((await client.getNumberDetails("limit", 0)).errorCode, "PROVIDER_NOT_READY");
+});
+
+test("events report a change, an outage and its end", async () => {
+  let stream;
+  let respond = (response) => send((stream = response), 1);
+  await start(await node((response) => respond(response)));
+  send(stream, 2);
+  assert.deepEqual((await next(ProviderEvents.ConfigurationChanged)).flagsChanged, ["limit"]);
+
+  respond = (response) => response.writeHead(503).end();
+  stream.destroy();
+  await next(ProviderEvents.Stale);
+  assert.equal(await client.getNumberValue("limit", 0), 2);
+
+  respond = (response) => send(response, 3);
+  await next(ProviderEvents.Ready);
+  assert.equal(await client.getNumberValue("limit", 0), 3);
+});
+
+test("closing ends the stream", async () => {
+  let stream;
+  await start(await node((response) => send((stream = response), 1)));
+  await Promise.all([once(stream, "close"), OpenFeature.close()]);
+  assert.deepEqual(warnings, []);
+});
+
+test("events may arrive in any pieces", async () => {
+  const events = [];
+  for await (const event of eventsOf([..."event: a\ndata: 1\n\n:\n\nevent: b\ndata: unfinished"])) events.push(event);
+  assert.deepEqual(events, [
+    ["a", "1"],
+    ["heartbeat", ""],
+  ]);
+});

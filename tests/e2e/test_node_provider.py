@@ -1,0 +1,82 @@
+"""Our provider for Node.js as a process. test_outages.py and the conformance suite also run it."""
+
+import subprocess
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from onevalue import ClientError, Nodes
+from tests.lab.certificates import Authority
+from tests.lab.node_provider import provider_command
+from tests.lab.nodes import NodeProcess, start_all
+from tests.lab.processes import environment
+from tests.lab.releases import code_of, commit_of
+from tests.support.waiting import until
+from tools.build_provider import SOURCE
+from tools.loopback import reserve_address
+
+pytestmark = pytest.mark.clients
+
+SCRIPT = Path(__file__).parents[1] / "support/client/short_script.mjs"
+TIME_MAX_S = 90
+READ = "read-token-of-tests"
+WRITE = "write-token-of-tests"
+
+
+def run(command, directory, **variables):
+    environ = environment(directory) | {f"ONEVALUE_{name.upper()}": str(text) for name, text in variables.items()}
+    done = subprocess.run(command, env=environ, capture_output=True, text=True, timeout=TIME_MAX_S, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done
+
+
+@pytest.fixture
+def node(tmp_path):
+    """A node with tokens, which is not started yet."""
+    tokens = tmp_path / "tokens"
+    tokens.touch(0o600)
+    tokens.write_text(f"read {READ}\nwrite {WRITE}\n")
+    with closing(NodeProcess("n", reserve_address(), tmp_path, options=["--token-file", str(tokens)])) as process:
+        yield process
+
+
+@pytest.mark.parametrize("file", sorted(SOURCE.glob("test/*.test.mjs")), ids=lambda file: file.name)
+def test_the_tests_of_the_package_pass(file, tmp_path):
+    run(provider_command(file), tmp_path)
+
+
+def test_a_script_reads_with_tls_and_a_token_and_otherwise_says_what_is_wrong(node, tmp_path):
+    authority = Authority.new(tmp_path)
+    node.options += ["--http", authority.pair("n", node.host).endpoint(node.host, node.http_port)]
+    url = node.url.replace("http", "https")
+    node.spawn()
+    until(lambda: node.lines("ready for writes"), TIME_MAX_S, "the node is ready")
+    Nodes([url], WRITE, ca_file=str(authority.file)).set({"shop": {"source": "node"}})
+    command = provider_command(SCRIPT)
+    right = {"url": url, "token": READ, "ca_file": authority.file, "cache_dir": tmp_path / "cache"}
+
+    done = run(command, tmp_path, **right)
+    assert done.stdout == "node\n"
+    assert done.stderr == ""
+    for wrong, reason in (({"token": "wrong"}, "401"), ({"ca_file": ""}, "certificate"), ({"ca_file": "no"}, "ENOENT")):
+        done = run(command, tmp_path, **right | wrong)
+        assert done.stdout == "node\n"
+        assert "using the cache file" in done.stderr
+        assert reason in done.stderr
+
+
+@pytest.mark.extended
+def test_a_script_ends_although_its_node_is_frozen(node, tmp_path):
+    start_all([node], TIME_MAX_S)
+    node.process.signal("STOP")
+    assert "no response" in run(provider_command(SCRIPT), tmp_path, url=node.url).stderr
+
+
+@pytest.mark.extended
+def test_an_older_node_is_named_as_the_cause(node, tmp_path):
+    node.environ = {"PYTHONPATH": code_of(commit_of("0.7"))}
+    start_all([node], TIME_MAX_S)
+    done = run(provider_command(SCRIPT), tmp_path, url=node.url, token=READ)
+    assert done.stdout == "default\n"
+    assert "release 0.8" in done.stderr

@@ -1,0 +1,166 @@
+"""The events of POST /v1/flags. tests/e2e/test_node_failover.py checks what the provider makes of them."""
+
+import json
+from dataclasses import replace
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.features.flag_stream.entries import Entries
+from onevalue.flags import flagd_document
+from onevalue.flags.audiences.buckets import seed_of
+from onevalue.flags.export import export
+from onevalue.store.state import EPOCH_SIZE, State
+from tests.support.client.flag_streams import FlagStream, audience
+from tests.support.client.moving_programs import shop, with_rollout
+from tests.support.store.writes import EMPTY, write
+from tests.support.web.node import WebNode
+
+SALE = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
+SHOP = shop(
+    checkout=True,
+    k0="v1",
+    nav={**audience(percent=10, segments=["staff"]), "split": {"a": 1, "b": 1}},
+    sale={**SALE, "targeting": {"if": [{"$ref": "is_pro"}, "on", None]}},
+    upload_mb=25,
+    exceptions={"upload_mb": {"nav": 500}},
+)
+OTHERS = {"ads": {"slot": 1}, "segments": {"staff": {"users": ["ann"]}}, "$evaluators": {"is_pro": {"var": "pro"}}}
+FIRST = write(EMPTY, SHOP | OTHERS, "first")
+
+
+def first_event(state, cursor=None, options=(), **headers):
+    return FlagStream(WebNode(state=state, options=options), cursor, **headers).event()
+
+
+def behind(program, node, **headers):
+    """Return the field `behind` for a program that moves between nodes with these states."""
+    held = first_event(program)
+    return first_event(node, held["cursor"], Held=held["tag"], **headers)["behind"]
+
+
+class ChangeTests(SynchronousTestCase):
+    def setUp(self):
+        self.node = WebNode(state=FIRST)
+        self.stream = FlagStream(self.node)
+        self.flags = self.stream.event()["flags"]
+
+    def after(self, patch):
+        self.stream.merge(write(FIRST, patch))
+        return self.stream.event()
+
+    def test_the_first_event_has_the_definitions_that_flagds_providers_get(self):
+        definitions = {name: entry["definition"] for name, entry in self.flags.items()}
+        assert definitions == json.loads(export(FIRST.value).flagd_json("shop"))["flags"]
+
+    def test_a_change_sends_its_flag_and_one_path_of_the_group(self):
+        event = self.after(shop(checkout=False))
+        assert [*event["flags"]] == ["shop.checkout"]
+        assert event["groups"] == {"shop": [[["checkout"], False]]}
+
+    def test_a_removal_is_null(self):
+        event = self.after(shop(checkout=None))
+        assert event["flags"] == {"shop.checkout": None}
+        assert event["groups"] == {"shop": [[["checkout"]]]}
+
+    def test_a_description_or_another_team_changes_no_flag(self):
+        event = self.after({"ads": {"slot": 2}, **shop(nav={"description": "new"})})
+        assert event["flags"] == event["groups"] == {}
+        assert event["tag"] == self.node.store.current.tag
+
+    def test_a_segment_outside_the_selector_changes_all_that_use_it(self):
+        event = self.after({"segments": {"staff": {"users": ["bob"]}}})
+        assert event["flags"].keys() == {"shop.nav", "shop.nav.variant", "shop.upload_mb"}
+
+    def test_streams_share_one_comparison(self):
+        others = [FlagStream(self.node) for _ in range(3)]
+        calls = []
+        compare = Entries.changes_since
+        self.patch(Entries, "changes_since", lambda *arguments: calls.append(1) or compare(*arguments))
+        event = self.after(shop(checkout=False))
+        assert [other.events()[-1] for other in others] == [event] * 3
+        assert len(calls) == 1
+
+    def test_a_rollout_travels_apart_and_only_to_its_stage(self):
+        canary = FlagStream(self.node, Host="web")
+        canary.event()
+        self.stream.merge(with_rollout(FIRST, "a"))
+        event = canary.event()
+        assert event["stage"]["shop.k0"]["definition"]["variants"] == {"value": "v2"}
+        assert event["flags"] == {}
+        assert self.stream.event()["stage"] == {}
+
+    def test_a_percentage_has_the_shape_that_released_providers_recognize(self):
+        """They replace it to hash non-ASCII users (client/node/src/evaluation.ts), so it must never change."""
+        probe = {"fractional": [{"cat": ["probe1"]}, ["xH", 1], ["", 1]]}
+        user = {"substr": [{"cat": ["." * 64, {"var": "targetingKey"}]}, -64]}
+        assert json.dumps({"cat": [probe, seed_of("shop.nav"), user]}) in json.dumps(self.flags["shop.nav"])
+
+
+class RequestTests(SynchronousTestCase):
+    def test_a_program_must_name_itself(self):
+        assert FlagStream(WebNode(), Program="").status == 400
+
+    def test_an_unreadable_cursor_gets_all_flags(self):
+        huge = b'{"state": [1, 1, 1%b, ""]}' % (b"0" * 400)
+        for cursor in (b"", b"\xff", b"[]", b"[" * 5000, b'{"state": [1]}', huge):
+            assert first_event(FIRST, cursor)["behind"] is None
+
+    def test_a_program_without_a_selector_guards_the_whole_document(self):
+        node = WebNode(state=FIRST)
+        FlagStream(node)
+        assert not node.context.unselected_use.is_recent()
+        FlagStream(node, Select="")
+        node.clock.advance(3 * 86400)
+        node.clock.advance(1)
+        assert node.context.unselected_use.is_recent()
+
+    def test_flags_that_do_not_fit_are_reported_while_a_program_lacks_them(self):
+        self.patch(flagd_document, "EXPORT_SIZE_MAX", 1000)
+        node = WebNode(state=write(EMPTY, shop(nav=audience(users=[f"user{number}" for number in range(200)]))))
+
+        def is_reported():
+            return any("too large for Node.js" in str(problem) for check in node.health.checks for problem in check())
+
+        streams = [FlagStream(node), FlagStream(node)]
+        assert streams[0].event()["oversized"] == ["shop.nav"]
+        streams[0].wire.lose()
+        assert is_reported()
+        streams[1].wire.lose()
+        assert not is_reported()
+
+
+class BehindTests(SynchronousTestCase):
+    killed = write(FIRST, shop(checkout=False), "a")
+
+    def test_a_node_with_all_writes_is_not_behind(self):
+        assert behind(FIRST, self.killed) is None
+
+    def test_an_older_node_names_only_its_new_writes(self):
+        assert behind(self.killed, write(FIRST, shop(k0="v3"), "b"))["written"] == [["shop", "k0"]]
+
+    def test_an_expiry_that_turns_a_switch_on_is_not_a_write(self):
+        found = behind(write(FIRST, shop(checkout=False, sale={"defaultVariant": "off"}), "a", for_s=60), FIRST)
+        assert found["written"] == []
+        assert found["resumed"] == [["shop", "checkout"], ["shop", "sale", "defaultVariant"]]
+
+    def test_a_program_takes_a_rollout_that_is_new_to_it(self):
+        assert behind(self.killed, with_rollout(FIRST, "b"))["stage"] == "take"
+
+    def test_an_initial_value_replaces_no_flags(self):
+        assert behind(FIRST, EMPTY)["cursor"] is None
+        assert behind(FIRST, EMPTY, Cache="outdated")["cursor"] is None
+
+    def test_an_outdated_cache_yields_to_any_written_state(self):
+        assert behind(self.killed, FIRST, Cache="current") is not None
+        assert behind(self.killed, FIRST, Cache="outdated") is None
+
+    def test_strict_states_are_ordered_by_generation(self):
+        older = State(EPOCH_SIZE + 1, SHOP)
+        newer = replace(older, generation=EPOCH_SIZE + 2)
+        assert behind(older, newer) is None
+        assert behind(newer, newer) is None
+        assert behind(newer, older)["cursor"] is None
+
+    def test_a_cluster_with_another_name_replaces_all_flags(self):
+        cursor = first_event(self.killed, options=["--cluster-name=staging"])["cursor"]
+        assert first_event(FIRST, cursor, ["--cluster-name=production"])["behind"] is None
