@@ -13,7 +13,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # Sets iterate in the same order in every run. `make test-extended` tries other orders.
 test test-all unit: export PYTHONHASHSEED = 0
 
-.PHONY: run demo drills soak test test-all test-extended conformance rollouts unit lint format reference promises bench deadlines figures picture pictures simulate fuzz package deb packages lock release release-check docs clean
+.PHONY: run demo drills soak test test-all test-extended conformance rollouts unit lint format reference promises bench deadlines figures picture pictures simulate fuzz package provider deb packages lock release release-check docs clean
 
 # Keep the data in this clone, so that an experiment cannot become the initial value of a real fleet.
 run: export XDG_STATE_HOME = $(CURDIR)/demo
@@ -46,6 +46,7 @@ test-extended: $(VENV)/installed-lint $(VENV)/installed-test $(VENV)/installed-w
 	$(BIN)/python -m pytest -m "extended and alone" tests/e2e $(ARGS)
 	$(BIN)/python tools/check_package.py --all
 	$(BIN)/python tools/check_client.py --all
+	$(BIN)/python tools/check_provider.py --all
 
 conformance: $(VENV)/installed-test ## the table of docs/guides/providers.md; needs root, nftables, haproxy, npm, go and mvn
 	$(BIN)/python -m tests.conformance $(ARGS)
@@ -100,10 +101,14 @@ picture: $(VENV)/installed-test ## the animation in README.md, from real nodes; 
 pictures: $(VENV)/installed-test ## the live page in each state, from real nodes; ARGS="healthy large" for some of them
 	$(BIN)/python tools/pictures.py $(ARGS)
 
-package: $(VENV)/installed-lint ## build and install both packages, and upgrade an earlier release; ARGS=--all tries more installers
+package: $(VENV)/installed-lint ## build and install the Python and npm packages, and upgrade an earlier release; ARGS=--all tries more installers
 	$(BIN)/python tools/check_package.py $(ARGS)
 	$(BIN)/python tools/check_client.py $(ARGS)
+	$(BIN)/python tools/check_provider.py $(ARGS)
 	$(BIN)/python tools/check_upgrade.py
+
+provider: $(VENV)/installed ## build the npm package for Node.js, build/onevalue-provider-VERSION.tgz; needs npm
+	$(BIN)/python tools/build_provider.py
 
 deb: $(VENV)/installed-lint ## build the package for Debian 12, build/onevalue_VERSION_ARCHITECTURE.deb
 	$(BIN)/python tools/build_debian.py

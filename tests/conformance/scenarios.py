@@ -452,9 +452,9 @@ SILENT_HOSTS = Scenario(
     (
         count.Unplug(("twisted", "python")),
         count.Says("n2", "since its host went silent.*; 1 more missing"),
-        count.Unplug(("twisted", "python", "watch", "node")),
+        count.Unplug(("twisted", "python", "watch", "node", "typescript")),
         do.Write({CHECKOUT: False}),  # the kernel sends no keepalive probes while data is unacknowledged
-        count.Says("n2", "since its host went silent.*; 3 more missing"),
+        count.Says("n2", "since its host went silent.*; 4 more missing"),
         count.Unplug(()),
         do.StartClock(),
         do.Reads({CHECKOUT: False}, 60),

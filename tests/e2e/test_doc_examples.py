@@ -11,7 +11,7 @@ import pytest
 from tests.lab.every_option import every_option_of_pages
 from tests.lab.namespaces import PATH
 from tests.lab.network import why_not
-from tests.lab.npm import node_modules
+from tests.lab.node_provider import link_packages
 from tests.support.manual import runner as page_runner
 from tests.support.manual.blocks import PAGES, ROOT, PageError, blocks, blocks_of, marks_of
 from tests.support.skips import skip_if_missing
@@ -44,7 +44,7 @@ def test_documented_commands_produce_the_documented_output(page: str, tmp_path: 
     skip_if_missing(f"install Debian's packages {' '.join(missing)}" if missing else None)
     clone(tmp_path)
     if "```js\nimport" in (ROOT / page).read_text(encoding="utf-8"):
-        (tmp_path / "node_modules").symlink_to(node_modules())
+        link_packages(tmp_path / "node_modules")
     done = run_page(tmp_path, page)
     assert done.returncode == 0, done.stdout + done.stderr
     for line in done.stderr.splitlines():

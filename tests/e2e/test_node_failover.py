@@ -168,7 +168,15 @@ def test_an_override_at_the_older_node_does_so_too(program, permanent):
     assert program.read("checkout") is permanent
 
 
-@pytest.mark.parametrize(("name", "off", "on"), [("checkout", False, True), ("nav", OFF, {"enabled": True}), ("sale", {"state": "DISABLED"}, {"state": "ENABLED"}), ("sale", {"defaultVariant": "off"}, {"defaultVariant": "on"})])
+@pytest.mark.parametrize(
+    ("name", "off", "on"),
+    [
+        ("checkout", False, True),
+        ("nav", OFF, {"enabled": True}),
+        ("sale", {"state": "DISABLED"}, {"state": "ENABLED"}),
+        ("sale", {"defaultVariant": "off"}, {"defaultVariant": "on"}),
+    ],
+)
 def test_a_trial_of_a_killed_switch_ends(program, name, off, on):
     killed = write(FIRST, shop(**{name: off}), "a")
     program.visit(override(killed, "a", **{name: on}), FIRST)

@@ -1,7 +1,7 @@
 """Our provider for Node.js as a process. test_outages.py and the conformance suite also run it."""
 
 import subprocess
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
@@ -51,8 +51,13 @@ def test_a_script_reads_with_tls_and_a_token_and_otherwise_says_what_is_wrong(no
     node.options += ["--http", authority.pair("n", node.host).endpoint(node.host, node.http_port)]
     url = node.url.replace("http", "https")
     node.spawn()
-    until(lambda: node.lines("ready for writes"), TIME_MAX_S, "the node is ready")
-    Nodes([url], WRITE, ca_file=str(authority.file)).set({"shop": {"source": "node"}})
+    nodes = Nodes([url], WRITE, ca_file=str(authority.file))
+
+    def write():
+        with suppress(ClientError):
+            return nodes.set({"shop": {"source": "node"}})
+
+    until(write, TIME_MAX_S, "the node accepts a write")
     command = provider_command(SCRIPT)
     right = {"url": url, "token": READ, "ca_file": authority.file, "cache_dir": tmp_path / "cache"}
 

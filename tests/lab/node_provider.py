@@ -4,6 +4,7 @@ import shutil
 from pathlib import Path
 
 from onevalue.common.atomic_files import replacing, unique_temporary
+from tests.lab.npm import node_modules
 from tests.support.skips import skip_if_missing
 from tools.build_provider import compiled
 
@@ -18,3 +19,11 @@ def provider_command(script: Path, *imported: Path) -> list[str]:
         with replacing(copy, unique_temporary(copy)) as temporary:  # another test may be starting it
             shutil.copyfile(source, temporary)
     return ["node", str(directory / script.name)]
+
+
+def link_packages(directory: Path) -> None:
+    """Create a `node_modules` directory with the provider, and the packages of npm.py."""
+    directory.mkdir()
+    for package in node_modules().iterdir():
+        (directory / package.name).symlink_to(package)
+    (directory / "onevalue-provider").symlink_to(compiled())

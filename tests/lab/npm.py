@@ -17,6 +17,7 @@ PACKAGES = (
     "@openfeature/flagd-provider@0.16.1",
     "@openfeature/web-sdk@1.10.0",
     "@openfeature/ofrep-web-provider@0.4.3",
+    "express@5.3.0",
     "ioredis@6.2.0",
     "redis@6.4.0",
 )

@@ -22,6 +22,7 @@ from tools.bench import (
     flag_delivery,
     footprint,
     latency,
+    node_provider,
     overhead,
     page,
     peers,
@@ -53,6 +54,7 @@ BENCHMARKS: dict[str, Callable[..., str]] = {
     "switches": switches.switches,
     "flagd": sync_peer.flagd,
     "idle": sync_peer.idle,
+    "node": node_provider.node_provider,
     "footprint": footprint.footprint,
 }
 """By option name. Each takes a scratch directory and `quick`, and returns a Markdown table."""

@@ -4,7 +4,7 @@ The Python client orders states itself when their version vectors cannot be comp
 program, with the same code, so the cursor has one more field, `state`.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from typing import NamedTuple
 
 from onevalue.client.held_state import Held
@@ -60,8 +60,9 @@ def new_writes(cursor: Cursor, state: State, expired: Collection[Timer]) -> NewW
     return NewWrites(sorted(written | (ended - resumed)), sorted(resumed), update.takes_rollout, update.cursor)
 
 
-def overridden_switches(hidden: Mapping[Path, bytes]) -> list[tuple[Path, bool]]:
+def overridden_switches(state: State, cursor: Cursor) -> list[tuple[Path, bool]]:
     """Return each switch that has an override, and whether it is on beneath that."""
+    hidden = {path: register_text(state.view.permanent, path) for path, _ in _overridden(cursor)}
     switches = [path for path, text in hidden.items() if not text or is_position(text) or _is_variant(path)]
     return [(path, _may_be_on(path, hidden[path])) for path in sorted(switches)]
 

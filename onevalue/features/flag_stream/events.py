@@ -11,7 +11,7 @@ from weakref import WeakKeyDictionary
 from onevalue.client.held_state import Held, foreign_state, supersedes
 from onevalue.common.caching import cached_property
 from onevalue.document.values import object_text
-from onevalue.features.flag_stream.cursors import NewWrites, held_of, new_writes, state_field, overridden_switches
+from onevalue.features.flag_stream.cursors import NewWrites, held_of, new_writes, overridden_switches, state_field
 from onevalue.features.flag_stream.entries import Entries
 from onevalue.flags.exported_flag import ascii_json
 from onevalue.flags.selectors import selects_all
@@ -43,7 +43,7 @@ class Version:
             "is_written": _json(state.count > 0),
             "metadata": _json(self.entries.document.metadata),
             "oversized": _json(sorted(self.entries.document.oversized)),
-            "overridden": _json(overridden_switches(snapshot.sent.hidden)),
+            "overridden": _json(overridden_switches(state, self.cursor)),
         }
         self._events: WeakKeyDictionary[Version, dict[tuple[bool, bytes], bytes]] = WeakKeyDictionary()
 
