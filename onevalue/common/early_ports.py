@@ -54,7 +54,7 @@ class EarlyPorts:
 
 class _TlsFactory(TLSMemoryBIOFactory):
     def buildProtocol(self, addr: Any) -> Any:
-        """Pass on a full server's refusal. Twisted would wrap the None, log a traceback, and keep the socket open."""
+        """Pass on a full server's refusal. Twisted would wrap the None, and log a traceback."""
         wrapped = self.wrappedFactory.buildProtocol(addr)
         return None if wrapped is None else self.protocol(self, wrapped)
 

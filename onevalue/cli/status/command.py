@@ -153,7 +153,8 @@ def _terminal_summary(document: Document, fleet: FleetReport, out: TextIO) -> di
     if public_port := document.get("ofrep_public"):
         lines["browsers"] = _public_port(public_port)
     lines["node"] = _this_node(document)
-    lines |= _labelled("security", exposure or [NOT_EXPOSED])
+    not_exposed = f"{NOT_EXPOSED}, except for public flags" if public_port else NOT_EXPOSED
+    lines |= _labelled("security", exposure or [not_exposed])
     if fleet.cluster:
         lines["cluster"] = fleet.cluster
     return lines

@@ -34,7 +34,8 @@ class OverloadedError(Exception):
 class WriteActivity:
     """Knows whether the node is storing or delivering a write."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, pause_s: float = PAUSE_FOR_WRITES_S) -> None:
+        self._pause_s = pause_s
         self._context = context
         self._changed_s = -inf
         context.store.observe(self._on_change)
@@ -45,7 +46,7 @@ class WriteActivity:
     def pause_s(self) -> float:
         """Return how long to pause after a slice of work for browsers."""
         if self._context.writer.is_busy or self._context.now < self._changed_s + DELIVERY_TIME_S:
-            return PAUSE_FOR_WRITES_S
+            return self._pause_s
         return 0.0
 
 

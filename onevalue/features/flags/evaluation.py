@@ -17,7 +17,9 @@ from openfeature.evaluation_context import EvaluationContext
 from openfeature.exception import ErrorCode, GeneralError, OpenFeatureError, ParseError
 
 from onevalue.document.values import Value
+from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.callers import PLAIN_CALLER, Caller, IndexingCaller
+from onevalue.flags.audiences.flag_audience import FlagAudience
 from onevalue.flags.controls import is_boolean, is_on
 from onevalue.flags.exported_flag import ExportedFlag, ascii_json
 from onevalue.flags.flagd.definitions import labels
@@ -63,6 +65,7 @@ class Flag:
         self.is_timed = False
         self.cost_s = 0.0
         self._by_result: dict[str, Response] = {}  # no errors, so a few entries per variant at most
+        self._audience: Audience | FlagAudience | None = None
         if exported.fault:
             why = f"{self._key} is not a valid flag in flagd's format: {exported.fault}"
             self.static = error_response(ParseError(why), self._key)
@@ -78,12 +81,18 @@ class Flag:
             self.is_timed = True
             rule = exported.source["targeting"]
             self.cost_s = max(exported.size, evaluation_steps(rule, exported.rules)) * STEP_COST_S
+        elif (audience := exported.audience) is not None:
+            self._audience = audience if audience.has_exclusions else audience.included
+            self._on = self._response_for("on")
+            self._off = self._response_for("off")
 
     def evaluate(self, user: EvaluationContext, caller: Caller = PLAIN_CALLER) -> Response:
         """Return the value of the flag for a user, or an OFREP error."""
         if self.static is not None:
             return self.static
         try:
+            if self._audience is not None:  # most flags; this is only faster than `variant_of`
+                return self._on if self._audience.matches(user.targeting_key, user.attributes, caller) else self._off
             result: object
             if self.exported.kind is FLAGD:
                 result = targeting(self._key, self._definition["targeting"], user)

@@ -32,7 +32,19 @@ from onevalue.web.server.factory import LimitedSite
 from onevalue.web.server.response_cache import ResponseCache
 
 TURN_TIME_S = 0.001  # a write takes several reactor turns before the node knows that it is one
+PAUSE_FOR_WRITES_S = 0.025  # parsing and evaluation each get up to 2 ms in between
 NAMES_LOGGED_MAX = 250
+
+HEADER_NAME_SIZE_MAX = 128
+"""Twisted permanently caches the first 10,000 names of headers. Longer ones would let a visitor fill over 100 MB."""
+
+
+class _PublicChannel(LimitedChannel):
+    def headerReceived(self, line: bytes) -> bool:
+        if line.find(b":") > HEADER_NAME_SIZE_MAX:
+            self.refuse(431, f"the name of a header may have at most {HEADER_NAME_SIZE_MAX} bytes")
+            return False
+        return super().headerReceived(line)
 
 
 class _PublicSite(LimitedSite):
@@ -51,7 +63,7 @@ class PublicPort(ListeningService):
         self.connections_max = share_of(world.connections_max)
         self._store = context.store
         self._address = ""
-        writes = WriteActivity(context)
+        writes = WriteActivity(context, PAUSE_FOR_WRITES_S)
         flags = ListedFlags(context.store, world.envelope, context.version)
         self._queue: BulkQueue[Reply] = BulkQueue(reactor, writes.pause_s)
         self._routes = PublicRoutes(flags, self._queue, freshness)
@@ -59,7 +71,7 @@ class PublicPort(ListeningService):
         self._factory = self.site = _PublicSite(
             self._routes,
             reactor,
-            protocol=LimitedChannel,
+            protocol=_PublicChannel,
             wall_clock=world.wall_clock,
             traffic=traffic,
             served=Served(),

@@ -46,8 +46,12 @@ def seed_of(name: str) -> str:
 
 
 def bucket_of(seed: str, user: str) -> int:
-    text = (seed + user[-USER_LENGTH:].rjust(USER_LENGTH, ".")).encode("utf-8", "replace")
-    encoded = b"xH" + text if user.isascii() else _cbor_header(len(text)) + text
+    padded = user[-USER_LENGTH:].rjust(USER_LENGTH, ".")
+    if user.isascii():
+        encoded = f"xH{seed}{padded}".encode()
+    else:
+        text = (seed + padded).encode("utf-8", "replace")
+        encoded = _cbor_header(len(text)) + text
     return (_hash(encoded) & _MASK) * BUCKETS >> 32
 
 
