@@ -13,6 +13,17 @@ spec:
     - {name: http, port: 8080}
     - {name: flagd, port: 8015, appProtocol: tcp} # a service mesh must not answer the HTTP/2 PINGs that count as receipts
 ---
+# For your site's Ingress, at the path /ofrep. It has only the flags that `browser_flags` lists. See docs/guides/ofrep.md.
+apiVersion: v1
+kind: Service
+metadata:
+  name: onevalue-browsers
+  labels: {app: onevalue}
+spec:
+  selector: {app: onevalue}
+  ports:
+    - {name: http-browsers, port: 8017}
+---
 # For joining: gives each pod the name onevalue-N.onevalue-members.
 apiVersion: v1
 kind: Service
@@ -72,6 +83,7 @@ spec:
         - podSelector: {}
         - namespaceSelector: {matchLabels: {onevalue-client: "true"}}
       ports: [{port: 8080}, {port: 8015}]
+    - ports: [{port: 8017}] # from anywhere, since it serves only public flags
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -128,9 +140,11 @@ spec:
             - {name: ONEVALUE_TOKEN_FILE, value: /etc/onevalue/tokens}
             - {name: ONEVALUE_FLAGD, value: "0.0.0.0:8015"} # with IPv6: "[::]:8015"
             - {name: ONEVALUE_FLAGD_ANONYMOUS, value: "yes"} # flagd's providers cannot send a token
+            - {name: ONEVALUE_OFREP_PUBLIC, value: "0.0.0.0:8017"} # with IPv6: "[::]:8017"
           ports:
             - {name: http, containerPort: 8080}
             - {name: flagd, containerPort: 8015}
+            - {name: http-browsers, containerPort: 8017}
             - {name: gossip-tcp, containerPort: 7946}
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
           # Depends only on the process, not on peers, the network or the disk.

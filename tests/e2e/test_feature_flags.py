@@ -1,7 +1,6 @@
 """Feature flags without a flag server, with the official clients of OpenFeature.
 
-Programs ask a node by OFREP (`--ofrep`), or read the file of `--value-file`. The web page is that of
-docs/guides/ofrep.md.
+Programs ask a node by OFREP (`--ofrep`), or read the file of `--value-file`.
 """
 
 import json
@@ -13,11 +12,10 @@ from pathlib import Path
 import pytest
 
 from tests.lab.command_process import run
-from tests.lab.npm import node_modules, require_package
+from tests.lab.npm import WEB_IMPORTS, node_modules, require_package
 from tests.lab.processes import Process
 from tests.lab.sandbox import Node, Sandbox, free_address
 from tests.support.browser.chromium import CHROMEDRIVER, CHROMIUM, Browser
-from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
@@ -27,20 +25,16 @@ SEEN_WITHIN_S = 15.0
 """The programs poll five times a second, and the provider reads the file twice a second. The rest is start time."""
 
 URL = "http://127.0.0.1:8080"
-PAGE = """<!doctype html>
-<script type="importmap">{"imports": {
-  "@openfeature/core": "/node_modules/@openfeature/core/dist/esm/index.js",
-  "@openfeature/web-sdk": "/node_modules/@openfeature/web-sdk/dist/esm/index.js",
-  "@openfeature/ofrep-core":
-    "/node_modules/@openfeature/ofrep-web-provider/node_modules/@openfeature/ofrep-core/index.esm.js",
-  "@openfeature/ofrep-web-provider": "/node_modules/@openfeature/ofrep-web-provider/index.esm.js"
-}}</script>
+PAGE = """
 <p id="sale">nothing yet</p>
 <script type="module">
 import { OpenFeature, ProviderEvents } from '@openfeature/web-sdk';
 import { OFREPWebProvider } from '@openfeature/ofrep-web-provider';
 const show = (sale) => { document.getElementById('sale').textContent = `sale: ${sale}`; };
-BLOCK
+const update = () => show(OpenFeature.getClient().getBooleanValue('sale', false));
+OpenFeature.addHandler(ProviderEvents.Ready, update);
+OpenFeature.addHandler(ProviderEvents.ConfigurationChanged, update);
+OpenFeature.setProvider(new OFREPWebProvider({ baseUrl: 'NODE', changeDetection: 'polling', pollInterval: 30000 }));
 </script>
 """
 
@@ -131,13 +125,12 @@ async def test_a_web_page_of_another_site_follows_a_switch(sandbox: Sandbox, edi
     site = sandbox.directory / "site"
     site.mkdir()
     (site / "node_modules").symlink_to(node_modules())
-    [block] = [each for each in blocks_of("docs/guides/ofrep.md") if "OFREPWebProvider({" in each.code]
     host = free_address()
     node = await sandbox.node("n1", options=["--ofrep", "--cors-origin", f"http://{host}:8000"]).start()
-    code = block.code.replace("https://flags.shop.example", node.url).replace(*edit)
+    code = PAGE.replace("NODE", node.url).replace(*edit)
     assert edit[1] in code
     assert node.url in code
-    (site / "index.html").write_text(PAGE.replace("BLOCK", code), encoding="utf-8")
+    (site / "index.html").write_text(WEB_IMPORTS + code, encoding="utf-8")
     serve = [sys.executable, "-u", "-m", "http.server", "8000", "--bind", host, "--directory", str(site)]
     server = Process("site", serve, {}, sandbox.directory)
     browser = Browser(sandbox.directory / "chromium")

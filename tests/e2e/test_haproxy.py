@@ -42,10 +42,10 @@ def stack():
 
 
 def start_proxy(stack, directory, ports, check_port, *, pem=None, ca_file=None):
-    """Return the ports that stand for 8080 and 8015. All checks pass, as they do just after a node has died."""
-    listeners = {port: stack.enter_context(socket.create_server(("127.0.0.1", 0))) for port in (8080, 8015)}
+    """Return the ports that stand for 8080, 8015 and 8017. All checks pass, as they do just after a node has died."""
+    listeners = {port: stack.enter_context(socket.create_server(("127.0.0.1", 0))) for port in (8080, 8015, 8017)}
     text = (DEPLOY / "haproxy.cfg").read_text()
-    text = text.replace("maxconn 8000", f"maxconn {CONNECTIONS_MAX}").replace("7500", str(PROGRAMS_MAX))
+    text = text.replace("maxconn 9000", f"maxconn {CONNECTIONS_MAX}").replace("7500", str(PROGRAMS_MAX))
     text = text.replace("check port 8080", f"check port {check_port}").replace("/etc/onevalue.crt", str(ca_file))
     for port, listener in listeners.items():
         text = text.replace(f"bind :{port}", f"bind fd@{listener.fileno()}")

@@ -21,6 +21,17 @@ PACKAGES = (
     "ioredis@6.2.0",
     "redis@6.4.0",
 )
+WEB_IMPORTS = """<!doctype html>
+<script type="importmap">{"imports": {
+  "@openfeature/core": "/node_modules/@openfeature/core/dist/esm/index.js",
+  "@openfeature/web-sdk": "/node_modules/@openfeature/web-sdk/dist/esm/index.js",
+  "@openfeature/ofrep-core":
+    "/node_modules/@openfeature/ofrep-web-provider/node_modules/@openfeature/ofrep-core/index.esm.js",
+  "@openfeature/ofrep-web-provider": "/node_modules/@openfeature/ofrep-web-provider/index.esm.js"
+}}</script>
+"""
+"""The start of a page that imports OpenFeature's modules from /node_modules."""
+
 INSTALL_TIME_MAX_S = 120
 
 

@@ -8,7 +8,7 @@ import yaml
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT
-from onevalue.node.config import FLAGD_PORT_DEFAULT, OPTIONS
+from onevalue.node.config import FLAGD_PORT_DEFAULT, OFREP_PUBLIC_PORT_DEFAULT, OPTIONS
 from onevalue.node.options import OF_THE_COMMAND
 from tests.support.project.manifests import DAEMON_SET, DOCKERFILE, STATEFUL_SET, container_of, object_in
 from tests.support.web.node import WebNode
@@ -79,25 +79,27 @@ class StatefulSetTests(SynchronousTestCase):
         self.variables = {each["name"]: each.get("value") for each in self.container["env"]}
         self.programs = object_in(STATEFUL_SET, "Service")["spec"]
         self.members = object_in(STATEFUL_SET, "Service", self.spec["serviceName"])["spec"]
+        self.browsers = object_in(STATEFUL_SET, "Service", "onevalue-browsers")["spec"]
         self.policy = object_in(STATEFUL_SET, "NetworkPolicy")["spec"]
 
     def test_everything_selects_the_pods(self):
         budget = object_in(STATEFUL_SET, "PodDisruptionBudget")["spec"]
         selectors = [each["matchLabels"] for each in (budget["selector"], self.policy["podSelector"])]
-        selectors += [self.programs["selector"], self.members["selector"]]
-        assert selectors == [self.spec["template"]["metadata"]["labels"]] * 4
+        selectors += [self.programs["selector"], self.members["selector"], self.browsers["selector"]]
+        assert selectors == [self.spec["template"]["metadata"]["labels"]] * 5
 
     def test_the_policy_admits_programs_to_their_ports_and_only_members_to_gossip(self):
-        gossip, clients = self.policy["ingress"]
+        gossip, clients, anyone = self.policy["ingress"]
         assert gossip["from"] == [{"podSelector": self.spec["selector"]}]
-        for rule, service in ((gossip, self.members), (clients, self.programs)):
+        for rule, service in ((gossip, self.members), (clients, self.programs), (anyone, self.browsers)):
             assert rule["ports"] == [
                 {k: each[k] for k in each.keys() & {"port", "protocol"}} for each in service["ports"]
             ]
         served = ports(self.programs["ports"] + self.members["ports"], "port")
-        assert (
-            served == ports(self.container["ports"], "containerPort") == {*PORTS, ("flagd", FLAGD_PORT_DEFAULT, "TCP")}
-        )
+        public = ports(self.browsers["ports"], "port")
+        assert served == {*PORTS, ("flagd", FLAGD_PORT_DEFAULT, "TCP")}
+        assert public == {("http-browsers", OFREP_PUBLIC_PORT_DEFAULT, "TCP")}
+        assert ports(self.container["ports"], "containerPort") == served | public
 
     def test_a_provider_that_a_partitioned_member_sends_away_can_reach_another(self):
         assert "sessionAffinity" not in self.programs

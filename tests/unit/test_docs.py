@@ -114,6 +114,12 @@ class OptionTests(SynchronousTestCase):
 
 
 class ProxyTests(SynchronousTestCase):
+    def test_programs_and_browsers_leave_500_of_haproxys_connections_for_people(self):
+        text = (ROOT / "deploy/haproxy.cfg").read_text(encoding="utf-8")
+        total, browsers = map(int, re.findall(r"(?m)^ +maxconn (\d+)", text))
+        [programs] = set(re.findall(r" gt (\d+)", text))
+        assert total - browsers - int(programs) == 500
+
     def test_nginx_accepts_each_body_that_a_node_does(self):
         """Its default is 1 MiB, which 5,000 indented flags exceed."""
         pages = [page.read_text(encoding="utf-8") for page in (ROOT / "docs").rglob("*.md")]
