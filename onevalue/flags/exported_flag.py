@@ -234,7 +234,7 @@ class VariantFlag(ExportedFlag):
 
     @cached_property
     def digest(self) -> str:
-        return digest_of([self.name, self._switch.digest])
+        return digest_of([self.name, self.switch.digest])
 
     def variant_of(self, user: object, attributes: Attributes, caller: Caller = PLAIN_CALLER) -> str:
         if self.switch.is_on_for(user, attributes, caller):
