@@ -1,6 +1,5 @@
 """The manual's nginx file for OFREP, in front of a scripted node."""
 
-import re
 import socket
 import ssl
 import subprocess
@@ -8,6 +7,7 @@ from contextlib import ExitStack, suppress
 
 import pytest
 
+from tests.lab.nodes import ONEVALUE
 from tests.lab.proxies import KINDS_OF_UPSTREAMS, NGINX
 from tests.support.client.blocking_client import PATIENCE_S, Member, wait_until
 from tests.support.client.scripted_node import scripted_node
@@ -60,8 +60,8 @@ def test_it_holds_more_tabs_than_nginx_does_by_default(stack, tmp_path):
 
 
 def test_its_tls_settings_accept_the_certificate_of_the_production_guide(stack, tmp_path):
-    command = re.search(r"openssl req (.*\\\n)*.*", block_with("/CN=onevalue", "docs/guides/production.md"))[0]
-    subprocess.run(["sh", "-c", command.replace("/etc/", f"{tmp_path}/")], check=True)
+    command = block_with("onevalue init", "docs/guides/production.md").split()
+    subprocess.run([*ONEVALUE, *command[1:], "--dir", tmp_path], check=True)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "onevalue.crt", tmp_path / "onevalue.tls-key")
     node = stack.enter_context(scripted_node(Member(STREAM), context))

@@ -1,11 +1,12 @@
-"""The `init` subcommand: generate a cluster's key and tokens, and print how to use them."""
+"""The `init` subcommand: generate a cluster's key, tokens and certificate, and print how to use them."""
 
 import argparse
 import os
 import re
 import secrets
 import socket
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
+from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
 from shlex import join, quote
@@ -18,6 +19,7 @@ from onevalue.common.option_text import items
 
 KEY_SIZE = 32  # AES-256
 TOKEN_SIZE = 32
+CERTIFICATE_MODE = 0o644  # proxies and Prometheus read it as other users
 
 SERVICE_DIRECTORY = Path("/etc")  # where deploy/onevalue.service looks for both files
 
@@ -25,11 +27,36 @@ TOKENS = """\
 # This token allows writing any key, sending events and removing nodes. A name after it, as in "write TOKEN ann",
 # is recorded as the author of each write.
 write {write}
-# Anonymous reads are allowed. To require a token for reading, {read}
+{read}
 """
+ANONYMOUS_READS = "# Anonymous reads are allowed. To require a token for reading,"
+
+Steps = dict[str, list[str]]
+"""The commands to print below each instruction."""
 
 _PLAIN_NAME = re.compile(r"\w[\w. -]{0,63}")  # needs no escaping in /etc/default/onevalue
 _HOST_NAME = re.compile(r"[\w-]+(\.[\w-]+)*", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True)
+class Files:
+    key: Path
+    tokens: Path
+    admin_token: Path
+    read_token: Path
+    certificate: Path
+    tls_key: Path
+
+    @classmethod
+    def inside(cls, directory: Path) -> "Files":
+        return cls(
+            key=directory / "onevalue.key",
+            tokens=directory / "onevalue.tokens",
+            admin_token=directory / "onevalue-admin.token",
+            read_token=directory / "onevalue-read.token",
+            certificate=directory / "onevalue.crt",
+            tls_key=directory / "onevalue.tls-key",
+        )
 
 
 def add_init_options(parser: argparse.ArgumentParser) -> None:
@@ -40,11 +67,20 @@ order to write. Run this on one host, and follow the printed steps. Existing fil
   onevalue init --digests --join 10.0.0.1,10.0.0.2,10.0.0.3     for a cluster: list all its nodes
   onevalue init                                                 for a single node
 
-For nodes behind a proxy without TLS, add --proxy. docs/guides/production.md sets up a proxy with TLS."""
+To protect reads and encrypt HTTP too, add --read-token and --certificate, as docs/guides/production.md does. \
+For nodes behind a proxy, add --proxy."""
     parser.add_argument(
         "--digests",
         action="store_true",
         help="put only the token's digest into the token file, and the token into a file that nodes do not need",
+    )
+    parser.add_argument(
+        "--read-token", action="store_true", help="also create a token for programs, and require a token for reading"
+    )
+    parser.add_argument(
+        "--certificate",
+        action="store_true",
+        help="also create a self-signed TLS certificate for localhost and the hosts of --join and --proxy",
     )
     parser.add_argument(
         "--join", action="append", default=[], metavar="HOST[,HOST...]", help="the nodes, as for `onevalue run --join`"
@@ -79,34 +115,93 @@ def init(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
             f"--cluster-name: invalid name {name!r}: use up to 64 letters, digits, spaces, '.', '-' or '_'"
         )
     hosts = [host for text in options.join for host in items(text)]
-    proxy_options = _proxy_options(options.proxy, hosts)
-    elsewhere = [host for host in map(_host_of, hosts) if not _is_local(host)]
+    node_options = _proxy_options(options.proxy, hosts)
+    addresses = [_host_of(host) for host in hosts]
     is_root = hasattr(os, "geteuid") and os.geteuid() == 0  # Windows has no root
-    directory = (options.dir or (SERVICE_DIRECTORY if is_root else Path.home())).absolute()
-    key = directory / "onevalue.key"
-    tokens = directory / "onevalue.tokens"
-    own = directory / "onevalue-admin.token"
-    made = {key: _create(key, encode_key(secrets.token_bytes(KEY_SIZE)) + "\n")}
-    write = secrets.token_hex(TOKEN_SIZE)
-    read = f"uncomment the next line.\n#read {secrets.token_hex(TOKEN_SIZE)}"
-    if options.digests and not os.path.exists(tokens):  # noqa: PTH110  # Path.exists raises if access is denied
-        made[own] = _create(own, f"{write}\n")  # first, so that an interruption leaves no digest without its token
-        write = _digest_entry(own)
-        read = 'add a line "read sha256:DIGEST".'
-    made[tokens] = _create(tokens, TOKENS.format(write=write, read=read))
-    keys = key_file(key).read()  # validates a file that already existed
+    files = Files.inside((options.dir or (SERVICE_DIRECTORY if is_root else Path.home())).absolute())
+    made = {}
+    if options.certificate:
+        made |= _create_certificate(files, addresses, options.proxy, err)
+        node_options = _with_tls(node_options, files)
+    made[files.key] = _create(files.key, encode_key(secrets.token_bytes(KEY_SIZE)) + "\n")
+    made |= _create_tokens(files, options)
+    keys = key_file(files.key).read()  # validates a file that already existed
     name = name or f"cluster-{sha256(b'cluster name' + keys[0]).hexdigest()[:6]}"
-    token_file(tokens).read()
-    if token_in(read_token_file(tokens), writes=True):
-        own = tokens
+    rights = token_file(files.tokens).read().rights
+    if options.read_token and _digest_of(files.read_token) not in rights:
+        err.write(
+            f"warning: {files.tokens} was kept, and lacks the read token. Once all programs send a token,"
+            f" add this line on every node: read {_digest_entry(files.read_token)}\n"
+        )
+    own = files.admin_token
+    if token_in(read_token_file(files.tokens), writes=True):
+        own = files.tokens
         if options.digests:
             err.write(
-                f"warning: {tokens} was kept, and has a token in clear text."
+                f"warning: {files.tokens} was kept, and has a token in clear text."
                 " docs/operations/tokens.md shows how to hash it\n"
             )
     out.writelines(f"{'made' if new else 'kept'}  {path}\n" for path, new in made.items())
-    out.write(_next_steps(key, tokens, own, name, hosts, elsewhere, proxy_options))
+    steps = _copy_step(files, own, addresses, options)
+    steps |= _start_steps(files, name, hosts, node_options, options)
+    steps |= _token_steps(files, own, options)
+    out.writelines("\n    ".join([f"\n{what}\n", *lines]) + "\n" for what, lines in steps.items() if lines)
     return Exit.DONE
+
+
+def _create_tokens(files: Files, options: argparse.Namespace) -> dict[Path, bool]:
+    """Create the token file last, so that an interruption leaves no digest without its token."""
+    made = {}
+    write = secrets.token_hex(TOKEN_SIZE)
+    read = f"{ANONYMOUS_READS} uncomment the next line.\n#read {secrets.token_hex(TOKEN_SIZE)}"
+    if options.digests and not _exists(files.tokens):
+        made[files.admin_token] = _create(files.admin_token, f"{write}\n")
+        write = _digest_entry(files.admin_token)
+        read = f'{ANONYMOUS_READS} add a line "read sha256:DIGEST".'
+    if options.read_token:
+        made[files.read_token] = _create(files.read_token, f"{secrets.token_hex(TOKEN_SIZE)}\n")
+        read = f"# Reading needs a token too. This one is for programs.\nread {_digest_entry(files.read_token)}"
+    made[files.tokens] = _create(files.tokens, TOKENS.format(write=write, read=read))
+    return made
+
+
+def _create_certificate(files: Files, addresses: list[str], proxy: str | None, err: TextIO) -> dict[Path, bool]:
+    from onevalue.cli.cluster.certificate import hosts_missing_from, new_certificate  # noqa: PLC0415  # slow to load
+    from onevalue.common.secret_files import named  # noqa: PLC0415  # it loads Twisted
+
+    for present, absent in ((files.certificate, files.tls_key), (files.tls_key, files.certificate)):
+        if _exists(present) and not _exists(absent):
+            raise UsageError(f"--certificate: {present} exists without {absent.name}. Move it away to get a new pair")
+    hosts = [address.strip("[]") for address in addresses]
+    if proxy:
+        hosts.append(proxy)
+    try:
+        certificate, key = new_certificate(hosts)
+    except ValueError as error:
+        raise UsageError(f"--certificate: invalid host name in --join or --proxy: {error}") from None
+    made = {files.tls_key: _create(files.tls_key, key), files.certificate: _create(files.certificate, certificate)}
+    if made[files.certificate]:
+        files.certificate.chmod(CERTIFICATE_MODE)
+    remedy = f". For a new certificate, move it and {files.tls_key.name} away"
+    with named(str(files.certificate), remedy):
+        missing = hosts_missing_from(files.certificate.read_bytes(), hosts)
+    if missing:
+        err.write(f"warning: {files.certificate} was kept, and does not list {', '.join(missing)}{remedy}\n")
+    return made
+
+
+def _with_tls(proxy_options: Mapping[str, str], files: Files) -> dict[str, str]:
+    """Return the options of a node that serves only TLS. deploy/haproxy.cfg then does not use --flagd-proxied."""
+    from twisted.internet.endpoints import quoteStringArgument  # noqa: PLC0415  # slow to load
+
+    certificate = quoteStringArgument(str(files.certificate))
+    pair = f"certKey={certificate}:privateKey={quoteStringArgument(str(files.tls_key))}"
+    options = {"http": f"ssl:8080:{pair}", "ca-file": str(files.certificate)}
+    if proxy_options:
+        options["host-names"] = proxy_options["host-names"]
+        options["flagd"] = f"ssl:8015:{pair}:interface=0.0.0.0"
+        options["ofrep-public"] = f"ssl:8017:{pair}:interface=0.0.0.0"
+    return options
 
 
 def _proxy_options(proxy: str | None, hosts: list[str]) -> dict[str, str]:
@@ -121,12 +216,22 @@ def _proxy_options(proxy: str | None, hosts: list[str]) -> dict[str, str]:
 
 
 def _digest_entry(path: Path) -> str:
+    from onevalue.common.tokens import DIGEST_PREFIX  # noqa: PLC0415  # it loads Twisted
+
+    return DIGEST_PREFIX + _digest_of(path).hex()
+
+
+def _digest_of(path: Path) -> bytes:
     from onevalue.common.secret_files import named  # noqa: PLC0415  # it loads Twisted
-    from onevalue.common.tokens import DIGEST_PREFIX, parse_tokens  # noqa: PLC0415
+    from onevalue.common.tokens import parse_tokens  # noqa: PLC0415
 
     with named(str(path), ". Or move the file away"):
         [digest] = parse_tokens(f"write {token_in(read_token_file(path), writes=True) or ''}").rights
-    return DIGEST_PREFIX + digest.hex()
+    return digest
+
+
+def _exists(path: Path) -> bool:
+    return os.path.exists(path)  # noqa: PTH110  # Path.exists raises if access is denied
 
 
 def _create(path: Path, text: str) -> bool:
@@ -144,46 +249,63 @@ def _create(path: Path, text: str) -> bool:
     return True
 
 
-def _next_steps(
-    key: Path,
-    tokens: Path,
-    own: Path,
-    name: str,
-    hosts: Iterable[str],
-    elsewhere: Iterable[str],
-    proxy_options: Mapping[str, str],
-) -> str:
-    directory = f"{key.parent}/".replace("//", "/")
-    copies = [join(["scp", "-p", str(key), str(tokens), f"{host}:{directory}"]) for host in elsewhere]
-    joined = ["--join", ",".join(hosts)] if hosts else []
-    run = join(
-        ["onevalue", "run", "--key-file", str(key), "--token-file", str(tokens), "--cluster-name", name, *joined]
-    )
-    settings = []
+def _copy_step(files: Files, own: Path, addresses: list[str], options: argparse.Namespace) -> Steps:
+    paths = [files.key, files.tokens]
+    which = "both files"
+    if options.certificate:
+        paths += [files.certificate, files.tls_key]
+        which = "only these four files"
+    elif options.read_token or own != files.tokens:
+        which = "only these two files"
+    directory = f"{files.key.parent}/".replace("//", "/")
+    elsewhere = [host for host in addresses if not _is_local(host)]
+    copies = [join(["scp", "-p", *map(str, paths), f"{host}:{directory}"]) for host in elsewhere]
+    return {f"Copy {which} to the other hosts:": copies}
+
+
+def _start_steps(
+    files: Files, name: str, hosts: list[str], node_options: Mapping[str, str], options: argparse.Namespace
+) -> Steps:
+    run = ["onevalue", "run", "--key-file", str(files.key), "--token-file", str(files.tokens), "--cluster-name", name]
+    service = []
     if hosts:
-        settings.append(f"echo ONEVALUE_JOIN={quote(','.join(hosts))} >> /etc/default/onevalue")
-    settings.append(f"echo {quote(f'ONEVALUE_CLUSTER_NAME={name}')} >> /etc/default/onevalue")
-    for option, text in proxy_options.items():
-        run += f" --{option} {text}"
-        settings.append(f"echo ONEVALUE_{option.upper().replace('-', '_')}={text} >> /etc/default/onevalue")
-    finds_both = key.parent == SERVICE_DIRECTORY
+        run += ["--join", ",".join(hosts)]
+        service.append(f"echo ONEVALUE_JOIN={quote(','.join(hosts))} >> /etc/default/onevalue")
+    service.append(f"echo {quote(f'ONEVALUE_CLUSTER_NAME={name}')} >> /etc/default/onevalue")
+    for option, text in node_options.items():
+        run += [f"--{option}", text]
+        service.append(f"echo ONEVALUE_{option.upper().replace('-', '_')}={text} >> /etc/default/onevalue")
+    service.append("systemctl restart onevalue")
+    start = "Start the node on every host with this command. First stop any nodes that run without the key:"
+    if options.certificate:  # the service's user cannot read the private key without a drop-in file
+        return {
+            f"For the systemd service, follow docs/guides/production.md instead of this step.\n{start}": [join(run)]
+        }
+    steps = {start: [join(run)]}
+    if files.key.parent == SERVICE_DIRECTORY:
+        steps["Or restart the service (docs/operations/systemd.md) on every host. It picks up both files:"] = service
+    return steps
+
+
+def _token_steps(files: Files, own: Path, options: argparse.Namespace) -> Steps:
+    steps = {}
+    if options.certificate:
+        steps["Commands and programs must use HTTPS, and trust the certificate:"] = [
+            f"export ONEVALUE_URL=https://127.0.0.1:8080 ONEVALUE_CA_FILE={quote(str(files.certificate))}"
+        ]
+    write = f"onevalue set .example=1 --token-file {quote(str(own))}"
+    if options.read_token:
+        read = f"onevalue get --token-file {quote(str(files.read_token))}"
+        steps["Give programs the read token. Writing needs the administrator's token:"] = [read, write]
+    else:
+        steps["Writing needs the token. Anyone can read, unless you change that in the token file:"] = [write]
     keep = "Keep that token for administrators. To record who uses it, add a name after it in the file: write TOKEN ann"
-    if own != tokens:
+    if own != files.tokens:
         keep = f"Nodes do not need {own.name}: move it to an administrator's machine or a password manager."
-    steps = {
-        f"Copy {'both files' if own == tokens else 'only these two files'} to the other hosts:": copies,
-        "Start the node on every host with this command. First stop any nodes that run without the key:": [run],
-        "Or restart the service (docs/operations/systemd.md) on every host. It picks up both files:": (
-            [*settings, "systemctl restart onevalue"] if finds_both else []
-        ),
-        "Writing needs the token. Anyone can read, unless you change that in the token file:": [
-            f"onevalue set .example=1 --token-file {quote(str(own))}"
-        ],
-        f"{keep}\nGive each person, team and pipeline its own (docs/operations/tokens.md):": [
-            f"onevalue token create ann --write .shop --token-file {quote(str(own))}"
-        ],
-    }
-    return "".join("\n    ".join([f"\n{what}\n", *lines]) + "\n" for what, lines in steps.items() if lines)
+    steps[f"{keep}\nGive each person, team and pipeline its own (docs/operations/tokens.md):"] = [
+        f"onevalue token create ann --write .shop --token-file {quote(str(own))}"
+    ]
+    return steps
 
 
 def _host_of(text: str) -> str:

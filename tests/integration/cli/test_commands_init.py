@@ -1,10 +1,14 @@
 """`onevalue init`, which creates a key and tokens, and `onevalue completion`."""
 
+import contextlib
 import re
+import ssl
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from textwrap import indent
 from unittest.mock import patch
+
+import pytest
 
 from onevalue.cli.cluster import init
 from onevalue.common.secret_files import key_file
@@ -12,6 +16,20 @@ from onevalue.common.tokens import Right, token_file
 from tests.lab.every_option import variables as variables_of_options
 from tests.support.cli.command_in_memory import CommandTestCase
 from tests.support.manual.blocks import blocks_of
+
+
+def shake_hands(directory: Path, host: str) -> None:
+    """Verify the directory's certificate as a strict client of `host` does."""
+    serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    serving.load_cert_chain(directory / "onevalue.crt", directory / "onevalue.tls-key")
+    trusting = ssl.create_default_context(cafile=directory / "onevalue.crt")
+    trusting.verify_flags |= ssl.VERIFY_X509_STRICT
+    requests, responses = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = trusting.wrap_bio(responses, requests, server_hostname=host)
+    for side in (client, serving.wrap_bio(requests, responses, server_side=True)):
+        with contextlib.suppress(ssl.SSLWantReadError):
+            side.do_handshake()
+    client.do_handshake()
 
 
 class InitTests(CommandTestCase):
@@ -67,6 +85,47 @@ class InitTests(CommandTestCase):
         assert (status, "clear text" in err) == (0, True)
         assert {path: path.read_text() for path in self.directory.iterdir()} == before
 
+    def test_the_read_token_may_only_read_and_is_only_in_its_own_file(self):
+        out = self.init("--read-token")
+        token = (self.directory / "onevalue-read.token").read_text().strip()
+        assert token_file(self.tokens).read().right_of(token.encode()) is Right.READ
+        assert token not in self.tokens.read_text() + out
+
+    def test_for_an_existing_token_file_it_prints_the_line_of_the_read_token(self):
+        self.init()
+        before = self.tokens.read_text()
+        _, _, err = self.run_("init", "--read-token", "--dir", str(self.directory))
+        assert self.tokens.read_text() == before
+        self.tokens.write_text(before + err.rpartition(": ")[2])
+        self.init("--read-token")
+
+    def test_the_certificate_is_valid_only_for_the_nodes_and_the_proxy(self):
+        self.init("--certificate", "--join", "192.0.2.77:7947,[2001:db8::7]", "--proxy", "Flags.example")
+        for host in ("192.0.2.77", "2001:db8::7", "flags.example", "localhost", "127.0.0.1", "onevalue"):
+            shake_hands(self.directory, host)
+        with pytest.raises(ssl.SSLCertVerificationError):
+            shake_hands(self.directory, "192.0.2.78")
+
+    def test_only_the_certificate_is_readable_by_others(self):
+        self.init("--digests", "--read-token", "--certificate")
+        assert [path.name for path in self.directory.iterdir() if path.stat().st_mode & 0o077] == ["onevalue.crt"]
+
+    def test_a_certificate_that_lacks_a_host_is_kept_with_a_warning(self):
+        self.init("--certificate")
+        before = {path: path.read_text() for path in self.directory.iterdir()}
+        _, _, err = self.run_("init", "--certificate", "--join", "192.0.2.77", "--dir", str(self.directory))
+        assert "does not list 192.0.2.77" in err
+        assert {path: path.read_text() for path in self.directory.iterdir()} == before
+
+    def test_an_unusable_certificate_is_refused_before_any_file_is_created(self):
+        command = ("init", "--certificate", "--dir", str(self.directory))
+        assert "invalid host name" in self.usage(*command, "--join", "192.0.2.77", "--proxy", "a" * 64)
+        (self.directory / "onevalue.crt").touch()
+        assert "without onevalue.tls-key" in self.usage(*command)
+        (self.directory / "onevalue.tls-key").touch()
+        assert "not a PEM certificate" in self.usage(*command)
+        assert not self.key.exists()
+
     def test_existing_files_are_kept(self) -> None:
         first = self.init()
         before = self.key.read_bytes(), self.tokens.read_bytes()
@@ -102,13 +161,10 @@ class InitTests(CommandTestCase):
         ]
 
     def test_the_service_needs_no_options_for_files_in_etc(self) -> None:
-        hosts = ["10.0.0.1", "10.0.0.2"]
-        etc, elsewhere = (
-            init._next_steps(
-                Path(directory, "onevalue.key"), *[Path(directory, "onevalue.tokens")] * 2, "shop", hosts, [], {}
-            )
-            for directory in ("/etc", "/srv")
-        )
+        arguments = ("--join", "10.0.0.1,10.0.0.2", "--cluster-name", "shop")
+        elsewhere = self.init(*arguments)
+        with patch.object(init, "SERVICE_DIRECTORY", self.directory):
+            etc = self.init(*arguments)
         settings = "    echo ONEVALUE_JOIN=10.0.0.1,10.0.0.2 >> /etc/default/onevalue\n"
         settings += "    echo ONEVALUE_CLUSTER_NAME=shop >> /etc/default/onevalue\n"
         assert f"{settings}    systemctl restart onevalue\n" in etc
