@@ -31,7 +31,7 @@ UNLEASH = "unleash-client@6.12.2"
 FEW = 250
 MANY = 5000
 STREAMS = 1000
-CHECKS = 50_000
+CHECKS = 10_000
 SETTLE_S = 0.3  # for the work that follows a change, such as its receipt
 SAVE_S = 1.0  # likewise for the cache file
 

@@ -7,7 +7,7 @@ import { type Opened, openStream } from "./failover";
 import { eventsOf, pause, type Request } from "./http";
 import { firstFew, reasonOf, Trouble, warn } from "./log";
 import type { Settings } from "./options";
-import type { FlagsEvent, Place } from "./protocol";
+import { cursorText, type FlagsEvent, type Place } from "./protocol";
 import { Receipts } from "./receipts";
 import type { FlagStore } from "./store";
 
@@ -118,7 +118,7 @@ export class Follower {
     for (const [name, text] of Object.entries(about)) {
       headers[`OneValue-${name}`] = encodeURIComponent(text.replace(/\p{Surrogate}/gu, "?"));
     }
-    return { path: "/v1/flags", body: JSON.stringify(facts?.cursor ?? {}), headers };
+    return { path: "/v1/flags", body: cursorText(facts?.cursor ?? {}), headers };
   }
 
   /** Reads a stream to its end. Returns why it had no flags, or an empty string if it had some. */

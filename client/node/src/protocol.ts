@@ -2,6 +2,8 @@
 import type { Flag } from "@openfeature/flagd-core";
 import type { FlagMetadata, JsonValue } from "@openfeature/server-sdk";
 
+const CURSOR_SIZE_MAX = 512 * 1024;
+
 export type Path = string[];
 
 /** Says which writes some flags contain. Only nodes interpret its fields. */
@@ -60,6 +62,12 @@ export interface Behind {
 export interface Place {
   member: string;
   is_remote: boolean;
+}
+
+/** Many overrides make a cursor too long for nodes. They then order states by the field `state` alone. */
+export function cursorText(cursor: Cursor): string {
+  const text = JSON.stringify(cursor);
+  return Buffer.byteLength(text) <= CURSOR_SIZE_MAX ? text : JSON.stringify({ state: cursor.state });
 }
 
 export function generationOf(tag: string): number {
