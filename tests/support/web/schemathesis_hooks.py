@@ -6,7 +6,7 @@ import schemathesis
 
 from onevalue.common.limits import ACK_TIMEOUT_MAX_S, QUERY_TIME_MAX_S, WAIT_MAX_S
 
-ENDLESS = ("/v1/watch", "/v1/live")
+ENDLESS = ("/v1/watch", "/v1/flags", "/v1/live")
 MOMENT_S = 0.05
 LONGEST_S = {"wait": WAIT_MAX_S, "timeout": ACK_TIMEOUT_MAX_S, "timeout_s": QUERY_TIME_MAX_S}
 """Parameters and fields that say how long the node may take, with their limits."""
