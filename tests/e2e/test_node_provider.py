@@ -1,7 +1,8 @@
 """Our provider for Node.js as a process. test_outages.py and the conformance suite also run it."""
 
+import shutil
 import subprocess
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,7 @@ from onevalue import ClientError, Nodes
 from tests.lab.certificates import Authority
 from tests.lab.node_provider import provider_command
 from tests.lab.nodes import NodeProcess, start_all
-from tests.lab.processes import environment
+from tests.lab.processes import Process, environment
 from tests.lab.releases import code_of, commit_of
 from tests.support.waiting import until
 from tools.build_provider import SOURCE
@@ -85,3 +86,26 @@ def test_an_older_node_is_named_as_the_cause(node, tmp_path):
     done = run(provider_command(SCRIPT), tmp_path, url=node.url, token=READ)
     assert done.stdout == "default\n"
     assert "release 0.8" in done.stderr
+
+
+@pytest.mark.extended
+def test_a_program_follows_a_strict_cluster_that_is_rebuilt(tmp_path):
+    hosts = {name: reserve_address() for name in "abc"}
+    options = ["--voters", "a,b,c"]
+    voters = [NodeProcess(name, host, tmp_path, [*hosts.values()], options) for name, host in hosts.items()]
+    environ = environment(tmp_path) | {"ONEVALUE_URL": ",".join(hosts.values())}
+    command = provider_command(SCRIPT.with_name("outage_driver.mjs"))
+
+    def check_write(source):
+        assert voters[0].request("PUT", "/v1/value", {"shop": {"source": source}}).status == 200
+        until(lambda: f"read provider {source}" in program.output, TIME_MAX_S, f"the program reads {source}")
+
+    with closing(Process("program", command, environ, tmp_path)) as program:
+        for sources in (("first", "second", "third"), ("rebuilt",)):
+            with ExitStack() as stack:
+                for voter in voters:
+                    stack.callback(shutil.rmtree, voter.data_dir)
+                    stack.callback(voter.close)
+                start_all(voters, TIME_MAX_S)
+                for source in sources:
+                    check_write(source)

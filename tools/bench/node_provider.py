@@ -45,7 +45,7 @@ def node_provider(directory: Path, *, quick: bool) -> str:
     """CPU time of changes and checks in Node.js programs, and of their streams in the node."""
     npm("install", "--prefix", directory, pack(directory), *NPM_PACKAGES, UNLEASH, cwd=directory)
     shutil.copy(PROGRAM, directory)
-    writes = 3 if quick else 15
+    writes = 3 if quick else 9
     with cluster(1, directory, flagd_port=FLAGD_PORT) as [node]:
         many = _programs(node, directory, MANY, writes)
         few = _programs(node, directory, FEW, writes)
@@ -53,6 +53,9 @@ def node_provider(directory: Path, *, quick: bool) -> str:
             flagd_ms = _write_ms(node, selector, writes)
         with _flag_streams(node) as selector:
             our_ms = _write_ms(node, selector, writes)
+            for key in selector.get_map().values():
+                key.data.confirms = False
+            unconfirmed_ms = _write_ms(node, selector, writes)
     header = ("CPU of a Node.js program", "A change among 250 flags, ms", "Among 5,000, ms", "A check, µs")
     rows = [(name, few[name].change_ms, many[name].change_ms, few[name].check_us) for name in few]
     ours = "our provider"
@@ -62,6 +65,7 @@ def node_provider(directory: Path, *, quick: bool) -> str:
         Ratio("that change, and flagd's provider, ms", many[ours].change_ms, many[flagd].change_ms, 0.05),
         Ratio("a check, and flagd's provider, µs", few[ours].check_us, few[flagd].check_us, 1),
         Ratio("the node's write to 1,000 streams, and to flagd's, ms", our_ms, flagd_ms, 1),
+        Ratio("the same without our receipts, ms", unconfirmed_ms, flagd_ms, 1),
     ]
     return f"{table(header, rows)}\n\n{ratio_table('CPU with our provider for Node.js', ratios)}"
 
@@ -166,6 +170,7 @@ class _FlagStream:
 
     def __init__(self, node: Server, connection: socket.socket) -> None:
         self.documents = 0
+        self.confirms = True
         self._node = node
         self._connection = connection
         self._id = b""
@@ -177,7 +182,8 @@ class _FlagStream:
             self._id = found[1]
         if found := re.search(rb'"tag":"([^"]+)"', self._input):
             self._input = b""
-            self._node.request("POST", "/v1/heartbeat", b'{"id":"%b","tag":"%b"}' % (self._id, found[1]))
+            if self.confirms:
+                self._node.request("POST", "/v1/heartbeat", b'{"id":"%b","tag":"%b"}' % (self._id, found[1]))
             self.documents += 1
 
 

@@ -40,7 +40,7 @@ export class CacheFile {
   #saving = Promise.resolve();
 
   constructor({ cacheDir, urls, select }: Settings, content: () => Saved | undefined) {
-    this.path = join(cacheDir, `flags-${hashOf(JSON.stringify([select, urls.toSorted()]))}.jsonl`);
+    this.path = join(cacheDir, `flags-${hashOf(JSON.stringify([select, [...urls].sort()]))}.jsonl`);
     this.#content = content;
   }
 

@@ -84,7 +84,7 @@ function urlsIn(text: string): string[] {
 }
 
 function urlOf(node: string): string {
-  let url = node.replace(/(?<!\/)\/(v1(\/(value|watch|flags|status)?)?)?$/, "");
+  let url = node.replace(/(?<!\/)\/(v1(\/(value|watch|status)?)?)?$/, "");
   if (!url.includes("/")) {
     const host = isIPv6(url) ? `[${url}]` : url;
     url = /:[^\]:]*$/.test(host) ? `http://${host}` : `http://${host}:${DEFAULT_PORT}`;
