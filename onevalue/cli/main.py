@@ -76,7 +76,7 @@ ABBREVIATIONS = {
     "apply": _OF_CHECK,
     "flag": {"--c": "--ca-file", "--d": "--description", "--e": "--exclude", "--r": "--remove", "--w": "--with"},
     "get": {"--c": "--ca-file"},
-    "init": {"--d": "--dir"},
+    "init": {"--c": "--cluster-name", "--d": "--dir"},
     "rollout": _OF_CHECK,
     "set": {"--fo": "--force", "--fr": "--from-history"},
     "simulate": {"--d": "--duration"},

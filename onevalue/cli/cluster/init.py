@@ -166,8 +166,8 @@ def _create_tokens(files: Files, options: argparse.Namespace) -> dict[Path, bool
 
 
 def _create_certificate(files: Files, addresses: list[str], proxy: str | None, err: TextIO) -> dict[Path, bool]:
-    from onevalue.cli.cluster.certificate import hosts_missing_from, new_certificate  # noqa: PLC0415  # slow to load
     from onevalue.common.secret_files import named  # noqa: PLC0415  # it loads Twisted
+    from onevalue.common.self_signed import hosts_missing_from, new_certificate  # noqa: PLC0415  # slow to load
 
     for present, absent in ((files.certificate, files.tls_key), (files.tls_key, files.certificate)):
         if _exists(present) and not _exists(absent):
