@@ -1,8 +1,8 @@
-"""Build the image of deploy/Dockerfile and run a node in it, without Docker or an image registry.
+"""Build the image of deploy/Dockerfile and run a node and deploy/compose.yaml in it, without Docker or a registry.
 
 It first validates the manifests against the Kubernetes schemas. A base image made by debootstrap replaces the
 official Python image. Needs Linux, root, and the commands `debootstrap`, `buildah`, `ip` and `unshare` (Debian packages
-debootstrap, buildah, iproute2 and util-linux).
+debootstrap, buildah, iproute2 and util-linux). The Compose file also needs `haproxy`, and Compose 2 or newer.
 """
 
 import json
@@ -16,9 +16,10 @@ from io import BytesIO
 from pathlib import Path
 
 from onevalue.common.version import UNDATED_VERSION
+from tools.check_compose import COMPOSE, check_compose
 
 CLONE = Path(__file__).parents[1]
-COMMANDS = ("debootstrap", "buildah", "ip", "unshare")
+COMMANDS = ("debootstrap", "buildah", "ip", "unshare", "haproxy")
 PIP = (sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet")
 
 KUBERNETES = "1.26"
@@ -106,7 +107,7 @@ def check_node(container: str, buildah: tuple[str, ...]) -> str:
 
 def main() -> None:
     """Run all checks in a temporary directory. A missing command skips them, except in CI, where it is an error."""
-    missing = [command for command in COMMANDS if shutil.which(command) is None]
+    missing = [command for command in (*COMMANDS, COMPOSE[0]) if shutil.which(command) is None]
     if missing or os.geteuid() != 0:
         why = f"the image was not tested: it needs {' and '.join(missing) or 'root'}"
         sys.exit(why if os.environ.get("CI") else print(why))
@@ -121,11 +122,12 @@ def main() -> None:
         )
         try:
             version = check_node(build(workspace, buildah), buildah).split()[-1]
+            check_compose(workspace / "compose", buildah)
         finally:
             run(*buildah, "rm", "--all")  # containers have mounts in the directory
     if version == UNDATED_VERSION:
         sys.exit(f"the image's version does not identify its commit: {version}")
-    print(f"deploy/Dockerfile builds a working image of {version}")
+    print(f"deploy/Dockerfile builds a working image of {version}, in which the services of deploy/compose.yaml work")
 
 
 if __name__ == "__main__":
