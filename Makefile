@@ -13,7 +13,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # Sets iterate in the same order in every run. `make test-extended` tries other orders.
 test test-all unit: export PYTHONHASHSEED = 0
 
-.PHONY: run demo drills soak test test-all test-extended conformance rollouts unit lint format reference promises bench deadlines figures picture pictures simulate fuzz package provider deb packages lock release release-check docs clean
+.PHONY: run demo shop drills soak test test-all test-extended conformance rollouts unit lint format reference promises bench deadlines figures picture pictures simulate fuzz package provider deb packages lock release release-check docs clean
 
 # Keep the data in this clone, so that an experiment cannot become the initial value of a real fleet.
 run: export XDG_STATE_HOME = $(CURDIR)/demo
@@ -22,6 +22,9 @@ run: $(VENV)/installed ## start one node in the foreground: http://127.0.0.1:808
 
 demo: $(VENV)/installed ## start three nodes with example settings on 127.0.0.1: http://127.0.0.1:8080 to 8082
 	$(BIN)/python tools/demo.py
+
+shop: $(VENV)/installed-shop ## run examples/shop on three nodes with tokens: http://127.0.0.1:8000; needs npm
+	$(BIN)/python -m tools.shop
 
 drills: $(VENV)/installed ## failure drills (docs/internals/testing.md); ARGS="kill stop" or ARGS=all, without ARGS a list
 	$(BIN)/python -m tests.drills $(ARGS)
@@ -113,7 +116,7 @@ provider: $(VENV)/installed ## build the npm package for Node.js, build/onevalue
 deb: $(VENV)/installed-lint ## build the package for Debian 12, build/onevalue_VERSION_ARCHITECTURE.deb
 	$(BIN)/python tools/build_debian.py
 
-packages: $(VENV)/installed-lint ## build and test the Debian package and the image; needs root, debootstrap, systemd-container, buildah
+packages: $(VENV)/installed-lint ## build and test the Debian package, the image and compose.yaml; needs root, debootstrap, systemd-container, buildah, haproxy, Compose
 	$(BIN)/python tools/check_debian.py
 	$(BIN)/python tools/check_image.py
 
@@ -126,6 +129,7 @@ lock: $(VENV)/installed ## update the locked versions: the libraries of the Debi
 		--universal $$(sed -nE 's/^([a-z0-9-]+)==.*/--no-emit-package \1/p' deploy/requirements.lock) \
 		--output-file tools/constraints.lock
 	cd tools/javascript && npm update --package-lock-only --omit-lockfile-registry-resolved --no-audit --no-fund
+	cd examples/shop && npm update --package-lock-only --ignore-scripts --no-audit --no-fund
 	cd client/node && npm update --package-lock-only --ignore-scripts --no-audit --no-fund
 
 release: $(VENV)/installed-release ## build the files of a release in build/release; needs Debian 12

@@ -91,6 +91,7 @@ setup(
         "lint": ["build", "mypy>=1.11", "mypy-zope>=1.0.7", "ruff>=0.6", "types-pyyaml", "types-setuptools", "uv"],
         # only for the slow tests
         "workers": ["celery>=5.4", "gevent>=24.11", "gunicorn>=23", "pyuwsgi>=2.0.28", "uvicorn>=0.37"],
+        "shop": ["fastapi>=0.110", "uvicorn>=0.37"],  # examples/shop
         "release": ["build", "cyclonedx-bom>=7", "uv"],
         "docs": ["mkdocs>=1.6,<2"],
         "fuzz": [

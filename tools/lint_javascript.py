@@ -15,6 +15,7 @@ CLONE = Path(__file__).parents[1]
 EXEMPT = CLONE / "tools/javascript/exempt.txt"
 LINTERS = Path(sys.prefix, "javascript")
 SOURCE = "onevalue/"
+PATTERNS = ("*.js", "*.jsx", "*.mjs", "*.cjs", "*.ts")
 
 ESLINT = ("eslint", "--config", str(LINTERS / "eslint.config.mjs"), "--max-warnings=0")
 PRETTIER = ("prettier", "--print-width=118", "--log-level=warn")
@@ -23,7 +24,7 @@ TSC = ("tsc", "--checkJs", "--noEmit", "--strict", "--skipLibCheck", "--target",
 
 def all_scripts() -> set[str]:
     """Return the JavaScript files that git does not ignore, including those that are not committed yet."""
-    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.js", "*.mjs", "*.cjs", "*.ts"]
+    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", *PATTERNS]
     names = subprocess.check_output(command, cwd=CLONE, text=True).split("\0")
     return {name for name in names if (CLONE / name).is_file()}
 
