@@ -34,6 +34,7 @@ ABBREVIATIONS = {
     "--cl": "--cluster-size",
     "--f": "--forget-voters",
     "--flagd-": "--flagd-anonymous",
+    "--o": "--ofrep",
     "--s": "--setting",
     "--ta": "--tag",
 }
