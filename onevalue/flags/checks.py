@@ -13,7 +13,7 @@ from onevalue.document.values import Value
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag
-from onevalue.flags.findings import WARNINGS_MAX, Code, Finding
+from onevalue.flags.findings import WARNINGS_MAX, Code, Finding, note
 from onevalue.flags.flagd.definitions import faults_of
 from onevalue.flags.flagd.rules import PERCENT, SHOWN_LENGTH_MAX, shown, shown_name
 from onevalue.flags.near_misses import near_misses
@@ -88,11 +88,10 @@ def _new_faults(
         for mistake in _mistakes(flag):
             old = old_flags.named.get(flag.name)
             text = f"programs cannot use {what} {shown_name(flag.name)}: {mistake}"
-            finding = Finding(text, code=Code.INVALID, path=flag.path)
             if old is None or mistake not in _mistakes(old):
-                yield finding
+                yield Finding(text, code=Code.INVALID, path=flag.path)
             elif old.source != flag.source:
-                yield finding.as_note()
+                yield note(text, Code.STILL_INVALID, flag.path)
 
 
 def _faults_of_document(value: Value, exported: Export) -> Iterator[str]:

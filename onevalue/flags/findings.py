@@ -26,6 +26,7 @@ class Code(StrEnum):
     REMOVES = "removes"
 
     INVALID = "invalid"
+    STILL_INVALID = "still_invalid"
     SLIP = "slip"
     EMPTY_RULE = "empty_rule"
     PERCENT_BESIDE_RULES = "percent_beside_rules"

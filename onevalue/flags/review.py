@@ -67,11 +67,15 @@ class Review:
         if self.has_earlier_flags and not self.is_kill_switch:
             found += self._moved_segments
             found += consequences.replaced_flags(self._old, self._new)
-            found += self._surprises()
+            found += self._of_asked_rule()
             found += islice(self._consequences(), WARNINGS_MAX)
         if self._old is not None and not self.is_kill_switch:
             found += self._publications
         return self.ranked(found)
+
+    @property
+    def surprises(self) -> list[Finding]:
+        return [remark for remark in self.remarks if remark.level is Level.SURPRISE]
 
     @property
     def mistakes(self) -> list[Finding]:
@@ -125,7 +129,7 @@ class Review:
                 return False
         return True
 
-    def _surprises(self) -> Iterable[Finding]:
+    def _of_asked_rule(self) -> Iterable[Finding]:
         if self._asked is None:
             return ()
         path, edit = self._asked

@@ -4,15 +4,18 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from onevalue.common.wording import first_few
-from onevalue.document.paths import Path
+from onevalue.document.paths import Path, find
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.comparisons import Not
 from onevalue.flags.audiences.conditions import Condition
 from onevalue.flags.audiences.containment import audience_is_within
 from onevalue.flags.audiences.rules import RULES_SHOWN_MAX, Rule
+from onevalue.flags.audiences.spellings import names_of
+from onevalue.flags.controls import Entry
 from onevalue.flags.findings import Code, Finding, Level, note
 from onevalue.flags.flagd.rules import shown
-from onevalue.flags.rule_edits import RuleEdit
+from onevalue.flags.rule_edits import RuleEdit, exclusions_patch
+from onevalue.flags.shapes import ENABLED_FOR
 from onevalue.flags.slips.words import fold, resembles
 
 TYPO_LENGTH_MIN = 5  # shorter names, such as `de` and `dk`, differ in one character on purpose
@@ -37,13 +40,27 @@ def surprises(old: Audience, new: Audience, name: str, path: Path) -> Iterator[F
         yield note(f"the rule {shown(name)} is new, and the rule {shown(similar)} stays", Code.SIMILAR_RULE, path)
 
 
-def likely_edit(old: Audience, edit: RuleEdit) -> RuleEdit:
-    """Return what was probably meant instead of a new rule without a percentage."""
+def likely_edit(old: Audience, edit: RuleEdit) -> RuleEdit | None:
+    """Return what was probably meant instead of an edit with a surprise, if anything."""
+    if edit.name in old.rules:
+        entries = negated_entries(edit)
+        if not entries or old.rules[edit.name].problems:
+            return None
+        return replace(edit, patch=exclusions_patch({ENABLED_FOR: old.entries}, edit.name, entries))
     if similar := _similar_rule(old, edit.name):
         return replace(edit, name=similar)
     if old.percent:
         return replace(edit, takes_percent=True)
     return replace(edit, patch={**(edit.patch or {}), "percent": 0})
+
+
+def negated_entries(edit: RuleEdit) -> list[Entry]:
+    """Return ("country", "FR") for an edit that sets `country!=FR`."""
+    entries = []
+    for attribute, given in (edit.patch or {}).items():
+        names = names_of(attribute, find(given, (Not.operator,), None)).listed
+        entries += [(attribute, name) for name in sorted(names)]
+    return entries
 
 
 def _users_of(rule: Rule) -> str:

@@ -73,4 +73,4 @@ def review_of_plan(context: Context, base: State, new: Value, *, old: Value, ask
 
 
 def _warnings(findings: list[Finding]) -> list[str]:
-    return [finding.text for finding in findings if finding.is_warning]
+    return [finding.text for finding in findings if finding.is_warning or finding.code is Code.STILL_INVALID]

@@ -76,6 +76,7 @@ async def launch_it(page):
     await page.program_has(range(70, 131), ann=True, acme=False)
     await page.until("document.querySelector('#percent').value === '10'")
 
+    page.unfold("#included")
     page.fill("#included-name", "acme")
     await page.click("#included-trial")
     await page.confirm("the user acme")
@@ -88,6 +89,7 @@ async def launch_it(page):
     await page.confirm("On: 100% of users")
     await page.program_has([1000], globex=True)
 
+    page.unfold("#kept-out")
     page.fill("#kept-out-name", "globex" + Keys.ENTER)
     await page.confirm("except the user globex")
     await page.program_has([1000], globex=False, acme=True)
@@ -98,6 +100,7 @@ async def turn_it_off_and_read_the_history(page):
     page.fill("#change-reason", "INC-7")
     await page.confirm("The flag will be off")
     await page.program_has([0], ann=False, acme=False)
+    page.unfold("#labels")
     page.fill("#flag-description", "The menu with search" + Keys.ENTER)
     page.fill("#change-reason", "Fix a description")
     await page.confirm("The menu with search")

@@ -25,12 +25,11 @@ from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProt
 from onevalue.document.paths import ABSENT, Path, find
 from onevalue.document.values import Value
 from onevalue.flags import controls
-from onevalue.flags.audiences.comparisons import Not
 from onevalue.flags.export import export
-from onevalue.flags.findings import Code, Finding, Level
+from onevalue.flags.findings import Code, Finding
 from onevalue.flags.review import included_at
 from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
-from onevalue.flags.surprises import likely_edit
+from onevalue.flags.surprises import likely_edit, negated_entries
 from onevalue.flags.surroundings import around_key
 
 
@@ -113,7 +112,7 @@ def _review(
     confirm_rollout_end(planned.write, planned.before, err)
     if request.rule is None:
         return []
-    surprises = [finding for finding in planned.review(nodes).remarks if finding.level is Level.SURPRISE]
+    surprises = planned.review(nodes).surprises
     if options.yes or not is_typed():
         return surprises
     for surprise in surprises:
@@ -127,11 +126,11 @@ def _alternative(request: FlagRequest, planned: PlannedChange, surprise: Finding
     assert edit is not None
     words = []
     if surprise.code is Code.UNLISTED_VALUES:
-        for where in request.where:
-            if where.operator == Not.operator:
-                words += [word for name in where.operands for word in ("--exclude", f"{where.attribute}={name}")]
+        for entry in negated_entries(edit):
+            words += ["--exclude", "=".join(entry)]
         return f"To only take users out: {request.command('--rule', edit.name, *words)}"
     likely = likely_edit(included_at(planned.before.value, request.path), edit)
+    assert likely is not None
     words = ["--rule", likely.name]
     for where in request.where:
         words += ["--where", where.typed]

@@ -1,10 +1,13 @@
 """Turn the page's forms for flags and segments into merge patches, which mean what `onevalue flag` would write."""
 
+import json
 import re
 from collections.abc import Mapping
+from itertools import islice
 from typing import Any
 
 from onevalue.common.errors import InputError
+from onevalue.common.wording import first_few
 from onevalue.document.paths import ABSENT, Path, patch_at, patched, path_text
 from onevalue.document.values import Value
 from onevalue.features.page.exception_rows import describe_setting
@@ -14,10 +17,16 @@ from onevalue.features.page.plans import Plan
 from onevalue.features.page.rule_forms import rule_edit, rule_removal
 from onevalue.features.page.segments import audience_of, flags_by_segment
 from onevalue.flags import controls
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.conditions import NAMES_SHOWN_MAX
 from onevalue.flags.controls import Entry
 from onevalue.flags.edits import Edit, plan_edit, plan_segment_edit
 from onevalue.flags.export import export
+from onevalue.flags.flagd.rules import shown
+from onevalue.flags.review import included_at
+from onevalue.flags.rule_edits import RuleEdit
 from onevalue.flags.shapes import ENABLED_FOR, Kind, is_segment, is_switch
+from onevalue.flags.surprises import likely_edit, negated_entries
 from onevalue.store.crdt.registers import is_within, leaves, value_at
 from onevalue.store.state import State, context_of
 
@@ -50,35 +59,63 @@ def plan_for(state: State, path: Path, action: str, text: str) -> Plan:
     flags = export(state.value)
     old = value_at(state.value, path)
     if action != "label" and is_segment(state.value, path, flags_by_segment(state.value, flags)):
-        edit = _edit_of({ENABLED_FOR: old}, action, text)
+        edit = _edit_of({ENABLED_FOR: old}, included_at(state.value, path), action, text)
         plan = plan_segment_edit(old, edit)
     else:
         controls.flag_at(flags, path)  # raises if someone has removed the flag, which an edit must not create again
-        edit = _edit_of(old, action, text)
+        edit = _edit_of(old, included_at(state.value, path), action, text)
         if is_switch(old) and not edit.needs_object:
             return Plan({})
         plan = plan_edit(state.value, path, edit)
     if not plan.patch or (edit.rule is not None and edit.rule.patch == {}):
         return Plan({})
     if edit.rule is not None and edit.rule.takes_percent:
-        _require_no_override(state, [key for key, _ in leaves(plan.patch, path)])
+        require_no_override(state, [key for key, _ in leaves(plan.patch, path)])
     if not (plan.creation or plan.conversion):
         return Plan(patch_at(path, plan.patch), read=(path,) if plan.is_conditional else (), edit=edit)
     base = patch_at(path, plan.creation or plan.conversion)
-    _require_no_override(state, [path] if isinstance(old, bool) else [key[:-1] for key, _ in leaves(base)])
+    require_no_override(state, [path] if isinstance(old, bool) else [key[:-1] for key, _ in leaves(base)])
     return Plan(patch_at(path, plan.temporary), base, read=(path,), edit=edit)
 
 
-def _require_no_override(state: State, converted: list[Path]) -> None:
+def require_no_override(state: State, converted: list[Path]) -> None:
     for override in context_of(state).overrides:
         if is_within(override.path, converted):
             raise InputError(f"{path_text(override.path)} has an override. End it or make it permanent first")
 
 
-def _edit_of(flag: Value, action: str, text: str) -> Edit:
+def alternative_to(document: Value, path: Path, edit: RuleEdit, text: str) -> dict[str, str] | None:
+    """Return the label and the form of what was probably meant instead of a rule's form with a surprise."""
+    included = included_at(document, path)
+    likely = likely_edit(included, edit)
+    if likely is None:
+        return None
+    if edit.name in included.rules:
+        names = [shown(name) for _, name in negated_entries(edit)]
+        label = f"Only take out {first_few(names, NAMES_SHOWN_MAX)}"
+    elif likely.name != edit.name:
+        label = f"Change the rule {shown(likely.name)} instead"
+    elif likely.takes_percent:
+        label = f"Restrict the {included.percent:g}% to these users instead"
+    else:
+        label = "Start at 0% instead"
+    return {"label": label, "text": json.dumps({"rule": {**parse_form(text)["rule"], "takes_alternative": True}})}
+
+
+def _rule_edit_of(flag: Value, included: Audience, form: Mapping[str, Any]) -> RuleEdit:
+    edit = rule_edit(flag, form)
+    if not form.get("takes_alternative"):
+        return edit
+    likely = likely_edit(included, edit)
+    if likely is None:
+        raise InputError("the rules were changed in the meantime. Cancel, and look at them again")
+    return likely
+
+
+def _edit_of(flag: Value, included: Audience, action: str, text: str) -> Edit:
     if action in {"rule", "remove_rule"}:
-        edit_of = rule_edit if action == "rule" else rule_removal
-        return Edit(rule=edit_of(flag, parse_form(text).get("rule", {})))
+        form = parse_form(text).get("rule", {})
+        return Edit(rule=_rule_edit_of(flag, included, form) if action == "rule" else rule_removal(flag, form))
     if action == "label":
         form = parse_form(text)
         return Edit(description=form.get("description"), owner=form.get("owner"))
@@ -140,8 +177,8 @@ def comparison(old: Value, new: Value, path: Path) -> list[dict[str, str]]:
     """Return what a change of the document does to a flag or segment, in words. Empty for other keys."""
     before = _facts(old, path)
     after = _facts(new, path)
-    if not after:
-        return []
+    if value_at(new, path) is ABSENT:
+        after = dict.fromkeys(islice(before, 1), "removed")
     changed = [name for name, text in after.items() if text != before.get(name, "")]
     return [{"name": name, "old": before.get(name, ""), "new": after[name]} for name in changed]
 

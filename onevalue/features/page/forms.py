@@ -15,6 +15,7 @@ _RULE = {
     **dict.fromkeys(("name", "field", "seen", "percent", "percent_by"), str),
     "conditions": [_CONDITION],
     "restricts": bool,
+    "takes_alternative": bool,
 }
 _FORM = {
     **dict.fromkeys(("description", "owner", "percent", "weights", "value", "flag", "name"), str),

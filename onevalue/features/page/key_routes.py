@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from math import inf
 from secrets import token_hex
+from typing import NamedTuple
 
 from twisted.internet.defer import DeferredLock
 from twisted.web.iweb import IRequest
@@ -15,15 +16,17 @@ from onevalue.document.paths import ABSENT, Path, PathError, patched, path_of, p
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
 from onevalue.features.page.annotations import Annotations
 from onevalue.features.page.exception_changes import EXCEPTION_ACTIONS, plan_exception, plan_removal
-from onevalue.features.page.flag_changes import BECOMES_OBJECT, FLAG_ACTIONS, comparison, plan_for
+from onevalue.features.page.flag_changes import BECOMES_OBJECT, FLAG_ACTIONS, alternative_to, comparison, plan_for
 from onevalue.features.page.flag_effects import serialize_review
 from onevalue.features.page.flag_trials import evaluation
 from onevalue.features.page.key_changes import rebased, rewriting_override, setting, switching
 from onevalue.features.page.last_writes import LastWrites
 from onevalue.features.page.narration import narrate
 from onevalue.features.page.plans import Plan, keeping_rules_whole, rule_at
+from onevalue.features.page.publishing import PUBLISHING_ACTIONS, plan_publishing
 from onevalue.features.page.row_log import Batch, RowLog
 from onevalue.features.page.rows import Rows
+from onevalue.flags.browser_flags import browser_list_path
 from onevalue.flags.controls import describe
 from onevalue.flags.export import export
 from onevalue.flags.review import Asked
@@ -51,6 +54,7 @@ ACTIONS = (
     "end",
     *FLAG_ACTIONS,
     *EXCEPTION_ACTIONS,
+    *PUBLISHING_ACTIONS,
     "evaluate",
     "narrate",
     "review",
@@ -72,6 +76,12 @@ class _Listed:
 
     def is_valid(self, state: State, schema: Schema | None, now: float) -> bool:
         return state is self.state and schema is self.schema and now < self.until
+
+
+class _Request(NamedTuple):
+    path: Path
+    action: str
+    text: str
 
 
 class KeyRoutes:
@@ -161,34 +171,40 @@ class KeyRoutes:
             refusal = error.reason
         scope = _shown_scope(path, action, named)
         found = [*within_lists(differences(value_at(state.value, scope), value_at(new, scope), scope))]
-        asked = Asked(path, plan.edit) if plan.edit else None
-        review = serialize_review(review_of_plan(self._context, state, new, old=state.value, asked=asked), path, action)
         preview: dict[str, object] = {
             "path": path_text(path),
             "patch": canonical(patch).decode(),
             "differences": [*map(_serialize, found[:DIFFERENCES_SHOWN_MAX])],
             "differences_count": len(found),
             "refusal": refusal,
-            **review,
-            "warnings": [*warnings, *review["warnings"]],
+            **self._review(state, new, _Request(path, action, text), plan, warnings),
             "ends_rollout": state.stage is not None and ends_rollout(state.stage, state.value, new, named),
         }
         schema = self._context.writer.schema
         if refusal and schema is not None and schema.is_violated_at(path, new):
             preview["own_refusal"] = refusal
         preview |= _conditions(state, plan)
-        if action in EXCEPTION_ACTIONS:
-            preview["named"] = [*map(path_text, named)]
-            preview["comparison"] = comparison(state.value, new, path)
-        else:
-            preview |= _in_words(state.value, new, path, named, is_from_form=action in FLAG_ACTIONS)
+        preview |= _in_words(state.value, new, path, named, action)
         return respond_json(request, preview)
+
+    def _review(self, state: State, new: Value, request: _Request, plan: Plan, of_form: list[str]) -> dict[str, object]:
+        """`of_form` has the warnings that concern only the page's form."""
+        path, action, text = request
+        edit = plan.edit
+        review = review_of_plan(self._context, state, new, old=state.value, asked=Asked(path, edit) if edit else None)
+        listed = serialize_review(review, path, action)
+        fields: dict[str, object] = {**listed, "warnings": [*of_form, *listed["warnings"]]}
+        if review.surprises and edit and edit.rule and (found := alternative_to(state.value, path, edit.rule, text)):
+            fields["alternative"] = found
+        return fields
 
 
 def _shown_scope(path: Path, action: str, named: list[Path]) -> Path:
     """Return the key whose differences a preview shows. If exceptions change, that is the whole group."""
     if action in EXCEPTION_ACTIONS or (action == "remove" and len(named) > 1):
         return path[:-1]
+    if action in PUBLISHING_ACTIONS:
+        return browser_list_path(path)
     return rule_at(path) or path
 
 
@@ -204,28 +220,31 @@ def _conditions(state: State, plan: Plan) -> dict[str, object]:
     return fields
 
 
-def _in_words(old: Value, new: Value, path: Path, named: list[Path], *, is_from_form: bool) -> dict[str, object]:
-    """Describe the change of a flag or a segment. Empty for other keys."""
+def _in_words(old: Value, new: Value, path: Path, named: list[Path], action: str) -> dict[str, object]:
+    """Return what the confirmation shows instead of JSON, or above it."""
+    fields: dict[str, object] = {"named": [*map(path_text, named)]}
+    if action in PUBLISHING_ACTIONS:  # the review says it all
+        return {**fields, "hides_json": True}
+    if action in {*FLAG_ACTIONS, *EXCEPTION_ACTIONS, "remove"}:
+        return {**fields, "comparison": comparison(old, new, path), "is_new": value_at(old, path) is ABSENT}
     if not isinstance(value_at(new, path), dict):
         return {}
-    fields: dict[str, object] = {"named": [*map(path_text, named)]}
-    if is_from_form:
-        return {**fields, "comparison": comparison(old, new, path)}
     flag = export(new).at(path)
     if flag is None or flag.kind is Kind.GROUP:
         return {}
-    return {**fields, "outcome": describe(flag)}
+    return {**fields, "outcome": describe(flag), "hides_json": action in {"on", "off"}}
 
 
 def _plan(state: State, path: Path, action: str, text: str, base: str | None) -> tuple[Plan, list[str]]:
     """Return the patches for an action, and warnings about them."""
     if action in FLAG_ACTIONS:
         plan = plan_for(state, path, action, text)
-        if plan.base and isinstance(value_at(state.value, path), bool):
-            return plan, [BECOMES_OBJECT]
-        return plan, []
+        is_converted = plan.base and isinstance(value_at(state.value, path), bool)
+        return plan, [BECOMES_OBJECT] if is_converted else []
     if action in EXCEPTION_ACTIONS:
         return plan_exception(state, path, action, text), []
+    if action in PUBLISHING_ACTIONS:
+        return plan_publishing(state, path, is_public=action == "publish"), []
     if action == "remove":
         return plan_removal(state.value, path), []
     if action in {"set", "add"}:

@@ -31,6 +31,7 @@ from onevalue.flags.shapes import (
     SPLIT,
     has_segment_form,
     is_audience_flag,
+    is_browser_entry,
     is_flag,
     is_switch,
 )
@@ -149,7 +150,7 @@ def _flag_of(document: Value, change: Change, named: set[Path]) -> Path:
         item = find(document, prefix, None)
         if prefix in named or is_flag(item, prefix) or has_segment_form(item, prefix):
             return prefix
-    is_flipped = is_switch(change.old) and is_switch(change.new)
+    is_flipped = is_switch(change.old) and is_switch(change.new) and not is_browser_entry(change.path)
     return change.path if is_flipped else ()
 
 
@@ -206,7 +207,7 @@ def _phrases(changes: list[Change], current: Value) -> Iterator[str]:
             phrases += rule_phrases(before, after, [change.path for change in group], current)
             phrases += _splitting(before.get(SPLIT, {}), after.get(SPLIT, {}))
             if not phrases and any(map(_is_conversion, group)):
-                phrases = ["changed the form, but not who gets it"]
+                phrases = ["kept the same users, stored so that each can have a trial"]
             yield from (phrase + suffix for phrase in phrases)
 
 

@@ -122,6 +122,12 @@ class Switchboard:
         field = self.browser.driver.find_element(By.CSS_SELECTOR, selector)
         field.send_keys(Keys.CONTROL + "a" + Keys.NULL + (text or Keys.BACKSPACE))
 
+    def unfold(self, section: str) -> None:
+        """Open a form, if a narrow screen has folded it."""
+        control = self.browser.driver.find_element(By.CSS_SELECTOR, f"{section} > .unfold")
+        if control.is_displayed():
+            control.click()
+
     def choose(self, selector: str, label: str) -> None:
         Select(self.browser.driver.find_element(By.CSS_SELECTOR, selector)).select_by_visible_text(label)
 

@@ -4,6 +4,7 @@ import { arrange, byId, element, enable, enabled, refresh, setIfChanged, setText
 import { ExceptionsView } from "./exceptions.js";
 import { withExpiries } from "./expiries.js";
 import { FlagView } from "./flag.js";
+import { JsonForm } from "./json_form.js";
 import { KeyList } from "./key_list.js";
 import { ListTools, headingOf, isByName, isPlainSwitch, isRemovable, matcher, sorted } from "./listing.js";
 import { NewFlagForm } from "./new_flag.js";
@@ -42,11 +43,11 @@ export class Board {
     this.flag = new FlagView(this);
     this.exceptions = new ExceptionsView(byId("exceptions"), this);
     this.userCheck = new UserCheck(byId("check"));
-    this.usage = new UsageView();
+    this.usage = new UsageView(this);
     this.tools = new ListTools();
     this.newFlag = new NewFlagForm();
     const when = (id, press) => byId(id).addEventListener("click", () => this.pressed(byId(id), press));
-    const add = () => this.change({ action: "add", path: this.prefix(), text: "", edits: true });
+    const add = () => this.change({ action: "add", path: this.prefix(), form: new JsonForm(this.prefix()) });
     for (const id of ["add", "key-add"]) when(id, add);
     for (const id of ["add-flag", "key-add-flag"]) when(id, () => this.create("create"));
     when("add-segment", () => this.create("create_segment"));

@@ -1,12 +1,11 @@
 // The confirmation for a change of one key: before and after, a reason and a duration. The node turns the change into
 // a merge patch of that key, so the write never touches another.
 
-import { byId, element, enable, enabled, setText } from "./dom.js";
+import { button, byId, element, enable, enabled, setText } from "./dom.js";
 import { DurationField, FOR_MAX_S } from "./durations.js";
 import { limitAttribution } from "./fields.js";
-import { changes } from "./history.js";
-import { indented, parsed } from "./json.js";
-import { effectLines, isSamePreview, previewOf, writeReviewed } from "./previews.js";
+import { previewLines } from "./preview_lines.js";
+import { isSamePreview, previewOf, writeReviewed } from "./previews.js";
 import { Refusal } from "./requests.js";
 import { overlap } from "./route.js";
 import { AUTHOR, forDevice } from "./storage.js";
@@ -37,13 +36,24 @@ const WORDS = {
   remove_rule: ["Remove the rule NAME from KEY?", "Remove"],
   exception: ["Change an exception of KEY", "Save"],
   remove_exception: ["Remove the exception for NAME from KEY?", "Remove"],
+  publish: ["Make KEY public?", "Make public"],
+  unpublish: ["Stop KEY being public?", "Make private"],
   extend: ["Extend the override of KEY?", "Extend"],
   keep: ["Make the override of KEY permanent?", "Make permanent"],
   end: ["End the override of KEY?", "End override"],
 };
 
-const CREATIONS = ["create", "create_segment"];
-const ALWAYS_PERMANENT = [...CREATIONS, "keep", "end", "label", "split", "remove_exception"];
+const ALWAYS_PERMANENT = [
+  "create",
+  "create_segment",
+  "keep",
+  "end",
+  "label",
+  "split",
+  "remove_exception",
+  "publish",
+  "unpublish",
+];
 
 export class Change {
   /** `onWritten(path, state)` is called after each write, and `overrides()` returns the temporary overrides. */
@@ -66,13 +76,29 @@ export class Change {
   }
 
   /**
-   * `request` has `path`, `action` and perhaps `text`. With `edits`, the user can edit the text, and with a `form`,
-   * that supplies the path and the text. It may also have a `name` for the heading, a `note`, a `summary` that replaces
-   * the JSON, an initial duration `forS`, and `done(path)`, which is called after the write.
-   * A form has `read()`, and its `nodes` unless it is that of a new flag.
+   * `request` has `path`, `action`, and either a `text` or a `form` that supplies the path and the text. It may also
+   * have a `name` for the heading, a `note`, a `summary` that replaces the JSON, an initial duration `forS`, and
+   * `done(path)`, which is called after the write.
+   * A form has `read()`, and its `nodes` or the ids of its `parts` in dialogs.html. It may also have a `layout`.
    */
   open(request) {
-    const { action, edits, form, path, strict, text } = request;
+    const { action, forS, strict } = request;
+    const isExtension = action === "extend";
+    this.duration.reset({
+      isOffered: !strict && !ALWAYS_PERMANENT.includes(action),
+      isRequired: isExtension || forS !== undefined,
+      label: isExtension ? "Extend by" : "Duration",
+      initialS: isExtension ? 3600 : forS,
+    });
+    byId("change-author-field").hidden = this.page.access.author !== ""; // the token names the author
+    byId("change-author").value = forDevice.get(AUTHOR);
+    byId("change-reason").value = "";
+    this.show(request);
+  }
+
+  /** Show a request, and keep the reason and the duration. */
+  show(request) {
+    const { action, form, path } = request;
     this.request = request;
     this.preview = null;
     this.busy = false;
@@ -82,40 +108,20 @@ export class Change {
     const heading = request.heading ?? WORDS[action][0];
     const fill = (word) => (word === "KEY" ? path.slice(1) : request.name);
     setText("change-heading", heading.replace(/KEY|NAME/g, fill));
-    byId("new-flag").hidden = !CREATIONS.includes(action);
+    for (const part of this.dialog.querySelectorAll("[data-part]")) part.hidden = !form?.parts?.includes(part.id);
     byId("change-fields").replaceChildren(...(form?.nodes ?? []));
-    this.dialog.classList.toggle("with-form", form !== undefined);
-    byId("change-path-field").hidden = action !== "add";
-    byId("change-path").value = action === "add" ? path : "";
-    byId("change-text-field").hidden = !edits;
-    byId("change-text").value = edits && text ? indented(parsed(text)) : "";
-    byId("change-text").setSelectionRange(0, 0);
-    this.dialog.classList.toggle("narrow", byId("change-text").value.split("\n").length < 8);
-    byId("change-text").rows = Math.max(3, Math.min(16, byId("change-text").value.split("\n").length + 1));
-    const isExtension = action === "extend";
-    this.duration.reset({
-      isOffered: !strict && !ALWAYS_PERMANENT.includes(action),
-      isRequired: isExtension || request.forS !== undefined,
-      label: isExtension ? "Extend by" : "Duration",
-      initialS: isExtension ? 3600 : request.forS,
-    });
-    byId("change-author-field").hidden = this.page.access.author !== ""; // the token names the author
-    byId("change-author").value = forDevice.get(AUTHOR);
-    byId("change-reason").value = "";
+    this.dialog.className = form === undefined ? "narrow" : (form.layout ?? "with-form");
     this.clear();
     this.ready();
-    this.dialog.showModal();
+    if (!this.dialog.open) this.dialog.showModal();
+    const field = this.dialog.querySelector(":is([data-part]:not([hidden]), #change-fields) :is(input, textarea)");
     // On a phone, the keyboard would cover the button.
-    const first = matchMedia("(pointer: coarse)").matches ? "change-heading" : "change-reason";
-    if (action === "add") byId("change-path").focus();
-    else if (CREATIONS.includes(action)) byId("new-name").focus();
-    else if (form !== undefined) byId("change-fields").querySelector("input").focus();
-    else byId(edits ? "change-text" : first).focus();
-    if (action !== "add") this.check();
+    (field ?? byId(matchMedia("(pointer: coarse)").matches ? "change-heading" : "change-reason")).focus();
+    this.check();
   }
 
   clear() {
-    byId("change-diff").replaceChildren();
+    for (const id of ["change-diff", "change-instead"]) byId(id).replaceChildren();
     for (const id of ["change-problem", "change-place", "change-news"]) setText(id, "");
   }
 
@@ -129,14 +135,8 @@ export class Change {
 
   /** The change that the dialog currently shows. */
   get current() {
-    const { action, edits, form, path, text } = this.request;
-    if (form !== undefined) return { action, ...form.read() };
-    return {
-      action,
-      path: action === "add" ? byId("change-path").value : path,
-      text: edits ? byId("change-text").value : text,
-      base: edits && action === "set" ? text : undefined, // so that only the user's own edits are written
-    };
+    const { action, form, path, text } = this.request;
+    return { action, ...(form?.read() ?? { path, text }) };
   }
 
   /** Get the preview, and show it. The button waits until the user has had a moment to see anything new. */
@@ -168,34 +168,22 @@ export class Change {
       const problem = failed ? preview.message : (preview.refusal ?? "");
       setText("change-problem", sentence(problem) + (isSilent ? RETRY_HINT : ""));
       setText("change-place", preview.response?.excerpt ?? "");
-      byId("change-diff").replaceChildren(...(failed ? [] : this.lines(preview)));
+      const diff = byId("change-diff");
+      diff.replaceChildren(...(failed ? [] : previewLines(preview, this.request)));
+      diff.tabIndex = diff.scrollHeight > diff.clientHeight ? 0 : -1; // so that a keyboard can scroll it
+      byId("change-instead").replaceChildren(...this.alternatives(preview));
       this.shownAt = performance.now();
       setTimeout(() => this.ready(), CONFIRM_DELAY_MS + 10);
     }
     this.ready();
   }
 
-  lines(preview) {
-    const notes = preview.warnings.map(sentence);
-    if (this.request.note) notes.push(this.request.note);
-    if (preview.ends_rollout) notes.push("This ends the rollout that is in progress.");
-    if (preview.differences.some((difference) => difference.new === '"DISABLED"'))
-      notes.push("While a flag is disabled, programs use the default in their code.");
-    const news = notes.map((text) => element("p", { class: "news", text }));
-    return [...this.effect(preview), ...effectLines(preview), ...news];
-  }
-
-  /** What the change does: in words for a flag, unless the user has edited its JSON. */
-  effect(preview) {
-    const { action, edits, summary } = this.request;
-    const outcome = preview.outcome ? [element("p", { text: `The flag will be ${preview.outcome}.` })] : [];
-    if (preview.differences_count === 0) {
-      return [...outcome, element("p", { class: "muted", text: "The value stays as it is." })];
-    }
-    if (summary !== undefined) return [element("p", { text: summary })];
-    if (preview.comparison?.length > 0) return [CREATIONS.includes(action) ? creation(preview) : comparison(preview)];
-    const isSwitched = !edits && ["on", "off"].includes(action);
-    return isSwitched && preview.outcome ? outcome : [...outcome, ...changes(preview)];
+  /** A button for what the user has probably meant instead of a surprise. */
+  alternatives({ alternative }) {
+    if (alternative === undefined) return [];
+    const { label, text } = alternative;
+    const request = { ...this.request, form: undefined, heading: "NAME?", name: label, text };
+    return [button(label, () => this.busy || this.show(request))];
   }
 
   /** The button works only when it does what it says. */
@@ -208,7 +196,8 @@ export class Change {
     const canSend = !busy && page.live && !Number.isNaN(this.duration.seconds);
     enable(byId("change-go"), hasEffect && waited && allowed && canSend);
     let label = WORDS[request.action][1];
-    if (forces && allowed) label += " anyway";
+    const isSurprise = preview?.findings?.some(({ level }) => level === "surprise");
+    if ((forces && allowed) || isSurprise) label += " anyway";
     setText("change-go", busy ? "Saving" : label);
     setText("change-override", this.effectOnOverride());
   }
@@ -216,8 +205,8 @@ export class Change {
   /** The override that the change affects, if any. One of another field of the same flag is left alone. */
   get override() {
     const temporary = this.overrides();
-    const { form, path: key } = this.request;
-    const written = this.preview?.named ?? (form === undefined ? [key] : []);
+    const { action, form, path: key } = this.request;
+    const written = this.preview?.named ?? (form === undefined || action === "set" ? [key] : []);
     const isWritten = ({ path }) => written.some((writtenPath) => overlap(path, writtenPath));
     const affected = temporary.filter(isWritten);
     return affected.find(({ path }) => path === key) ?? affected[0];
@@ -283,39 +272,4 @@ export class Change {
     this.busy = false;
     this.ready();
   }
-}
-
-/** A list of terms. Each is a name, its text, and whether it shows the result. */
-function terms(list) {
-  const items = list.flatMap(([name, text, isResult]) => [
-    element("dt", { text: name }),
-    element("dd", { class: isResult && "after", text }),
-  ]);
-  return element("dl", { class: "comparison" }, ...items);
-}
-
-/** Each fact about a flag that changes, before and after. */
-function comparison({ comparison: facts }) {
-  return terms(facts.flatMap(beforeAndAfter));
-}
-
-function beforeAndAfter({ name, old, new: next }) {
-  if (name === "Description" || name === "Owner") {
-    return [
-      [`${name} now`, old || "None", false],
-      [`${name} after`, next || "None", true],
-    ];
-  }
-  return [
-    ["Now", sentence(old), false],
-    ["After", sentence(next), true],
-  ];
-}
-
-/** A new flag or segment. Its labels are already in the form. */
-function creation({ path, comparison: [audience] }) {
-  return terms([
-    ["Full name", path.slice(1), true],
-    [audience.name, sentence(audience.new.replace(/^on: /, "")), true],
-  ]);
 }

@@ -2,6 +2,7 @@
 
 import { byId, element, enable, enabled, keyLink, refresh, setIfChanged, setText } from "./dom.js";
 import { percentage } from "./fields.js";
+import { Fold } from "./fold.js";
 import { indented, parsed } from "./json.js";
 import { Members } from "./members.js";
 import { isWithin } from "./route.js";
@@ -44,6 +45,13 @@ export class FlagView {
     this.included = new Members(byId("included"), "enabled_for", this);
     this.keptOut = new Members(byId("kept-out"), "disabled_for", this);
     this.split = new SplitForm(this);
+    this.folds = {
+      included: new Fold(byId("included"), "Add users, or give a trial"),
+      keptOut: new Fold(byId("kept-out"), "Keep users out"),
+      split: new Fold(byId("split-form"), "Add variants"),
+      labels: new Fold(byId("labels"), "Edit the description or owner"),
+    };
+    byId("percent-restrict").addEventListener("click", ({ target }) => this.rules.restrict(target));
     this.percent = new Field("percent");
     this.labels = { description: new Field("flag-description"), owner: new Field("flag-owner") };
     const onSubmit = (id, submit) =>
@@ -146,6 +154,12 @@ export class FlagView {
       enable(step, mayChangePercent);
       setIfChanged(step, "aria-current", step.textContent === `${audience.percent}%` ? "true" : undefined);
     }
+    const restriction = `Restrict these ${audience.percent}% by a rule`;
+    setText("percent-restrict", audience.percent === "0" ? "" : restriction);
+    enable(byId("percent-restrict"), mayChangePercent && this.mayChange("enabled_for", "rules"));
+    this.folds.included.render(isSegment || audience.lists.length > 0, isAnother);
+    this.folds.keptOut.render(audience.kept_out?.length > 0 || audience.kept_out_rules !== undefined, isAnother);
+    this.folds.split.render(audience.split !== undefined, isAnother);
     byId("split-form").hidden = isSegment;
     this.split.render(audience.split ?? [], this.mayChange("split"), isAnother);
     const usable = this.board.allRows.filter((row) => row.control === "segment" && isWithin(path, row.scope));
@@ -173,6 +187,7 @@ export class FlagView {
       field.show(labels[name], isAnother);
       setIfChanged(field.input, "readonly", mayChange(name) ? undefined : "");
     }
+    this.folds.labels.render(false, isAnother);
     enable(byId("labels-go"), Object.keys(this.labels).some(mayChange));
   }
 

@@ -2,6 +2,7 @@
 
 import { button, element, enable, enabled, refresh, setIfChanged } from "./dom.js";
 import { acceptPastedCells, describeNames, namesIn } from "./names.js";
+import { spellingHint, suggestionsFor } from "./suggestions.js";
 
 const SHOWN_MAX = 24; // of each list; typing a name finds the others
 const TRIAL_S = 14 * 86400;
@@ -75,7 +76,8 @@ export class Members {
     const entries = names.map((each) => `${this.list}=${each}`);
     const request = { ...this.words.add, text: entries.join("\n"), name };
     if (control === this.trial) Object.assign(request, { heading: "Give NAME a trial of KEY?", forS: TRIAL_S });
-    if (names.length > 1) request.note = describeNames(names);
+    const hint = spellingHint(suggestionsFor(this.view.board.allRows, this.view.data.path), this.list, names);
+    request.note = [hint, names.length > 1 && describeNames(names)].filter(Boolean).join(" ");
     request.done = () => {
       if (this.name.value === typed) this.name.value = "";
     };

@@ -15,9 +15,13 @@ const pathOf = (names) => names.map((name) => `.${quoted(name)}`).join("");
 
 export class NewFlagForm {
   constructor() {
+    this.parts = ["new-flag"];
     acceptPastedCells(byId("new-users"));
     byId("new-group").addEventListener("change", () => this.offerSegments());
-    byId("new-who").addEventListener("change", () => this.showChoice());
+    byId("new-who").addEventListener("change", () => {
+      this.showChoice();
+      byId(`new-${this.choice}-field`)?.scrollIntoView({ block: "nearest" });
+    });
   }
 
   /** Empty the form. `rows` are those of all keys, and `group` is the path of the group that the page shows. */

@@ -1,6 +1,7 @@
 // One key: its name, description and last change, and the switch, field or button that changes it.
 
 import { button, element, enable, enabled, setIfChanged } from "./dom.js";
+import { JsonForm } from "./json_form.js";
 import { previewOf } from "./previews.js";
 import { linkTo } from "./route.js";
 import { ago, brief, capitalized, countdown, counted, quoted, sentence } from "./words.js";
@@ -179,7 +180,7 @@ export class Row {
   }
 
   editJson() {
-    this.act({ action: "set", text: this.data.text ?? "", edits: true });
+    this.act({ action: "set", form: new JsonForm(this.data.path, this.data.text ?? "") });
   }
 
   act(change, locked = this.locked) {
@@ -246,6 +247,7 @@ function badgesOf(data, { override, conflict, stale }, now) {
     data.problems && ["invalid", problemOf(data)],
     conflict && ["conflict", "conflict"],
     pending !== undefined && ["rollout", pending?.startsWith("{") ? "rollout" : rollout],
+    data.is_public && ["public", "public"],
     stale && ["stale", "still off"],
   ].filter(Boolean);
 }

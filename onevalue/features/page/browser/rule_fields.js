@@ -4,6 +4,7 @@
 import { button, element, refresh, setIfChanged } from "./dom.js";
 import { percentage } from "./fields.js";
 import { acceptPastedCells, asOneName, namesIn } from "./names.js";
+import { spellingHint } from "./suggestions.js";
 
 /**
  * @typedef {{attribute: string, operator: string, values: string[]}} Condition
@@ -58,6 +59,7 @@ class ConditionFields {
     this.values = plainInput({ name: "values", value: this.stored.map(asOneName).join(", "), list: this.known.id });
     this.storedText = this.values.value;
     acceptPastedCells(this.values);
+    this.spelling = element("p", { class: "news spelling", role: "status" });
     this.node = element(
       "div",
       { class: "condition fields" },
@@ -66,6 +68,7 @@ class ConditionFields {
       element("label", {}, element("span", { text: "Operator" }), this.operator),
       element("label", {}, element("span", { text: "Values, with commas" }), this.values),
       button("", () => parent.remove(this), { class: "cross", "aria-label": "Remove this condition" }),
+      this.spelling,
       this.known,
     );
     for (const kind of ["input", "change"]) this.node.addEventListener(kind, () => this.suggest());
@@ -73,7 +76,8 @@ class ConditionFields {
   }
 
   suggest() {
-    const { attribute, operator } = this.read();
+    const { attribute, operator, values: typed } = this.read();
+    setIfChanged(this.spelling, "text", spellingHint(this.suggestions, attribute, typed));
     const values = [...(this.suggestions.get(attribute) ?? [])].slice(0, VALUES_SUGGESTED_MAX);
     const options = values.map((value) => element("option", { value: asOneName(value) }));
     refresh(this.known, options);
@@ -91,9 +95,9 @@ class ConditionFields {
 export class RuleFields {
   /**
    * @param {Suggestions} suggestions
-   * @param {{rule?: Rule, keepsOut?: boolean}} options A rule that keeps users out has no percentage.
+   * @param {{rule?: Rule, keepsOut?: boolean, hasShare?: boolean}} options
    */
-  constructor(suggestions, { rule = { conditions: [EMPTY] }, keepsOut = false } = {}) {
+  constructor(suggestions, { rule = { conditions: [EMPTY] }, keepsOut = false, hasShare = !keepsOut } = {}) {
     this.suggestions = suggestions;
     this.keepsOut = keepsOut;
     const names = [...suggestions.keys()].sort();
@@ -109,7 +113,7 @@ export class RuleFields {
     this.hint = element("p", { class: "hint" });
     const share = element(
       "div",
-      { class: "fields portion", hidden: keepsOut },
+      { class: "fields portion", hidden: !hasShare },
       element("label", {}, "Percentage of them", this.percent),
       element("label", {}, "Chosen by", this.by),
       element("p", { class: "hint", text: "Choose by an attribute such as org to keep each organization together." }),

@@ -104,6 +104,21 @@ export class Rules {
   }
 
   /**
+   * Move the percentage of all users into a new rule.
+   * @param {HTMLElement} control
+   */
+  restrict(control) {
+    const { audience, path } = this.view.data;
+    const fields = new RuleFields(suggestionsFor(this.view.board.allRows, path), { hasShare: false });
+    const read = () => {
+      const { missing, rule } = fields.read();
+      return { missing, path, text: JSON.stringify({ rule: { ...rule, restricts: true } }) };
+    };
+    const form = { nodes: [fields.node], read };
+    this.view.act(control, { action: "rule", heading: "Restrict the NAME% of KEY", name: audience.percent, form });
+  }
+
+  /**
    * @param {HTMLElement} control
    * @param {StoredRule} [rule]
    */

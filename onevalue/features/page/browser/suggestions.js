@@ -31,3 +31,17 @@ export function suggestionsFor(rows, path) {
   found.set("users", new Set());
   return found;
 }
+
+/**
+ * Point out `de`, where other flags have only `DE`.
+ * @param {Suggestions} suggestions
+ * @param {string} attribute
+ * @param {string[]} values
+ */
+export function spellingHint(suggestions, attribute, values) {
+  const known = suggestions.get(attribute) ?? new Set();
+  const byLowerCase = new Map([...known].map((value) => [value.toLowerCase(), value]));
+  const typed = values.find((value) => !known.has(value) && byLowerCase.has(value.toLowerCase()));
+  if (typed === undefined) return "";
+  return `Other flags have “${byLowerCase.get(typed.toLowerCase())}”, which “${typed}” does not match.`;
+}

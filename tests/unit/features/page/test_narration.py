@@ -93,7 +93,7 @@ class NarrationTests(SynchronousTestCase):
     def test_a_conversion_shows_only_what_it_changes(self):
         assert self.words(entry(".nav.enabled_for.users", ["a"], {"a": True, "b": True})) == "added the user b"
         assert self.words(entry(".nav", True, DOCUMENT["nav"])) == "100% → 50%"
-        assert self.words(entry(".nav.enabled_for.users", "a", {"a": True})) == "changed the form, but not who gets it"
+        assert self.words(entry(".nav.enabled_for.users", "a", {"a": True})).startswith("kept the same users")
 
     def test_rules_that_are_wrapped_are_turned_off(self):
         rules = RULES["targeting"]
