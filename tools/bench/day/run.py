@@ -15,6 +15,7 @@ from tools.bench.day.switches import Switch
 from tools.bench.tables import Ratio, ratio_table, table
 
 SWITCH_RATIO_MAX = 4
+WORST_SWITCH_RATIO_MAX = 8
 STALL_RATIOS_MAX = {"merges": ("in merges", 3), "rollout": ("in a rollout", 5)}
 HEADER = ("A switch during", "Median, ms", "95th percentile, ms", "Worst, ms", "Longest stall, CPU ms")
 
@@ -59,9 +60,13 @@ def _play(company: Company, switch: Switch, scene: Scene, count_min: int) -> Tim
 
 
 def _ratios(timings: dict[str, Timings], write_ms: float) -> list[Ratio]:
-    worst_ms = max(figures.p95_ms for figures in timings.values())
-    label = "the highest 95th percentile of a switch, to the quiet median, ms"
-    ratios = [Ratio(label, worst_ms, timings[QUIET].median_ms, SWITCH_RATIO_MAX)]
+    quiet_ms = timings[QUIET].median_ms
+    p95_ms = max(figures.p95_ms for figures in timings.values())
+    worst_ms = max(figures.worst_ms for figures in timings.values())
+    ratios = [
+        Ratio("the highest 95th percentile of a switch, to the quiet median, ms", p95_ms, quiet_ms, SWITCH_RATIO_MAX),
+        Ratio("the worst switch in any scene, to the quiet median, ms", worst_ms, quiet_ms, WORST_SWITCH_RATIO_MAX),
+    ]
     for name, (where, target) in STALL_RATIOS_MAX.items():
         if name in timings:
             ratios.append(

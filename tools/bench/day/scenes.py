@@ -1,6 +1,7 @@
 """The scenes. Each runs during its block, and yields an event that says when it has been played through once.
 
-Other people write at the third node, because the first one's limit on broadcasts would hide all other delays.
+Other people write at the third node, because the first one's limit on broadcasts would hide all other delays. One scene
+shows that limit.
 """
 
 import sys
@@ -67,6 +68,17 @@ def _bulk(company: Company) -> Playing:
 
 def _merges(company: Company) -> Playing:
     return repeating(partial(actors.write_concurrently, company), 0.7)
+
+
+@contextmanager
+def _one_address(company: Company) -> Iterator[Event]:
+    """Behind a load balancer, other teams write at the switch's own node."""
+
+    def write(team: str) -> None:
+        company.write(0, team, {"release": new_version()})
+
+    with repeating(partial(write, TEAMS[8]), 0.3), repeating(partial(write, TEAMS[9]), 0.7) as has_run:
+        yield has_run
 
 
 def _rollout(company: Company) -> Playing:
@@ -154,6 +166,7 @@ SCENES = {
     "tabs": Scene(f"{TABS} OFREP tabs with 250 flags, of which one changes every 2 s", _tabs),
     "bulk": Scene(f"{BULK_REQUESTS} OFREP requests at once for all flags", _bulk),
     "merges": Scene(f"concurrent writes of {actors.WRITE_SIZE} bytes at two nodes", _merges),
+    "address": Scene("two other teams' writes at the same node, about four a second", _one_address),
     "rollout": Scene("rollouts of one key", _rollout),
     "ramp": Scene("ramps", _ramp),
     "page": Scene("a page that loads and stays open", actors.open_page),
