@@ -79,7 +79,7 @@ export class Change {
    * `request` has `path`, `action`, and either a `text` or a `form` that supplies the path and the text. It may also
    * have a `name` for the heading, a `note`, a `summary` that replaces the JSON, an initial duration `forS`, and
    * `done(path)`, which is called after the write.
-   * A form has `read()`, and its `nodes` or the ids of its `parts` in dialogs.html. It may also have a `layout`.
+   * A form has `read()`, and its `nodes` or its `partIds` in dialogs.html. It may also have a `layout`.
    */
   open(request) {
     const { action, forS, strict } = request;
@@ -108,7 +108,7 @@ export class Change {
     const heading = request.heading ?? WORDS[action][0];
     const fill = (word) => (word === "KEY" ? path.slice(1) : request.name);
     setText("change-heading", heading.replace(/KEY|NAME/g, fill));
-    for (const part of this.dialog.querySelectorAll("[data-part]")) part.hidden = !form?.parts?.includes(part.id);
+    for (const part of this.dialog.querySelectorAll("[data-part]")) part.hidden = !form?.partIds?.includes(part.id);
     byId("change-fields").replaceChildren(...(form?.nodes ?? []));
     this.dialog.className = form === undefined ? "narrow" : (form.layout ?? "with-form");
     this.clear();

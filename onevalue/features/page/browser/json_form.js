@@ -22,7 +22,7 @@ export class JsonForm {
     const lineCount = this.text.value.split("\n").length;
     this.text.rows = Math.max(ROWS_MIN, Math.min(ROWS_MAX, lineCount + 1));
     this.layout = lineCount > NARROW_LINES_MAX ? "" : "narrow";
-    this.parts = base === undefined ? ["change-path-field", "change-text-field"] : ["change-text-field"];
+    this.partIds = base === undefined ? ["change-path-field", "change-text-field"] : ["change-text-field"];
   }
 
   /** With the `base`, the node writes only the user's own edits. */

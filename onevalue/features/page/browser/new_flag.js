@@ -15,7 +15,7 @@ const pathOf = (names) => names.map((name) => `.${quoted(name)}`).join("");
 
 export class NewFlagForm {
   constructor() {
-    this.parts = ["new-flag"];
+    this.partIds = ["new-flag"];
     acceptPastedCells(byId("new-users"));
     byId("new-group").addEventListener("change", () => this.offerSegments());
     byId("new-who").addEventListener("change", () => {
