@@ -277,5 +277,5 @@ def _shown(text: str) -> str:
 
 
 def is_own_client(request: IRequest) -> bool:
-    """Return whether a request says that it comes from our command or one of our Python clients."""
+    """Return whether a request says that it comes from our command or one of our clients."""
     return bool(request.getHeader(b"User-Agent") == b"onevalue")

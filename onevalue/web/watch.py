@@ -23,7 +23,7 @@ from onevalue.web.counters import Traffic
 from onevalue.web.cursor_events import Cursors
 from onevalue.web.event_stream import EventStream, Topic, named_event, set_headers
 from onevalue.web.program_streams import PROGRAM_HEADER, ProgramStream
-from onevalue.web.requests import is_true
+from onevalue.web.requests import is_own_client, is_true
 from onevalue.web.responses import ProblemError
 from onevalue.web.server.request import LimitedRequest
 from onevalue.web.state_events import PATCHES_HEADER, FileStream, NewestState, PatchEvents, StateTopic, WrittenState
@@ -349,10 +349,7 @@ def _refused(request: LimitedRequest, problem: ProblemError, retry_s: int) -> by
 
     OneValue's own clients send the same `Accept` header, but can read the reason in a 503.
     """
-    if (
-        b"text/event-stream" not in (request.getHeader(b"Accept") or b"")
-        or request.getHeader(b"User-Agent") == b"onevalue"
-    ):
+    if b"text/event-stream" not in (request.getHeader(b"Accept") or b"") or is_own_client(request):
         raise problem
     set_headers(request)
     return b": %b\nretry: %d\n\n" % (problem.detail.encode(), 1000 * retry_s)
