@@ -119,7 +119,7 @@ def init(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     addresses = [_host_of(host) for host in hosts]
     is_root = hasattr(os, "geteuid") and os.geteuid() == 0  # Windows has no root
     files = Files.inside((options.dir or (SERVICE_DIRECTORY if is_root else Path.home())).absolute())
-    made = {}
+    made: dict[Path, bool] = {}
     if options.certificate:
         made |= _create_certificate(files, addresses, options.proxy, err)
         node_options = _with_tls(node_options, files)
