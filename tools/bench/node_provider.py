@@ -1,6 +1,6 @@
 """What our provider for Node.js costs a program and a node, beside flagd's provider and Unleash's client.
 
-All figures are CPU time, so other load on the machine changes them little.
+All figures are CPU time, which other load on the machine affects less than wall time.
 """
 
 import json
@@ -28,10 +28,12 @@ from tools.build_provider import npm, pack
 
 PROGRAM = Path(__file__).with_name("node_program.mjs")
 UNLEASH = "unleash-client@6.12.2"
+EQUAL_HEAPS = "--min-semi-space-size=16"  # otherwise a client that has made more garbage collects less often
 FEW = 250
 MANY = 5000
 STREAMS = 1000
-CHECKS = 10_000
+CHECKS = 2000
+CHECK_ROUNDS = 40  # short rounds in turn, so that a machine which slows down affects all programs
 SETTLE_S = 0.3  # for the work that follows a change, such as its receipt
 SAVE_S = 1.0  # likewise for the cache file
 
@@ -104,7 +106,7 @@ def _programs(node: Server, directory: Path, count: int, writes: int) -> dict[st
             time.sleep(SAVE_S)
             for program in programs.values():
                 program.changes_ms.append(1000 * (program.cpu_s() - before_s[program]))
-        for program in [*programs.values()] * 5:
+        for program in [*programs.values()] * CHECK_ROUNDS:
             program.check()
         return {name: program.costs() for name, program in programs.items()}
 
@@ -114,7 +116,7 @@ class _Program:
         self.changes_ms: list[float] = []
         self._checks_us: list[float] = []
         self._lines: SimpleQueue[str] = SimpleQueue()
-        command = ["node", PROGRAM.name, kind, "shop.flag0"]
+        command = ["node", EQUAL_HEAPS, PROGRAM.name, kind, "shop.flag0"]
         environ = environment(directory) | environ
         log = directory / f"{kind}.log"
         self._process = Process(kind, command, environ, directory, stderr=log, on_line=self._lines.put)

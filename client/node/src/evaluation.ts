@@ -5,11 +5,12 @@ import type { FlagStore } from "./store";
 
 const USER_LENGTH = 64;
 const PADDING = ".".repeat(USER_LENGTH);
+const NOT_ASCII = /[\u0080-\uffff]/;
 
 /** The string that a percentage hashes, exactly as onevalue/flags/audiences/buckets.py writes it. */
 const BUCKET_INPUT = new RegExp(
   String.raw`\{"cat":\[\{"fractional":\[\{"cat":\["probe1"\]\},\["xH",1\],\["",1\]\]\},"([0-9a-f]{8})",` +
-    String.raw`\{"substr":\[\{"cat":\["\.{64}",\{"var":("(?:[^"\\]|\\.)*")\}\]\},-64\]\}\]\}`,
+    String.raw`(\{"substr":\[\{"cat":\["\.{64}",\{"var":("(?:[^"\\]|\\.)*")\}\]\},-64\]\})\]\}`,
   "g",
 );
 
@@ -49,32 +50,55 @@ interface BucketInput {
 }
 
 function compile(name: string, definition: Flag, common: FlagMetadata): FeatureFlag {
-  const inputs: BucketInput[] = [];
-  const rule = JSON.stringify(definition.targeting ?? {}).replace(BUCKET_INPUT, (_, seed: string, quoted: string) => {
-    inputs.push({ seed, attribute: (JSON.parse(quoted) as string).split(".") });
-    return `{"var":"$buckets.${inputs.length - 1}"}`;
-  });
   const flag = {
     ...definition,
     variants: structuredClone(definition.variants), // callers get these objects, and the store edits its own
-    targeting: JSON.parse(rule) as Flag["targeting"],
     metadata: { ...common, ...definition.metadata },
   };
+  const inputs = Array.from(
+    JSON.stringify(flag.targeting ?? {}).matchAll(BUCKET_INPUT),
+    ([, seed = "", , quoted = ""]) => ({
+      seed,
+      attribute: (JSON.parse(quoted) as string).split("."),
+    }),
+  );
   return inputs.length ? new PercentageFlag(name, flag, inputs) : new FeatureFlag(name, flag, logger);
 }
 
-/** flagd-core hashes UTF-16 units, and nodes hash UTF-8. So the rule gets those bytes, as one character each. */
+/** Returns a flag with another expression for the string that each percentage hashes. */
+function withInputs(flag: Flag, expression: (seed: string, user: string, index: number) => string): Flag {
+  let index = 0;
+  const rule = JSON.stringify(flag.targeting).replace(BUCKET_INPUT, (_, seed: string, user: string) =>
+    expression(seed, user, index++),
+  );
+  return { ...flag, targeting: JSON.parse(rule) as Flag["targeting"] };
+}
+
+/**
+ * flagd-core hashes UTF-16 units, and nodes hash UTF-8. For an ASCII id these are the same, so its rule only loses the
+ * probe, whose result is known. Any other id has a second rule, which gets the bytes as one character each.
+ */
 class PercentageFlag extends FeatureFlag {
+  readonly #flag: Flag;
   readonly #inputs: BucketInput[];
+  #forAnyId: FeatureFlag | undefined;
 
   constructor(name: string, flag: Flag, inputs: BucketInput[]) {
-    super(name, flag, logger);
+    const forAscii = withInputs(flag, (seed, user) => `{"cat":["xH${seed}",${user}]}`);
+    super(name, forAscii, logger);
+    this.#flag = flag;
     this.#inputs = inputs;
   }
 
   override evaluate(context: EvaluationContext, log?: Logger): ReturnType<FeatureFlag["evaluate"]> {
+    const isAscii = this.#inputs.every(({ attribute }) => !NOT_ASCII.test(textAt(context, attribute)));
+    if (isAscii) return super.evaluate(context, log);
+    if (!this.#forAnyId) {
+      const flag = withInputs(this.#flag, (_seed, _user, index) => `{"var":"$buckets.${index}"}`);
+      this.#forAnyId = new FeatureFlag(this.key, flag, logger);
+    }
     const $buckets = this.#inputs.map(({ seed, attribute }) => hashedBytes(seed, textAt(context, attribute)));
-    return super.evaluate(Object.assign({}, context, { $buckets }), log);
+    return this.#forAnyId.evaluate({ ...context, $buckets }, log);
   }
 }
 
@@ -86,7 +110,6 @@ function textAt(context: EvaluationContext, attribute: string[]): string {
 
 /** Returns the CBOR string of a seed and the last characters of a user's id. */
 function hashedBytes(seed: string, user: string): string {
-  if (!/[\u0080-\uffff]/.test(user)) return `xH${seed}${user.slice(-USER_LENGTH).padStart(USER_LENGTH, ".")}`;
   const characters = Array.from(PADDING + user.slice(-2 * USER_LENGTH)).slice(-USER_LENGTH);
   const bytes = Buffer.from(seed + characters.join("").replace(/\p{Surrogate}/gu, "?"));
   const header = bytes.length > 0xff ? [0x79, bytes.length >> 8, bytes.length & 0xff] : [0x78, bytes.length];
