@@ -68,8 +68,10 @@ class StampTable(dict[Path, Stamp]):
         gone = {path for path in changes if path in tombstones and path in table}
         is_same = not gone and self.removed.isdisjoint(changes)
         table.removed = self.removed if is_same else self.removed.difference(changes) | gone
-        if len(changes) <= LOGGED_PATHS_MAX:
+        is_logged = len(changes) <= LOGGED_PATHS_MAX
+        if is_logged or ("checksum" in vars(self) and 2 * len(changes) < len(table)):  # cheaper than starting over
             vars(table)["checksum"] = (self.checksum - self._sum(changes) + table._sum(changes)) % _MODULUS
+        if is_logged:
             table._log = (*self._log[1 - LOG_LENGTH_MAX :], (self.checksum, tuple(changes)))
         return table
 

@@ -18,6 +18,7 @@ from onevalue.document.values import Value, canonical
 from onevalue.store.journal.records import HistoryEntry
 from onevalue.store.journal.sqlite_rows import JournalConnection, header_row, skipping_damage
 from onevalue.store.journal.stored_value import read_current, with_patches
+from onevalue.store.stage import sharing_stage
 from onevalue.store.state import State
 
 ENTRIES_MIN = 4  # the newest entries, which stay however large they are
@@ -104,7 +105,8 @@ class HistoryValues:
                     patches.append(stored)
             else:
                 base = self._current()
-        return with_patches(base, patches[::-1])
+        # The patch back from a rollout's end has a whole copy of the value. Comparing that would stall the reactor.
+        return sharing_stage(with_patches(base, patches[::-1]))
 
     def _current(self) -> Value:
         state = read_current(self._connection)

@@ -67,6 +67,12 @@ class TableTests(SynchronousTestCase):
             assert (copy, copy.removed) == (last, last.removed)
             assert last.differences(each) == {path for path, _ in last.items() ^ each.items()}
 
+    def test_an_update_too_large_for_the_log_continues_the_checksum(self):
+        [*_, table] = tables([({(str(n),): Stamp(1.0, n, "a") for n in range(500)}, False)])
+        assert table.checksum
+        updated = table.updated({(str(n),): Stamp(2.0, n, "b") if n % 2 else None for n in range(100)}, {("1",)})
+        assert vars(updated)["checksum"] == table_from_json([updated.to_json()]).checksum
+
     def test_tables_beyond_the_log_are_still_compared(self):
         first, *_, last = tables([({(str(n),): Stamp(1.0, n, "a")}, False) for n in range(LOG_LENGTH_MAX + 1)])
         assert (last.changed_since(first.checksum), last.differences(first)) == (None, set(last))

@@ -22,6 +22,7 @@ from onevalue.store.journal.history_queries import read_history, read_patched_hi
 from onevalue.store.journal.records import HistoryEntry, Transaction
 from onevalue.store.journal.sqlite_tables import read_contents
 from onevalue.store.journal.stored_value import read_current, stores_patches
+from onevalue.store.stage import Stage, staged
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Source
 from tests.support.skips import takes_long
@@ -100,6 +101,18 @@ def patched_listing(connection, limit, max_generation):
 
 def memory(test):
     return test.enterContext(closing(sqlite_file.connect_to_memory()))
+
+
+class RolloutTests(SynchronousTestCase):
+    def test_the_two_documents_of_a_past_rollout_share_their_unchanged_keys(self):
+        connection = memory(self)
+        old = {"shop": flags(3), "release": "v1"}
+        new = {**old, "release": "v2"}
+        commit(connection, large(1, staged(old, Stage(("n1",), new))))
+        commit(connection, large(2, new))
+        past = read_history(connection, 2)[-1].state
+        assert past.newest == new
+        assert past.newest["shop"] is past.value["shop"]
 
 
 class PropertyTests(SynchronousTestCase):
