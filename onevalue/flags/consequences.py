@@ -77,7 +77,7 @@ def publications(old: Value, new: Value) -> list[Finding]:
 def remaining_exceptions(effect: Effect) -> Iterator[Finding]:
     old = effect.old
     new = effect.new
-    if old is None or new is None or is_same(old.value, new.value):
+    if old is None or new is None or not old.exceptions or is_same(old.value, new.value):
         return
     phrases = []
     for flag, value in new.exceptions:

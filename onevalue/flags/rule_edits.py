@@ -9,7 +9,7 @@ from onevalue.common.errors import InputError
 from onevalue.document.paths import Path, find, path_text, replacing_patch
 from onevalue.document.values import Value
 from onevalue.flags.audiences.comparisons import COMPARISONS, Not, version_of
-from onevalue.flags.audiences.conditions import NameList, PercentBy
+from onevalue.flags.audiences.conditions import NameList, Percent, PercentBy
 from onevalue.flags.audiences.numbers import is_decimal, names_version
 from onevalue.flags.audiences.rules import Rule
 from onevalue.flags.audiences.spellings import names_of
@@ -77,7 +77,9 @@ def with_moved_percent(flag: Value, edit: RuleEdit) -> RuleEdit:
     audience = written_audience(flag, ENABLED_FOR)
     if not audience.percent:
         raise InputError("there is no percentage of all users to restrict. To restrict a rule, add a condition to it")
-    if edit.name in audience.rules:
+    existing = audience.rules.get(edit.name)
+    is_left_over = existing is not None and type(existing.share) is Percent and existing.share.is_nobody  # by --for
+    if existing is not None and not is_left_over:
         raise InputError(f"the rule {shown(edit.name)} exists already. Choose another name")
     if edit.field != ENABLED_FOR or not edit.patch or edit.patch.keys() & {"percent", PERCENT_BY}:
         raise InputError("a restriction keeps the percentage and its users, so it takes only conditions")

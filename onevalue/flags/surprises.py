@@ -16,9 +16,7 @@ from onevalue.flags.findings import Code, Finding, Level, note
 from onevalue.flags.flagd.rules import shown
 from onevalue.flags.rule_edits import RuleEdit, exclusions_patch
 from onevalue.flags.shapes import ENABLED_FOR
-from onevalue.flags.slips.words import fold, resembles
-
-TYPO_LENGTH_MIN = 5  # shorter names, such as `de` and `dk`, differ in one character on purpose
+from onevalue.flags.slips.words import is_misspelling
 
 
 def surprises(old: Audience, new: Audience, name: str, path: Path) -> Iterator[Finding]:
@@ -91,9 +89,4 @@ def _on(condition: Condition, rule: Rule) -> list[Condition]:
 
 
 def _similar_rule(audience: Audience, name: str) -> str | None:
-    is_numbered = name[-1:].isdigit()  # `wave_2` follows `wave_1`
-    typos_max = 0 if is_numbered or len(name) < TYPO_LENGTH_MIN else 1
-    for other in audience.rules:
-        if resembles(fold(name), fold(other), typos_max):
-            return other
-    return None
+    return next((other for other in audience.rules if is_misspelling(name, other)), None)

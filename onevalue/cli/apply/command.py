@@ -209,7 +209,7 @@ class _Apply:
         steps = report.steps
         warnings = self.warnings
         for path in self.options.overwrite or ():
-            if not any(is_within(step.path, [path]) for step in steps):
+            if not any(_is_matched(step, path) for step in steps):
                 warnings.write(f"onevalue: --overwrite {printable(path_text(path))} matches no key of the plan\n")
         if kept := [step for step in steps if not step.writes and self._is_dropped(step)]:
             warnings.write(
@@ -353,6 +353,13 @@ def _deliver(write: Write, nodes: Nodes, host_count: int, noun: str) -> tuple[Re
             is_short = fleet.have != (fleet.expected if wants_acks else fleet.asked)
             return written, f", on {count}" + (f". {OTHER_HOSTS}" if is_short else "")
     return written, ""
+
+
+def _is_matched(step: Step, overwritten: Path) -> bool:
+    """The removals of all keys of a group become one step, so the conflict at one of them has none of its own."""
+    if step.action is Action.REMOVE:
+        return overlaps([step.path], [overwritten])
+    return is_within(step.path, [overwritten])
 
 
 def _differs_from_base(step: Step) -> bool:

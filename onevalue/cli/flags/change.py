@@ -13,7 +13,7 @@ from onevalue.cli.flags.planning import PlannedChange, check_in_advance, flag_wr
 from onevalue.cli.flags.request import FlagRequest, fields_with, not_listed
 from onevalue.cli.inputs.prompts import confirm, is_typed
 from onevalue.cli.inputs.value_arguments import key_name
-from onevalue.cli.subcommand import CommandError, printable
+from onevalue.cli.subcommand import CommandError, json_text, printable
 from onevalue.cli.writes.reviews import (
     print_findings,
 )
@@ -25,6 +25,8 @@ from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProt
 from onevalue.document.paths import ABSENT, Path, find
 from onevalue.document.values import Value
 from onevalue.flags import controls
+from onevalue.flags.audiences.conditions import alternatives
+from onevalue.flags.expiries import expired, expiries_in
 from onevalue.flags.export import export
 from onevalue.flags.findings import Code, Finding
 from onevalue.flags.review import included_at
@@ -164,10 +166,23 @@ def _protect_overrides(request: FlagRequest, planned: PlannedChange, nodes: Node
         _protect_copied_keys(nodes, path, None)
     elif request.restrict:
         _protect_copied_keys(nodes, path, plan.patch)
+    elif request.rule is not None and request.exclude:
+        _protect_overridden_conditions(request, planned, nodes)
     elif plan.conversion:
         _protect_copied_keys(nodes, path, plan.conversion)
     elif isinstance(find(planned.before.value, path), bool) and not (planned.write.for_s or planned.write.force):
         _protect_hidden_flag(nodes, path)
+
+
+def _protect_overridden_conditions(request: FlagRequest, planned: PlannedChange, nodes: Nodes) -> None:
+    # US is in a rule's list for an hour. Excluding NO writes the whole list, so US would stay permanently.
+    permanent = expired(planned.before.value, expiries_in(overrides_of(nodes, request.rule_path)))
+    if request.edit_of(find(permanent, request.path)) != planned.asked.edit:
+        words = [word for entry in request.exclude for word in ("--exclude", "=".join(entry))]
+        raise CommandError(
+            "that condition has an override, whose other values would get the duration of this change."
+            f" Nothing was written.\n  To keep them out of the whole flag: {request.command(*words)}"
+        )
 
 
 def _protect_hidden_flag(nodes: Nodes, path: Path) -> None:
@@ -210,8 +225,14 @@ def _missed_entries(request: FlagRequest, old: Value) -> Iterator[str]:
             yield not_listed(entry)
         elif fields == [ENABLED_FOR, DISABLED_FOR]:
             yield f"{'='.join(entry)} was both added and excluded, and is now neither"
-    if request.rule is not None and request.exclude:
-        lists = controls.written_audience(flag, ENABLED_FOR).rules[request.rule].lists
-        for attribute, name in request.exclude:
-            if attribute in lists and name not in lists[attribute]:
-                yield not_listed((attribute, name))
+    yield from _missed_exclusions(request, flag)
+
+
+def _missed_exclusions(request: FlagRequest, flag: Value) -> Iterator[str]:
+    if request.rule is None or not request.exclude:
+        return
+    lists = controls.written_audience(flag, ENABLED_FOR).rules[request.rule].lists
+    for attribute, name in request.exclude:
+        if attribute in lists and name not in lists[attribute]:
+            listed = alternatives(lists[attribute]) if lists[attribute] else "nothing"
+            yield f"the rule's {attribute} did not list {json_text(name)}. It lists {listed}"

@@ -153,13 +153,15 @@ def _check_rule(request: FlagRequest, *, is_temporary: bool) -> None:
     if request.on is not None:
         raise UsageError("on and off switch the whole flag. For one rule, pass 100% or 0%")
     if request.add or request.remove:
-        raise UsageError("--add and --remove do not change a rule. Pass its new condition with --where")
+        raise UsageError("--add and --remove do not change a rule. Use --exclude, or list all values in --where")
     if request.exclude and request.where:
         raise UsageError("pass either --where or --exclude. As a condition, an exclusion is --where 'plan!=free'")
     if request.percents or request.exclude or request.restrict:
         return
     if is_temporary:
-        raise UsageError("with --for, a rule needs a percentage, such as 100%. A new rule goes back to 0% afterwards")
+        raise UsageError(
+            "with --for, a rule needs a percentage. Repeat that of an existing one. A new one goes back to 0%"
+        )
     if not request.where:
         removal = shlex.quote(printable(f"{key_name(request.rule_path)}=null"))
         raise UsageError(f"--rule needs a percentage, --where or --exclude. To remove the rule: onevalue set {removal}")

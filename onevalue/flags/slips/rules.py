@@ -1,14 +1,16 @@
 """Slips in rules, and entries that were probably meant as a rule."""
 
 from collections.abc import Iterator
+from itertools import combinations
 
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.comparisons import EndsWith, NumberBound
 from onevalue.flags.audiences.numbers import names_version, resembles_version
 from onevalue.flags.audiences.rules import Rule
 from onevalue.flags.findings import Code, Finding, note
-from onevalue.flags.flagd.rules import PERCENT, shown
+from onevalue.flags.flagd.rules import PERCENT, SHOWN_LENGTH_MAX, shown
 from onevalue.flags.shapes import PERCENT_BY, RULES
+from onevalue.flags.slips.words import is_misspelling
 
 
 def slips_in_rule(rule: Rule) -> Iterator[Finding]:
@@ -16,6 +18,11 @@ def slips_in_rule(rule: Rule) -> Iterator[Finding]:
         return
     if not rule.given:
         yield Finding("there is no condition, so it matches nobody")
+    for one, other in combinations(sorted({condition.key for condition in rule.conditions}), 2):
+        if is_misspelling(one[:SHOWN_LENGTH_MAX], other[:SHOWN_LENGTH_MAX]):
+            yield note(
+                f"a user needs both {shown(one)} and {shown(other)}. If one is misspelt, the rule matches nobody"
+            )
     for condition in rule.conditions:
         if condition.is_empty:
             yield Finding(f"{shown(condition.key)} lists nothing, so the rule matches nobody", code=Code.EMPTY_RULE)

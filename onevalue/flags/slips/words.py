@@ -24,6 +24,8 @@ ENTRIES = {
 }
 LABELS = {"description", "owner"}
 
+TYPO_LENGTH_MIN = 5
+
 _SEPARATORS = re.compile(r"[-_ ]")
 
 
@@ -43,6 +45,15 @@ def resembles(typed: str, known: str, typos_max: int = 1) -> bool:
     if typed[:2] == known[1::-1]:
         remainders.append((typed[2:], known[2:]))
     return any(resembles(rest, known_rest, typos_max - 1) for rest, known_rest in remainders)
+
+
+def is_misspelling(typed: str, known: str) -> bool:
+    """Compare two names that users have chosen. `wave_2` differs from `wave_1` on purpose, as `dk` does from `de`."""
+    typed = fold(typed)
+    known = fold(known)
+    if typed[-1:].isdigit() or known[-1:].isdigit():
+        return typed == known
+    return resembles(typed, known) and (len(typed) >= TYPO_LENGTH_MIN or sorted(typed) == sorted(known))
 
 
 def audience_field_like(folded: str, given: Value) -> str:

@@ -122,7 +122,27 @@ class TakingAwayTests(EditTestCase):
 
     def test_excluding_a_value_that_the_rule_lacks_says_so(self):
         self.hold(with_rule(country="FR"))
-        assert 'country has no "fr"' in self.flag(".shop.nav --rule r --exclude country=fr")[1]
+        assert 'did not list "fr". It lists FR' in self.flag(".shop.nav --rule r --exclude country=fr")[1]
+
+    def test_an_exclusion_keeps_the_deadlines_of_other_values(self):
+        for first in ("10% --rule r --where country=DE,FR,AT,US", "--rule r --exclude country=FR"):
+            self.hold(with_rule(country=["DE", "FR", "AT"], percent=10))
+            self.flag(f".shop.nav {first} --for 1h")
+            for duration in ("", "--for 5s"):
+                message = self.refused(f".shop.nav --rule r --exclude country=AT {duration}")
+            self.flag(message.rpartition("onevalue flag ")[2])
+            assert users_with(self.node.value).isdisjoint(living_in("AT"))
+        self.flag(".shop.nav --rule r --exclude country=FR")
+        assert self.permanent["enabled_for"]["rules"]["r"]["country"] == ["DE", "AT"]
+
+    def test_a_misspelt_attribute_gets_a_note(self):
+        self.hold(with_rule(country=["DE", "FR"]))
+        assert "both contry and country" in self.flag(".shop.nav --rule r --exclude contry=FR")[1]
+
+    def test_a_restriction_can_be_repeated_after_it_has_expired(self):
+        self.hold(on_for(percent=10, rules={"r": {"country": "DE", "percent": 0}}))
+        self.flag(".shop.nav --restrict --rule r --where country=DE")
+        assert users_with(self.node.value) == first_percent(10) & living_in("DE")
 
     def test_temporary_ones_go_back(self):
         for flag, line in (
@@ -281,7 +301,13 @@ class CommitTests(EditTestCase):
         assert self.apply(base, file, "--overwrite", RULE)[0] == 0
         assert self.nav == file["nav"]
 
-    def test_so_does_a_new_segment(self):
+    def test_the_advice_for_a_conflict_works_if_the_last_rule_goes(self):
+        self.hold(with_rule(country="DE", percent=100))
+        files = {"nav": with_rule(country="DE", percent=1)}, {"nav": on_for(percent=100)}
+        advice = self.apply(*files)[2].rpartition(" add ")[2]
+        assert self.apply(*files, *advice.split())[0] == 0
+
+    def test_a_new_segment_conflicts_with_a_ramped_percentage(self):
         self.hold(with_rule(segments=["a"], percent=100), segments={name: {"users": [name]} for name in "ab"})
         base, file = ({"nav": with_rule(segments=names, percent=1)} for names in (["a"], ["a", "b"]))
         assert self.apply(base, file)[0] == Exit.CONDITION
