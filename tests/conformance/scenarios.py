@@ -218,7 +218,8 @@ MEANING = (
     ),
     Scenario("meaning", "boolean and list attributes", (do.Evaluates(BOOLEAN_AND_LIST_ATTRIBUTES),)),
     Scenario("meaning", "generated spellings, exclusions and contexts", generated_audiences(seed=1)),
-    Scenario("meaning", "generated rules and exceptions", generated_rules(seed=1)),
+    # Beside nine other scenarios, Java's provider can take over 40 s to load these rules.
+    Scenario("meaning", "generated rules and exceptions", generated_rules(seed=1), is_alone=True),
     Scenario(
         "meaning",
         "a selector, and another team's invalid flag",
