@@ -23,7 +23,7 @@ async def test_old_flags_are_listed_unless_they_are_partly_on_or_in_the_code(san
     await receive_old_flags(node)
     await run(node, sandbox, "flag", ".shop.recent", "100%")
     _, _, errors = await run(node, sandbox, "flag")
-    assert "ready to remove, after 30 days fully on or off: .shop.gift_wrap\n" in errors
+    assert "ready to remove after 30 days fully on or off, but keep the kill switches: .shop.gift_wrap\n" in errors
     assert "perhaps kill switches: .shop.checkout\n" in errors
 
     checkout = sandbox.directory / "checkout"

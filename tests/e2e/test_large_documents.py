@@ -54,7 +54,9 @@ class Company:
         """Start a program that prints its results for checkout, search, a customer and the outsider."""
         command = [sys.executable, "-c", PROGRAM, CUSTOMERS[-1], OUTSIDER]
         environ = {"PATH": os.environ["PATH"], "ONEVALUE_URL": node.url}
-        return Process(f"program at {node.name}", command, environ, self._sandbox.directory, machine=node.machine)
+        directory = self._sandbox.directory
+        log = directory / "program.log"  # the client logs a warning if it reconnects before the restore
+        return Process(f"program at {node.name}", command, environ, directory, machine=node.machine, stderr=log)
 
 
 async def reads(program, results):

@@ -99,7 +99,7 @@ async def test_each_kind_of_key_can_be_changed(sandbox: Sandbox, browser: Browse
     assert page.get(row(".pay.id", "input"), "value") == str(2**60 + 1)
     await page.click(row(".pay.retries", ".name"))
     await page.click("#key-remove")
-    await page.confirm("3 removed")
+    await page.confirm("3 for everyone.\nAfter\nRemoved")
     await page.shows("#board-empty", "There is no key pay.retries.")
     await page.click("#key-add")
     assert page.get("#change-path", "value") == "pay.retries"

@@ -10,7 +10,8 @@ from pathlib import Path
 from tests.support.manual.blocks import PAGES, ROOT, code_of
 from tests.support.skips import skip_if_missing
 
-GUIDES = [*(page for page in PAGES if page != "CONTRIBUTING.md"), "client/README.md"]
+SHOP_GUIDE = "docs/guides/shop.md"  # it quotes parts of a file, which is checked whole
+GUIDES = [*(page for page in PAGES if page not in {"CONTRIBUTING.md", SHOP_GUIDE}), "client/README.md"]
 
 TYPES = """
 from typing import Any, assert_type
@@ -40,6 +41,7 @@ read(Client(None, ["127.0.0.1"]).watch())
 def test_all_examples_and_the_types_of_get_pass_strict_mypy(tmp_path):
     skip_if_missing(None if find_spec("mypy") else "run `make lint` first")
     (tmp_path / "types_of_get.py").write_text(TYPES)
+    (tmp_path / "shop_api.py").write_bytes((ROOT / "examples/shop/api.py").read_bytes())
     for page in GUIDES:
         examples = [block for block in code_of((ROOT / page).read_text("utf-8")) if block.language == "python"]
         for number, example in enumerate(examples, 1):

@@ -55,7 +55,7 @@ def treatment(document, load):
     responses = {}
     for name, flag in exported.public.items():
         responses[name] = prepare(flag, exported.metadata).evaluate(EvaluationContext("visitor"))
-    return responses, bool(load("flags.checks").flag_warnings(document))
+    return responses, any(finding.is_warning for finding in load("flags.checks").flag_findings(document))
 
 
 def today(name):
