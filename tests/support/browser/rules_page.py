@@ -21,6 +21,9 @@ class RulesPage(Switchboard):
         await self.shows(f"{form} .rule-fields")
         for number, (attribute, operator, values) in enumerate(conditions):
             if number:
+                # The preview of the last condition moves the button, so a click must not race with it.
+                await self.shows("#change-diff .comparison", conditions[number - 1][2])
+                await self.shows("#change-go:not([aria-disabled])")
                 await self.press(f"{form} [name=add-condition]")
             last = f"{form} .condition:last-child"
             self.fill(f"{last} [name=attribute]", attribute)
