@@ -10,11 +10,13 @@ A review is a pure function of its arguments. Each part is computed when it is f
 only for what is shown.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import NamedTuple
 
 from onevalue.common.caching import cached_property
+from onevalue.common.wording import counted
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
 from onevalue.flags import consequences
@@ -52,9 +54,12 @@ class Review:
 
     @property
     def findings(self) -> list[Finding]:
-        """All of them: the effects, and then the remarks."""
-        effects = self.effects[:EFFECTS_SHOWN_MAX]
-        return [*(Finding(effect.text, Level.EFFECT, effect.code, effect.path) for effect in effects), *self.remarks]
+        """The effects, and then the remarks. Effects beyond EFFECTS_SHOWN_MAX are counted, so no code is missing."""
+        shown = self.effects[:EFFECTS_SHOWN_MAX]
+        found = [Finding(effect.text, Level.EFFECT, effect.code, effect.path) for effect in shown]
+        for code, count in Counter(effect.code for effect in self.effects[EFFECTS_SHOWN_MAX:]).items():
+            found.append(Finding(f"this {code} {counted(count, 'more flag')}", Level.EFFECT, code))
+        return found + self.remarks
 
     @cached_property
     def effects(self) -> list[Effect]:

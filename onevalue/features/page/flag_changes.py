@@ -69,13 +69,18 @@ def plan_for(state: State, path: Path, action: str, text: str) -> Plan:
         plan = plan_edit(state.value, path, edit)
     if not plan.patch or (edit.rule is not None and edit.rule.patch == {}):
         return Plan({})
-    if edit.rule is not None and edit.rule.takes_percent:
+    if edit.rule is not None and _copies_stored_values(edit.rule, text):
         require_no_override(state, [key for key, _ in leaves(plan.patch, path)])
     if not (plan.creation or plan.conversion):
         return Plan(patch_at(path, plan.patch), read=(path,) if plan.is_conditional else (), edit=edit)
     base = patch_at(path, plan.creation or plan.conversion)
     require_no_override(state, [path] if isinstance(old, bool) else [key[:-1] for key, _ in leaves(base)])
     return Plan(patch_at(path, plan.temporary), base, read=(path,), edit=edit)
+
+
+def _copies_stored_values(edit: RuleEdit, text: str) -> bool:
+    """Return whether an edit may write values that the user has not entered, and that may be temporary."""
+    return edit.takes_percent or bool(parse_form(text)["rule"].get("takes_alternative"))
 
 
 def require_no_override(state: State, converted: list[Path]) -> None:

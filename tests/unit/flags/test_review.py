@@ -12,6 +12,7 @@ from onevalue.common.errors import InputError
 from onevalue.document.paths import find, patched, with_key
 from onevalue.flags.audiences import containment
 from onevalue.flags.edits import Edit, plan_edit
+from onevalue.flags.effects import EFFECTS_SHOWN_MAX
 from onevalue.flags.export import export
 from onevalue.flags.findings import Code, Level
 from onevalue.flags.review import Asked, Review
@@ -172,6 +173,11 @@ class DirectionTests(SynchronousTestCase):
     def test_an_audience_that_is_too_large_to_compare_may_widen(self):
         self.patch(containment, "COMPARISONS_MAX", 1)
         assert codes({"nav": with_rule(a=1, b=1)}, {"nav": with_rule(a=1, b=1, c=1)}) == {Code.WIDENS}
+
+    def test_many_other_effects_do_not_hide_a_widening(self):
+        others = [f"a{number}" for number in range(EFFECTS_SHOWN_MAX)]
+        review = Review(dict.fromkeys(others, True) | {"z": False}, dict.fromkeys(others, False) | {"z": True})
+        assert review.findings[-1].code is Code.WIDENS
 
     def test_an_excluded_user_is_not_announced_as_included(self):
         old = {"nav": {**on_for(), "disabled_for": {"users": ["ann"]}}}

@@ -33,6 +33,14 @@ class AlternativeTests(SynchronousTestCase):
             assert self.node.write_reviewed(preview) == 200
             assert self.node.value["nav"]["enabled_for"]["rules"] == {"r": expected}
 
+    def test_taking_a_value_out_does_not_make_another_s_trial_permanent(self):
+        node = PageNode({"nav": with_rule(country=["DE", "FR"])})
+        node.override({"nav": {"enabled_for": {"rules": {"r": {"country": ["DE", "FR", "US"]}}}}})
+        [form] = node.rows()[".nav"]["audience"]["rules"]
+        form["conditions"] = [{"attribute": "country", "operator": "not", "values": ["FR"]}]
+        alternative = node.preview_form("rule", ".nav", rule=form).json["alternative"]
+        assert b"has an override" in node.preview("rule", ".nav", alternative["text"]).body
+
     def test_a_removed_condition_has_none(self):
         assert "alternative" not in self.preview(with_rule(plan="pro", country="DE"), "r", IN_GERMANY)
         assert self.node.preview_form("rule", ".nav", rule={**self.form, "takes_alternative": True}).status == 400
