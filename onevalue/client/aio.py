@@ -51,7 +51,7 @@ async def watch(
     """
     watched = here().watch(default, name=name, cache_dir=cache_dir, select=select)
     try:
-        await asyncio.to_thread(lambda: watched.value)
+        await asyncio.to_thread(watched._require_value)  # noqa: SLF001  # `value` would count as a raw read
     except BaseException:  # also a cancellation. The caller gets no watch that it could stop
         watched.stop()
         raise

@@ -14,6 +14,7 @@ from onevalue.client.replica import Replica, place_of, quoted
 from onevalue.client.responses import HostIdentity, Reading, decode
 from onevalue.client.sse import EventParser, ServerSentEvent
 from onevalue.common.errors import InvalidResponseError
+from onevalue.common.usage_report import USAGE_HEADER, Declaration
 from onevalue.common.wording import abridged
 from onevalue.document.diffs import clipped
 from onevalue.document.paths import path_text
@@ -77,6 +78,7 @@ class StateFollower:
         process: a random id, by which members recognize the program when it reconnects. A fork needs a new one.
         place: says whose rollout stage the program reads, which it reports to each node.
         replica: says more about the program, and receives its place.
+        declaration: whether the program reports its checks.
 
     Attributes:
         held: the program's state; None before the first. It may come from before a fork, or from a cache file.
@@ -96,6 +98,7 @@ class StateFollower:
         process: str = "",
         place: HostIdentity | None = None,
         replica: Replica | None = None,
+        declaration: Declaration | None = None,
     ) -> None:
         self.held = held
         self.trouble: str | None = None
@@ -109,6 +112,7 @@ class StateFollower:
         self._process = process
         self._place = place
         self._replica = replica
+        self._declaration = declaration
         self._returned = self.reading  # the last reading that the caller has got
         self._wrong_patches = 0  # since the last right one
         self._stream = _Stream()
@@ -137,6 +141,8 @@ class StateFollower:
         headers = {"Accept": "text/event-stream", "Cache-Control": "no-cache"}
         if self._wrong_patches < WRONG_PATCHES_MAX:
             headers["OneValue-Patches"] = "true"
+        if self._declaration is not None:
+            headers[USAGE_HEADER] = self._declaration.value
         if self._program is not None:
             headers["OneValue-Program"] = quoted(self._program[:64])
             if self._process:

@@ -20,6 +20,7 @@ from onevalue.client.lookup import (
     flag_of,
     json_type_of,
 )
+from onevalue.client.usage.recorder import Checks, Recorder, call_of
 from onevalue.document.values import Value
 from onevalue.flags.audiences.callers import Attributes
 from onevalue.flags.audiences.flag_audience import FlagAudience
@@ -27,13 +28,14 @@ from onevalue.flags.audiences.python_arguments import attributes_from
 from onevalue.flags.dependencies import dependencies_of
 from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag, SettingWithExceptions
+from onevalue.flags.shapes import VARIANT_SUFFIX
 
 NAMES_MAX = 10_000  # maximum number of flag names that are cached, and for which a warning is logged
 _LOG = logging.getLogger("onevalue")
 
 _Result = TypeVar("_Result")
 _Check = bool | tuple[FlagAudience, ProgramCaller] | None  # None selects the caller's default
-_Prepared = tuple[Value, Export, dict[str, _Check]]
+_Prepared = tuple[Value, Export, dict[str, tuple[_Check, Checks]]]
 
 _preparation_locks: dict[int, "threading.RLock"] = {}  # by pid, because a fork may copy a lock that is held
 
@@ -54,6 +56,7 @@ class FlagReader(ABC):
         self._selector = selector
         self._prepared: _Prepared = None, export(None), {}
         self._warned = Warned(NAMES_MAX)
+        self._recorder = Recorder()
 
     @abstractmethod
     def _document(self) -> Value:
@@ -77,15 +80,23 @@ class FlagReader(ABC):
         if current is not document:
             _, flags, checks = self._prepare_document(current)
         try:
-            check = checks[name]
+            check, recorded = checks[name]
         except KeyError:
             check = self._prepare(name, None if current is None else flags)
+            recorded = self._recorder.checks_of(name)
             if len(checks) < NAMES_MAX:
-                checks[name] = check
+                checks[name] = check, recorded
+        if (  # inlined, because a call would slow every check
+            default is not recorded.last_default
+            or (user is not None and not recorded.has_user)
+            or (attributes and not recorded.keywords.issuperset(attributes))
+        ):
+            self._recorder.record(recorded, call_of(bool, default, is_for_flag=True), user, attributes)
+            recorded.last_default = default
+        if check is True or check is False:
+            return check
         if check is None:
             return default
-        if isinstance(check, bool):
-            return check
         audience, caller = check
         if user is None:
             user = attributes.get("targetingKey")
@@ -100,8 +111,10 @@ class FlagReader(ABC):
 
         The arguments are those of `enabled`. Return `default`, and log a warning once, if the flag has no valid split.
         """
+        flags = self._export_for(name)
+        self._record(name + VARIANT_SUFFIX, str, None, user, attributes)
         try:
-            flag = self._look_up(name, self._export_for(name), lambda flag: flag)
+            flag = self._look_up(name, flags, lambda flag: flag)
         except UnusableFlagError:
             return default
         if flag.variant_flag is None:
@@ -149,10 +162,26 @@ class FlagReader(ABC):
             exception = flag.exception_for(*self._context(name, user, attributes))
             return converted(flag.value if exception is None else exception.value, wanted)
 
+        flags = self._export_for(name)
+        self._record(name, wanted, default, user, attributes)
         try:
-            return self._look_up(name, self._export_for(name), evaluate)
+            return self._look_up(name, flags, evaluate)
         except UnusableFlagError:
             return default
+
+    def _record(
+        self,
+        name: str,
+        wanted: type | None,
+        default: object,
+        user: object,
+        attributes: Attributes,
+        *,
+        is_for_flag: bool = False,
+    ) -> None:
+        is_for_variant = wanted is str and isinstance(name, str) and name.endswith(VARIANT_SUFFIX)
+        call = call_of(wanted, default, is_for_flag=is_for_flag or is_for_variant)
+        self._recorder.record(self._recorder.checks_of(name), call, user, attributes)
 
     def _look_up(self, name: str, flags: Export | None, evaluate: Callable[[ExportedFlag], _Result]) -> _Result:
         """Evaluate the flag with this name. If the caller must use its default, log why and raise UnusableFlagError."""
@@ -187,7 +216,9 @@ class FlagReader(ABC):
             prepared = self._prepared
             last_document, before, _ = prepared
             if document is not last_document:
-                prepared = self._prepared = (document, export(document, before), {})
+                flags = export(document, before)
+                self._recorder.use(flags)
+                prepared = self._prepared = (document, flags, {})
             return prepared
 
     def _context(self, name: str, user: object, attributes: Attributes) -> tuple[object, Attributes, ProgramCaller]:

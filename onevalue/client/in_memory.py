@@ -23,6 +23,7 @@ from onevalue.client.subscription import Streams
 from onevalue.client.threads import wait_for_threads
 from onevalue.client.updater import Copy, Setup, Updater, call_observer
 from onevalue.client.uwsgi_master import call_in_each_worker, is_loading_application
+from onevalue.client.value_copies import ValueCopier
 from onevalue.common.errors import UnreachableError
 from onevalue.document.values import Value
 
@@ -47,6 +48,7 @@ class Watched(FlagReader):
         default: the value until a node first responds. If None, reading raises UnreachableError until then.
         cache_dir: a directory for the last state, which a new process reads until a node responds.
         select: the keys that the program uses; None for all.
+        reports: whether to report which flags the program checks.
     """
 
     def __init__(
@@ -56,14 +58,18 @@ class Watched(FlagReader):
         name: str | None = None,
         cache_dir: str | os.PathLike[str] | None = None,
         select: str | None = None,
+        *,
+        reports: bool = False,
     ) -> None:
         super().__init__(select)
         replica = Replica(nodes.place, socket.gethostname(), os.getpid, select, entry_point=entry_point(this_command()))
         cache = CacheFile(cache_dir, nodes.urls) if cache_dir else None
-        self._setup = Setup(nodes, name, replica, cache, has_default=default is not None)
+        recorder = self._recorder if reports else None
+        self._setup = Setup(nodes, name, replica, cache, has_default=default is not None, recorder=recorder)
         self._default = default
         self._default_document = copy.deepcopy(default)
-        self._updater = Updater(self._setup, Copy())  # never started; each process runs a successor
+        first_copy = Copy(copier=ValueCopier(self._recorder.note_raw_read))
+        self._updater = Updater(self._setup, first_copy)  # never started; each process runs a successor
         self._is_started = False
         self._is_stopped = False
         self._check_at_s = -math.inf
@@ -76,8 +82,17 @@ class Watched(FlagReader):
         if reading is not None:
             return reading.value
         if self._default is None:
-            raise UnreachableError(f"{self._why_unreachable()}. To start without a node, pass default={{}} to watch()")
+            raise self._no_value()
+        self._recorder.note_raw_read()
         return self._default
+
+    def _require_value(self) -> None:
+        """Wait and raise as `value` does, without reading it."""
+        if self._copy().reading is None and self._default is None:
+            raise self._no_value()
+
+    def _no_value(self) -> UnreachableError:
+        return UnreachableError(f"{self._why_unreachable()}. To start without a node, pass default={{}} to watch()")
 
     @property
     def reading(self) -> Reading:
@@ -239,7 +254,7 @@ class Watched(FlagReader):
         if self._is_stopped or is_sufficient:
             return
         close_inherited_streams()
-        candidate = Updater(self._setup, previous.copy, is_program=is_program)
+        candidate = Updater(self._setup, previous.copy, is_program=is_program, is_for_workers=self._is_for_workers())
         candidate.load_cache()
         candidate.shorten_wait(previous)
         updater = previous.successors.setdefault(os.getpid(), candidate)  # atomic, so concurrent readers agree

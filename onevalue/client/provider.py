@@ -136,6 +136,10 @@ class Provider(AbstractProvider):
         self, wanted: type, key: str, default: object, context: EvaluationContext | None
     ) -> FlagResolutionDetails[Any]:
         flags = self._flags._export_for(key)
+        user = context.targeting_key if context else None
+        self._flags._record(
+            key, wanted, default, user, context.attributes if context else {}, is_for_flag=wanted is bool
+        )
         try:
             details = self._flags._look_up(key, flags, lambda flag: self._evaluate(flag, wanted, default, context))
         except NoDocumentError:

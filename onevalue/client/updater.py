@@ -22,8 +22,12 @@ from onevalue.client.replica import Replica
 from onevalue.client.responses import TOKEN_ADVICE, Reading
 from onevalue.client.subscription import Disconnected, Received, Streams, Subscription
 from onevalue.client.threads import Worker, start_thread, thread_kind
+from onevalue.client.usage.recorder import Recorder
+from onevalue.client.usage.reports import Reports
+from onevalue.client.usage.sender import ReportSender
 from onevalue.client.value_copies import ValueCopier
 from onevalue.common.signals import Signal
+from onevalue.common.usage_report import Declaration
 from onevalue.document.values import Value
 
 CACHED_WAIT_MAX_S = 3.0  # how long the first read waits for a node if the process has a state that may be old
@@ -46,6 +50,7 @@ class Setup:
     """What all updaters of one watch share.
 
     Attributes:
+        recorder: the checks to report; None if reports are turned off.
         observers: by the token that `observe` made for each.
         wakers: notified of each change, and of the end of the watch.
         listeners: see `Watched._listen`. They run in the observers' thread.
@@ -56,6 +61,7 @@ class Setup:
     replica: Replica
     cache: CacheFile | None
     has_default: bool
+    recorder: Recorder | None = None
     observers: dict[object, Callable[[Reading], object]] = field(default_factory=dict)
     wakers: Signal[[]] = field(default_factory=lambda: Signal(lambda _: None))  # a waker raises if its loop has closed
     listeners: Signal[[str | None]] = field(default_factory=lambda: Signal(_log_failure))
@@ -99,6 +105,9 @@ class Copy:
 class Updater:
     """Keeps `copy` up to date, from `start` until `stop`.
 
+    Args:
+        is_for_workers: whether it only fetches a state for processes that will be forked, which report its checks.
+
     Attributes:
         is_program: whether nodes count the process. They do not count a forked one that only has listeners.
         trouble: as in `Watched`.
@@ -107,7 +116,7 @@ class Updater:
         successors: by process id, the updater that has replaced this one.
     """
 
-    def __init__(self, setup: Setup, copy: Copy, *, is_program: bool = True) -> None:
+    def __init__(self, setup: Setup, copy: Copy, *, is_program: bool = True, is_for_workers: bool = False) -> None:
         self.copy = copy
         self.is_program = is_program
         self.trouble: str | None = None
@@ -130,6 +139,17 @@ class Updater:
         self._is_offline = False
         self._logged_trouble: str | None = None
         self._dropped: ForeignState | None = None
+        self._process = secrets.token_hex(8)
+        self._declaration: Declaration | None = None
+        self._report_sender: ReportSender | None = None
+        if setup.recorder is None or setup.name is None or not is_program:
+            return
+        if is_for_workers:
+            self._declaration = Declaration.INHERITED
+            return
+        self._declaration = Declaration.REPORTS
+        reports = Reports(setup.recorder, setup.name, setup.replica.selector, self._process, secrets.SystemRandom())
+        self._report_sender = ReportSender(reports, setup.nodes.send)
 
     @property
     def is_running(self) -> bool:
@@ -170,6 +190,8 @@ class Updater:
         self._is_stopped = True
         if self._subscription is not None:
             self._subscription.close()
+        if self._report_sender is not None:
+            self._report_sender.end()
 
     def wait_for_first_state(self) -> None:
         """Return when a node has responded, all have failed, or the time is up."""
@@ -211,7 +233,9 @@ class Updater:
     def _follow(self) -> None:
         setup = self._setup
         name = setup.name if self.is_program else None
-        follower = StateFollower(self.copy.held, name, secrets.token_hex(8), setup.nodes.place, setup.replica)
+        follower = StateFollower(
+            self.copy.held, name, self._process, setup.nodes.place, setup.replica, self._declaration
+        )
         self._subscription = Subscription(setup.nodes, follower, secrets.SystemRandom())
         if self._is_stopped:  # before there was a subscription to close
             return
@@ -225,6 +249,8 @@ class Updater:
                     is_streaming = follower.has_state
                 case Disconnected():
                     self.trouble = f"{event.url}: {_reason_with_advice(event)}"
+                    if self._report_sender is not None:
+                        self._report_sender.note_disconnection()
                     if not is_streaming:  # a working stream that ends is not a failure
                         self._failed(event)
                     is_streaming = False
@@ -236,6 +262,8 @@ class Updater:
         if held is None or not follower.has_state:  # response headers alone prove nothing
             return
         self._failures.clear()
+        if self._report_sender is not None:  # before the first read returns, after which a script may exit
+            self._report_sender.note_stream(event.url)
         if follower.is_ignoring and self.copy.is_cached:
             self._continue_offline(str(event.trouble))
             return

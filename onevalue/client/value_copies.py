@@ -1,17 +1,25 @@
 """Copy the successive documents of a watch for its callers, who must not reach the originals."""
 
+from collections.abc import Callable
+
 from onevalue.document.encoding import Encoded, encode
 from onevalue.document.values import Value
 from onevalue.store.state import State
 
 
 class ValueCopier:
-    """Copies only what has changed since its last copy, and shares the rest with that. Any thread may call it."""
+    """Copies only what has changed since its last copy, and shares the rest with that. Any thread may call it.
 
-    def __init__(self) -> None:
+    Args:
+        on_copy: called for each copy. A copy is made only when a caller reads the value.
+    """
+
+    def __init__(self, on_copy: Callable[[], object] = lambda: None) -> None:
+        self._on_copy = on_copy
         self._last: tuple[Encoded, Value] = (encode(None, None), None)
 
     def copy(self, state: State) -> State:
+        self._on_copy()
         earlier, earlier_copy = self._last
         original = encode(state.whole, earlier)
         copy = _copied(state.whole, earlier.value, earlier_copy)

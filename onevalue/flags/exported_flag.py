@@ -18,7 +18,7 @@ from onevalue.flags.flagd.limits import constant_when_off, loading_steps
 from onevalue.flags.flagd.parser_limits import FIELD_NESTING_MAX, why_unreadable
 from onevalue.flags.flagd.rule_cost import LOOP_STEPS
 from onevalue.flags.flagd.rules import Rules
-from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP, PLAIN, VARIANT, Kind
+from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP, PLAIN, VARIANT, VARIANT_SUFFIX, Kind
 
 _RULE_WRAPPER_SIZE_MAX = 150  # bytes that a definition adds to the tests of an audience
 ascii_json = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode  # providers read files in any encoding
@@ -228,7 +228,7 @@ class VariantFlag(ExportedFlag):
 
     def __init__(self, switch: ExportedFlag, split: Split) -> None:
         path = (*switch.path, "variant")
-        super().__init__(f"{switch.name}.variant", path, VARIANT, None, is_private=switch.is_private)
+        super().__init__(switch.name + VARIANT_SUFFIX, path, VARIANT, None, is_private=switch.is_private)
         self.switch = copy(switch)  # the original will refer to this flag
         self._split = split
 

@@ -42,6 +42,7 @@ from onevalue.client.subscription import Disconnected, Received, Subscription
 from onevalue.common.errors import UnreachableError
 from onevalue.common.stream_ids import member_of
 from onevalue.common.types import Rng
+from onevalue.common.usage_report import Declaration
 from onevalue.programs.progress import STUCK_AFTER_S, Progress
 from onevalue.store.state import State
 from onevalue.store.transition import Transition
@@ -224,7 +225,7 @@ def states(
     refusals = ignored = 0
     lost = was_connected = False
     replica = Replica(nodes.place, socket.gethostname(), os.getpid, can_be_canary=False)
-    follower = StateFollower(program=name, process=secrets.token_hex(8), place=nodes.place, replica=replica)
+    follower = StateFollower(None, name, secrets.token_hex(8), nodes.place, replica, Declaration.NONE)
     for event in Subscription(nodes, follower, rng, path, sleep):
         match event:
             case Received():

@@ -34,7 +34,7 @@ from twisted.web.iweb import IPolicyForHTTPS, IResponse
 
 from onevalue.client import failover
 from onevalue.client.failover import Lost, NotSent, Outcome, Plan, Request
-from onevalue.client.nodes import program_name, program_selector
+from onevalue.client.nodes import PROGRAM_READ_HEADERS, is_reporting, program_name, program_selector
 from onevalue.client.responses import RESPONSE_SIZE_MAX, HostIdentity, Reading, Response, reading, refusal
 from onevalue.client.twisted.tls import Endpoints
 from onevalue.client.twisted.watched_value import TwistedWatch
@@ -148,7 +148,15 @@ class Client:
         select = program_selector(select)
         send = partial(self._exchange, time_s=self._timeout_s)
         watched = TwistedWatch(
-            self._reactor, self._urls, self._open_stream, self._rng, self._identity, name, send, select
+            self._reactor,
+            self._urls,
+            self._open_stream,
+            self._rng,
+            self._identity,
+            name,
+            send,
+            select,
+            reports=is_reporting(),
         )
         self._watched.append(watched)
         return watched
@@ -162,7 +170,8 @@ class Client:
         return DeferredList([watch.stop() for watch in watched])
 
     async def _get(self) -> Reading:
-        result = await self._execute(failover.read(self._urls), Request("GET", "/v1/value"), self._timeout_s)
+        request = Request("GET", "/v1/value", headers=PROGRAM_READ_HEADERS)
+        result = await self._execute(failover.read(self._urls), request, self._timeout_s)
         return self._identity.read(reading(result)).copied()
 
     async def _write(self, *arguments: Any) -> Reading:

@@ -27,12 +27,15 @@ from onevalue.client.reconnection import JitteredBackoff
 from onevalue.client.replica import Replica
 from onevalue.client.responses import HostIdentity, Reading
 from onevalue.client.twisted.dialling import Race
+from onevalue.client.twisted.report_sender import ReportSender
+from onevalue.client.usage.reports import Reports
 from onevalue.client.value_copies import ValueCopier
 from onevalue.common.caching import cached_property
 from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.signals import Signal
 from onevalue.common.types import Rng
+from onevalue.common.usage_report import Declaration
 from onevalue.document.values import Value
 
 CLOSE_TIME_MAX_S = 2.0
@@ -56,6 +59,7 @@ class TwistedWatch(FlagReader):
         place: the host whose view of the value the program reads.
         name: the program's name for `onevalue status`. It needs `send`, which sends a receipt to one node.
         select: the keys that the program uses; None for all.
+        reports: whether to report which flags the program checks. That needs `name` and `send`.
 
     Attributes:
         generation: the state's generation; None before the first state.
@@ -76,6 +80,8 @@ class TwistedWatch(FlagReader):
         name: str | None = None,
         send: Callable[[str, Request], Awaitable[Outcome]] | None = None,
         select: str | None = None,
+        *,
+        reports: bool = False,
     ) -> None:
         super().__init__(select)
         self.generation: int | None = None
@@ -86,13 +92,20 @@ class TwistedWatch(FlagReader):
         self._urls = list(urls)
         self._flags_document: Value = None  # the value again, where no caller can modify it
         self._text = b""  # its canonical JSON
-        self._copier = ValueCopier()
+        self._copier = ValueCopier(self._recorder.note_raw_read)
         self._failed_urls: set[str] = set()
         self._has_warned = False
         self._open_stream = open_stream
         self._replica = Replica(place, socket.gethostname(), os.getpid, select, entry_point=entry_point(this_command()))
         self._backoff = JitteredBackoff(rng)
-        self._follower = StateFollower(program=name, process=secrets.token_hex(8), place=place, replica=self._replica)
+        process = secrets.token_hex(8)
+        self._report_sender: ReportSender | None = None
+        declaration = None
+        if reports and name is not None and send is not None:
+            schedule = Reports(self._recorder, name, select, process, secrets.SystemRandom())
+            self._report_sender = ReportSender(reactor, schedule, send)
+            declaration = Declaration.REPORTS
+        self._follower = StateFollower(None, name, process, place, self._replica, declaration)
         self._send = send
         self._confirming: Deferred[None] = succeed(None)
         self._observers: Signal[[Reading]] = Signal(lambda _: self._log.failure("an observer of the value failed"))
@@ -138,7 +151,11 @@ class TwistedWatch(FlagReader):
         return self._observers.connect(guarded)
 
     def stop(self) -> Deferred[None]:
-        """Stop watching, and keep the last value. The Deferred fires when the connection is closed."""
+        """Stop watching, and keep the last value. The Deferred fires when the connections are closed."""
+        reported = succeed(None) if self._report_sender is None else self._report_sender.end()
+        return self._stop_following().addCallback(lambda _: reported)
+
+    def _stop_following(self) -> Deferred[None]:
         if self._loop is None:
             return succeed(None)
         done = self._ended.wait()
@@ -195,6 +212,8 @@ class TwistedWatch(FlagReader):
         finally:
             self._stream = None
             self._confirming.cancel()
+            if self._report_sender is not None:
+                self._report_sender.note_disconnection()
 
     async def _confirm(self, url: str) -> None:
         while self._send:
@@ -221,6 +240,8 @@ class TwistedWatch(FlagReader):
             self._has_warned = False
         elif self.trouble is not None and data == HEARTBEAT:  # a node that merely lagged has caught up by now
             self._warn_once(self.trouble)
+        if follower.has_state and self._report_sender is not None:
+            self._report_sender.note_stream(url)
         for whole in readings:
             self._show(self._replica.read(whole))
         if self._confirming.called and not self._stopping:  # after an error, the next data starts another attempt

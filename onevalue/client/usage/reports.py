@@ -1,0 +1,88 @@
+"""Decide when a process reports its checks, without I/O. The blocking client and the Twisted one share this."""
+
+import json
+from math import inf
+from typing import Final
+
+from onevalue.client.failover import Outcome, Request
+from onevalue.client.responses import Response
+from onevalue.client.usage.contents import contents_of
+from onevalue.client.usage.recorder import Recorder
+from onevalue.common.types import Rng
+from onevalue.common.usage_report import REPEAT_INTERVAL_S, USAGE_PATH
+
+FIRST_PAUSE_S: Final = 1.0  # a program checks most of its flags just after it starts
+PAUSE_S: Final = 4.0
+LAST_REPORT_TIME_MAX_S: Final = 1.0
+
+_PROGRAM_LENGTH_MAX: Final = 64  # as in a stream's header
+
+
+class Reports:
+    """A sender calls `due` after each pause, and passes the outcome of any request to `note_outcome`.
+
+    Args:
+        process: the id that the process sends with its streams.
+
+    Attributes:
+        url: the node that the process follows; None while it is offline. Another thread may change it.
+    """
+
+    def __init__(self, recorder: Recorder, program: str, selector: str | None, process: str, rng: Rng) -> None:
+        self.url: str | None = None
+        self._recorder = recorder
+        self._sender = {"program": _encodable(program[:_PROGRAM_LENGTH_MAX]), "select": _encodable(selector or "")}
+        self._process = process
+        self._rng = rng
+        self._contents: dict[str, object] = {}
+        self._is_new_stream = False
+        self._is_refused = False
+        self._repeat_s = -inf
+        self._failures = 0
+
+    def note_stream(self, url: str) -> None:
+        """Report again to each new stream's node. The last one may have failed before it passed the report on."""
+        if self.url is None:
+            self._is_new_stream = True
+        self.url = url
+
+    def note_disconnection(self) -> None:
+        self.url = None
+
+    def due(self, now_s: float) -> Request | None:
+        is_repeated = self._is_new_stream or now_s >= self._repeat_s
+        is_waiting = self._is_refused or self._failures > 0
+        if not is_repeated and (is_waiting or not self._recorder.has_changed):
+            return None
+        self._is_new_stream = False
+        self._recorder.has_changed = False  # first, so that a concurrent check sets it again
+        contents = contents_of(self._recorder)
+        if not is_repeated and contents == self._contents:
+            return None
+        self._contents = contents
+        return self._request(contents)
+
+    def last(self) -> Request | None:
+        if self._is_refused and not self._is_new_stream:
+            return None
+        return self._request({**contents_of(self._recorder), "ended": self._process})
+
+    def note_outcome(self, outcome: Outcome, now_s: float) -> None:
+        status = outcome.status if isinstance(outcome, Response) else 503
+        has_failed = status >= 500 or status == 429
+        self._is_refused = not has_failed and status != 200  # as at a node of release 0.7
+        if has_failed:
+            self._repeat_s = now_s + min(PAUSE_S * (2**self._failures - 1), REPEAT_INTERVAL_S)
+            self._failures = min(self._failures + 1, 10)
+        else:
+            self._repeat_s = now_s + self._rng.uniform(0.8 * REPEAT_INTERVAL_S, REPEAT_INTERVAL_S - PAUSE_S)
+            self._failures = 0
+
+    def _request(self, contents: dict[str, object]) -> Request:
+        body = json.dumps({**self._sender, **contents}).encode()
+        return Request("POST", USAGE_PATH, body, {"Content-Type": "application/json"})
+
+
+def _encodable(text: str) -> str:
+    """Replace lone surrogates, as a stream's headers do. An argument that is not UTF-8 has them."""
+    return text.encode(errors="replace").decode()
