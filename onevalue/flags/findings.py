@@ -47,6 +47,15 @@ class Code(StrEnum):
     BECOMES_PRIVATE = "becomes_private"
     NOT_PUBLIC = "not_public"
 
+    CHECKED = "checked"
+    UNCHECKED = "unchecked"
+    STILL_CHECKED = "still_checked"
+    NOT_REPORTING = "not_reporting"
+    UNKNOWN_NAME = "unknown_name"
+    MISSING_ATTRIBUTE = "missing_attribute"
+    WRONG_TYPE = "wrong_type"
+    UNSELECTED = "unselected"
+
     JSON_PATCH = "json_patch"
     OLDER_READER = "older_reader"
     NO_ROOM = "no_room"

@@ -11,9 +11,9 @@ only for what is shown.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from onevalue.common.caching import cached_property
 from onevalue.common.wording import counted
@@ -24,7 +24,8 @@ from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.checks import flag_findings
 from onevalue.flags.edits import Edit
 from onevalue.flags.effects import EFFECTS_SHOWN_MAX, Effect, flag_effects
-from onevalue.flags.export import export
+from onevalue.flags.export import Export, export
+from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.findings import WARNINGS_MAX, Code, Finding, Level
 from onevalue.flags.flagd.rules import PERCENT
 from onevalue.flags.references import may_move_references, reference_warnings
@@ -40,12 +41,22 @@ class Asked(NamedTuple):
     edit: Edit
 
 
+Annotator: TypeAlias = Callable[["Review"], Sequence[Finding]]
+"""Returns notes from what a feature knows beyond the two documents. It never raises."""
+
+
 class Review:
     """The review of the change from the document `old` to `new`."""
 
     def __init__(
-        self, old: Value, new: Value, asked: Asked | None = None, expiries: consequences.Expiries = tuple
+        self,
+        old: Value,
+        new: Value,
+        asked: Asked | None = None,
+        expiries: consequences.Expiries = tuple,
+        annotators: Sequence[Annotator] = (),
     ) -> None:
+        self._annotators = annotators
         self._old = old
         self._new = new
         self._asked = asked
@@ -54,12 +65,32 @@ class Review:
 
     @property
     def findings(self) -> list[Finding]:
-        """The effects, and then the remarks. Effects beyond EFFECTS_SHOWN_MAX are counted, so no code is missing."""
+        """The effects, remarks and annotations. Effects beyond EFFECTS_SHOWN_MAX are counted, so no code is missing."""
         shown = self.effects[:EFFECTS_SHOWN_MAX]
         found = [Finding(effect.text, Level.EFFECT, effect.code, effect.path) for effect in shown]
         for code, count in Counter(effect.code for effect in self.effects[EFFECTS_SHOWN_MAX:]).items():
             found.append(Finding(f"this {code} {counted(count, 'more flag')}", Level.EFFECT, code))
-        return found + self.remarks
+        return found + self.remarks + self.annotations
+
+    @property
+    def old_flags(self) -> Export:
+        return export(self._old)
+
+    @property
+    def new_flags(self) -> Export:
+        return export(self._new)
+
+    @property
+    def asked_flag(self) -> ExportedFlag | None:
+        """The flag that the edit names, as it is afterwards."""
+        return None if self._asked is None else self.new_flags.at(self._asked.path)
+
+    @cached_property
+    def annotations(self) -> list[Finding]:
+        """They are always notes, so nothing that decides needs to wait for them."""
+        if self._old is None:  # it is unknown what has changed
+            return []
+        return [finding.as_note() for annotate in self._annotators for finding in annotate(self)]
 
     @cached_property
     def effects(self) -> list[Effect]:
@@ -143,7 +174,7 @@ class Review:
         return surprises(included_at(self._old, path), included_at(self._new, path), edit.rule.name, path)
 
     def _consequences(self) -> Iterator[Finding]:
-        if self._asked is not None and (flag := export(self._new).at(self._asked.path)):
+        if self._asked is not None and (flag := self.asked_flag):
             yield from consequences.shortfalls(self._asked.edit, flag, self._new, self._expiries)
         for effect in self.effects:
             yield from consequences.remaining_exceptions(effect)

@@ -14,9 +14,8 @@ from typing import Final
 
 from onevalue.health.fleet import Fleet
 from onevalue.health.program_count import ProgramCount
-from onevalue.programs.registry import program_name
 from onevalue.programs.stream_table import StreamTable
-from onevalue.programs.streams import Ending, Stream
+from onevalue.programs.streams import Ending, Stream, program_name
 from onevalue.programs.succession import CLOCK_ERROR_MAX_S
 
 REFUSAL_TIME_S: Final = 3.0

@@ -13,9 +13,22 @@ from types import ModuleType
 from twisted.application.service import Service
 
 from onevalue.node.config import OPTIONS, NodeConfig
+from onevalue.programs.streams import UnlistedReader
 from onevalue.web.extension import Extension
 
-EVERY_NODE = ("ttl", "rollouts", "ramps", "tokens", "metrics", "page", "audit", "backup", "receipts", "flag_stream")
+EVERY_NODE = (
+    "ttl",
+    "rollouts",
+    "ramps",
+    "tokens",
+    "metrics",
+    "page",
+    "audit",
+    "backup",
+    "receipts",
+    "flag_stream",
+    "usage",
+)
 """The features that are always enabled."""
 
 
@@ -28,6 +41,7 @@ class Feature(Extension):
         copies: services that export the value. They stop after the last write.
         connections_max: the feature's share of the node's connection limit. HTTP gets the rest.
         exposure: returns a warning for everything that the feature exposes to other hosts.
+        readers: those who read the value through this feature, and are not listed as programs.
         reload: rereads the feature's files, after the tokens are reloaded. For an invalid file, it raises ConfigError
             and changes nothing.
         kept: the start of the log message for a failed reload. It says what stays in effect.
@@ -40,6 +54,7 @@ class Feature(Extension):
     copies: Sequence[Service] = ()
     connections_max: int = 0
     exposure: Callable[[], Sequence[str]] = tuple
+    readers: Sequence[UnlistedReader] = ()
     reload: Callable[[], None] = lambda: None
     kept: str = "keeping the old configuration"
     export_tokens: Callable[[], Mapping[str, str]] = dict

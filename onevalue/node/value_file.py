@@ -28,6 +28,7 @@ from onevalue.common.problems import Problem
 from onevalue.common.scheduler import cancel
 from onevalue.common.types import Reactor
 from onevalue.node.value_paths import resolve_link
+from onevalue.programs.streams import UnlistedReader
 from onevalue.store.journal.storage import daemon_thread_pool
 from onevalue.store.state import State
 from onevalue.store.store import Store
@@ -45,6 +46,8 @@ REMEDY = "Check that onevalue's user can write there and that the disk is not fu
 
 SLOW_S = 10.0  # if disk I/O takes longer than this, the file is reported as unhealthy until the I/O completes
 NOTIFY_DELAY_MAX_S = 0.5  # maximum time that a change notification is held back while the file is being written
+FILE_READERS = UnlistedReader("readers of files")
+
 HEALTHY_HELP = "1 if the last attempt to write the value there succeeded."
 
 

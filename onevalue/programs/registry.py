@@ -24,7 +24,6 @@ from onevalue.programs.streams import (
     NAME_SIZE_MAX,
     NO_TRAITS,
     REMEMBERED_S,
-    SELECTOR_SIZE_MAX,
     UNCONFIRMED,
     Ending,
     Label,
@@ -32,6 +31,8 @@ from onevalue.programs.streams import (
     Stream,
     Traits,
     Version,
+    bounded_selector,
+    program_name,
 )
 from onevalue.programs.tally import OVERDUE_AFTER_S, Tally
 from onevalue.store.stage import Place
@@ -66,6 +67,7 @@ class Programs:
         version: the value that programs on this host should have.
         table: the streams that count, of this node and of others.
         changed: sent when a stream of this node enters the table, is amended, or ends.
+        unnamed_read: sent when a program that has no listed stream reads the whole value.
     """
 
     def __init__(self, seconds: Callable[[], float], store: Store) -> None:
@@ -73,6 +75,7 @@ class Programs:
         self.version = Version()
         self.table = StreamTable()
         self.changed: Signal[[Stream]] = Signal(store.on_error)
+        self.unnamed_read: Signal[[]] = Signal(store.on_error)
         self._seconds = seconds
         self._store = store
         self._value_tag = self._served_tag()
@@ -133,6 +136,7 @@ class Programs:
         process: str = "",
         traits: Traits = NO_TRAITS,
         probe: Callable[[], object] | None = None,
+        declaration: str = "",
     ) -> Place:
         """List a stream, and return its program's place in rollouts. The arguments are those of `OwnStream`.
 
@@ -148,6 +152,7 @@ class Programs:
             began_s=self._seconds(),
             traits=_bounded(traits),
             probe=probe,
+            declaration=declaration[:NAME_SIZE_MAX],
         )
         if len(self._open) >= PROGRAMS_MAX or self._addresses[address] >= PROGRAMS_MAX // 2:
             self._uncounted.add(key)
@@ -376,15 +381,9 @@ class Programs:
             yield Problem(text, _WRITE_AGAIN, here=True)
 
 
-def program_name(name: str) -> str:
-    """Return the name under which a client's program is listed."""
-    return shortened(escape_controls(name), NAME_SIZE_MAX) or "unnamed"
-
-
 def _bounded(traits: Traits) -> Traits:
-    if traits.selector is not None and shortened(traits.selector, SELECTOR_SIZE_MAX) != traits.selector:
-        traits = traits._replace(selector=None)
     return traits._replace(
+        selector=bounded_selector(traits.selector),
         hostname=shortened(escape_controls(traits.hostname), HOSTNAME_SIZE_MAX),
         entry_point=shortened(escape_controls(traits.entry_point), NAME_SIZE_MAX),
     )

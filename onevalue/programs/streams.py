@@ -7,8 +7,10 @@ from functools import lru_cache
 from math import inf
 from typing import Final, NamedTuple
 
+from onevalue.common.escaping import escape_controls
 from onevalue.document.values import canonical, tag_of
 from onevalue.store.stage import Place
+from onevalue.store.state import shortened
 
 REMEMBERED_S: Final = 900.0
 """How long an ended stream is kept. A program that has been missing for longer may have been removed on purpose."""
@@ -33,6 +35,24 @@ class Application(NamedTuple):
 
     name: str
     selector: str | None
+
+
+class UnlistedReader(NamedTuple):
+    """A kind of reader that has no stream, such as "Redis clients"."""
+
+    name: str
+    gets_only_browser_flags: bool = False
+
+
+def program_name(name: str) -> str:
+    """Return the name under which a client's program is listed."""
+    return shortened(escape_controls(name), NAME_SIZE_MAX) or "unnamed"
+
+
+def bounded_selector(selector: str | None) -> str | None:
+    if selector is None or shortened(selector, SELECTOR_SIZE_MAX) != selector:
+        return None
+    return selector
 
 
 @lru_cache(IDS_CACHED_MAX)
@@ -176,6 +196,7 @@ class OwnStream(Stream):
         responded_s: when it last confirmed anything.
         probe: asks the program to confirm its version again. It must not raise.
         kept: the keys in which the program has had writes that this node lacks, since `kept_since_s`.
+        declaration: whether the program reports its checks (common/usage_report.py); "" if it does not say.
     """
 
     version: Version | None = None
@@ -183,3 +204,4 @@ class OwnStream(Stream):
     probe: Callable[[], object] | None = None
     kept: str = ""
     kept_since_s: float = inf
+    declaration: str = ""

@@ -9,6 +9,7 @@ from onevalue import __version__
 from onevalue.common.membership import IMembership
 from onevalue.common.metrics import LagFigures
 from onevalue.document.values import VALUE_SIZE_DEFAULT
+from onevalue.flags.review import Annotator
 from onevalue.health.fleet import Fleet
 from onevalue.health.poller import FleetPoller
 from onevalue.health.program_count import ProgramCount
@@ -36,6 +37,7 @@ class Context:
         exposure: returns a warning for each interface that is currently unauthenticated or unencrypted.
         expects_others: whether the node was started to join others. If so, having no peer indicates a partition.
         cors_origins: the sites whose pages may read from this node (`--cors-origin`).
+        annotators: add notes to the review of each preview and dry run. A feature may append one.
     """
 
     store: Store
@@ -65,6 +67,7 @@ class Context:
     host_names: Sequence[str] = ()
     expects_others: bool = False
     cors_origins: Sequence[str] = ()
+    annotators: list[Annotator] = field(default_factory=list)
 
     @property
     def now(self) -> float:

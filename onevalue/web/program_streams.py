@@ -10,15 +10,18 @@ from urllib.parse import unquote
 
 from twisted.internet.error import ConnectionAborted
 from twisted.python.failure import Failure
+from twisted.web.iweb import IRequest
 
 from onevalue.common.host_counts import program_address
 from onevalue.common.silent_hosts import disable_user_timeout, silence_s
 from onevalue.common.stream_ids import addressed_id
+from onevalue.common.usage_report import USAGE_HEADER, Declaration
 from onevalue.programs.registry import Programs
 from onevalue.programs.streams import Ending, Traits
 from onevalue.store.stage import Place
 from onevalue.store.state import ORIGIN_LENGTH_MAX
 from onevalue.web.event_stream import BEHIND_TIME_MAX_S, EventStream, named_event
+from onevalue.web.requests import header, is_own_client
 from onevalue.web.server.request import LimitedRequest
 
 PROGRAM_HEADER: Final = b"OneValue-Program"
@@ -56,6 +59,7 @@ class ProgramStream:
             process=_header(request, b"OneValue-Process"),
             traits=traits,
             probe=lambda: stream.beat(PROBE),
+            declaration=_header(request, USAGE_HEADER.encode()),
         )
         if traits.can_be_canary:
             request.write(named_event("place", json.dumps(place._asdict()).encode()))
@@ -88,6 +92,13 @@ class ProgramStream:
         # The node aborts a connection that its client has half-closed.
         is_by_program = self._channel.is_half_closed or not is_by_node
         self._programs.disconnect(self.id, Ending.CLOSED if is_by_program else Ending.ENDED)
+
+
+def note_unnamed_read(programs: Programs, request: IRequest) -> None:
+    """Announce a read of the value, unless it only serves a command or the page."""
+    declaration = header(request, USAGE_HEADER)
+    if declaration == Declaration.NONE or (declaration is None and not is_own_client(request)):
+        programs.unnamed_read.send()
 
 
 def selector_of(request: LimitedRequest) -> str:

@@ -69,7 +69,7 @@ def review_of_plan(context: Context, base: State, new: Value, *, old: Value, ask
     def expiries() -> list[Expiry]:
         return outlasting(expiries_in(serialize_overrides(base, context.countdown)), old, new)
 
-    return Review(old, new, asked, expiries)
+    return Review(old, new, asked, expiries, context.annotators)
 
 
 def _warnings(findings: list[Finding]) -> list[str]:

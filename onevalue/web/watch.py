@@ -22,7 +22,7 @@ from onevalue.store.store import Store
 from onevalue.web.counters import Traffic
 from onevalue.web.cursor_events import Cursors
 from onevalue.web.event_stream import EventStream, Topic, named_event, set_headers
-from onevalue.web.program_streams import PROGRAM_HEADER, ProgramStream
+from onevalue.web.program_streams import PROGRAM_HEADER, ProgramStream, note_unnamed_read
 from onevalue.web.requests import is_own_client, is_true
 from onevalue.web.responses import ProblemError
 from onevalue.web.server.request import LimitedRequest
@@ -205,11 +205,16 @@ class Watchers:
         beat = stream.beat if cursor_events is None else partial(cursor_events.beat, stream)
         heartbeats = self._heartbeats if cursor_events is None else self._program_heartbeats
         if program is None:
-            heartbeats.add(stream, beat)
+            note_unnamed_read(self._programs, request)
+            heartbeats.add(stream, partial(self._beat_unnamed, request, beat))
         else:
             program.begin(stream)
             heartbeats.add(stream, program.checking(beat))
         return self._start(request, stream)
+
+    def _beat_unnamed(self, request: LimitedRequest, beat: Callable[[], None]) -> None:
+        note_unnamed_read(self._programs, request)
+        beat()
 
     def _lacks_held(self, request: LimitedRequest) -> bool:
         """Return whether a strict cluster's node has nothing after the client's state, nor that state itself.

@@ -94,6 +94,10 @@ PURE = (
     "store.rule_guards",
     "store.write_messages",
     "common.problems",
+    "common.usage_report",
+    "client.lookup",
+    *(f"client.usage.{name}" for name in ("recorder", "contents", "reports")),
+    *(f"features.usage.{name}" for name in ("records", "table", "messages", "readers", "lookup", "notes")),
 )
 """Modules and packages that run in virtual time: no Twisted, clock, socket, log or global random source."""
 
@@ -177,7 +181,7 @@ class ImportTests(SynchronousTestCase):
         }
         assert found == {
             ("tasks", "consensus"),
-            *((f"cli.{name}", name) for name in ("audit", "flags", "ramps", "rollouts", "tokens")),
+            *((f"cli.{name}", name) for name in ("audit", "flags", "ramps", "rollouts", "tokens", "usage")),
             ("cli.ramps", "rollouts"),
             ("page", "flags"),
         }

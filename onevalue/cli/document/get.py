@@ -55,7 +55,7 @@ Print the document, or one key.
 
 def get(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     nodes = nodes_of(options)
-    response = nodes.read(_route(options), options.wait or 0.0)
+    response = nodes.read(_route(options), options.wait or 0.0, is_for_program=not out.isatty())
     found = nodes.place.read(reading(response))
     if found.generation == 0 and found.document.get("last_contact_s", 0) is None:
         err.write(

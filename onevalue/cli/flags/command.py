@@ -15,6 +15,8 @@ from onevalue.cli.output.progress import without_progress
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.ramps.options import add_ramp_options, is_ramp, parse_steps
 from onevalue.cli.subcommand import Exit, Subcommand, UsageError, add_path, json_text, printable
+from onevalue.cli.usage.fetching import notes_on_flag
+from onevalue.cli.writes.reviews import print_findings
 from onevalue.cli.writes.ttl import override_lines
 from onevalue.cli.writes.write_warnings import Warnings
 from onevalue.client.nodes import Nodes
@@ -192,6 +194,7 @@ def _read(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO, *
     else:
         out.writelines(printable(line) + "\n" for line in lines)
     err.writelines(f"onevalue: {printable(note)}\n" for note in notes)
+    print_findings(notes_on_flag(flags, found, nodes), "read", err)
 
 
 def _is_group(item: Value, path: Path) -> bool:

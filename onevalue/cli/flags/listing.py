@@ -7,6 +7,7 @@ from typing import NamedTuple, TextIO
 
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.subcommand import cell, printable, table, utc
+from onevalue.cli.usage.listing import LastChecks
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.durations import ago
@@ -22,15 +23,21 @@ PROBLEMS_SHOWN_MAX = 10
 REMOVABLE_SHOWN_MAX = 10
 TEXT_SHOWN_MAX = 48  # characters of an audience or a description on a terminal
 COLUMNS = ("FLAG", "STATE", "AUDIENCE", "OWNER", "CHANGED", "BY", "DESCRIPTION")
+NO_CHECKS: dict[str, object] = {"last_check": None, "unchecked": False}
 
 
 def print_flags(flags: Export, group: Path, nodes: Nodes, out: TextIO, err: TextIO, *, as_json: bool) -> None:
     summaries = list_flags(flags, group)
     changes, owners, removable = _facts_of_rows(nodes)
     summaries = [flag._replace(owner=flag.owner or owners.get(flag.path, "")) for flag in summaries]
+    last_checks = LastChecks.fetch(nodes, flags, [flag.path for flag in summaries])
     if as_json:
-        fields = [_serialize(flag, changes.get(flag.path), is_removable=flag.path in removable) for flag in summaries]
+        fields = []
+        for flag in summaries:
+            of_checks = NO_CHECKS if last_checks is None else last_checks.fields(flag.path, time.time())
+            fields.append(_serialize(flag, changes.get(flag.path), is_removable=flag.path in removable) | of_checks)
         write_json({"flags": fields}, out)
+        _print_silent(last_checks, err)
         return
     if not summaries:
         if group:
@@ -39,11 +46,25 @@ def print_flags(flags: Export, group: Path, nodes: Nodes, out: TextIO, err: Text
             err.write("onevalue: there are no flags. To create one: onevalue flag .shop.nav 10%\n")
         return
     rows = [_row(flag, changes.get(flag.path, {}), is_terminal=out.isatty()) for flag in summaries]
-    out.write(table(COLUMNS, rows))
+    columns: tuple[str, ...] = COLUMNS
+    if last_checks is not None and out.isatty():  # the columns in a pipe are promised
+        columns = _before_last(COLUMNS, "LAST CHECK")
+        rows = [_before_last(row, last_checks.cell(flag.path)) for row, flag in zip(rows, summaries, strict=True)]
+    out.write(table(columns, rows))
     problems = [f"{path_text(flag.path)}: {flag.problems[0]}" for flag in summaries if flag.problems]
     problems = abridged(problems, PROBLEMS_SHOWN_MAX, "{} more flags have problems, which --json lists")
     err.writelines(f"onevalue: {printable(problem)}\n" for problem in problems)
     _print_removable(flags, [flag.path for flag in summaries if flag.path in removable], err)
+    _print_silent(last_checks, err)
+
+
+def _before_last(cells: tuple[str, ...], added: str) -> tuple[str, ...]:
+    return (*cells[:-1], added, cells[-1])
+
+
+def _print_silent(last_checks: LastChecks | None, err: TextIO) -> None:
+    if last_checks is not None and (summary := last_checks.summary()):
+        err.write(f"onevalue: note: {printable(summary)}\n")
 
 
 def _print_removable(flags: Export, paths: list[Path], err: TextIO) -> None:

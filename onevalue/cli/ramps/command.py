@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TextIO
 
-from onevalue.cli.flags.planning import check_in_advance, plan_change
+from onevalue.cli.flags.planning import PlannedChange, check_in_advance, plan_change
 from onevalue.cli.flags.request import FlagRequest
 from onevalue.cli.inputs.value_arguments import key_name
 from onevalue.cli.nodes import nodes_of
@@ -26,6 +26,7 @@ from onevalue.cli.subcommand import CommandError, Exit, printable
 from onevalue.cli.writes.reviews import (
     node_findings,
     print_findings,
+    review_of,
 )
 from onevalue.cli.writes.write_warnings import Warnings
 from onevalue.cli.writes.writing import Write
@@ -38,6 +39,7 @@ from onevalue.features.ramps.position import Position
 from onevalue.features.rollouts.selections import Selection
 from onevalue.flags import controls
 from onevalue.flags.export import export
+from onevalue.flags.findings import Code, Finding
 from onevalue.flags.rule_edits import conditions_patch
 from onevalue.flags.shapes import Kind
 from onevalue.health.node_status import HostStatus
@@ -71,7 +73,7 @@ def ramp(request: FlagRequest, options: argparse.Namespace, out: TextIO, err: Te
         if options.dry_run:
             return Exit.DONE
         review = outcome.review(nodes)
-        print_findings(review.remarks, "planned", err)
+        print_findings(review.remarks + review.annotations, "planned", err)
         if creation is not None:
             written = replace(creation, message=options.message).send(nodes)
             print_findings(node_findings(written.document, review), "written", err)
@@ -79,9 +81,16 @@ def ramp(request: FlagRequest, options: argparse.Namespace, out: TextIO, err: Te
             writes.await_rule()
         if (status := running.run()) != Exit.DONE:
             return status
+        print_findings(_notes_at_end(outcome, nodes), "written", err)
     if options.json:
         write_json({"findings": []} if options.dry_run else nodes.whole().document, out)
     return Exit.DONE
+
+
+def _notes_at_end(outcome: PlannedChange, nodes: Nodes) -> list[Finding]:
+    """Say again if nobody checks the flag. Every step has then passed without testing anything."""
+    review = review_of(outcome.before.value, outcome.write.makes, nodes, outcome.asked, is_written=True)
+    return [note for note in review.annotations if note.code != Code.CHECKED]
 
 
 def _plan_rule(request: FlagRequest, before: Reading, position: Position) -> Write | None:

@@ -21,7 +21,7 @@ from onevalue.client.responses import Document, document_of
 from onevalue.common.durations import ago, span, time_left
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.escaping import ellipsized
-from onevalue.common.wording import abridged, and_more
+from onevalue.common.wording import abridged, and_more, first_few
 from onevalue.document.diffs import clipped
 from onevalue.document.paths import command_for, path_text
 from onevalue.flags.shapes import rule_around
@@ -30,6 +30,7 @@ from onevalue.store.stage import and_replicas, plain
 
 CHECK_TIME_S = 5.0  # how long `--check` waits for all hosts to be in sync, so that a slow host does not page anyone
 STALE_SWITCHES_SHOWN_MAX = 3
+UNKNOWN_FLAGS_SHOWN_MAX = 5
 FOLDED_MIN = 2  # fewer routine overrides are listed like any other
 
 DEPARTED_SHOWN_MAX = 5
@@ -150,6 +151,7 @@ def _terminal_summary(document: Document, fleet: FleetReport, out: TextIO) -> di
     lines["nodes"] = _hosts(document, fleet)
     if fleet.programs:
         lines["programs"] = fleet.programs
+    lines |= _unknown_flags(document)
     if public_port := document.get("ofrep_public"):
         lines["browsers"] = _public_port(public_port)
     lines["node"] = _this_node(document)
@@ -180,7 +182,18 @@ def _piped_summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[
         lines["cluster"] = fleet.cluster
     if fleet.program_count:
         lines["programs"] = fleet.program_count
-    return lines | ramps
+    return lines | ramps | _unknown_flags(document)
+
+
+def _unknown_flags(document: Document) -> dict[str, str]:
+    """Code often precedes its flag, so these fail no health check."""
+    names = []
+    for unknown in document.get("unknown_flags") or ():
+        programs = first_few([*map(cell, unknown["programs"])], NAMED_MAX)
+        names.append(f"{cell(unknown['name'])} ({programs})")
+    if not names:
+        return {}
+    return {"unknown": f"programs check flags that do not exist: {first_few(names, UNKNOWN_FLAGS_SHOWN_MAX)}"}
 
 
 def _state_of(document: Document) -> Document:

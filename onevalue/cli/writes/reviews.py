@@ -6,7 +6,7 @@ Example: `onevalue: written, but programs cannot use flag sale: state must be EN
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from functools import cache
+from functools import cache, partial
 from typing import TYPE_CHECKING, TextIO
 
 from onevalue.cli.subcommand import printable
@@ -30,6 +30,7 @@ WARNING_LENGTH_MAX = 500
 def review_of(
     old: Value, new: Value, nodes: Nodes, asked: "Asked | None" = None, *, is_written: bool = False
 ) -> "Review":
+    from onevalue.cli.usage.fetching import notes_on_change
     from onevalue.flags.expiries import expiries_in, outlasting
     from onevalue.flags.review import Review
 
@@ -40,13 +41,15 @@ def review_of(
             pending = expiries_in(document_of(nodes.read("/v1/status")).get("temporary") or ())
         return pending if is_written else outlasting(pending, old, new)
 
-    return Review(*around_changes(old, new, asked.path if asked else None), asked, expiries)
+    annotate = partial(notes_on_change, nodes=nodes, is_written=is_written)
+    return Review(*around_changes(old, new, asked.path if asked else None), asked, expiries, [annotate])
 
 
 def print_plan(review: "Review", err: TextIO, *, yes: bool = False) -> None:
     """Print the whole review of a write that is yet to be made."""
     print_effects(review, err)
     print_findings(accepted(review.remarks, yes=yes), "planned", err)
+    print_findings(review.annotations, "planned", err)
 
 
 def print_objections(findings: Iterable[Finding], err: TextIO, *, yes: bool) -> None:
@@ -65,6 +68,7 @@ def print_outcome(review: "Review", err: TextIO, *, is_interactive: bool) -> Non
         side_effects = [effect for effect in review.effects if effect.is_side_effect]
         print_findings(map(note, effect_lines(side_effects)), "written", err)
     print_findings([remark for remark in review.remarks if remark.level is not Level.SURPRISE], "written", err)
+    print_findings(review.annotations, "written", err)
 
 
 def print_effects(review: "Review", err: TextIO) -> None:

@@ -6,7 +6,7 @@ from onevalue.features.files.value_dir import ValueDir
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
-from onevalue.node.value_file import HEALTHY_HELP, ValueFile
+from onevalue.node.value_file import FILE_READERS, HEALTHY_HELP, ValueFile
 from onevalue.node.world import World
 from onevalue.web.openapi.builders import Description
 
@@ -21,6 +21,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     parts.health.checks += [copy.problems for copy in copies.values()]
     return Feature(
         copies=[*copies.values()],
+        readers=[FILE_READERS],
         status=lambda: {name: copy.status() for name, copy in copies.items()},
         description=lambda: Description(
             status={"value_dir": {"type": "object", "description": "the path, health and tag of --value-dir"}}

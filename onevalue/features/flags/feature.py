@@ -21,8 +21,9 @@ from onevalue.flags.selectors import selects_all
 from onevalue.node.assembly import Parts, join_targets
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
-from onevalue.node.value_file import HEALTHY_HELP, ValueFile
+from onevalue.node.value_file import FILE_READERS, HEALTHY_HELP, ValueFile
 from onevalue.node.world import World
+from onevalue.programs.streams import UnlistedReader
 from onevalue.store.state import State
 from onevalue.web.context import Context
 from onevalue.web.openapi.builders import TEXT, Description, listed
@@ -40,6 +41,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> list[Feature]:
 
         built = replace(built, routes=lambda context, http: Ofrep(context, http.watchers, health).routes())
         built = replace(built, status=health.ofrep_status, description=_ofrep_description)
+        built = replace(built, readers=[UnlistedReader("OFREP clients")])
     if not (config.flagd or config.flags_file or config.ofrep_public):
         return [built]
     gate = ExportGate(parts, has_peers=bool(join_targets(config, world)), join_timeout_s=config.join_timeout_s)
@@ -59,6 +61,7 @@ def _public_feature(address: HttpAddress, world: World, parts: Parts, freshness:
     return Feature(
         services=[port],
         clients=port.figures,
+        readers=[UnlistedReader("browsers", gets_only_browser_flags=True)],
         connections_max=port.connections_max,
         description=lambda: Description(status={"ofrep_public": field}),
     )
@@ -78,7 +81,7 @@ def _with_flagd(
         parts.health.checks.append(lambda: _file_problems(health))
         recorder.uses.append(lambda: True)
         built = replace(built, gauges=lambda: gate.gauges() | file.gauges())
-        built = replace(built, written=file.written)
+        built = replace(built, written=file.written, readers=[*built.readers, FILE_READERS])
     if config.flagd is not None:
         from onevalue.features.flags.sync_server import SyncService
 

@@ -15,6 +15,7 @@ def serialize_review(review: Review, path: Path = (), action: str = "set") -> di
         "findings": [finding.to_json() for finding in review.findings],
         "effects": [*effect_lines(effects)],
         "warnings": [remark.text for remark in review.remarks],
+        "notes": [annotation.text for annotation in review.annotations],
     }
 
 

@@ -12,6 +12,7 @@ from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
 from onevalue.node.world import World
+from onevalue.programs.streams import UnlistedReader
 from onevalue.web.access import Access
 
 
@@ -31,6 +32,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         services=[service],
         connections_max=service.connections_max,
         clients=service.figures,
+        readers=[UnlistedReader("Redis clients")],
         exposure=partial(exposure, config.redis, world.access),
     )
 

@@ -15,6 +15,7 @@ from onevalue.replication.http_exchange import handle_sync_request
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.web.context import Context
+from onevalue.web.program_streams import note_unnamed_read
 from onevalue.web.requests import header, parse_integer
 from onevalue.web.responses import ProblemError, respond_json_bytes, respond_text, state_text
 from onevalue.web.security import log_refusal
@@ -33,6 +34,7 @@ class OriginalRoutes:
         self._refusals = LimitedLog(self._log, context.clock.seconds)
 
     def get_value(self, request: IRequest) -> bytes:
+        note_unnamed_read(self._context.programs, request)
         mark_cacheable(request)
         return respond_text(request, self._context.store.here.text)
 

@@ -11,7 +11,7 @@ from onevalue.common.members import QueryRequest
 from onevalue.document.paths import Path
 from onevalue.flags.shapes import name_of
 from onevalue.programs.dismissals import QUERY_NAME, Cleared, Dismissal, decode_cleared, encode_fields
-from onevalue.programs.registry import program_name
+from onevalue.programs.streams import program_name
 from onevalue.store.authorization import Authorizer
 from onevalue.web.context import Context
 from onevalue.web.responses import ProblemError

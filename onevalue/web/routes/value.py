@@ -20,6 +20,7 @@ from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.write_options import WriteOptions
 from onevalue.web.context import Context
 from onevalue.web.extension import Extension
+from onevalue.web.program_streams import note_unnamed_read
 from onevalue.web.requests import MERGE_PATCH, client_has, includes, integer, require_json, seconds, tags_of, text
 from onevalue.web.responses import ProblemError, respond_json_bytes, state_text
 from onevalue.web.server.connection import RESPONSE_TIME_MAX_S
@@ -55,6 +56,7 @@ class ValueRoutes:
 
     def _read_now(self, request: IRequest) -> bytes:
         state = self._context.store.current
+        note_unnamed_read(self._context.programs, request)
         mark_cacheable(request)
         known = client_has(request, state.tag)
         # `last_contact_s` grows while the tag stays the same, so a cache would serve a stale one after a 304.
@@ -134,6 +136,7 @@ class ValueRoutes:
         pointer = text(request.args, "pointer")
         if pointer is not None:
             state = State(state.generation, _select(state.value, pointer))
+        note_unnamed_read(self._context.programs, request)
         mark_cacheable(request, b"pointer")
         if client_has(request, state.value_tag):
             return b""

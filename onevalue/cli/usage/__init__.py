@@ -1,0 +1,1 @@
+"""Show what programs check, in the commands that read or change flags."""

@@ -1,0 +1,162 @@
+"""The JSON of a program's report, and of a record. Unknown fields are ignored, so later releases can add some.
+
+A record has ages in seconds instead of times, because the clocks of nodes may differ.
+The functions that parse raise RemoteProtocolError, with a message for the client.
+"""
+
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple, TypeVar
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.usage_report import (
+    ATTRIBUTE_LENGTH_MAX,
+    ATTRIBUTES_MAX,
+    NAME_LENGTH_MAX,
+    REPORTED_NAMES_MAX,
+    WantedType,
+)
+from onevalue.features.usage.records import (
+    ATTRIBUTE,
+    DEFAULT,
+    FACTS_PER_NAME_MAX,
+    TYPE,
+    UNSELECTED,
+    Facts,
+    Mark,
+    Merger,
+    Record,
+)
+from onevalue.programs.streams import Application, bounded_selector, program_name
+
+_AGE_MAX_S: Final = 2**40
+_TYPES: Final = frozenset(WantedType)
+_JSON_NAMES: Final = {str: "a string", bool: "true or false", list: "an array", dict: "an object"}
+_T = TypeVar("_T")
+
+
+class Report(NamedTuple):
+    """`ended` is the id of the process if this is its last report, and otherwise ""."""
+
+    application: Application
+    record: Record
+    ended: str
+
+
+def parse_report(fields: object, now_s: int) -> Report:
+    if not isinstance(fields, dict):
+        raise RemoteProtocolError("a report must be a JSON object with the fields program and checks")
+    program = _field(fields, "program", "")
+    if not program:
+        raise RemoteProtocolError("program is missing: it is the name of the program that reports")
+    marks: dict[str, int] = {Mark.REPORT: now_s}
+    if _field(fields, "partial", default=False):
+        marks[Mark.PARTIAL] = now_s
+    missing_in = _names(fields, "missing_in")
+    checks = _reported_checks(_field(fields, "checks", []), REPORTED_NAMES_MAX - len(missing_in), now_s)
+    record = Record(marks, checks, dict.fromkeys(missing_in, now_s))
+    return Report(_application(program, _field(fields, "select", "")), record, _field(fields, "ended", ""))
+
+
+def _reported_checks(entries: list[object], room: int, now_s: int) -> dict[str, Facts]:
+    merger = Merger()
+    checks: dict[str, Facts] = {}
+    for index, entry in enumerate(entries):
+        place = f"checks[{index}]"
+        if not isinstance(entry, dict) or "names" not in entry:
+            raise RemoteProtocolError(f"{place} must be an object with the field names")
+        names = _names(entry, "names", f"{place}.")
+        room -= len(names)
+        if room < 0:
+            break
+        facts = tuple((fact, now_s) for fact in sorted(_reported_facts(entry, f"{place}.")))
+        for name in names:
+            checks[name] = merger.merged_facts(checks[name], facts) if name in checks else facts
+    if room < 0:
+        raise RemoteProtocolError(f"a report may have at most {REPORTED_NAMES_MAX} names. Omit some, and set partial")
+    return checks
+
+
+def _reported_facts(entry: Mapping[str, object], place: str) -> set[str]:
+    wanted = _field(entry, "type", WantedType.ANY.value, place)
+    if wanted not in _TYPES:
+        raise RemoteProtocolError(f"{place}type must be one of {', '.join(WantedType)}")
+    facts = {TYPE + wanted}
+    if entry.get("default") is not None:
+        facts.add(DEFAULT + str(_field(entry, "default", default=False, place=place)).lower())
+    if _field(entry, "unselected", default=False, place=place):
+        facts.add(UNSELECTED)
+    attributes = _names(entry, "attributes", place, ATTRIBUTE_LENGTH_MAX)
+    if len(attributes) > ATTRIBUTES_MAX + 1:
+        raise RemoteProtocolError(f'{place}attributes may have {ATTRIBUTES_MAX} names, and "*" for all others')
+    return facts | {ATTRIBUTE + attribute for attribute in attributes}
+
+
+def _application(program: str, selector: str) -> Application:
+    return Application(program_name(program), bounded_selector(selector or None))
+
+
+def _field(fields: Mapping[str, object], name: str, default: _T, place: str = "") -> _T:
+    """Return a field that has the type of its default. Null counts as missing."""
+    value = fields.get(name)
+    if value is None:
+        return default
+    if not isinstance(value, type(default)):
+        raise RemoteProtocolError(f"{place}{name} must be {_JSON_NAMES[type(default)]}")
+    return value
+
+
+def _names(fields: Mapping[str, object], name: str, place: str = "", length_max: int = NAME_LENGTH_MAX) -> list[str]:
+    names: list[Any] = _field(fields, name, [], place)
+    for item in names:
+        if not isinstance(item, str) or len(item) > length_max:
+            raise RemoteProtocolError(f"{place}{name} must have only strings of at most {length_max} characters")
+    return names
+
+
+def serialize_record(application: Application, record: Record, now_s: int) -> dict[str, object]:
+    names_by_facts: dict[Facts, list[str]] = {}
+    for name, facts in record.checks.items():
+        names_by_facts.setdefault(facts, []).append(name)
+    checks = [{"names": names, "ages_s": _ages(dict(facts), now_s)} for facts, names in names_by_facts.items()]
+    return {
+        "program": application.name,
+        "select": application.selector or "",
+        "ages_s": _ages(record.marks, now_s),
+        "checks": checks,
+        "missing_in": _ages(record.missing_in, now_s),
+    }
+
+
+def _ages(times: Mapping[str, int], now_s: int) -> dict[str, int]:
+    return {fact: max(0, now_s - time_s) for fact, time_s in times.items()}
+
+
+def parse_record(fields: object, now_s: int) -> tuple[Application, Record]:
+    match fields:
+        case {"program": str(program), "select": str(selector), "checks": list(entries), "missing_in": dict(groups)}:
+            marks = _facts(fields, now_s)
+            checks: dict[str, Facts] = {}
+            for entry in entries:
+                facts = _facts(entry, now_s)
+                checks.update(dict.fromkeys(_names(entry, "names"), facts))
+            return _application(program, selector), Record(dict(marks), checks, _times(groups, now_s))
+    raise RemoteProtocolError("a record must be an object with the fields program, select, checks and missing_in")
+
+
+def _facts(fields: object, now_s: int) -> Facts:
+    match fields:
+        case {"ages_s": dict(ages)} if 0 < len(ages) <= 2 * FACTS_PER_NAME_MAX:
+            return tuple(sorted(_times(ages, now_s).items()))
+    raise RemoteProtocolError("ages_s must be an object of some facts")
+
+
+def _times(ages: Mapping[str, object], now_s: int) -> dict[str, int]:
+    if any(len(fact) > NAME_LENGTH_MAX for fact in ages):
+        raise RemoteProtocolError(f"a fact may have at most {NAME_LENGTH_MAX} characters")
+    return {fact: now_s - parse_age(age_s) for fact, age_s in ages.items()}
+
+
+def parse_age(age_s: object) -> int:
+    if type(age_s) is not int or not 0 <= age_s < _AGE_MAX_S:
+        raise RemoteProtocolError("an age must be a whole number of seconds")
+    return age_s

@@ -1,0 +1,331 @@
+"""The notes about who checks the flags of a change, or one flag. They are never more than notes.
+
+They say "no reported check" and never "unused": a switch on an error path may go unchecked for a year.
+If no application that could see a flag reports, there are none.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from difflib import SequenceMatcher
+from itertools import islice
+from typing import Final, NamedTuple
+
+from onevalue.common.escaping import ellipsized, escape_controls
+from onevalue.common.usage_report import OTHER_ATTRIBUTES, WantedType
+from onevalue.common.wording import counted, first_few, plural
+from onevalue.document.paths import find, path_text
+from onevalue.document.values import Value, type_name
+from onevalue.features.usage.lookup import Check, FlagNames, UnknownName, Usage, Way
+from onevalue.features.usage.records import ATTRIBUTE, DEFAULT, TYPE, UNSELECTED, current, times_of
+from onevalue.flags.audiences.buckets import USER
+from onevalue.flags.controls import conditions_of
+from onevalue.flags.export import Export
+from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.findings import Code, Finding, note
+from onevalue.flags.review import Review
+from onevalue.flags.shapes import FLAGD, GROUP, PLAIN, VARIANT, VARIANT_SUFFIX, is_switch
+
+SUBJECTS_MAX: Final = 500  # flags of one change; the removed ones come first
+NOTES_PER_CODE_MAX: Final = 10
+NAMES_SHOWN_MAX: Final = 5
+UNKNOWN_SHOWN_MAX: Final = 3
+NAME_SHOWN_LENGTH_MAX: Final = 100
+
+COMPARISONS_MAX: Final = 2000  # of an unknown name with a flag's; each takes about 30 µs
+NEAR_MISS_SIMILARITY: Final = 0.8
+
+UNCHECKED_AFTER_S: Final = 86400
+"""A flag whose last check is older counts as unchecked. A nightly job does not."""
+
+_TYPE_NAMES: Final = {
+    WantedType.BOOLEAN: "a boolean",
+    WantedType.STRING: "a string",
+    WantedType.INTEGER: "an integer",
+    WantedType.NUMBER: "a number",
+    WantedType.OBJECT: "an object or a list",
+}
+
+
+class Subject(NamedTuple):
+    """A flag or a setting that the notes are about.
+
+    Attributes:
+        names: of the document before the change if it removes the flag, and otherwise of the one after it.
+        is_quiet: whether only a mistake gets a note, as for a new value of a plain setting.
+    """
+
+    flag: ExportedFlag
+    names: FlagNames
+    is_removed: bool = False
+    is_quiet: bool = False
+
+    @property
+    def text(self) -> str:
+        return _shown(path_text(self.flag.path))
+
+
+def subjects_of(review: Review) -> list[Subject]:
+    """Return the flags whose meaning a change affects, and the one that it names, even if that stays the same."""
+    flags = {effect.path: effect.new for effect in review.effects if effect.new is not None}
+    if (asked := review.asked_flag) is not None:
+        flags.setdefault(asked.path, asked)
+    removed = [effect.old for effect in review.effects if effect.new is None and effect.old is not None]
+    subjects: list[Subject] = []
+    if removed:
+        old_names = FlagNames(review.old_flags)
+        subjects += (Subject(flag, old_names, is_removed=True) for flag in removed if _is_key(flag))
+    if flags:
+        new_names = FlagNames(review.new_flags)
+        subjects += (Subject(flag, new_names, is_quiet=_is_plain(flag)) for flag in flags.values() if _is_key(flag))
+    return subjects
+
+
+def subject_in(flags: Export, flag: ExportedFlag) -> Subject:
+    return Subject(flag, FlagNames(flags))
+
+
+def _is_key(flag: ExportedFlag) -> bool:
+    return flag.kind not in {GROUP, VARIANT} and "segments" not in flag.path[:-1]
+
+
+def _is_plain(flag: ExportedFlag) -> bool:
+    return flag.kind is PLAIN and not is_switch(flag.source) and not flag.exceptions
+
+
+def usage_notes(usage: Usage, subjects: Sequence[Subject], *, is_written: bool = False) -> list[Finding]:
+    if not usage.reporting:
+        return []
+    notes = _Notes(usage, is_written=is_written, has_one_subject=len(subjects) == 1)
+    for subject in subjects[:SUBJECTS_MAX]:
+        notes.add(subject)
+    found = _abridged(notes.findings())
+    if len(subjects) > SUBJECTS_MAX:
+        further = counted(len(subjects) - SUBJECTS_MAX, "more key")
+        found.append(note(f"the checks of {further} were not looked up", Code.NOT_REPORTING))
+    return found
+
+
+def _abridged(findings: Iterable[Finding]) -> list[Finding]:
+    by_code: dict[str, list[Finding]] = {}
+    for finding in dict.fromkeys(findings):
+        by_code.setdefault(finding.code, []).append(finding)
+    shown = []
+    for code, listed in by_code.items():
+        shown += listed[:NOTES_PER_CODE_MAX]
+        if further := listed[NOTES_PER_CODE_MAX:]:
+            keys = list(dict.fromkeys(_shown(path_text(finding.path)) for finding in further))
+            shown.append(note(f"likewise for {first_few(keys, NAMES_SHOWN_MAX)}", Code(code)))
+    return shown
+
+
+class _Notes:
+    """Sorts subjects by their checks. All flags that are fine share one line, and so do all unchecked ones."""
+
+    def __init__(self, usage: Usage, *, is_written: bool, has_one_subject: bool) -> None:
+        self._usage = usage
+        self._gets = "gets" if is_written else "would get"
+        self._has_one_subject = has_one_subject
+        self._checks: dict[Subject, list[Check]] = {}
+        self._checked: list[Subject] = []
+        self._unchecked: list[Subject] = []
+        self._still_checked: list[Subject] = []
+        self._mistakes: list[Finding] = []
+
+    def add(self, subject: Subject) -> None:
+        usage = self._usage
+        checks = []
+        for check in usage.checks_of(subject.flag, subject.names):
+            if UNSELECTED not in dict(check.facts) or subject.names.is_selected(subject.flag, check.application):
+                checks.append(check)
+            elif not subject.is_removed and not self._is_old(check):
+                self._mistakes.append(_unselected(subject, check))
+        self._checks[subject] = checks
+        if subject.is_removed and checks:
+            self._still_checked.append(subject)
+            return
+        live = [check for check in checks if not self._is_old(check)]
+        self._mistakes += _wrong_types(subject, live)
+        self._mistakes += self._missing_attributes(subject, live)
+        if subject.is_quiet:
+            return
+        if live:
+            self._checked.append(subject)
+        elif usage.is_shared and (checks or self._is_visible(subject)):
+            self._unchecked.append(subject)
+
+    def _is_old(self, check: Check) -> bool:
+        return self._usage.now_s - check.time_s > UNCHECKED_AFTER_S
+
+    def _is_visible(self, subject: Subject) -> bool:
+        return any(subject.names.is_selected(subject.flag, application) for application in self._usage.reporting)
+
+    def findings(self) -> Iterator[Finding]:
+        for subject in self._still_checked:
+            yield from self._removal(subject)
+        if self._unchecked:
+            yield self._absence()
+        elif self._still_checked and (readers := self._not_reporting(self._still_checked)):
+            yield note(f"others may check it too. {readers}", Code.NOT_REPORTING, _path_of(self._still_checked))
+        if self._checked:
+            yield self._checkers()
+        yield from self._unknown_names()
+        yield from self._missing_settings()
+        yield from self._mistakes
+
+    def _not_reporting(self, subjects: Sequence[Subject]) -> str:
+        return self._usage.not_reporting([(subject.flag, subject.names) for subject in subjects])
+
+    def _absence(self) -> Finding:
+        subjects = self._unchecked
+        keys = first_few([subject.text for subject in subjects], NAMES_SHOWN_MAX)
+        period = f"in {self._usage.period}"
+        if checks := [check for subject in subjects for check in self._checks[subject]]:
+            last = max(checks, key=lambda check: check.time_s)
+            period = f"since {last.application.name} did, {self._usage.ago(last.time_s)}"
+        text = f"no program has reported a check of {keys} {period}"
+        if readers := self._not_reporting(subjects + self._still_checked):
+            text += f". {readers}"
+        return note(text, Code.UNCHECKED, _path_of(subjects))
+
+    def _checkers(self) -> Finding:
+        keys_by_programs: dict[str, list[str]] = {}
+        for subject in self._checked:
+            keys_by_programs.setdefault(self._programs_of(self._checks[subject]), []).append(subject.text)
+        clauses = []
+        for programs, keys in keys_by_programs.items():
+            clauses.append(f"{first_few(keys, NAMES_SHOWN_MAX)} {plural(len(keys), 'is', 'are')} checked by {programs}")
+        return note(first_few(clauses, NAMES_SHOWN_MAX, "; "), Code.CHECKED, _path_of(self._checked))
+
+    def _programs_of(self, checks: Iterable[Check | UnknownName]) -> str:
+        """List programs, with the age of any check that no running process has repeated."""
+        times_s = {check.application.name: check.time_s for check in sorted(checks, key=lambda check: check.time_s)}
+        recent = sorted(name for name, time_s in times_s.items() if self._usage.is_recent(time_s))
+        earlier = [f"{name} ({self._usage.ago(times_s[name])})" for name in reversed(times_s) if name not in recent]
+        return first_few(recent + earlier, NAMES_SHOWN_MAX)
+
+    def _removal(self, subject: Subject) -> Iterator[Finding]:
+        for check in sorted(self._checks[subject], key=lambda check: (-check.time_s, check.application.name)):
+            program = check.application.name
+            text = f"{program} last checked {subject.text} {self._usage.ago(check.time_s)}"
+            if self._usage.is_recent(check.time_s):
+                text = f"{program} still checks {subject.text}"
+            if check.way in {Way.GROUP, Way.SETTING}:
+                text += f", through {_shown(check.name)}"
+            else:
+                text += f", and {self._gets} its default"
+                if defaults := current(check.facts, DEFAULT):
+                    text += f": {' or '.join(defaults)}"
+            yield note(text, Code.STILL_CHECKED, subject.flag.path)
+
+    def _unknown_names(self) -> Iterator[Finding]:
+        similarities: dict[str, float] = {}
+        by_name: dict[str, list[UnknownName]] = {}
+        for subject, unknown in islice(self._candidates(), COMPARISONS_MAX):
+            similarity = _similarity(subject.flag.name, unknown.name)
+            has_recent_check = any(self._usage.is_recent(check.time_s) for check in self._checks[subject])
+            if similarity >= NEAR_MISS_SIMILARITY or not has_recent_check:
+                similarities[unknown.name] = max(similarity, similarities.get(unknown.name, 0.0))
+                by_name.setdefault(unknown.name, []).append(unknown)
+        for name in sorted(by_name, key=lambda name: (-similarities[name], name))[:UNKNOWN_SHOWN_MAX]:
+            verb = plural(len({unknown.application.name for unknown in by_name[name]}), "checks", "check")
+            text = f"{self._programs_of(by_name[name])} {verb} {_shown(name)}, which does not exist"
+            yield note(text, Code.UNKNOWN_NAME)
+
+    def _candidates(self) -> Iterator[tuple[Subject, UnknownName]]:
+        """Yield the unknown names that a program may check in place of a flag."""
+        own_names = {name for subject in self._checks for name, _ in subject.names.of(subject.flag)}
+        unknown_names = [unknown for unknown in self._usage.unknown if unknown.name not in own_names]
+        for subject in self._unchecked + self._checked:
+            if subject.is_removed:
+                continue
+            for unknown in unknown_names:
+                checks = (check for check in self._checks[subject] if check.application == unknown.application)
+                is_corrected = any(check.time_s > unknown.time_s for check in checks)
+                if not is_corrected and subject.names.is_selected(subject.flag, unknown.application):
+                    yield subject, unknown
+
+    def _missing_settings(self) -> Iterator[Finding]:
+        groups = {subject.flag.name.rpartition(".")[0] for subject in self._unchecked if not subject.is_removed}
+        for application, record in self._usage.records.items():
+            for group in sorted(groups.intersection(record.missing_in)):
+                where = _shown(group) or "the document"
+                yield note(f"{application.name} reads other names in {where} that do not exist", Code.UNKNOWN_NAME)
+
+    def _missing_attributes(self, subject: Subject, checks: Sequence[Check]) -> Iterator[Finding]:
+        flag = subject.flag
+        if not self._usage.is_shared or (flag.audience is not None and not flag.enabled):
+            return
+        needed = {condition.attribute.partition(".")[0] for condition in conditions_of(flag)}
+        for check in checks:
+            passed = current(check.facts, ATTRIBUTE)
+            missing = (needed | {USER} if check.way is Way.VARIANT else needed).difference(passed)
+            if not missing or OTHER_ATTRIBUTES in passed or check.way is Way.GROUP:
+                continue
+            to_flag = "" if self._has_one_subject else f" to {_shown(check.name)}"
+            text = f"has never passed {_attributes(missing)}{to_flag}"
+            if earlier := [time_s for name, time_s in times_of(check.facts, ATTRIBUTE).items() if name in missing]:
+                text = f"has not passed {_attributes(missing)}{to_flag} since {self._usage.ago(max(earlier))}"
+            text = f"{check.application.name} {text}; it passes {_attributes(passed, missing) or 'nothing'}"
+            yield note(text, Code.MISSING_ATTRIBUTE, flag.path)
+
+
+def _path_of(subjects: Sequence[Subject]) -> tuple[str, ...]:
+    return subjects[0].flag.path if len(subjects) == 1 else ()
+
+
+def _shown(name: str) -> str:
+    return ellipsized(escape_controls(name), NAME_SHOWN_LENGTH_MAX)
+
+
+def _attributes(names: Iterable[str], similar_to: Iterable[str] = ()) -> str:
+    def rank(name: str) -> tuple[float, str]:
+        return -max((_similarity(name, other) for other in similar_to), default=0.0), name
+
+    listed = ["a user" if name == USER else _shown(name) for name in sorted(names, key=rank)]
+    return first_few(listed, NAMES_SHOWN_MAX)
+
+
+def _similarity(name: str, other: str) -> float:
+    """Return a number from 0 to 1. It is 1 for "shop.check_out" and "checkout", because only the last steps count."""
+    first, second = (_letters_of_last_step(text) for text in (name, other))
+    return SequenceMatcher(None, first, second).ratio()
+
+
+def _letters_of_last_step(name: str) -> str:
+    step = name.removesuffix(VARIANT_SUFFIX).rpartition(".")[2]
+    return "".join(filter(str.isalnum, step[:NAME_SHOWN_LENGTH_MAX])).casefold()
+
+
+def _unselected(subject: Subject, check: Check) -> Finding:
+    program, selector = check.application
+    text = f"{program} checks {subject.text} outside its select={_shown(selector or '')}, so it gets its default"
+    return note(text, Code.UNSELECTED, subject.flag.path)
+
+
+def _wrong_types(subject: Subject, checks: Sequence[Check]) -> Iterator[Finding]:
+    for check in checks:
+        if check.way is not Way.DIRECT:
+            continue
+        for wanted in filter(_TYPE_NAMES.__contains__, current(check.facts, TYPE)):
+            misfits = [value for value in _values_of(subject.flag) if not _fits(value, WantedType(wanted))]
+            if misfits:
+                text = (
+                    f"{check.application.name} reads {subject.text} as {_TYPE_NAMES[WantedType(wanted)]},"
+                    f" but it is {type_name(misfits[0])}, so the program gets its default"
+                )
+                yield note(text, Code.WRONG_TYPE, subject.flag.path)
+
+
+def _values_of(flag: ExportedFlag) -> list[Value]:
+    if flag.audience is not None:
+        return [True]
+    if flag.kind is FLAGD:
+        return list(find(flag.source, ("variants",)).values())
+    return [] if flag.value is None else [flag.value, *(exception.value for exception in flag.exceptions)]
+
+
+def _fits(value: Value, wanted: WantedType) -> bool:
+    if isinstance(value, bool):
+        return wanted is WantedType.BOOLEAN
+    if isinstance(value, int | float):
+        return wanted is WantedType.NUMBER or (wanted is WantedType.INTEGER and value == int(value))
+    return wanted is (WantedType.STRING if isinstance(value, str) else WantedType.OBJECT)

@@ -1,0 +1,88 @@
+"""Record the readers whose checks may be unreported, so that a missing check is never taken for proof."""
+
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from onevalue.common.usage_report import Declaration
+from onevalue.features.usage.records import Mark
+from onevalue.features.usage.table import Table
+from onevalue.programs.registry import PROGRAMS_MAX, Programs
+from onevalue.programs.streams import Application, Ending, OwnStream, Stream, UnlistedReader
+
+SCAN_INTERVAL_S: Final = 10
+
+SHORT_LIFE_S: Final = 15.0
+"""A process that ends this early without a last report may have sent none, like a fork that calls `os._exit`."""
+
+LAST_REPORT_DELAY_MAX_S: Final = 3  # between the end of a stream and its process's last report, in either order
+PROCESS_ID_LENGTH_MAX: Final = 64
+
+HTTP_CLIENTS: Final = Application("HTTP clients", None)
+
+
+class Readers:
+    """Marks the applications of this node's streams, and its readers that have no stream. Call `tick` each second."""
+
+    def __init__(
+        self,
+        seconds: Callable[[], int],
+        table: Table,
+        programs: Programs,
+        unlisted: Callable[[], Iterable[UnlistedReader]],
+    ) -> None:
+        self._seconds = seconds
+        self._table = table
+        self._programs = programs
+        self._unlisted = unlisted
+        self._scan_s = seconds()
+        self._short_lived: list[OwnStream] = []  # until their last reports are overdue
+        self._ended: dict[str, int] = {}  # when each process sent its last report
+        programs.changed.connect(self._stream_changed)
+        programs.unnamed_read.connect(lambda: table.mark(HTTP_CLIENTS, Mark.SILENT, seconds()))
+
+    def note_last_report(self, process: str) -> None:
+        if len(process) <= PROCESS_ID_LENGTH_MAX and len(self._ended) < PROGRAMS_MAX:
+            self._ended[process] = self._seconds()
+
+    def tick(self) -> None:
+        now_s = self._seconds()
+        self._mark_short_lived(now_s)
+        if now_s >= self._scan_s:
+            self._scan_s = now_s + SCAN_INTERVAL_S
+            self._scan(now_s)
+
+    def _stream_changed(self, stream: Stream) -> None:
+        if not isinstance(stream, OwnStream):  # it is from an earlier run
+            return
+        self._table.mark(stream.application, _mark_of(stream), self._seconds())
+        is_short = stream.ending is Ending.CLOSED and stream.ended_s - stream.began_s < SHORT_LIFE_S
+        if is_short and stream.declaration == Declaration.REPORTS:
+            self._short_lived.append(stream)
+
+    def _mark_short_lived(self, now_s: int) -> None:
+        since_s = now_s - LAST_REPORT_DELAY_MAX_S
+        overdue = [stream for stream in self._short_lived if stream.ended_s < since_s]
+        self._short_lived = [stream for stream in self._short_lived if stream.ended_s >= since_s]
+        unreported = [stream for stream in overdue if stream.process not in self._ended]
+        if unreported:
+            # A client that has tried several nodes at once closes all streams but one.
+            running = {stream.process for stream in self._programs.table if stream.ending is None}
+            for stream in unreported:
+                if stream.process not in running:
+                    self._table.mark(stream.application, Mark.PARTIAL, now_s)
+        self._ended = {process: at_s for process, at_s in self._ended.items() if now_s - at_s <= 2 * SHORT_LIFE_S}
+
+    def _scan(self, now_s: int) -> None:
+        for application, mark in dict.fromkeys(
+            (stream.application, _mark_of(stream)) for stream in self._programs.open
+        ):
+            self._table.mark(application, mark, now_s)
+        for reader in self._unlisted():
+            mark = Mark.SILENT_BROWSER if reader.gets_only_browser_flags else Mark.SILENT
+            self._table.mark(Application(reader.name, None), mark, now_s)
+
+
+def _mark_of(stream: OwnStream) -> Mark:
+    if stream.declaration in {Declaration.REPORTS, Declaration.INHERITED}:
+        return Mark.STREAM
+    return Mark.SILENT

@@ -1,0 +1,185 @@
+"""What is known about one application: the last time of each fact.
+
+Records merge by maximum, so any node takes any report, in any order, and a report can only add.
+Times are whole seconds of this process's monotonic clock. Messages and the file carry ages, so no wall clock counts.
+"""
+
+from collections.abc import Container, Mapping
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from typing import Final, TypeAlias
+
+from onevalue.common.caching import cached_property
+from onevalue.common.usage_report import OTHER_ATTRIBUTES, REPEAT_INTERVAL_S
+
+KEPT_S: Final = 90 * 86400
+UNKNOWN_KEPT_S: Final = 86400  # for a name that does not exist
+
+RECENT_S: Final = 3 * REPEAT_INTERVAL_S
+"""A running process repeats its facts within this time, even if one report is lost."""
+
+FACTS_PER_NAME_MAX: Final = 64
+
+_NAME_OVERHEAD_SIZE: Final = 100  # roughly the bytes of a string and its slot in a dict
+_RECORD_OVERHEAD_SIZE: Final = 1000
+
+TYPE: Final = "type:"
+DEFAULT: Final = "default:"
+ATTRIBUTE: Final = "attribute:"
+UNSELECTED: Final = "unselected"
+"""The facts about a name: "type:boolean", "default:true", "attribute:plan", or that the program cannot receive it."""
+
+Facts: TypeAlias = tuple[tuple[str, int], ...]
+"""Sorted facts with their times. Most names of an application share a few of these tuples."""
+
+
+class Mark(StrEnum):
+    """The facts about an application as a whole."""
+
+    REPORT = "report"
+    STREAM = "stream"  # a process that has promised to report
+    PARTIAL = "partial"  # some of its checks are not in the record
+    SILENT = "silent"  # a reader that does not report
+    SILENT_BROWSER = "silent_browser"  # likewise, but it gets only the keys in `browser_flags`
+
+
+@dataclass(frozen=True)
+class Record:
+    """It is never modified, so a thread may read it.
+
+    Attributes:
+        missing_in: the groups in which the application reads names that do not exist, and that it does not send.
+    """
+
+    marks: Mapping[str, int] = field(default_factory=dict)
+    checks: Mapping[str, Facts] = field(default_factory=dict)
+    missing_in: Mapping[str, int] = field(default_factory=dict)
+
+    @cached_property
+    def size(self) -> int:
+        """An estimate of its memory in bytes."""
+        size = _RECORD_OVERHEAD_SIZE + sum(map(_size_of, self.checks)) + sum(map(_size_of, self.missing_in))
+        return size + sum(map(_size_of_facts, set(self.checks.values())))
+
+    @property
+    def last_s(self) -> int:
+        """When the application was last seen. It must have a mark."""
+        return max(self.marks.values())
+
+
+def _size_of(name: str) -> int:
+    return _NAME_OVERHEAD_SIZE + len(name.encode())
+
+
+def _size_of_facts(facts: Facts) -> int:
+    return sum(_size_of(fact) for fact, _ in facts)
+
+
+def last_check_s(facts: Facts) -> int:
+    return max(time_s for _, time_s in facts)
+
+
+def times_of(facts: Facts, kind: str) -> dict[str, int]:
+    """Return the facts of one kind, such as TYPE, without that prefix."""
+    return {fact.removeprefix(kind): time_s for fact, time_s in facts if fact.startswith(kind)}
+
+
+def current(facts: Facts, kind: str) -> list[str]:
+    """Return the facts of one kind that the last checks had. Older ones come from code that has been replaced."""
+    since_s = last_check_s(facts) - RECENT_S
+    return [fact for fact, time_s in times_of(facts, kind).items() if time_s >= since_s]
+
+
+class Merger:
+    """Merges records or facts. It does the work once for all names that share their facts.
+
+    Args:
+        slack_s: a time must be this much later to count. An age that comes back from another node looks a little
+            younger, and would otherwise circulate indefinitely.
+
+    Attributes:
+        has_new_fact: whether a fact was added, or has returned after a pause.
+    """
+
+    def __init__(self, slack_s: int = 0) -> None:
+        self.has_new_fact = False
+        self._slack_s = slack_s
+        self._results: dict[tuple[Facts, Facts], Facts] = {}
+
+    def merged(self, old: Record, new: Record) -> Record:
+        checks = dict(old.checks)
+        for name, facts in new.checks.items():
+            checks[name] = self.merged_facts(checks.get(name, ()), facts)
+        return Record(self._latest(old.marks, new.marks), checks, self._latest(old.missing_in, new.missing_in))
+
+    def merged_facts(self, old: Facts, new: Facts) -> Facts:
+        result = self._results.get((old, new))
+        if result is None:
+            result = tuple(sorted(self._latest(dict(old), _fitting(old, new)).items()))
+            self._results[old, new] = result
+        return result
+
+    def _latest(self, old: Mapping[str, int], new: Mapping[str, int]) -> dict[str, int]:
+        times = dict(old)
+        for fact, time_s in new.items():
+            known_s = times.get(fact)
+            if known_s is None or time_s > known_s + RECENT_S:
+                self.has_new_fact = True
+            if known_s is None or time_s > known_s + self._slack_s:
+                times[fact] = time_s
+        return times
+
+
+def _fitting(old: Facts, new: Facts) -> dict[str, int]:
+    """Return new facts, with OTHER_ATTRIBUTES in place of the attributes beyond FACTS_PER_NAME_MAX."""
+    known = dict(old)
+    room = FACTS_PER_NAME_MAX - len(known)
+    fitting = {}
+    for fact, time_s in new:
+        if fact in known or room > 0 or not fact.startswith(ATTRIBUTE):
+            fitting[fact] = time_s
+            room -= fact not in known
+        else:
+            fitting[ATTRIBUTE + OTHER_ATTRIBUTES] = time_s
+    return fitting
+
+
+def expired(record: Record, now_s: int, existing: Container[str] | None) -> Record:
+    """Return a record without its old facts. `existing` has the names of the document; None if that is unknown."""
+    remaining: dict[Facts, Facts] = {}
+    checks = {}
+    for name, facts in record.checks.items():
+        if facts not in remaining:
+            remaining[facts] = tuple(_since(dict(facts), now_s - KEPT_S).items())
+        is_unknown = existing is not None and name not in existing
+        if remaining[facts] and not (is_unknown and now_s - last_check_s(facts) > UNKNOWN_KEPT_S):
+            checks[name] = remaining[facts]
+    return Record(_since(record.marks, now_s - KEPT_S), checks, _since(record.missing_in, now_s - UNKNOWN_KEPT_S))
+
+
+def _since(times: Mapping[str, int], since_s: int) -> dict[str, int]:
+    return {fact: time_s for fact, time_s in times.items() if time_s >= since_s}
+
+
+def trimmed(record: Record, size_max: int, now_s: int, existing: Container[str]) -> Record:
+    """Drop names until a record fits, and mark it as partial. Unknown names go first, and then old ones.
+
+    The order does not depend on exact times, so repeated reports and other nodes keep the same names.
+    """
+
+    def rank(name: str) -> tuple[bool, bool, str]:
+        return name not in existing, now_s - last_check_s(record.checks[name]) > UNKNOWN_KEPT_S, name
+
+    size = _RECORD_OVERHEAD_SIZE
+    checks: dict[str, Facts] = {}
+    counted: set[Facts] = set()
+    for name in sorted(record.checks, key=rank):
+        facts = record.checks[name]
+        size += _size_of(name)
+        if facts not in counted:
+            counted.add(facts)
+            size += _size_of_facts(facts)
+        if size > size_max:
+            break
+        checks[name] = facts
+    return replace(record, marks={**record.marks, Mark.PARTIAL: record.last_s}, checks=checks, missing_in={})

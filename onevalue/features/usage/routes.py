@@ -1,0 +1,118 @@
+"""Receive reports, and serve the table to the command and the page."""
+
+from collections import Counter
+from collections.abc import Iterable
+from typing import Any, Final
+
+from twisted.internet.interfaces import IReactorTime
+from twisted.web.iweb import IRequest
+
+from onevalue.common.scheduler import TimeSlices
+from onevalue.common.usage_report import OTHER_ATTRIBUTES, REPORT_SIZE_MAX
+from onevalue.document.paths import ABSENT, PathError, find, path_of, path_text
+from onevalue.document.values import parse_json
+from onevalue.features.usage.lookup import FlagNames, UnknownName, Usage, serialize_usage
+from onevalue.features.usage.notes import subject_in, usage_notes
+from onevalue.features.usage.records import ATTRIBUTE, Facts, current
+from onevalue.features.usage.service import UsageService
+from onevalue.flags.audiences.buckets import USER
+from onevalue.flags.export import Export
+from onevalue.flags.listing import SETTLED_AFTER_S
+from onevalue.flags.shapes import GROUP, VARIANT, VARIANT_SUFFIX, kind_of
+from onevalue.programs.streams import Application
+from onevalue.web.requests import require_json, text
+from onevalue.web.responses import ProblemError, respond_json
+
+UNKNOWN_LISTED_MAX: Final = 100
+ATTRIBUTES_SUGGESTED_MAX: Final = 100
+
+
+class UsageRoutes:
+    def __init__(self, clock: IReactorTime, service: UsageService) -> None:
+        self._clock = clock
+        self._service = service
+
+    def report(self, request: IRequest) -> bytes:
+        require_json(request)
+        body = request.content.read()
+        if len(body) > REPORT_SIZE_MAX:
+            why = f"the report has {len(body)} bytes (limit {REPORT_SIZE_MAX}). Omit some names, and set partial"
+            raise ProblemError(413, why)
+        self._service.receive_report(parse_json(body))
+        return respond_json(request, {})
+
+    def read(self, request: IRequest) -> bytes:
+        names = [name.decode(errors="replace") for name in request.args.get(b"name", ())]
+        return respond_json(request, serialize_usage(self._service.usage(), names))
+
+    async def read_for_page(self, request: IRequest) -> bytes:
+        key = text(request.args, "key")
+        usage = self._service.usage()
+        if key is not None:
+            return respond_json(request, self._of_key(usage, key))
+        return respond_json(request, await self._of_all_keys(usage))
+
+    def _of_key(self, usage: Usage, key: str) -> dict[str, object]:
+        try:
+            path = path_of(key)
+        except PathError as error:
+            raise ProblemError(400, f"key: {error}") from None
+        flags = self._service.flags
+        flag = flags.at(path)
+        findings = []
+        facts: set[Facts] = set()
+        if flag is not None and flag.kind is not GROUP:
+            subject = subject_in(flags, flag)
+            findings = [finding.to_json() for finding in usage_notes(usage, [subject])]
+            facts = {check.facts for check in usage.checks_of(flag, subject.names)}
+        if not facts:
+            for record in usage.records.values():
+                facts.update(record.checks.values())
+        attributes = {name for each in facts for name in current(each, ATTRIBUTE)} - {USER, OTHER_ATTRIBUTES}
+        return {"findings": findings, "attributes": sorted(attributes)[:ATTRIBUTES_SUGGESTED_MAX]}
+
+    async def _of_all_keys(self, usage: Usage) -> dict[str, object]:
+        last_checks = {}
+        unknown: list[dict[str, object]] = []
+        if usage.reporting:
+            flags = self._service.flags
+            names = FlagNames(flags)
+            unknown = [{**entry, "path": _creatable(entry["name"], flags)} for entry in listed_unknown(usage.unknown)]
+            slices = TimeSlices(self._clock)
+            for flag in flags.named.values():
+                await slices.pause_if_due()
+                if flag.kind not in {GROUP, VARIANT} and (age_s := usage.last_check_age_s(flag, names)) is not None:
+                    last_checks[path_text(flag.path)] = age_s
+        return {
+            "has_reports": bool(usage.reporting),
+            "last_checks": last_checks,
+            "silent_after_s": SETTLED_AFTER_S,
+            "silence": usage.silence if usage.is_shared else "",
+            "not_reporting": usage.not_reporting(),
+            "unknown": unknown,
+        }
+
+
+def listed_unknown(unknown: Iterable[UnknownName]) -> list[dict[str, Any]]:
+    """Return each name with its programs. Applications take turns, so that none can fill the list."""
+    positions: Counter[Application] = Counter()
+    ranks: dict[str, int] = {}
+    programs: dict[str, set[str]] = {}
+    for name, application, _ in unknown:
+        positions[application] += 1
+        ranks[name] = min(positions[application], ranks.get(name, positions[application]))
+        programs.setdefault(name, set()).add(application.name)
+    first = sorted(programs, key=lambda name: (ranks[name], name))[:UNKNOWN_LISTED_MAX]
+    return [{"name": name, "programs": sorted(programs[name])} for name in first]
+
+
+def _creatable(name: str, flags: Export) -> str | None:
+    """Return the key that would give programs this name; None if something else is in the way."""
+    path = tuple(name.removesuffix(VARIANT_SUFFIX).split("."))
+    if "" in path or find(flags.document, path) is not ABSENT:
+        return None
+    for end in range(1, len(path)):
+        item = find(flags.document, path[:end])
+        if item is not ABSENT and kind_of(item, path[:end]) is not GROUP:
+            return None
+    return path_text(path)

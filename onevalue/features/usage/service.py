@@ -1,0 +1,120 @@
+"""The service that keeps the table: it records readers, shares, expires and saves, all on one timer."""
+
+from collections.abc import Iterator
+from functools import partial
+from typing import Any, Final
+
+from twisted.internet.defer import Deferred, succeed
+
+from onevalue.common.members import Member, Status, runs_at_least
+from onevalue.common.services import RepeatingService
+from onevalue.features.usage import sharing
+from onevalue.features.usage.lookup import UnknownName, Usage, unknown_names
+from onevalue.features.usage.messages import parse_report
+from onevalue.features.usage.readers import Readers
+from onevalue.features.usage.saving import FILE_NAME, Saving
+from onevalue.features.usage.table import Table
+from onevalue.flags.export import Export, export
+from onevalue.health.hosts import is_ours
+from onevalue.node.assembly import Parts
+from onevalue.node.config import NodeConfig
+from onevalue.node.world import World
+from onevalue.programs.streams import UnlistedReader
+from onevalue.replication.feature_calls import MemberCalls
+
+TICK_S: Final = 1.0
+PUBLISH_INTERVAL_S: Final = 120
+EXPIRY_INTERVAL_S: Final = 3600
+FIRST_RELEASE: Final = (0, 8)
+
+
+class UsageService(RepeatingService):
+    name = "record of checks"
+    stop_time_s = 1.0
+
+    def __init__(self, config: NodeConfig, world: World, parts: Parts) -> None:
+        super().__init__(world.reactor, TICK_S)
+        self.table = Table(lambda: self.flags.named)
+        calls = MemberCalls(parts.replicator, partial(world.call_member, path=sharing.PATH))
+        self.sharing = sharing.Sharing(world.reactor, self._seconds, parts.name, parts.programs.run, self.table, calls)
+        self._parts = parts
+        self._readers = Readers(self._seconds, self.table, parts.programs, self._unlisted_readers)
+        self._saving: Saving | None = None
+        if config.data_dir is not None:
+            path = config.data_dir / FILE_NAME
+            self._saving = Saving(world.reactor, self._seconds, world.wall_clock, path, self.table)
+        self._publish_s = self._seconds() + PUBLISH_INTERVAL_S
+        self._expiry_s = self._seconds() + PUBLISH_INTERVAL_S
+
+    @property
+    def flags(self) -> Export:
+        """Those of a running rollout count as existing."""
+        return export(self._parts.store.current.newest)
+
+    def receive_report(self, fields: object) -> None:
+        """Raise RemoteProtocolError, and change nothing, if the report is malformed."""
+        report = parse_report(fields, self._seconds())
+        self.table.add(report.application, report.record, self._seconds())
+        if report.ended:
+            self._readers.note_last_report(report.ended)
+
+    def usage(self) -> Usage:
+        now_s = self._seconds()
+        is_shared = self._parts.program_count.is_sharing
+        missing_nodes = []
+        if is_shared:
+            missing_nodes = sorted(node.name for node in self._others() if not self.sharing.has_records_of(node.name))
+        records = dict(self.table.records)
+        return Usage(records, self.unknown_names(), now_s, self.table.recorded_s(now_s), missing_nodes, is_shared)
+
+    def unknown_names(self) -> list[UnknownName]:
+        records = self.table.records
+        if not any(record.checks for record in records.values()):  # which spares a node without flags the export
+            return []
+        return unknown_names(records, self.flags.named.__contains__, self._seconds())
+
+    def startService(self) -> None:
+        super().startService()
+        if self._saving is not None:
+            self._saving.start()
+
+    def stopService(self) -> Deferred[Any]:  # type: ignore[override]
+        was_running = self.running
+        super().stopService()
+        self.sharing.stop()
+        return self._saving.stop() if self._saving is not None and was_running else succeed(None)
+
+    def _tick(self) -> None:
+        now_s = self._seconds()
+        self._readers.tick()
+        if now_s >= self._publish_s:
+            self._publish_s = now_s + PUBLISH_INTERVAL_S
+            self.table.publish()
+        if now_s >= self._expiry_s:
+            self._expiry_s = now_s + EXPIRY_INTERVAL_S
+            parts = self._parts
+            self.table.expire(now_s, has_document=not (parts.replicator.learning or parts.store.current.is_placeholder))
+        self._share(now_s)
+        if self._saving is not None:
+            self._saving.tick()
+
+    def _share(self, now_s: int) -> None:
+        count = self._parts.program_count
+        older = set()
+        if count.peers:
+            older = {node.name for node in self._others() if not runs_at_least(node, FIRST_RELEASE)}
+        if not count.is_sharing or not older.isdisjoint(count.peers):
+            self.table.note_gap(now_s)
+        self.sharing.tick([name for name in count.peers if name not in older])
+
+    def _others(self) -> Iterator[Member]:
+        for member in self._parts.membership.members():
+            if is_ours(member) and member.status is not Status.LEFT and member.name != self._parts.name:
+                yield member
+
+    def _unlisted_readers(self) -> Iterator[UnlistedReader]:
+        for feature in self._parts.features:
+            yield from feature.readers
+
+    def _seconds(self) -> int:
+        return int(self._reactor.seconds())
