@@ -7,8 +7,10 @@ import { type Opened, openStream } from "./failover";
 import { eventsOf, pause, type Request } from "./http";
 import { firstFew, reasonOf, Trouble, warn } from "./log";
 import type { Settings } from "./options";
-import { cursorText, type FlagsEvent, type Place } from "./protocol";
+import { cursorText, type FlagsEvent, type Place, wellFormed } from "./protocol";
 import { Receipts } from "./receipts";
+import type { Recorder } from "./recorder";
+import { Reports } from "./reports";
 import type { FlagStore } from "./store";
 
 const START_TIME_MAX_MS = 5000;
@@ -34,6 +36,8 @@ export class Follower {
   /** The age of the cache file at the start, until the program takes anything from a node. */
   #cacheAgeMs: number | undefined;
   #place: Place | undefined;
+  /** Those of the last stream that had flags. */
+  #reports: Reports | undefined;
   #isCurrent = false;
   #retryMs = RETRY_MIN_MS;
   #endStart = (): void => undefined;
@@ -41,6 +45,7 @@ export class Follower {
   constructor(
     private readonly settings: Settings,
     private readonly store: FlagStore,
+    private readonly recorder: Recorder | undefined,
     private readonly listener: Listener,
   ) {
     if (settings.cacheDir) this.#cache = new CacheFile(settings, () => store.saved());
@@ -66,9 +71,10 @@ export class Follower {
   }
 
   async stop(): Promise<void> {
+    const lastReport = this.#reports?.sendLast(); // first, while there is a stream
     this.#stopped.abort();
     this.#endStart();
-    await this.#cache?.flush();
+    await Promise.all([lastReport, this.#cache?.flush()]);
   }
 
   #isStopped(): boolean {
@@ -111,12 +117,13 @@ export class Follower {
       about.Host = this.#place.member;
       about.Place = this.#place.is_remote ? "remote" : "local";
     }
+    if (this.recorder) about.Usage = "reports";
     if (facts) about.Held = facts.tag;
     if (this.#cacheAgeMs !== undefined)
       about.Cache = this.#cacheAgeMs > CACHE_CURRENT_FOR_MS ? "outdated" : "current";
     const headers: Record<string, string> = { Accept: "text/event-stream" };
     for (const [name, text] of Object.entries(about)) {
-      headers[`OneValue-${name}`] = encodeURIComponent(text.replace(/\p{Surrogate}/gu, "?"));
+      headers[`OneValue-${name}`] = encodeURIComponent(wellFormed(text));
     }
     return { path: "/v1/flags", body: cursorText(facts?.cursor ?? {}), headers };
   }
@@ -136,6 +143,7 @@ export class Follower {
         if (kind === "probe") receipts?.repeat();
         if (kind === "flags") {
           this.#receive(JSON.parse(data) as FlagsEvent, url, receipts);
+          if (!hasFlags) this.#startReports(url, ended.signal);
           hasFlags = true;
         }
         if (hasFlags && this.#isCurrent) this.#cache?.markCurrent();
@@ -146,6 +154,10 @@ export class Follower {
     ended.abort();
     response.destroy();
     return hasFlags ? "" : failure;
+  }
+
+  #startReports(url: string, signal: AbortSignal): void {
+    if (this.recorder) this.#reports = new Reports(this.settings, url, this.#processId, this.recorder, signal);
   }
 
   #receive(event: FlagsEvent, url: string, receipts: Receipts | undefined): void {

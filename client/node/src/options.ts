@@ -32,6 +32,8 @@ export interface Settings {
   select: string;
   cacheDir: string;
   caFile: string;
+  /** Whether the program reports to its node which flags it checks. */
+  isReporting: boolean;
 }
 
 const VARIABLES: Record<keyof OneValueOptions, string> = {
@@ -66,6 +68,7 @@ export function settingsOf(options: OneValueOptions, environment = process.env):
     select,
     cacheDir: absolute(given("cacheDir")),
     caFile: absolute(given("caFile")),
+    isReporting: /^(|yes|true|on|1)$/i.test(unquoted(environment.ONEVALUE_USAGE)), // a misspelt "no" sends nothing
   };
 }
 

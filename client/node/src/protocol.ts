@@ -73,3 +73,8 @@ export function cursorText(cursor: Cursor): string {
 export function generationOf(tag: string): number {
   return Number.parseInt(tag, 10);
 }
+
+/** Replaces lone surrogates, which have no UTF-8. A name that is cut to its limit may end in one. */
+export function wellFormed(text: string): string {
+  return text.replace(/\p{Surrogate}/gu, "?");
+}

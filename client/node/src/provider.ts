@@ -4,6 +4,7 @@ import {
   type EvaluationContext,
   type FlagValue,
   type FlagValueType,
+  type Hook,
   type JsonValue,
   type Logger,
   OpenFeatureEventEmitter,
@@ -14,6 +15,7 @@ import {
 import { CompiledFlags } from "./evaluation";
 import { Follower } from "./follower";
 import { type OneValueOptions, type Settings, settingsOf } from "./options";
+import { Recorder } from "./recorder";
 import { FlagStore } from "./store";
 
 /** Evaluates OneValue's flags in memory, and follows their changes in the background. */
@@ -21,7 +23,10 @@ export class OneValueProvider implements Provider {
   readonly metadata = { name: "onevalue" };
   readonly runsOn = "server";
   readonly events = new OpenFeatureEventEmitter();
+  /** Empty except during the start, because any hook slows every check. */
+  hooks: Hook[] = [];
   readonly #settings: Settings;
+  readonly #recorder: Recorder | undefined;
   readonly #store = new FlagStore();
   readonly #flags = new CompiledFlags(this.#store);
   readonly #core = new FlagdCore(this.#flags);
@@ -30,15 +35,18 @@ export class OneValueProvider implements Provider {
   /** @throws TypeError if an option or its environment variable is malformed. */
   constructor(options: OneValueOptions = {}) {
     this.#settings = settingsOf(options);
+    if (this.#settings.isReporting) this.#recorder = new Recorder(this.#store);
   }
 
   /** Waits a few seconds for flags. It never rejects, so that the program also starts during an outage. */
   async initialize(): Promise<void> {
     void this.#follower?.stop();
+    this.hooks = this.#hooksForStart();
     let hasStarted = false;
-    const follower = new Follower(this.#settings, this.#store, {
+    const follower = new Follower(this.#settings, this.#store, this.#recorder, {
       onChange: (flagsChanged) => {
         this.#flags.forget(flagsChanged);
+        this.#recorder?.noteChangedFlags();
         if (hasStarted) this.events.emit(ProviderEvents.ConfigurationChanged, { flagsChanged });
       },
       onOutage: (message) => {
@@ -53,6 +61,7 @@ export class OneValueProvider implements Provider {
     hasStarted = true;
     // The SDK reports READY as soon as this method returns, so an outage is reported after that.
     setImmediate(() => {
+      if (this.#follower === follower) this.hooks = [];
       if (follower.outage) this.#emitOutage(follower.outage);
     });
   }
@@ -89,9 +98,20 @@ export class OneValueProvider implements Provider {
     context: EvaluationContext,
     logger?: Logger,
   ): Promise<ResolutionDetails<T>> {
+    this.#recorder?.record(type, name, fallback, context);
     if (this.#store.facts) return this.#core.resolve(type, name, fallback, context, logger);
     const errorMessage = "no node has sent flags yet";
     return { value: fallback, reason: "ERROR", errorCode: ErrorCode.PROVIDER_NOT_READY, errorMessage };
+  }
+
+  /** Until `initialize` returns, the SDK fails each check without calling the provider. Only a hook sees those. */
+  #hooksForStart(): Hook[] {
+    const recorder = this.#recorder;
+    if (!recorder) return [];
+    const error: Hook["error"] = ({ flagValueType, flagKey, defaultValue, context }) => {
+      recorder.record(flagValueType, flagKey, defaultValue, context);
+    };
+    return [{ error }];
   }
 
   #emitOutage(message: string): void {

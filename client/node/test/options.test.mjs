@@ -34,3 +34,9 @@ test("an option that could never work is refused, without showing secrets", () =
     );
   }
 });
+
+test("reports are on unless ONEVALUE_USAGE has anything but a yes", () => {
+  const isReporting = (text) => settingsOf({}, { ONEVALUE_USAGE: text }).isReporting;
+  for (const text of [undefined, "", "yes", '"True"', "ON\n", "1"]) assert.equal(isReporting(text), true, text);
+  for (const text of ["no", "0", "nope", "yes please"]) assert.equal(isReporting(text), false, text);
+});

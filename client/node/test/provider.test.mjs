@@ -22,7 +22,10 @@ afterEach(async () => {
 });
 
 async function node(respond) {
-  const server = createServer((request, response) => respond(response, request)).listen(0, "127.0.0.1");
+  const server = createServer((request, response) => {
+    if (request.url === "/v1/usage") response.end("{}");
+    else respond(response, request);
+  }).listen(0, "127.0.0.1");
   servers.push(server);
   await once(server, "listening");
   return `127.0.0.1:${server.address().port}`;
