@@ -1,5 +1,7 @@
 // The list of keys: flags, segments and the other settings, each grouped by parent. Rows are updated in place.
 
+import { showNotes } from "./check_notes.js";
+import { Checks, loadAttributes } from "./checks.js";
 import { arrange, byId, element, enable, enabled, refresh, setIfChanged, setText } from "./dom.js";
 import { ExceptionsView } from "./exceptions.js";
 import { withExpiries } from "./expiries.js";
@@ -12,6 +14,8 @@ import { totalsOf } from "./programs.js";
 import { isWithin, linkTo, navigate, overlap, route } from "./route.js";
 import { Row } from "./row.js";
 import { inScope, touchesScope, whyLocked, whyUnavailable } from "./session.js";
+import { suggestionsFor } from "./suggestions.js";
+import { UnknownNames } from "./unknown_names.js";
 import { UsageView } from "./usage.js";
 import { UserCheck } from "./user_check.js";
 import { counted, quoted, sentence } from "./words.js";
@@ -40,6 +44,8 @@ export class Board {
     this.rows = new Map(); // by control and path
     this.groups = new Map(); // by section and path
     this.receipts = new Map(); // by path
+    this.checks = new Checks(actions.redraw);
+    this.unknownNames = new UnknownNames(byId("unknown-names"), this);
     this.flag = new FlagView(this);
     this.exceptions = new ExceptionsView(byId("exceptions"), this);
     this.userCheck = new UserCheck(byId("check"));
@@ -81,11 +87,18 @@ export class Board {
     return scope.write[0].map((name) => `${quoted(name)}.`).join("");
   }
 
-  /** Open the form for a new flag or segment, and afterwards its own view. */
-  create(action) {
+  /** Open the form for a new flag or segment, and afterwards its own view. A `path` fills in the group and the name. */
+  create(action, path) {
     const { access } = this.page;
-    this.newFlag.reset({ isSegment: action === "create_segment", rows: this.allRows, access, group: route.key });
+    this.newFlag.reset({ isSegment: action === "create_segment", rows: this.allRows, access, group: route.key, path });
     this.change({ action, path: "", form: this.newFlag, done: (key) => navigate(linkTo({ key })) });
+    const { rule } = this.newFlag;
+    loadAttributes(path ?? ".").then((passed) => rule.suggestPassed(passed));
+  }
+
+  /** The suggestions for the forms of the key that the page shows. */
+  suggestionsFor(path) {
+    return suggestionsFor(this.allRows, path, this.checks.attributes);
   }
 
   /** The temporary overrides, as `withExpiries` returns them. */
@@ -165,9 +178,12 @@ export class Board {
     const tick = Math.floor(now / (page.state.temporary.length > 0 ? 1 : 10));
     const { state, hosts, access, writable } = page;
     const inputs = [this.keys, this.shownMax, state, hosts, access, writable, JSON.stringify(route), tick];
-    if (inputs.every((input, at) => input === this.inputs?.[at])) return;
-    this.inputs = inputs;
-    this.draw(page, now);
+    inputs.push(this.checks.overview, this.checks.ofKey);
+    if (inputs.some((input, at) => input !== this.inputs?.[at])) {
+      this.inputs = inputs;
+      this.draw(page, now);
+    }
+    if (page.connection === "live" && !document.hidden) this.checks.poll();
   }
 
   /** Count the hosts that have each recent change. A report about an earlier state proves nothing. */
@@ -188,7 +204,7 @@ export class Board {
   }
 
   draw(page, now) {
-    const matches = matcher(page, now, (data) => this.overrideOf(data));
+    const matches = matcher(page, now, (data) => this.overrideOf(data), this.checks);
     // With a scoped token, the groups that it can change come first.
     const isMine = (group) => group.rows.some(({ names }) => touchesScope(page.access, names));
     const groups = new Set([...this.keys.groups.filter(isMine), ...this.keys.groups]);
@@ -285,6 +301,15 @@ export class Board {
     byId("teams").hidden = names.length < 2;
   }
 
+  /** What programs check: of the `row` that is shown alone, or else of the list. */
+  drawChecks(row) {
+    this.checks.follow(row);
+    showNotes("key-notes", this.checks.notes);
+    const overview = row === undefined ? this.checks.overview : null;
+    byId("board").classList.toggle("with-checks", Boolean(overview));
+    this.unknownNames.render(overview?.unknown ?? []);
+  }
+
   /** Everything around the rows: the counts, and the actions on the key that the URL names. */
   drawFrame(page, visible) {
     const { access, writable } = page;
@@ -292,14 +317,17 @@ export class Board {
     this.single = only?.data.path === route.key ? only : undefined;
     // Overrides and the history link to the fields of a flag.
     const around = only !== undefined && route.key.startsWith(`${only.data.path}.`) ? only : undefined;
+    this.drawChecks((this.single ?? around)?.data);
     this.flag.render((this.single ?? around)?.data, page);
     for (const view of [this.exceptions, this.userCheck, this.usage]) view.render((this.single ?? around)?.data);
+    this.userCheck.suggest(this.checks.attributes);
     byId("board").classList.toggle("single", (this.single ?? around) !== undefined);
     byId("board").classList.toggle("many", visible.length > MANY_ROWS);
     this.isMissing = visible.length === 0;
     this.tools.render({
       isShown: (this.single ?? around) === undefined && this.allRows.length > 0,
       hasProblems: this.allRows.some(({ problems }) => problems !== undefined),
+      overview: this.checks.overview,
     });
     const settings = visible.filter((data) => sectionOf(data) === "settings");
     setText("switches-count", this.keys.has_more ? "loading…" : flagCounts(visible));
@@ -313,7 +341,8 @@ export class Board {
     const isOnItsWay = this.keys.generation < this.receipts.get(route.key)?.generation; // it has just been created
     let notice = "";
     if (visible.length === 0 && !isOnItsWay) notice = isEmpty ? "There are no flags yet." : missing;
-    if (visible.length === 0 && this.keys.has_more) notice = "Loading…";
+    const awaitsChecks = route.filter === "silent" && this.checks.overview === undefined;
+    if (visible.length === 0 && (this.keys.has_more || awaitsChecks)) notice = "Loading…";
     setText("board-empty", notice);
     byId("key-actions").hidden = route.key === "";
     for (const id of ["key-add", "key-add-flag"]) {

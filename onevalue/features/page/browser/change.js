@@ -1,6 +1,7 @@
 // The confirmation for a change of one key: before and after, a reason and a duration. The node turns the change into
 // a merge patch of that key, so the write never touches another.
 
+import { showNotes } from "./check_notes.js";
 import { button, byId, element, enable, enabled, setText } from "./dom.js";
 import { DurationField, FOR_MAX_S } from "./durations.js";
 import { limitAttribution } from "./fields.js";
@@ -123,6 +124,7 @@ export class Change {
   clear() {
     for (const id of ["change-diff", "change-instead"]) byId(id).replaceChildren();
     for (const id of ["change-problem", "change-place", "change-news"]) setText(id, "");
+    showNotes("change-notes");
   }
 
   typed() {
@@ -175,6 +177,7 @@ export class Change {
       this.shownAt = performance.now();
       setTimeout(() => this.ready(), CONFIRM_DELAY_MS + 10);
     }
+    showNotes("change-notes", this.preview?.notes);
     this.ready();
   }
 

@@ -6,7 +6,6 @@ import { acceptPastedCells, namesIn } from "./names.js";
 import { overlap } from "./route.js";
 import { RuleFields, plainInput } from "./rule_fields.js";
 import { whyLocked } from "./session.js";
-import { suggestionsFor } from "./suggestions.js";
 import { brief, clock } from "./words.js";
 
 /** @typedef {{flag: string, name: string, text: string, who: string}} Exception */
@@ -100,7 +99,7 @@ export class ExceptionsView {
    */
   edit(control, exception) {
     const heading = exception === undefined ? "Add an exception to KEY" : "Change KEY for the users of NAME";
-    const form = new ExceptionForm(this.setting, this.board.allRows, exception);
+    const form = new ExceptionForm(this.setting, this.board, exception);
     this.act(control, { action: "exception", heading, name: exception?.name, form });
   }
 
@@ -117,10 +116,10 @@ export class ExceptionsView {
 class ExceptionForm {
   /**
    * @param {any} setting its row
-   * @param {any[]} rows those of all keys
+   * @param {any} board
    * @param {Exception} [exception]
    */
-  constructor(setting, rows, exception) {
+  constructor(setting, board, exception) {
     this.path = setting.path;
     this.exception = exception;
     this.isString = setting.text.startsWith('"');
@@ -129,7 +128,9 @@ class ExceptionForm {
     this.value = plainInput({ id: "exception-value", value });
     this.users = plainInput({ id: "exception-users", placeholder: "e.g. acme" });
     acceptPastedCells(this.users);
-    this.rule = new RuleFields(suggestionsFor(rows, setting.path));
+    this.rule = new RuleFields(board.suggestionsFor(setting.path));
+    /** @type {any[]} */
+    const rows = board.allRows;
     const flags = rows.filter((row) => row.group === setting.group && row.control === "switch" && row.audience);
     const options = flags.map(({ names }) => element("option", { value: names.at(-1), text: names.at(-1) }));
     this.flag = element("select", { id: "exception-flag" }, ...options);

@@ -4,10 +4,13 @@ import { byId, setIfChanged, setText } from "./dom.js";
 import { adjust, inView, route } from "./route.js";
 import { touchesScope } from "./session.js";
 import { AUTHOR, forDevice } from "./storage.js";
+import { capitalized, sentence } from "./words.js";
 
 const UNCHANGED_HINT =
   "These flags have been fully on or off for 30 days. Remove one from the code first, and then here. " +
   "Keep the kill switches.";
+const SILENT_HINT = "A switch on an error path may go unchecked for a year. Search the code before you remove one.";
+const NO_SILENCE_HINT = "This node cannot tell which flags have no reported check.";
 
 const STATES = {
   on: ({ status }) => status === "on",
@@ -63,7 +66,7 @@ export function matchesSearch(texts) {
 }
 
 /** Return a function that says whether a row belongs in the view that the URL describes. */
-export function matcher({ access }, now, overrideOf) {
+export function matcher({ access }, now, overrideOf, checks) {
   const midnight = new Date(now * 1000).setHours(0, 0, 0, 0) / 1000;
   const me = access.author || forDevice.get(AUTHOR);
   const filters = {
@@ -71,6 +74,7 @@ export function matcher({ access }, now, overrideOf) {
     today: ({ by }) => by?.time >= midnight,
     mine: ({ names, owner, by }) => touchesScope(access, names) || (me && [owner, by?.author].includes(me)),
     unchanged: (data) => isRemovable(data, now),
+    silent: (data) => checks.isSilent(data),
   };
   const tests = [chosen(filters, route.filter), chosen(STATES, route.state)].filter(Boolean);
   return (data) => {
@@ -91,18 +95,27 @@ export class ListTools {
     byId("sort").addEventListener("change", ({ target }) => adjust({ sort: target.value }));
   }
 
-  /** `hasProblems` says whether any key has one. */
-  render({ isShown, hasProblems }) {
+  /** `hasProblems` says whether any key has one, and `overview` is that of checks.js. */
+  render({ isShown, hasProblems, overview }) {
     byId("list-tools").hidden = !isShown;
     byId("with-problems").hidden = !hasProblems && route.state !== "problems";
+    const silence = overview?.silence || (route.filter === "silent" ? "no reported check" : "");
+    setText("silent", capitalized(silence));
     for (const chip of this.chips) {
       const [field, name] = settingOf(chip);
       setIfChanged(chip, "aria-pressed", String(route[field] === name));
     }
     const sort = chosen(ORDERS, route.sort) === undefined ? "" : route.sort;
     if (byId("sort").value !== sort) byId("sort").value = sort;
-    setText("list-hint", isShown && route.filter === "unchanged" ? UNCHANGED_HINT : "");
+    setText("list-hint", isShown ? hintOfFilter(overview) : "");
   }
+}
+
+function hintOfFilter(overview) {
+  if (route.filter === "unchanged") return UNCHANGED_HINT;
+  if (route.filter !== "silent" || overview === undefined) return "";
+  if (!overview?.silence) return NO_SILENCE_HINT;
+  return [sentence(overview.not_reporting), SILENT_HINT].filter(Boolean).join(" ");
 }
 
 /** The field of the URL that a button sets, and its value. */

@@ -2,7 +2,7 @@
 
 import { button, element, enable, enabled, refresh, setIfChanged } from "./dom.js";
 import { acceptPastedCells, describeNames, namesIn } from "./names.js";
-import { spellingHint, suggestionsFor } from "./suggestions.js";
+import { BUILT_IN, attributeOptions, spellingHint } from "./suggestions.js";
 
 const SHOWN_MAX = 24; // of each list; typing a name finds the others
 const TRIAL_S = 14 * 86400;
@@ -37,7 +37,8 @@ export class Members {
     const kinds = { users: "User", segments: "Segment", attribute: "Attribute" };
     const options = Object.entries(kinds).map(([value, text]) => element("option", { value, text }));
     this.kind = element("select", { id: `${id}-kind` }, ...options);
-    this.attribute = element("input", { id: `${id}-attribute`, placeholder: "e.g. plan" });
+    this.attributes = element("datalist", { id: `${id}-attributes` });
+    this.attribute = element("input", { id: `${id}-attribute`, list: this.attributes.id, placeholder: "e.g. plan" });
     this.name = element("input", { id: `${id}-name`, list: `${id}-segments`, required: true });
     acceptPastedCells(this.name);
     this.nameLabel = element("span");
@@ -52,6 +53,7 @@ export class Members {
       element("label", {}, this.nameLabel, this.name),
       element("div", { class: "row" }, this.add, this.trial),
       this.suggestions,
+      this.attributes,
     );
     this.chips = element("div", { class: "members row small" });
     parent.append(this.chips, this.form);
@@ -76,7 +78,7 @@ export class Members {
     const entries = names.map((each) => `${this.list}=${each}`);
     const request = { ...this.words.add, text: entries.join("\n"), name };
     if (control === this.trial) Object.assign(request, { heading: "Give NAME a trial of KEY?", forS: TRIAL_S });
-    const hint = spellingHint(suggestionsFor(this.view.board.allRows, this.view.data.path), this.list, names);
+    const hint = spellingHint(this.view.board.suggestionsFor(this.view.data.path), this.list, names);
     request.note = [hint, names.length > 1 && describeNames(names)].filter(Boolean).join(" ");
     request.done = () => {
       if (this.name.value === typed) this.name.value = "";
@@ -110,11 +112,17 @@ export class Members {
     const suggested = kind === "segments" ? this.segments : [];
     const options = suggested.map((value) => element("option", { value }));
     refresh(this.suggestions, options);
+    if (kind === "attribute") this.suggestAttributes();
     for (const control of [this.add, this.trial]) enable(control, this.view.mayChange(this.field, this.list, typed));
     const hadFocus = this.chips.contains(document.activeElement);
     const lines = this.lists.flatMap(([list, names]) => this.line(list, names, typed));
     refresh(this.chips, lines);
     if (hadFocus && !this.chips.contains(document.activeElement)) this.kind.focus();
+  }
+
+  suggestAttributes() {
+    const options = attributeOptions(this.view.board.suggestionsFor(this.view.data.path));
+    refresh(this.attributes, options.filter(({ value }) => !BUILT_IN.has(value)));
   }
 
   line(list, names, typed) {

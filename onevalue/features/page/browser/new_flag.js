@@ -5,13 +5,17 @@ import { asKeyName, percentage } from "./fields.js";
 import { acceptPastedCells, namesIn } from "./names.js";
 import { isWithin } from "./route.js";
 import { RuleFields } from "./rule_fields.js";
-import { whyLocked } from "./session.js";
+import { namesOf, whyLocked } from "./session.js";
 import { suggestionsFor } from "./suggestions.js";
 import { quoted } from "./words.js";
 
 const TOP_LEVEL = "";
 
 const pathOf = (names) => names.map((name) => `.${quoted(name)}`).join("");
+const groupOption = (path) => element("option", { value: path, text: path.slice(1) || "None" });
+
+/** Whether the form can hold the name of the flag at `path`. It would change a name with a space or a dot. */
+export const canSpell = (path) => /^[^\s.]+$/.test(namesOf(path).at(-1) ?? "");
 
 export class NewFlagForm {
   constructor() {
@@ -24,8 +28,11 @@ export class NewFlagForm {
     });
   }
 
-  /** Empty the form. `rows` are those of all keys, and `group` is the path of the group that the page shows. */
-  reset({ isSegment, rows, access, group }) {
+  /**
+   * Empty the form. `rows` are those of all keys, and `group` is the path of the group that the page shows.
+   * `path` is that of the new flag, if it is known.
+   */
+  reset({ isSegment, rows, access, group, path }) {
     this.isSegment = isSegment;
     this.segments = rows.filter(({ control }) => control === "segment");
     for (const id of ["new-name", "new-description", "new-owner", "new-users"]) byId(id).value = "";
@@ -38,15 +45,22 @@ export class NewFlagForm {
     }
     byId("new-who").querySelector(`[value=${isSegment ? "users" : "nobody"}]`).checked = true;
     const groups = groupsFor(rows, access);
-    const options = groups.map((path) => element("option", { value: path, text: path.slice(1) || "None" }));
-    byId("new-group").replaceChildren(...options);
+    byId("new-group").replaceChildren(...groups.map(groupOption));
     if (group !== TOP_LEVEL && groups.includes(group)) byId("new-group").value = group;
+    if (path !== undefined) this.fillIn(namesOf(path), groups);
     const owners = [...new Set(rows.map(({ owner }) => owner).filter(Boolean))];
     byId("new-owners").replaceChildren(...owners.map((value) => element("option", { value })));
     this.rule = new RuleFields(suggestionsFor(rows, byId("new-group").value || "."));
     byId("new-rule-field").replaceChildren(this.rule.node);
     this.offerSegments();
     this.showChoice();
+  }
+
+  fillIn(names, groups) {
+    const group = pathOf(names.slice(0, -1));
+    if (!groups.includes(group)) byId("new-group").append(groupOption(group));
+    byId("new-group").value = group;
+    byId("new-name").value = names.at(-1);
   }
 
   get choice() {

@@ -18,9 +18,12 @@ export function effectLines({ effects = [] }) {
   return effects.map((text) => element("p", { class: "effect", text }));
 }
 
-/** Whether two previews show the same. Their conditions are not shown. */
+/** Whether two previews show the same. Their conditions are not shown, and their notes change by themselves. */
 export function isSamePreview(one, other) {
-  const shown = (preview) => JSON.stringify({ ...preview, if_match: undefined, if_key: undefined });
+  const shown = (preview) => {
+    const findings = preview?.findings?.filter(({ level }) => level !== "note");
+    return JSON.stringify({ ...preview, findings, notes: undefined, if_match: undefined, if_key: undefined });
+  };
   return shown(one) === shown(other);
 }
 

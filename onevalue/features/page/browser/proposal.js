@@ -1,5 +1,6 @@
 // One use of the dialog in writing.js: what would be written, compared with which state, and how to send it.
 
+import { showNotes } from "./check_notes.js";
 import { diffLines } from "./diff.js";
 import { byId, element, setText } from "./dom.js";
 import { indented, member, parsed, plain } from "./json.js";
@@ -77,12 +78,14 @@ export class Proposal {
   async showEffects() {
     const { base, wanted } = this;
     byId("writing-effects").replaceChildren();
+    showNotes("writing-notes");
     const review = await previewOf({ path: ".", action: "review", text: wanted }).catch((error) => ({
       warnings: [`the effects on flags are unknown: ${error.message}`],
     }));
     if (!this.isCurrent || base !== this.base || wanted !== this.wanted) return;
     const warnings = review.warnings.map((text) => element("p", { class: "news", text: sentence(text) }));
     byId("writing-effects").replaceChildren(...effectLines(review), ...warnings);
+    showNotes("writing-notes", review.notes);
   }
 
   timerNotes() {

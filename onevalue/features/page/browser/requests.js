@@ -3,6 +3,7 @@
 import { forDevice, forTab } from "./storage.js";
 
 const KEY = `onevalue.token ${location.pathname}`; // a proxy may serve several clusters from one origin
+const PERSON = { "OneValue-Usage": "person" }; // or the node lists the page as a program that reports no checks
 const RESPONSE_TIME_MAX_MS = 15_000;
 const WORDS = {
   403: "forbidden",
@@ -50,7 +51,7 @@ export async function fetchBody(path, { method = "GET", headers = {}, body } = {
   let response;
   try {
     const signal = AbortSignal.timeout(RESPONSE_TIME_MAX_MS);
-    const all = { ...headers, ...token.headers() };
+    const all = { ...headers, ...PERSON, ...token.headers() };
     response = await fetch(path, { method, headers: all, body, signal, cache: "no-store", redirect: "manual" });
   } catch (error) {
     throw new Error(

@@ -30,8 +30,10 @@ export class Row {
       this.why = element("p", { class: "why" });
       this.owner = element("p", { class: "owner" });
       this.node.append(element("div", { class: "who" }, this.reach, this.why), this.owner);
+      this.lastCheck = element("p", { class: "last-check" });
     }
     this.node.append(this.last);
+    if (this.lastCheck !== undefined) this.node.append(this.lastCheck);
   }
 
   makeControl() {
@@ -86,6 +88,7 @@ export class Row {
     setIfChanged(this.reach, "text", reachOf(this.data));
     setIfChanged(this.why, "text", offBy ? turnedOff(offBy, this.now) : "");
     setIfChanged(this.owner, "text", owner ?? "");
+    setIfChanged(this.lastCheck, "text", this.board.checks.lastCheckOf(this.data));
   }
 
   /** Before a flag is turned on again, the confirmation says why it is off. */

@@ -4,7 +4,7 @@
 import { button, element, refresh, setIfChanged } from "./dom.js";
 import { percentage } from "./fields.js";
 import { acceptPastedCells, asOneName, namesIn } from "./names.js";
-import { spellingHint } from "./suggestions.js";
+import { attributeOptions, spellingHint } from "./suggestions.js";
 
 /**
  * @typedef {{attribute: string, operator: string, values: string[]}} Condition
@@ -23,11 +23,6 @@ export const OPERATORS = {
   version_at_least: { words: "is at least version", example: "2.10" },
   version_below: { words: "is below version", example: "3.0" },
 };
-
-export const BUILT_IN = new Map([
-  ["users", "user ID"],
-  ["segments", "segment"],
-]);
 
 const EMPTY = { attribute: "", operator: "", values: [] };
 const VALUES_SUGGESTED_MAX = 50;
@@ -78,7 +73,7 @@ class ConditionFields {
   suggest() {
     const { attribute, operator, values: typed } = this.read();
     setIfChanged(this.spelling, "text", spellingHint(this.suggestions, attribute, typed));
-    const values = [...(this.suggestions.get(attribute) ?? [])].slice(0, VALUES_SUGGESTED_MAX);
+    const values = [...(this.suggestions.used.get(attribute) ?? [])].slice(0, VALUES_SUGGESTED_MAX);
     const options = values.map((value) => element("option", { value: asOneName(value) }));
     refresh(this.known, options);
     setIfChanged(this.values, "placeholder", `e.g. ${OPERATORS[operator].example}`);
@@ -100,9 +95,7 @@ export class RuleFields {
   constructor(suggestions, { rule = { conditions: [EMPTY] }, keepsOut = false, hasShare = !keepsOut } = {}) {
     this.suggestions = suggestions;
     this.keepsOut = keepsOut;
-    const names = [...suggestions.keys()].sort();
-    const options = names.map((value) => element("option", { value, label: BUILT_IN.get(value) }));
-    this.attributes = element("datalist", { id: `attributes-${++ids}` }, ...options);
+    this.attributes = element("datalist", { id: `attributes-${++ids}` }, ...attributeOptions(suggestions));
     /** @type {ConditionFields[]} */
     this.conditions = rule.conditions.map((condition) => new ConditionFields(condition, this));
     this.list = element("div", { class: "conditions" }, ...this.conditions.map(({ node }) => node));
@@ -125,6 +118,13 @@ export class RuleFields {
     this.showHint();
   }
 
+  /** @param {string[]} passed the attributes that programs pass, if they become known after the form has opened */
+  suggestPassed(passed) {
+    this.suggestions.passed = passed;
+    refresh(this.attributes, attributeOptions(this.suggestions));
+    this.showHint();
+  }
+
   add() {
     const fields = new ConditionFields(EMPTY, this);
     this.conditions.push(fields);
@@ -143,7 +143,8 @@ export class RuleFields {
   /** A misspelt attribute is valid, and no user has it. */
   showHint() {
     const named = [...this.conditions.map((fields) => fields.read().attribute), this.by.value.trim()];
-    const unknown = [...new Set(named)].filter((name) => name !== "" && !this.suggestions.has(name));
+    const { used, passed } = this.suggestions;
+    const unknown = [...new Set(named)].filter((name) => name !== "" && !used.has(name) && !passed.includes(name));
     const hints = [`Users without an attribute ${this.keepsOut ? "count as meeting" : "fail"} its condition.`];
     if (unknown.length > 0)
       hints.push(`No flag uses ${unknown.join(" or ")} yet, so ask a developer for the spelling.`);

@@ -2,9 +2,9 @@
 
 import { button, element, enable, refresh } from "./dom.js";
 import { asKeyName } from "./fields.js";
-import { BUILT_IN, OPERATORS, RuleFields, plainInput } from "./rule_fields.js";
+import { OPERATORS, RuleFields, plainInput } from "./rule_fields.js";
 import { expiryOf } from "./row.js";
-import { suggestionsFor } from "./suggestions.js";
+import { BUILT_IN } from "./suggestions.js";
 import { brief, sentence } from "./words.js";
 
 /** @typedef {import("./rule_fields.js").Rule & {name: string, seen: string, problems?: string[]}} StoredRule */
@@ -89,7 +89,7 @@ export class Rules {
   edit(control, rule) {
     const { field, keepsOut, view } = this;
     const { path } = view.data;
-    const fields = new RuleFields(suggestionsFor(view.board.allRows, path), { rule, keepsOut });
+    const fields = new RuleFields(view.board.suggestionsFor(path), { rule, keepsOut });
     const name = plainInput({ name: "rule-name", placeholder: "optional" });
     const naming = element("div", { class: "fields" }, element("label", {}, "Name of the rule", name));
     const read = () => {
@@ -109,7 +109,7 @@ export class Rules {
    */
   restrict(control) {
     const { audience, path } = this.view.data;
-    const fields = new RuleFields(suggestionsFor(this.view.board.allRows, path), { hasShare: false });
+    const fields = new RuleFields(this.view.board.suggestionsFor(path), { hasShare: false });
     const read = () => {
       const { missing, rule } = fields.read();
       return { missing, path, text: JSON.stringify({ rule: { ...rule, restricts: true } }) };

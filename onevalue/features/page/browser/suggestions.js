@@ -1,16 +1,27 @@
-// The attributes and values that flags and segments already use, for the form of a rule.
+// The attributes and values that flags and segments already use, and the attributes that programs pass.
 
+import { element } from "./dom.js";
 import { isWithin } from "./route.js";
 
-/** @typedef {Map<string, Set<string>>} Suggestions The values of each attribute. */
+/**
+ * @typedef {object} Suggestions
+ * @property {Map<string, Set<string>>} used the values of each attribute in flags and segments
+ * @property {string[]} passed the attributes that programs pass
+ */
+
+export const BUILT_IN = new Map([
+  ["users", "user ID"],
+  ["segments", "segment"],
+]);
 
 /**
  * @param {any[]} rows those of all keys
  * @param {string} path the key or group that gets the rule, which decides the segments that it can use
+ * @param {string[]} [passed]
  * @returns {Suggestions}
  */
-export function suggestionsFor(rows, path) {
-  /** @type {Suggestions} */
+export function suggestionsFor(rows, path, passed = []) {
+  /** @type {Suggestions["used"]} */
   const found = new Map();
   /** @type {(attribute: string, values: string[]) => void} */
   const add = (attribute, values) => {
@@ -29,7 +40,20 @@ export function suggestionsFor(rows, path) {
   const segments = rows.filter(({ control, scope }) => control === "segment" && isWithin(path, scope));
   found.set("segments", new Set(segments.map(({ names }) => names.at(-1))));
   found.set("users", new Set());
-  return found;
+  return { used: found, passed };
+}
+
+/**
+ * The options of a field for an attribute. Those that programs pass come first, since only they can match.
+ * @param {Suggestions} suggestions
+ * @returns {HTMLOptionElement[]}
+ */
+export function attributeOptions({ used, passed }) {
+  const names = new Set([...passed, ...[...used.keys()].sort()]);
+  return [...names].map((value) => {
+    const label = BUILT_IN.get(value) ?? (passed.includes(value) && "passed by programs");
+    return element("option", { value, label });
+  });
 }
 
 /**
@@ -39,7 +63,7 @@ export function suggestionsFor(rows, path) {
  * @param {string[]} values
  */
 export function spellingHint(suggestions, attribute, values) {
-  const known = suggestions.get(attribute) ?? new Set();
+  const known = suggestions.used.get(attribute) ?? new Set();
   const byLowerCase = new Map([...known].map((value) => [value.toLowerCase(), value]));
   const typed = values.find((value) => !known.has(value) && byLowerCase.has(value.toLowerCase()));
   if (typed === undefined) return "";

@@ -31,7 +31,8 @@ export class UserCheck {
     this.result = element("p", { id: "check-result", hidden: true });
     const fields = [element("label", {}, "User ID", this.user), this.attributes, this.linesLabel];
     node.append(element("div", { class: "fields", spellcheck: "false" }, ...fields));
-    node.append(element("div", { role: "status" }, this.result));
+    this.passed = element("p", { id: "check-passed", class: "hint", hidden: true });
+    node.append(this.passed, element("div", { role: "status" }, this.result));
     node.addEventListener("input", () => {
       this.clear();
       this.typing = setTimeout(() => this.evaluate(), TYPING_PAUSE_MS);
@@ -57,6 +58,12 @@ export class UserCheck {
     refresh(this.attributes, fields);
     this.linesLabel.hidden = row.variants === undefined; // the node does not list what flagd's rules read
     this.evaluate();
+  }
+
+  /** @param {string[]} passed the attributes that programs pass */
+  suggest(passed) {
+    const takesAttributes = !this.linesLabel.hidden || this.attributes.childElementCount > 0;
+    setText(this.passed.id, takesAttributes && passed.length > 0 ? `Programs pass ${passed.join(", ")}.` : "");
   }
 
   /** The attributes, with a line such as `plan=pro` for each. */

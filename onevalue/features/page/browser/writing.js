@@ -1,6 +1,7 @@
 // The dialog for the whole document: review a proposal's diff, give a reason, and write it (proposal.js).
 // The write is conditional on the reviewed state; if another change arrives, the diff is recomputed.
 
+import { showNotes } from "./check_notes.js";
 import { byId, enable, enabled, setText } from "./dom.js";
 import { Edit } from "./edit_proposal.js";
 import { Editor, LINES_MAX } from "./editor.js";
@@ -56,6 +57,7 @@ export class Writing {
     this.text.readOnly = false;
     byId("candidates").replaceChildren();
     byId("writing-effects").replaceChildren();
+    showNotes("writing-notes");
     foldDiff(false);
     for (const id of ["writing-news", "writing-fault", "writing-problem", "undo-note", "as-text"]) setText(id, "");
     setText("writing-heading", this.proposal.heading);
