@@ -7,7 +7,7 @@ import { wellFormed } from "./protocol";
 import type { Recorder } from "./recorder";
 import { FIRST_PAUSE_MS, NO_RESPONSE, PAUSE_MS, Schedule } from "./schedule";
 
-const LAST_REPORT_TIME_MAX_MS = 1000;
+const LAST_REPORT_TIME_MAX_MS = 900; // with the time to build it, the exit waits at most a second
 
 export class Reports {
   readonly #schedule = new Schedule();

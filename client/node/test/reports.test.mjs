@@ -197,7 +197,7 @@ describe("reports", { concurrency: true, timeout: 2 * TIME_MAX_MS }, () => {
     // A busy machine makes wall time meaningless, so the script prints the delay of each timer that it starts.
     const spy = `const { setTimeout } = globalThis;
       globalThis.setTimeout = (callback, ms) => (console.log(ms), setTimeout(callback, ms));`;
-    assert.deepEqual(await run(node, `await start(); ${spy}`), { stdout: "1000\n", stderr: "" });
+    assert.deepEqual(await run(node, `await start(); ${spy}`), { stdout: "900\n", stderr: "" });
   });
 
   test("many providers from many copies of the package share one listener", async (t) => {
