@@ -27,7 +27,7 @@ class Code(StrEnum):
 
     INVALID = "invalid"
     STILL_INVALID = "still_invalid"
-    SLIP = "slip"
+    LIKELY_MISTAKE = "likely_mistake"
     EMPTY_RULE = "empty_rule"
     PERCENT_BESIDE_RULES = "percent_beside_rules"
     REPLACED_FLAG = "replaced_flag"
@@ -61,7 +61,7 @@ class Code(StrEnum):
     NO_ROOM = "no_room"
 
 
-_ACCEPTABLE = {Code.SLIP, Code.EMPTY_RULE, Code.PERCENT_BESIDE_RULES, Code.REPLACED_FLAG, Code.MOVED_SEGMENT}
+_ACCEPTABLE = {Code.LIKELY_MISTAKE, Code.EMPTY_RULE, Code.PERCENT_BESIDE_RULES, Code.REPLACED_FLAG, Code.MOVED_SEGMENT}
 
 
 class Finding(NamedTuple):
@@ -74,7 +74,7 @@ class Finding(NamedTuple):
 
     text: str
     level: Level = Level.WARNING
-    code: str = Code.SLIP
+    code: str = Code.LIKELY_MISTAKE
     path: Path = ()
 
     @property
@@ -97,7 +97,7 @@ class Finding(NamedTuple):
         return {"code": self.code, "path": path_text(self.path), "level": self.level, "text": self.text}
 
 
-def note(text: str, code: Code = Code.SLIP, path: Path = ()) -> Finding:
+def note(text: str, code: Code = Code.LIKELY_MISTAKE, path: Path = ()) -> Finding:
     return Finding(text, Level.NOTE, code, path)
 
 
