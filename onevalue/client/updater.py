@@ -229,6 +229,8 @@ class Updater:
             self._is_flushing.set()
             self._observing.close()
             self._saving.close()
+            if self._report_sender is not None:
+                self._report_sender.end()
 
     def _follow(self) -> None:
         setup = self._setup

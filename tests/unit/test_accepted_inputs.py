@@ -88,8 +88,9 @@ class AcceptedInputTests(CommandTestCase):
             assert json.loads(self.asked[0][1].body)["name"] == name
 
     def test_urls(self):
-        routes = WebNode().get("/v1/openapi.json").json["paths"].keys() - {"/v1/flags"}
+        routes = WebNode().get("/v1/openapi.json").json["paths"].keys() - {"/v1/flags", "/v1/usage"}
         assert url_of("https://h/v1/flags") == "https://h/v1/flags"  # a proxy's prefix before it was a route
+        assert url_of("https://h/v1/usage") == "https://h/v1/usage"  # likewise
         for route in ("", "/v1", "/v1/", "/v1/value?wait=1", *routes):
             for base in ("http://h:1", "https://h/onevalue") if route[:3] in {"", "/v1"} else ():
                 assert url_of(base + route) == base

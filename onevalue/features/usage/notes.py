@@ -18,6 +18,7 @@ from onevalue.features.usage.lookup import Check, FlagNames, UnknownName, Usage,
 from onevalue.features.usage.records import ATTRIBUTE, DEFAULT, TYPE, UNSELECTED, current, times_of
 from onevalue.flags.audiences.buckets import USER
 from onevalue.flags.controls import conditions_of
+from onevalue.flags.effects import Effect
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.findings import Code, Finding, note
@@ -65,7 +66,7 @@ class Subject(NamedTuple):
 
 def subjects_of(review: Review) -> list[Subject]:
     """Return the flags whose meaning a change affects, and the one that it names, even if that stays the same."""
-    flags = {effect.path: effect.new for effect in review.effects if effect.new is not None}
+    flags = {effect.path: effect.new for effect in review.effects if effect.new and not _follows_its_flags(effect)}
     if (asked := review.asked_flag) is not None:
         flags.setdefault(asked.path, asked)
     removed = [effect.old for effect in review.effects if effect.new is None and effect.old is not None]
@@ -81,6 +82,13 @@ def subjects_of(review: Review) -> list[Subject]:
 
 def subject_in(flags: Export, flag: ExportedFlag) -> Subject:
     return Subject(flag, FlagNames(flags))
+
+
+def _follows_its_flags(effect: Effect) -> bool:
+    """A setting changes with the flags of its exceptions, whose own notes cover its readers."""
+    old = effect.old
+    new = effect.new
+    return old is not None and new is not None and bool(new.exceptions) and old.values == new.values
 
 
 def _is_key(flag: ExportedFlag) -> bool:

@@ -1,5 +1,6 @@
 """Tests of the blocking client, against nodes on real ports whose connections the test controls."""
 
+import json
 import logging
 import socket
 import threading
@@ -15,7 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 import onevalue
 from onevalue.client import reconnection
 from onevalue.document.values import Value
-from tests.support.client.scripted_node import STREAM_HEAD, event, scripted_node
+from tests.support.client.scripted_node import STREAM_HEAD, event, raw_response, scripted_node
 
 PATIENCE_S = 20.0
 POLL_S = 0.005
@@ -41,16 +42,24 @@ class Connection:
 
 
 class Member:
-    """Sends each connection the next greeting, or else the last one, and keeps it open until the client closes it."""
+    """Sends each connection the next greeting, or else the last one, and keeps it open until the client closes it.
+
+    A report of checks does not count as a connection. Its body is added to `reports`.
+    """
 
     url = ""
 
     def __init__(self, *greetings: bytes) -> None:
         self.connections: list[Connection] = []
+        self.reports: list[Any] = []
         self._greetings = greetings
         self._lock = threading.Lock()
 
     def __call__(self, link: socket.socket, request: bytes) -> None:
+        if request.startswith(b"POST /v1/usage "):
+            self.reports.append(json.loads(request.partition(b"\r\n\r\n")[2]))
+            link.sendall(raw_response(200, {}))
+            return
         connection = Connection(link, request)
         with suppress(OSError):
             with self._lock:

@@ -186,7 +186,7 @@ class WebNode:
         def wall_clock() -> float:
             return WALL_TIME_S + clock.seconds() - STARTED_S
 
-        config = replace(_config(("--name=n1", *more.pop("options", ()))), cluster_size=cluster_size)
+        config = replace(_config(("--name=n1", *more.pop("options", ()))), cluster_size=cluster_size, data_dir=None)
         config = replace(config, **{name: more.pop(name) for name in [*more] if name in _SETTINGS})
         if state is not None:
             config = replace(config, initial=state.value)

@@ -179,6 +179,11 @@ class SummaryTests(KeysTestCase):
     def test_programs_get_the_tag_or_the_whole_state(self) -> None:
         self.node.membership.contact_s = 0.5
         status, out, _ = self.run_("set", "25")
-        assert (status, out, len(self.asked)) == (0, self.node.store.current.tag + "\n", 2)
+        assert (status, out) == (0, self.node.store.current.tag + "\n")
+        assert [request.path.partition("?")[0] for _, request, _ in self.asked] == [
+            "/v1/value",
+            "/v1/value",
+            "/v1/usage",
+        ]
         assert json.loads(self.at_terminal("set", "26", "--json")[1])["value"] == 26
-        assert len(self.asked) == 4
+        assert len(self.asked) == 5

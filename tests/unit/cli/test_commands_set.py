@@ -38,7 +38,7 @@ class SetTests(CommandTestCase):
             self.asked.clear()
             self.script = {"PUT /v1/value": [json_response(200, state_json(5, body))]}
             assert self.run_("set", *arguments, stdin=b'"from stdin"\n')[0] == 0, arguments
-            [_, (_, request, _)] = self.asked
+            [request] = [request for _, request, _ in self.asked if request.method != "GET"]
             assert json.loads(request.body or b"") == body
 
     def test_invalid_json_is_a_usage_error(self) -> None:

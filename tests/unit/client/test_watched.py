@@ -2,9 +2,11 @@
 
 import json
 import math
+import os
 import random
 import sys
 from typing import Any
+from unittest import mock
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
@@ -24,7 +26,8 @@ class WatchedTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.net = Net()
         self.client = Client(self.net, ["http://10.0.0.1:81", "http://10.0.0.2:82"], rng=random.Random(1))
-        self.watched = self.client.watch()
+        with mock.patch.dict(os.environ, ONEVALUE_USAGE="no"):  # usage/test_twisted.py has the reports
+            self.watched = self.client.watch()
 
     def tearDown(self) -> None:
         stopping = self.watched.stop()

@@ -24,6 +24,7 @@ class PreviewTests(SynchronousTestCase):
             "findings": [{"code": "changes", "path": ".shop.rps", "level": "effect", "text": ANY}],
             "effects": [],
             "warnings": [],
+            "notes": [],
             "ends_rollout": False,
         }
         assert self.node.store.current is before
