@@ -17,6 +17,9 @@ OTHER_ATTRIBUTES: Final = "*"
 
 REPEAT_INTERVAL_S: Final = 300.0
 
+RECENT_S: Final = 3 * REPEAT_INTERVAL_S
+"""A running process repeats its facts within this time, even if one report is lost."""
+
 
 class Declaration(StrEnum):
     """The values of USAGE_HEADER, with which a client says what its request means for the reports."""

@@ -21,6 +21,7 @@ from onevalue.client.responses import Document, document_of
 from onevalue.common.durations import ago, span, time_left
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.escaping import ellipsized
+from onevalue.common.usage_report import RECENT_S
 from onevalue.common.wording import abridged, and_more, first_few
 from onevalue.document.diffs import clipped
 from onevalue.document.paths import command_for, path_text
@@ -190,7 +191,8 @@ def _unknown_flags(document: Document) -> dict[str, str]:
     names = []
     for unknown in document.get("unknown_flags") or ():
         programs = first_few([*map(cell, unknown["programs"])], NAMED_MAX)
-        names.append(f"{cell(unknown['name'])} ({programs})")
+        age = f", {ago(unknown['age_s'])}" if unknown["age_s"] > RECENT_S else ""
+        names.append(f"{cell(unknown['name'])} ({programs}{age})")
     if not names:
         return {}
     return {"unknown": f"programs check flags that do not exist: {first_few(names, UNKNOWN_FLAGS_SHOWN_MAX)}"}

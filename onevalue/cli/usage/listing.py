@@ -7,10 +7,10 @@ from onevalue.cli.usage.fetching import fetch_usage
 from onevalue.client.nodes import Nodes
 from onevalue.common.durations import ago
 from onevalue.common.errors import UnreachableError
+from onevalue.common.usage_report import RECENT_S
 from onevalue.common.wording import first_few
 from onevalue.document.paths import Path, path_text
 from onevalue.features.usage.lookup import FlagNames, Usage
-from onevalue.features.usage.records import RECENT_S
 from onevalue.flags.export import Export
 
 SILENT_SHOWN_MAX: Final = 10

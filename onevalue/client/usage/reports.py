@@ -15,6 +15,9 @@ FIRST_PAUSE_S: Final = 1.0  # a program checks most of its flags just after it s
 PAUSE_S: Final = 4.0
 LAST_REPORT_TIME_MAX_S: Final = 1.0
 
+REFUSED_PAUSE_S: Final = 3600.0
+"""A node of release 0.7 counts each report as a denied request, which has an alert. Its upgrade starts a new stream."""
+
 _PROGRAM_LENGTH_MAX: Final = 64  # as in a stream's header
 
 
@@ -38,7 +41,7 @@ class Reports:
         self._is_new_stream = False
         self._is_refused = False
         self._repeat_s = -inf
-        self._failures = 0
+        self._retry_pause_s = 0.0
 
     def note_stream(self, url: str) -> None:
         """Report again to each new stream's node. The last one may have failed before it passed the report on."""
@@ -51,7 +54,7 @@ class Reports:
 
     def due(self, now_s: float) -> Request | None:
         is_repeated = self._is_new_stream or now_s >= self._repeat_s
-        is_waiting = self._is_refused or self._failures > 0
+        is_waiting = self._is_refused or self._retry_pause_s > 0
         if not is_repeated and (is_waiting or not self._recorder.has_changed):
             return None
         self._is_new_stream = False
@@ -70,13 +73,14 @@ class Reports:
     def note_outcome(self, outcome: Outcome, now_s: float) -> None:
         status = outcome.status if isinstance(outcome, Response) else 503
         has_failed = status >= 500 or status == 429
-        self._is_refused = not has_failed and status != 200  # as at a node of release 0.7
+        self._is_refused = not has_failed and status != 200
         if has_failed:
-            self._repeat_s = now_s + min(PAUSE_S * (2**self._failures - 1), REPEAT_INTERVAL_S)
-            self._failures = min(self._failures + 1, 10)
-        else:
-            self._repeat_s = now_s + self._rng.uniform(0.8 * REPEAT_INTERVAL_S, REPEAT_INTERVAL_S - PAUSE_S)
-            self._failures = 0
+            self._repeat_s = now_s + self._retry_pause_s
+            self._retry_pause_s = min(2 * self._retry_pause_s + PAUSE_S, REPEAT_INTERVAL_S)
+            return
+        self._retry_pause_s = 0.0
+        interval_s = REFUSED_PAUSE_S if self._is_refused else REPEAT_INTERVAL_S
+        self._repeat_s = now_s + self._rng.uniform(0.8 * interval_s, interval_s - PAUSE_S)
 
     def _request(self, contents: dict[str, object]) -> Request:
         body = json.dumps({**self._sender, **contents}).encode()

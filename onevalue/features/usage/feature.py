@@ -44,7 +44,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         return usage_notes(usage, subjects_of(review)) if usage.reporting else []
 
     def status() -> dict[str, object]:
-        unknown = listed_unknown(service.unknown_names())
+        unknown = listed_unknown(service.usage())
         return {"unknown_flags": unknown} if unknown else {}
 
     parts.annotators.append(notes)
@@ -127,7 +127,8 @@ def _description() -> Description:
         {"recorded_s": COUNT, "shared": FLAG, "missing_nodes": listed(TEXT), "applications": listed(application)}
     )
     unknown = listed(
-        record({"name": TEXT, "programs": listed(TEXT)}), description="the missing flags that programs check, if any"
+        record({"name": TEXT, "programs": listed(TEXT), "age_s": COUNT}),
+        description="the missing flags that programs check, if any",
     )
     return Description(schemas={"UsageReport": report, "Usage": usage}, status={"unknown_flags": unknown})
 

@@ -10,13 +10,12 @@ from typing import Any, Final, NamedTuple
 from onevalue.common.caching import cached_property
 from onevalue.common.durations import ago, span
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.usage_report import WantedType
+from onevalue.common.usage_report import RECENT_S, WantedType
 from onevalue.common.wording import first_few
 from onevalue.document.paths import Path
 from onevalue.features.usage.messages import parse_age, parse_record, serialize_record
 from onevalue.features.usage.records import (
     KEPT_S,
-    RECENT_S,
     TYPE,
     UNKNOWN_KEPT_S,
     Facts,

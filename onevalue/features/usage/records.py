@@ -10,13 +10,10 @@ from enum import StrEnum
 from typing import Final, TypeAlias
 
 from onevalue.common.caching import cached_property
-from onevalue.common.usage_report import OTHER_ATTRIBUTES, REPEAT_INTERVAL_S
+from onevalue.common.usage_report import OTHER_ATTRIBUTES, RECENT_S
 
 KEPT_S: Final = 90 * 86400
 UNKNOWN_KEPT_S: Final = 86400  # for a name that does not exist
-
-RECENT_S: Final = 3 * REPEAT_INTERVAL_S
-"""A running process repeats its facts within this time, even if one report is lost."""
 
 FACTS_PER_NAME_MAX: Final = 64
 

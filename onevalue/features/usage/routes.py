@@ -1,7 +1,6 @@
 """Receive reports, and serve the table to the command and the page."""
 
 from collections import Counter
-from collections.abc import Iterable
 from typing import Any, Final
 
 from twisted.internet.interfaces import IReactorTime
@@ -11,7 +10,7 @@ from onevalue.common.scheduler import TimeSlices
 from onevalue.common.usage_report import OTHER_ATTRIBUTES, REPORT_SIZE_MAX
 from onevalue.document.paths import ABSENT, PathError, find, path_of, path_text
 from onevalue.document.values import parse_json
-from onevalue.features.usage.lookup import FlagNames, UnknownName, Usage, serialize_usage
+from onevalue.features.usage.lookup import FlagNames, Usage, serialize_usage
 from onevalue.features.usage.notes import subject_in, usage_notes
 from onevalue.features.usage.records import ATTRIBUTE, Facts, current
 from onevalue.features.usage.service import UsageService
@@ -77,7 +76,7 @@ class UsageRoutes:
         if usage.reporting:
             flags = self._service.flags
             names = FlagNames(flags)
-            unknown = [{**entry, "path": _creatable(entry["name"], flags)} for entry in listed_unknown(usage.unknown)]
+            unknown = [{**entry, "path": _creatable(entry["name"], flags)} for entry in listed_unknown(usage)]
             slices = TimeSlices(self._clock)
             for flag in flags.named.values():
                 await slices.pause_if_due()
@@ -93,17 +92,19 @@ class UsageRoutes:
         }
 
 
-def listed_unknown(unknown: Iterable[UnknownName]) -> list[dict[str, Any]]:
-    """Return each name with its programs. Applications take turns, so that none can fill the list."""
+def listed_unknown(usage: Usage) -> list[dict[str, Any]]:
+    """Return each name with its programs and its last check. Applications take turns, so that none can fill the list."""
     positions: Counter[Application] = Counter()
     ranks: dict[str, int] = {}
     programs: dict[str, set[str]] = {}
-    for name, application, _ in unknown:
+    times_s: dict[str, int] = {}
+    for name, application, time_s in usage.unknown:
+        times_s[name] = max(time_s, times_s.get(name, time_s))
         positions[application] += 1
         ranks[name] = min(positions[application], ranks.get(name, positions[application]))
         programs.setdefault(name, set()).add(application.name)
     first = sorted(programs, key=lambda name: (ranks[name], name))[:UNKNOWN_LISTED_MAX]
-    return [{"name": name, "programs": sorted(programs[name])} for name in first]
+    return [{"name": name, "programs": sorted(programs[name]), "age_s": usage.now_s - times_s[name]} for name in first]
 
 
 def _creatable(name: str, flags: Export) -> str | None:

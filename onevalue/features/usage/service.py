@@ -65,13 +65,12 @@ class UsageService(RepeatingService):
         if is_shared:
             missing_nodes = sorted(node.name for node in self._others() if not self.sharing.has_records_of(node.name))
         records = dict(self.table.records)
-        return Usage(records, self.unknown_names(), now_s, self.table.recorded_s(now_s), missing_nodes, is_shared)
+        return Usage(records, self._unknown_names(), now_s, self.table.recorded_s(now_s), missing_nodes, is_shared)
 
-    def unknown_names(self) -> list[UnknownName]:
-        records = self.table.records
-        if not any(record.checks for record in records.values()):  # which spares a node without flags the export
+    def _unknown_names(self) -> list[UnknownName]:
+        if not self.table.has_checks:
             return []
-        return unknown_names(records, self.flags.named.__contains__, self._seconds())
+        return unknown_names(self.table.records, self.flags.named.__contains__, self._seconds())
 
     def startService(self) -> None:
         super().startService()

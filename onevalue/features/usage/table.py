@@ -42,6 +42,11 @@ class Table:
         self._unpublished: dict[Application, None] = {}
         self._application_size_max = APPLICATION_SIZE_MAX
 
+    @property
+    def has_checks(self) -> bool:
+        """Whether any name was reported. Until then, a node need not export its document for this table."""
+        return any(record.checks for record in self.records.values())
+
     def add(self, application: Application, record: Record, now_s: int) -> None:
         """Merge what this node has seen."""
         revision = self.revision
@@ -143,7 +148,7 @@ class Table:
 
     def expire(self, now_s: int, *, has_document: bool) -> None:
         """Drop old facts. A node that lacks the document would take all names for unknown ones."""
-        existing = self._existing() if has_document and self.records else None
+        existing = self._existing() if has_document and self.has_checks else None
         for application, record in list(self.records.items()):
             remaining = expired(record, now_s, existing)
             if remaining.marks:

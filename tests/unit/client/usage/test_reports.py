@@ -11,7 +11,7 @@ from onevalue.client.failover import NotSent
 from onevalue.client.responses import Response
 from onevalue.client.usage import contents, recorder
 from onevalue.client.usage.contents import UNKNOWN_MAX, UNKNOWN_PER_GROUP_MAX, contents_of
-from onevalue.client.usage.reports import PAUSE_S, Reports
+from onevalue.client.usage.reports import PAUSE_S, REFUSED_PAUSE_S, Reports
 from onevalue.common.usage_report import ATTRIBUTES_MAX, REPEAT_INTERVAL_S
 from onevalue.features.usage.messages import parse_report
 from tests.support.features.usage_node import DOCUMENT
@@ -154,9 +154,9 @@ class ScheduleTests(SynchronousTestCase):
         refusal = Response(403, None, b"")
         self.times_of_reports(8, refusal)
         self.flags.enabled("shop.ads")
-        assert self.times_of_reports(200, refusal) == []
+        assert self.times_of_reports(0.7 * REFUSED_PAUSE_S, refusal) == []
         assert self.reports.last() is None
-        assert len(self.times_of_reports(100)) == 1
+        assert self.times_of_reports(0.3 * REFUSED_PAUSE_S) != []
         assert json.loads(self.reports.last().body)["ended"] == "p1"
 
     def test_a_name_that_is_not_unicode_is_sent_as_in_the_stream(self):

@@ -301,6 +301,8 @@ class ListTests(UsageTestCase):
         assert expected in self.run_("status")[1].splitlines()
         assert self.run_("status", "--check")[:2] == (0, "healthy\n")
 
-    def test_an_unknown_name_is_forgotten_after_a_day(self):
-        self.node.clock.advance(DAY_S + 1)
+    def test_an_unknown_name_has_its_age_and_is_forgotten_after_a_day(self):
+        self.node.clock.advance(3 * 3600)
+        assert "shop.new (api, 3 h ago)" in self.run_("status")[1]
+        self.node.clock.advance(DAY_S)
         assert "unknown_flags" not in self.node.get("/v1/status").json

@@ -2,8 +2,8 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.common.usage_report import RECENT_S
 from onevalue.features.usage.readers import LAST_REPORT_DELAY_MAX_S, SCAN_INTERVAL_S, SHORT_LIFE_S
-from onevalue.features.usage.records import RECENT_S
 from tests.support.features.usage_node import DAY_S, UsageNode, check
 
 

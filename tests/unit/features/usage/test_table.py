@@ -185,7 +185,11 @@ class ReportTests(SynchronousTestCase):
     def test_one_application_cannot_fill_the_list_of_unknown_names(self):
         self.node.report("flood", check(*(f"a{number}" for number in range(300))))
         self.node.report("web", check("zebra"))
-        assert self.node.get("/v1/status").json["unknown_flags"][1] == {"name": "zebra", "programs": ["web"]}
+        assert self.node.get("/v1/status").json["unknown_flags"][1] == {
+            "name": "zebra",
+            "programs": ["web"],
+            "age_s": 0,
+        }
 
     def test_an_invalid_key_is_refused(self):
         assert self.node.get("/v1/page/usage?key=.a..[").status == 400
