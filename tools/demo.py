@@ -31,7 +31,7 @@ Then kill node three and restart it:
     kill -9 {pid}
     {restart}      # stop it with Ctrl-C
 
-OpenFeature's flagd providers find the flags at port 8015 (docs/guides/feature-flags.md).
+OpenFeature's flagd providers find the flags at port 8015 (docs/guides/providers.md).
 Press Ctrl-C here to stop the nodes. Their data and logs remain in {directory}/.
 """
 

@@ -234,7 +234,7 @@ class NodeConfig:
     )
     flagd: HttpAddress | None = option(
         "--flagd [HOST:]PORT: push feature flags to flagd's in-process providers"
-        " ([providers.md](../guides/providers.md#flag-delivery)), on loopback unless HOST is given."
+        " ([providers.md](../guides/providers.md#the-node)), on loopback unless HOST is given."
         " Also takes a description, as"
         " `--http` does",
         partial(read_local_http, default_port=FLAGD_PORT_DEFAULT),
@@ -297,7 +297,7 @@ class NodeConfig:
     )
     flags_file: Path | None = option(
         "--flags-file FILE: a file that holds the feature flags in flagd's format"
-        " ([providers.md](../guides/providers.md#the-flags-file))",
+        " ([providers.md](../reference/providers.md#the-flags-file))",
         check_path,
         None,
         feature="flags",
