@@ -216,7 +216,7 @@ async def test_a_cluster_is_reset(sandbox: Sandbox) -> None:
 @pytest.mark.without("label")  # the test signs for a cluster without one
 @ensure_deferred
 async def test_without_a_new_key_a_recorded_call_undoes_a_reset(sandbox: Sandbox) -> None:
-    """This is why docs/guides/reverting.md requires a new key."""
+    """This is why docs/operations/backup.md requires a new key."""
     key = new_key()
     node = await sandbox.node("n1", options=["--key-file", key_file(sandbox, key)]).start()
     await node.set(5)
