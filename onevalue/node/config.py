@@ -317,7 +317,7 @@ class NodeConfig:
     )
     history_max: int = option(
         "--history-max N: the number of states kept for `onevalue history`"
-        " ([incidents.md](../operations/incidents.md#sizing) has their size on disk)",
+        " ([layouts.md](../operations/layouts.md#sizing) has their size on disk)",
         Within(int, 0, HISTORY_MAX_LIMIT),
         HISTORY_MAX_DEFAULT,
     )

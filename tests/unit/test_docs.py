@@ -108,7 +108,7 @@ class RouteTests(SynchronousTestCase):
 
 class OptionTests(SynchronousTestCase):
     def test_every_default_port_is_in_the_table_of_ports(self) -> None:
-        page = (ROOT / "docs/operations/incidents.md").read_text(encoding="utf-8")
+        page = (ROOT / "docs/operations/layouts.md").read_text(encoding="utf-8")
         ports = {port for name, port in (vars(types) | vars(config)).items() if name.endswith("_PORT_DEFAULT")}
         assert {int(port) for port in re.findall(r"^\| (\d+) ", section(page, "Ports"), re.MULTILINE)} == ports
 
