@@ -1,4 +1,4 @@
-"""The `cursor` events of /v1/watch, which tell a program what to take from each state (docs/reference/programs.md).
+"""The `cursor` events of /v1/watch, which tell a program what to take from each state (docs/internals/streams.md).
 
 store/crdt/cursor.py decides that. After a failover, thousands of programs present the same cursor, so everything that
 is derived from one is shared between their streams.

@@ -1,4 +1,4 @@
-"""Judge a change by the runs of one application, and choose its canaries (docs/reference/rollouts.md).
+"""Judge a change by the runs of one application, and choose its canaries (docs/internals/judge.md).
 
 A change passes only if the application is as alive as before. But programs also exit in deployments, when workers are
 recycled and when a fleet shrinks. So one exit only delays a stage, and the rules compare the canaries with the other

@@ -1,4 +1,4 @@
-"""The judge's errors on a few seeds. docs/reference/rollouts.md has the rates of many."""
+"""The judge's errors on a few seeds. docs/internals/judge.md has the rates of many."""
 
 from statistics import mean
 

@@ -1,4 +1,4 @@
-"""Each rule under "What is not judged" in docs/reference/rollouts.md, on both sides of its boundary."""
+"""Each exemption in docs/reference/rollouts.md and docs/internals/judge.md, on both sides of its boundary."""
 
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,4 +1,4 @@
-"""Each rule under "Proof" in docs/reference/rollouts.md, on both sides of its boundary."""
+"""Each rule under "Proof" in docs/internals/judge.md, on both sides of its boundary."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
