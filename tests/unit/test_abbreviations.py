@@ -53,7 +53,8 @@ class AbbreviationTests(SynchronousTestCase):
 
 class RollbackNoteTests(SynchronousTestCase):
     def test_each_new_node_option_is_named_because_the_release_before_does_not_start_with_it(self):
-        notes = (ROOT / "docs/operations/upgrading.md").read_text("utf-8")
+        pages = ("docs/operations/upgrading.md", "docs/reference/older-upgrades.md")
+        notes = "".join((ROOT / page).read_text("utf-8") for page in pages)
         releases = [set(options) for _, command, *options in RELEASED if command == main.RUN]
         releases.append(todays(main.RUN)[0])
         for minor in range(4, len(releases) - 1):  # 0.1 is listed twice, so each index is the minor version
