@@ -29,7 +29,7 @@ setup(
     name="onevalue",
     version=VERSION,
     cmdclass={"build_py": BuildPackage},
-    description="A distributed one-value database: one value, the same on every host of a fleet.",
+    description="A distributed one-value database for feature flags, kill switches and settings.",
     long_description=(HERE / "README.md").read_text(encoding="utf-8"),
     long_description_content_type="text/markdown",
     license="MIT",

@@ -1,4 +1,4 @@
-"""OneValue: one replicated value on every host of a fleet.
+"""OneValue: a distributed one-value database for feature flags, kill switches and settings.
 
     import onevalue
 

@@ -32,7 +32,7 @@ Installed-Size: {size_kib}
 Depends: python3 (>= 3.11), python3 (<< 3.12), libstdc++6
 Section: database
 Priority: optional
-Description: one JSON value, the same on every host of a fleet
+Description: distributed one-value database for feature flags, kill switches and settings
  Each host runs a node and reads its own copy. Anybody may write on any host, and
  all hosts have the new value within milliseconds, with no server to run.
 """

@@ -107,7 +107,7 @@ UNIX_MODULES = ("fcntl", "resource")
 """Standard modules that Windows lacks. Subcommands that import node code need them."""
 
 HELP = """\
-OneValue: one JSON document, the same on every node.
+OneValue: a distributed one-value database for feature flags, kill switches and settings.
 {verbs}
 To try it:
 
