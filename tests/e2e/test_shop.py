@@ -1,6 +1,7 @@
 """A week of examples/shop in Chromium, on three secured nodes behind the shipped proxy, with flags from deploy.sh.
 
 The nodes have the addresses of the production guide. All else runs on the router, so every port is the manual's.
+A copy of the shop with typos in its code runs on one node.
 """
 
 import json
@@ -10,11 +11,13 @@ import shutil
 import subprocess
 import sys
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from urllib.parse import quote
 
 import pytest
 from selenium.webdriver.common.by import By
+from selenium.webdriver.common.keys import Keys
 
 from tests.lab.http_client import connect, request_on
 from tests.lab.network import ROUTER, Network, why_not
@@ -31,6 +34,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.clients, pytest.mark.long]
 NODES = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"}
 CUSTOMERS = ("ann", "zoë", "sam", "acme")
 STOREFRONT = f"http://127.0.0.1:{STOREFRONT_PORT}"
+NODE = "http://127.0.0.1:8080"
 WITHIN_S = 90.0
 READ_TABLE = "return [...document.querySelectorAll('tbody tr')].map((row) => [...row.cells].map((c) => c.textContent))"
 
@@ -93,10 +97,15 @@ class Company:
             self.start(name, command, environ)
         until(lambda: responds(f"{STOREFRONT}/api/prices"), WITHIN_S, "both servers respond")
 
-    def deploy(self, old, new):
+    def deploy(self, old, new, other_notes=0):
         file = self.repository / "prod.yaml"
         file.write_text(file.read_text().replace(old, new))
-        self.run("git commit -qam 'Change the flags' && ./deploy.sh", token="ci")
+        self.write("git commit -qam 'Change the flags' && ./deploy.sh", token="ci", other_notes=other_notes)
+
+    def write(self, script, token="on-call", other_notes=0):
+        """Change the flags. The code has no mistake, so at most one note is about its checks."""
+        notes = notes_in(self.run(f"exec 2>&1; {script}", token))
+        assert len(notes.splitlines()) <= 1 + other_notes, notes
 
     def status(self, url):
         return json.loads(
@@ -151,6 +160,10 @@ class Visitor:
             self.check_tab()
 
 
+def notes_in(output):
+    return "\n".join(line for line in output.splitlines() if line.startswith("onevalue: note: "))
+
+
 def variables(home):
     environ = environment(home)
     environ["PATH"] = f"{Path(sys.executable).parent}:{environ['PATH']}"
@@ -199,6 +212,15 @@ def open_the_shop(company, visitor):
     until(lambda: "Thank you" in visitor.find("[role=status]")[0].text, WITHIN_S, "the order is placed")
     public = company.post("/ofrep/v1/evaluate/flags", {"context": {"targetingKey": "ann"}}).json()["flags"]
     assert {flag["key"] for flag in public} == {"shop.checkout", "shop.gift_wrap", "shop.order_limit"}
+    for flag in ("checkout", "gift_wrap", "order_limit"):
+        wait_for_both_programs(company, flag)
+
+
+def wait_for_both_programs(company, flag):
+    def have_reported():
+        return "is checked by orders, storefront" in notes_in(company.run(f"onevalue flag .shop.{flag} 2>&1"))
+
+    until(have_reported, WITHIN_S, f"both programs have reported {flag}", poll_s=0.5)
 
 
 def launch_by_a_rule(company, visitor):
@@ -210,7 +232,7 @@ def launch_by_a_rule(company, visitor):
 
 
 def raise_a_customers_limit(company, visitor):
-    company.run("onevalue flag .shop.wholesale --add users=acme --for 14d")
+    company.write("onevalue flag .shop.wholesale --add users=acme --for 14d", other_notes=1)  # on the exception
     visitor.limits["acme"] = 50
     visitor.check_everyone()
     assert company.order("acme", tins=50) == 200
@@ -220,10 +242,10 @@ def raise_a_customers_limit(company, visitor):
 def kill_the_checkout_while_a_node_is_down(company, visitor):
     in_use = company.status("$ONEVALUE_URL")["name"]  # the proxy sends all clients of one host to the same node
     company.kill(in_use)
-    company.run("onevalue flag .shop.checkout off -m INC-412")
+    company.write("onevalue flag .shop.checkout off -m INC-412")
     visitor.checkout = False
     visitor.check_tab()
-    company.deploy("order_limit: 5 ", "order_limit: 6 ")  # the file still says `checkout: true`
+    company.deploy("order_limit: 5 ", "order_limit: 6 ", other_notes=1)  # the file still says `checkout: true`
     visitor.limits |= {"ann": 6, "zoë": 6, "sam": 6}
     visitor.check_everyone()
     assert company.order("ann") == 503
@@ -243,7 +265,7 @@ def recover(company, visitor):
     company.start_nodes(*NODES)
     company.run("until onevalue status --check; do sleep 1; done")
     visitor.check_tab()
-    company.run("onevalue flag .shop.checkout on -m 'INC-412 is resolved'")
+    company.write("onevalue flag .shop.checkout on -m 'INC-412 is resolved'")
     visitor.checkout = True
     visitor.check_everyone()
     assert company.order("ann") == 200
@@ -261,6 +283,106 @@ def test_all_three_programs_agree_about_each_customer_for_a_week(site, tmp_path)
         recover(company, visitor)
         for address in NODES.values():
             assert company.status(f"https://{address}:8080")["exposure"] == []
+
+
+class ShopWithTypos:
+    """Both servers check `shop.check_out`, and pass `country_code`. Their node has no tokens, and the usual port."""
+
+    def __init__(self, directory, network, browser):
+        self.repository = directory / SHOP
+        self.browser = browser
+        self.environ = variables(directory)
+        self.misspell("api.py", {"shop.checkout": "shop.check_out", "country=country": "country_code=country"})
+        in_customers = {'country: "': 'country_code: "', "plan, country } =": "plan, country_code: country } ="}
+        self.misspell("server.js", {"shop.checkout": "shop.check_out", **in_customers})
+
+        def start(name, command):
+            log = directory / f"{name}.log"
+            Process(name, command, self.environ, self.repository, machine=network.router, stdout=log)
+
+        start("node", ["onevalue", "run", "--data-dir", str(directory / "node")])
+        until(lambda: responds(f"{NODE}/readyz"), WITHIN_S, "the node is ready")
+        self.run("onevalue apply prod.yaml --yes")
+        for name, command in PROGRAMS.items():
+            start(name, command)
+        for path in ("/api/offer", "/offer"):
+            until(partial(responds, STOREFRONT + path), WITHIN_S, f"{path} responds")
+        wait_for_both_programs(self, "gift_wrap")  # they check it after shop.check_out
+
+    def misspell(self, name, typos):
+        file = self.repository / name
+        for right, wrong in typos.items():
+            assert right in file.read_text()
+            file.write_text(file.read_text().replace(right, wrong))
+
+    def run(self, script):
+        return shell(f"exec 2>&1; {script}", self.repository, self.environ)
+
+    def find(self, selector):
+        return self.browser.driver.find_element(By.CSS_SELECTOR, selector)
+
+    def open(self, key):
+        self.browser.open(f"{NODE}/?key={key}")
+        until(lambda: self.browser.shown("key-notes"), WITHIN_S, f"the page of {key} has notes")
+
+    def check_causes(self, command, *causes):
+        """Both the open confirmation and the command must name each cause."""
+        until(lambda: self.browser.shown("change-notes"), WITHIN_S, "the confirmation has notes")
+        for cause in causes:
+            assert cause in self.browser.text("change-notes")
+
+        def names_causes():
+            printed = notes_in(self.run(command))
+            if not all(cause in printed for cause in causes):
+                raise ValueError(printed)
+            return True
+
+        # After a write, the command waits only 0.3 s for its notes, which a busy machine can exceed.
+        until(names_causes, WITHIN_S, f"{command} prints {causes}")
+
+
+def turn_off_a_misspelt_switch(shop):
+    shop.open(".shop.checkout")
+    shop.find("[role=switch]").click()
+    shop.check_causes(
+        "onevalue flag .shop.checkout off",
+        "no program has reported a check of .shop.checkout",
+        "orders, storefront check shop.check_out, which does not exist",
+    )
+
+
+def exclude_by_a_misspelt_attribute(shop):
+    shop.open(".shop.gift_wrap")
+    shop.find("#kept-out-kind").send_keys("Attribute")
+    shop.find("#kept-out-attribute").send_keys("country")
+    shop.find("#kept-out-name").send_keys("DE", Keys.ENTER)
+    causes = [f"{program} has never passed country; it passes country_code" for program in PROGRAMS]
+    shop.check_causes("onevalue flag .shop.gift_wrap --exclude country=DE", *causes)
+
+
+def ramp_a_flag_that_nobody_checks(shop):
+    shop.run("onevalue flag .shop.loyalty 0%")
+    shop.open(".shop.loyalty")
+    shop.find("#percent-steps :last-child").click()
+    ramp = "onevalue flag .shop.loyalty 50%,100% --every 1s --check true"
+    shop.check_causes(ramp, "no program has reported a check of .shop.loyalty")
+
+
+def remove_a_flag_that_is_still_checked(shop):
+    shop.open(".shop.gift_wrap")
+    shop.find("#key-remove").click()
+    prune = "sed '/^  gift_wrap:/,/staff/d; s/ gift_wrap,//' prod.yaml > new.yaml"
+    causes = [f"{program} still checks .shop.gift_wrap, and would get its default: false" for program in PROGRAMS]
+    shop.check_causes(f"{prune}; onevalue apply new.yaml --base prod.yaml --prune --dry-run", *causes)
+
+
+def test_the_command_and_the_page_name_the_cause_of_a_change_without_effect(site, tmp_path):
+    with site.router.inside(), closing(Browser(tmp_path / "chromium")) as browser:
+        shop = ShopWithTypos(tmp_path, site, browser)
+        turn_off_a_misspelt_switch(shop)
+        remove_a_flag_that_is_still_checked(shop)
+        exclude_by_a_misspelt_attribute(shop)
+        ramp_a_flag_that_nobody_checks(shop)
 
 
 @pytest.mark.extended
