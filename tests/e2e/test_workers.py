@@ -6,7 +6,10 @@ from importlib.util import find_spec
 
 import pytest
 
+from onevalue.features.usage.records import Mark
 from tests.lab.workers import CeleryWorker, PoolServer, SingleProcess, Uwsgi, WebServer
+from tests.support.client.reported_checks import facts_by_name
+from tests.support.client.usage_marks import marks_of, wait_for_overdue_reports
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually, pause, started
 
@@ -36,6 +39,9 @@ SERVERS = {
 }
 IMPORTING_IN_EACH_WORKER = {"gunicorn", "gunicorn-gevent", "gevent", "uvicorn", "uwsgi-lazy", "multiprocessing-spawn"}
 
+SKIPPING_EXIT_HANDLERS = {"gevent", "uvicorn", "celery", "multiprocessing-fork"}
+"""Their workers end by a signal or by `os._exit`. So one that ends just after it has connected counts as partial."""
+
 ENTRIES = ("watch", "observer", "aio", "provider", "provider-waiting")  # see tests/data/workers/shop.py
 
 IN_CI = {
@@ -49,6 +55,7 @@ IN_CI = {
     ("multiprocessing-fork", "observer"),
 }
 
+PROGRAM = "shop"
 RECONNECTED_WITHIN_S = 10.0
 WRITE_INTERVAL_S = 0.1
 UWSGI_STARTS = 200  # of workers, for each entry point
@@ -114,6 +121,7 @@ async def server_for(node, name, entry):
     words = command.split()
     require_installed(words[0])
     environ = {"ONEVALUE_URL": node.url, "ONEVALUE_CACHE_DIR": str(node.directory / "cache"), "SHOP_ENTRY": entry}
+    environ["ONEVALUE_PROGRAM"] = PROGRAM
     server = kind(words, node.directory, environ)
     try:
         yield server
@@ -155,6 +163,22 @@ async def switch(node, server, workers, mode, entry):
     await eventually(all_follow, RECONNECTED_WITHIN_S, f"every worker reads {mode}")
 
 
+async def wait_for_report(node, server):
+    async def has_reported():
+        await server.readings()  # Debian's uWSGI runs threads only during requests
+        return "type:string" in facts_by_name(node, PROGRAM)["mode"]  # a master that reads it passes no default
+
+    await eventually(has_reported, RECONNECTED_WITHIN_S, "a worker has reported its check")
+
+
+async def check_not_partial(node, entry, witness):
+    """No process may have left without its last report, such as a master that has read the setting."""
+    if entry == "observer":  # it reads the whole value, which is partial under any launcher
+        return
+    await wait_for_overdue_reports(node, witness)
+    assert marks_of(node, PROGRAM) == {Mark.STREAM, Mark.REPORT}
+
+
 @pytest.mark.parametrize(("name", "entry"), [*table()])
 @ensure_deferred
 async def test_requests_read_the_newest_value_under_writes_and_with_a_silent_node(sandbox, name, entry):
@@ -166,6 +190,8 @@ async def test_requests_read_the_newest_value_under_writes_and_with_a_silent_nod
             await server.start()
             first_workers = await new_workers(server, "first", may_be_unready=may_be_unready)
             await switch(node, server, first_workers, "second", entry)
+        await wait_for_report(node, server)
+        await check_not_partial(node, entry, "after-start")
 
         node.process.signal("STOP")
         await all_read(server, first_workers, "second")
@@ -178,6 +204,8 @@ async def test_requests_read_the_newest_value_under_writes_and_with_a_silent_nod
         await node.start()
         await switch(node, server, workers, "third", entry)
         await server.stop()
+        if name not in SKIPPING_EXIT_HANDLERS:
+            await check_not_partial(node, entry, "after-stop")
 
 
 @pytest.mark.extended

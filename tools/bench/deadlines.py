@@ -27,6 +27,9 @@ class Deadline(Enum):
     REQUEST_FLOOD_MEDIAN = "/healthz during a flood of requests, median", 0.5
     REQUEST_FLOOD_WORST = "/healthz during a flood of requests, worst", 2.0
     STALL = "a stall by one peer's input, scaled to the reference machine", 0.1
+    CHECK_DURING_REPORT = "a check while a report waits for a frozen node, worst", 0.1
+    EXIT_BESIDE_FROZEN_NODE = "scripts exit beside a frozen node", 1.6  # a last report gets 1 s; Python needs the rest
+    EXIT_IN_OUTAGE = "scripts exit in an outage", 0.9  # none may wait for its last report
 
     def __init__(self, description: str, bound_s: float) -> None:
         self.description = description
