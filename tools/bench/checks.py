@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 import onevalue
 from tests.lab.http_client import HTTP_PORT
@@ -15,32 +16,40 @@ from tools.bench.processes import addresses, cluster
 from tools.bench.tables import table
 
 PERCENT = 25
-ROUNDS = 7
+ROUNDS = 15
 
 ATTRIBUTES = {"plan": "pro", "country": "DE", "app": "2.11.0"}  # these meet all three conditions
 RULE = {"plan": ["pro", "team"], "country": "DE", "app": {"version_at_least": "2.10.0"}, "percent": PERCENT}
-ROWS = ("a percentage check", "three conditions and a percentage")
 OLDER = f"OneValue {VERSIONS[PREVIOUS]}"
+
+
+class Row(NamedTuple):
+    """A kind of flag, the share of users who get it, and the highest acceptable ratio to the previous release."""
+
+    title: str
+    percent: int
+    ratio_max: float | None = None
+
+
+ROWS = (
+    Row("a switch", 100, 1.25),
+    Row("a percentage check", PERCENT, 1.15),
+    Row("three conditions and a percentage", PERCENT),
+)
 
 Check = Callable[[str], bool]
 Checks = Iterator[tuple[Check, ...]]
-"""Yields a check for each of the ROWS that a client can evaluate."""
+"""Yields a check for each of the ROWS."""
 
 
 @contextmanager
-def ours(url: str) -> Checks:
-    flags = onevalue.Nodes([url]).watch()
+def ours(nodes: onevalue.Nodes) -> Checks:
+    flags = nodes.watch()
     yield (
+        lambda user: flags.enabled("shop.switch", user=user),
         lambda user: flags.enabled("shop.nav", user=user),
         lambda user: flags.enabled("shop.ruled", user=user, plan="pro", country="DE", app="2.11.0"),
     )
-    flags.stop()
-
-
-@contextmanager
-def previous_release(url: str) -> Checks:
-    flags = module_of(PREVIOUS, "client.nodes").Nodes([url]).watch()
-    yield (lambda user: flags.enabled("shop.nav", user=user),)
     flags.stop()
 
 
@@ -59,10 +68,12 @@ def launchdarkly(directory: Path) -> Checks:
     rollout = {"rollout": {"variations": shares}}
     ruled = {**flag, "key": "ruled", "rules": [{"clauses": clauses, **rollout}], "fallthrough": {"variation": 1}}
     path = directory / "launchdarkly.json"
-    path.write_text(json.dumps({"flags": {"nav": {**flag, "fallthrough": rollout}, "ruled": ruled}}))
+    switch = {**flag, "key": "switch", "fallthrough": {"variation": 0}}
+    path.write_text(json.dumps({"flags": {"switch": switch, "nav": {**flag, "fallthrough": rollout}, "ruled": ruled}}))
     source = Files.new_data_source(paths=[str(path)])
     with LDClient(Config("none", update_processor_class=source, send_events=False, diagnostic_opt_out=True)) as client:
         yield (
+            lambda user: client.variation("switch", Context.create(user), False),
             lambda user: client.variation("nav", Context.create(user), False),
             lambda user: client.variation("ruled", Context("user", user, attributes=ATTRIBUTES), False),
         )
@@ -82,11 +93,13 @@ def unleash(directory: Path) -> Checks:
     ]
     flag = {"name": "nav", "enabled": True, "strategies": [strategy]}
     ruled = {"name": "ruled", "enabled": True, "strategies": [{**strategy, "constraints": constraints}]}
+    switch = {"name": "switch", "enabled": True, "strategies": [{"name": "default"}]}
     cache = FileCache("bench", directory=str(directory))
-    cache.bootstrap_from_dict({"version": 1, "features": [flag, ruled]})
+    cache.bootstrap_from_dict({"version": 1, "features": [switch, flag, ruled]})
     url = f"http://{addresses(1)[0]}"  # never contacted, since the client is not started
     client = UnleashClient(url, "bench", cache=cache, disable_metrics=True, disable_registration=True)
     yield (
+        lambda user: client.is_enabled("switch", {"userId": user}),
         lambda user: client.is_enabled("nav", {"userId": user}),
         lambda user: client.is_enabled("ruled", {"userId": user, "properties": ATTRIBUTES}),
     )
@@ -99,7 +112,8 @@ def growthbook(_directory: Path) -> Checks:
     rule = {"force": True, "coverage": PERCENT / 100, "hashAttribute": "id"}
     condition = {"plan": {"$in": ["pro", "team"]}, "country": "DE", "app": {"$vgte": "2.10.0"}}
     ruled = {"defaultValue": False, "rules": [{**rule, "condition": condition}]}
-    client = GrowthBook(features={"nav": {"defaultValue": False, "rules": [rule]}, "ruled": ruled})
+    nav = {"defaultValue": False, "rules": [rule]}
+    client = GrowthBook(features={"switch": {"defaultValue": True}, "nav": nav, "ruled": ruled})
 
     def check_percentage(user: str) -> bool:
         client.set_attributes({"id": user})
@@ -109,7 +123,7 @@ def growthbook(_directory: Path) -> Checks:
         client.set_attributes({"id": user, **ATTRIBUTES})
         return client.is_on("ruled")
 
-    yield check_percentage, check_rule
+    yield lambda _user: client.is_on("switch"), check_percentage, check_rule
     client.destroy()
 
 
@@ -124,30 +138,45 @@ def checks(directory: Path, *, quick: bool) -> str:
         [node] = stack.enter_context(cluster(1, directory))
         url = f"{node.host}:{HTTP_PORT}"
         nav = {"enabled": True, "enabled_for": {"percent": PERCENT}}
-        onevalue.Nodes([url]).set({"shop": {"nav": nav, "ruled": {**nav, "enabled_for": {"rules": {"r": RULE}}}}})
-        clients = {"OneValue": stack.enter_context(ours(url)), OLDER: stack.enter_context(previous_release(url))}
+        ruled = {**nav, "enabled_for": {"rules": {"r": RULE}}}
+        onevalue.Nodes([url]).set({"shop": {"switch": True, "nav": nav, "ruled": ruled}})
+        clients = {
+            "OneValue": stack.enter_context(ours(onevalue.Nodes([url]))),
+            OLDER: stack.enter_context(ours(module_of(PREVIOUS, "client.nodes").Nodes([url]))),
+        }
         for name, start in PEERS.items():
             with suppress(ModuleNotFoundError):
                 clients[name] = stack.enter_context(start(directory))
         rows = []
-        for index, title in enumerate(ROWS):
-            able = {name: client[index] for name, client in clients.items() if index < len(client)}
-            rows.append([title, *_cells(able, users)])
-    return table(["CPU microseconds", "OneValue", OLDER, *PEERS, "Ratio"], rows)
+        for index, row in enumerate(ROWS):
+            rows.append(_cells(row, {name: client[index] for name, client in clients.items()}, users))
+    return table(["CPU microseconds", "OneValue", OLDER, *PEERS, "Ratio", f"Ratio to {VERSIONS[PREVIOUS]}"], rows)
 
 
-def _cells(clients: dict[str, Check], users: list[str]) -> list[object]:
-    rounds = [{name: _cost_us(name, check, users) for name, check in clients.items()} for _ in range(ROUNDS)]
+def _cells(row: Row, clients: dict[str, Check], users: list[str]) -> list[object]:
+    def measure() -> dict[str, float]:
+        return {name: _cost_us(name, check, users, row.percent) for name, check in clients.items()}
+
+    rounds = [measure() for _ in range(ROUNDS)]
     costs = {name: statistics.median(one_round[name] for one_round in rounds) for name in clients}
     cheapest = min((cost for name, cost in costs.items() if name in PEERS), default=None)
-    ratio = cheapest and f"{costs['OneValue'] / cheapest:.2f} of the cheapest peer"
-    return [*map(costs.get, ("OneValue", OLDER, *PEERS)), ratio]
+    to_peer = cheapest and f"{costs['OneValue'] / cheapest:.2f} of the cheapest peer"
+    return [row.title, *map(costs.get, ("OneValue", OLDER, *PEERS)), to_peer, _to_older(row, rounds)]
 
 
-def _cost_us(name: str, check: Check, users: list[str]) -> float:
+def _to_older(row: Row, rounds: list[dict[str, float]]) -> str:
+    """Compare within each round, so that a machine that slows down affects both releases."""
+    ratio = statistics.median(one_round["OneValue"] / one_round[OLDER] for one_round in rounds)
+    if row.ratio_max is None:
+        return f"{ratio:.2f}"
+    verdict = "met" if ratio <= row.ratio_max else "missed"
+    return f"{ratio:.2f} (target {row.ratio_max}, {verdict})"
+
+
+def _cost_us(name: str, check: Check, users: list[str], percent: int) -> float:
     began_s = time.process_time()
     share = 100 * sum(map(check, users)) / len(users)
     spent_s = time.process_time() - began_s
-    if abs(share - PERCENT) > 5:
-        raise RuntimeError(f"{name} selected {share:.0f}% of the users instead of {PERCENT}%")
+    if abs(share - percent) > 5:
+        raise RuntimeError(f"{name} selected {share:.0f}% of the users instead of {percent}%")
     return 1e6 * spent_s / len(users)

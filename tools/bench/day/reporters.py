@@ -1,0 +1,97 @@
+"""Programs that report their checks. Our client's code builds the reports, and a script sends them."""
+
+import json
+import random
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from http.client import HTTPConnection
+from typing import NamedTuple
+
+from onevalue.client.failover import Request
+from onevalue.client.flags import FlagReader
+from onevalue.client.usage.reports import Reports
+from onevalue.common.usage_report import USAGE_HEADER, Declaration
+from onevalue.document.values import Value
+from tools.bench.day.company import ADMIN, FLAG_COUNT, USER, Company, company_flags, content_of
+
+PROGRAM_COUNT = 1000
+APPLICATION_COUNT = 50
+CHECKED_COUNT = 200  # of each application
+
+
+class Reporter(NamedTuple):
+    """One program, at the node with this index."""
+
+    index: int
+    application: str
+    process: str
+    report: Request
+
+
+class _Application(FlagReader):
+    def __init__(self, document: Value) -> None:
+        super().__init__()
+        self._fixed = document
+
+    def _document(self) -> Value:
+        return self._fixed
+
+    def first_report(self, name: str, rng: random.Random) -> Request:
+        report = Reports(self._recorder, name, None, "", rng).due(0.0)
+        assert report is not None
+        return report
+
+
+def reporters_of(company: Company) -> list[Reporter]:
+    """Return programs that are spread over all nodes. Each application checks its own sample, in six ways."""
+    rng = random.Random(0)
+    document = json.loads(company.request(0, "GET /v1/value.json"))
+    names = [f"{team}.{name}" for team, name, _ in company_flags(FLAG_COUNT)]
+    contexts = [USER, {**USER, "tenant": "acme"}, {**USER, "device": "phone", "locale": "de"}]
+    reporters: list[Reporter] = []
+    for number in range(APPLICATION_COUNT):
+        application = _Application(document)
+        for name in rng.sample(names, CHECKED_COUNT):
+            application.enabled(name, "ann", default=rng.choice([False, True]), **rng.choice(contexts))
+        label = f"application{number:02}"
+        report = application.first_report(label, rng)
+        for replica in range(PROGRAM_COUNT // APPLICATION_COUNT):
+            reporters.append(Reporter(len(reporters) % len(company.nodes), label, f"{label}-{replica}", report))
+    rng.shuffle(reporters)
+    return reporters
+
+
+def _send(company: Company, index: int, request: Request) -> HTTPConnection:
+    connection = company.server(index).connect()
+    headers = {"Authorization": f"Bearer {company.tokens[ADMIN]}", **request.headers}
+    connection.request(request.method, request.path, request.body, headers)
+    return connection
+
+
+def report_at_once(company: Company, reporters: Sequence[Reporter]) -> None:
+    """Send each program's report on a connection of its own, and only then read the responses."""
+    with ExitStack() as stack:
+        connections = [stack.enter_context(closing(_send(company, each.index, each.report))) for each in reporters]
+        for connection in connections:
+            content_of(connection.getresponse())
+
+
+@contextmanager
+def following(company: Company, reporters: Sequence[Reporter]) -> Iterator[None]:
+    """Keep a stream open for each program. They already have the flags, so they receive only heartbeats."""
+    tag = company.nodes[0].request("HEAD", "/v1/value", headers={USAGE_HEADER: Declaration.PERSON}).header("ETag")
+    with ExitStack() as stack:
+        for reporter in reporters:
+            headers = {
+                "Accept": "text/event-stream",
+                "Last-Event-ID": tag.strip('"'),
+                "OneValue-Program": reporter.application,
+                "OneValue-Process": reporter.process,
+                USAGE_HEADER: Declaration.REPORTS,
+            }
+            request = Request("GET", "/v1/watch", headers=headers)
+            response = stack.enter_context(closing(_send(company, reporter.index, request))).getresponse()
+            stack.enter_context(response)
+            if response.status != 200:
+                raise ConnectionError(f"a stream returned {response.status}: {response.read()[:400]!r}")
+        yield
