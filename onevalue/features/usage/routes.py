@@ -93,7 +93,7 @@ class UsageRoutes:
 
 
 def listed_unknown(usage: Usage) -> list[dict[str, Any]]:
-    """Return each name with its programs and its last check. Applications take turns, so that none can fill the list."""
+    """Return each name with its programs and its age. Applications take turns, so that none can fill the list."""
     positions: Counter[Application] = Counter()
     ranks: dict[str, int] = {}
     programs: dict[str, set[str]] = {}
