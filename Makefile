@@ -1,4 +1,5 @@
 # On a fresh machine with Python >= 3.11 and its venv module, `make run` starts a node and `make test` passes.
+# `make help` lists the targets.
 
 PYTHON ?= python3
 VENV := .venv
@@ -7,13 +8,17 @@ ARGS ?=
 WORKERS ?= 3
 SEEDS ?= 200
 
+.DEFAULT_GOAL := run
+
 # Keep bytecode caching on: tests start hundreds of processes, and each would recompile all modules.
 unexport PYTHONDONTWRITEBYTECODE
 
 # Sets iterate in the same order in every run. `make test-extended` tries other orders.
 test test-all unit: export PYTHONHASHSEED = 0
 
-.PHONY: run demo shop drills soak test test-all test-extended conformance rollouts unit lint format reference promises bench deadlines figures picture pictures simulate fuzz package provider deb packages lock release release-check docs clean
+.PHONY: help run demo shop drills soak test test-all test-extended conformance rollouts unit lint format reference promises bench deadlines figures picture pictures simulate fuzz package provider deb packages lock release release-check docs clean
+
+## Daily
 
 # Keep the data in this clone, so that an experiment cannot become the initial value of a real fleet.
 run: export XDG_STATE_HOME = $(CURDIR)/demo
@@ -26,36 +31,10 @@ demo: $(VENV)/installed ## start three nodes with example settings on 127.0.0.1:
 shop: $(VENV)/installed-shop ## run examples/shop on three nodes with tokens: http://127.0.0.1:8000; needs npm
 	$(BIN)/python -m tools.shop
 
-drills: $(VENV)/installed ## failure drills (docs/internals/testing.md); ARGS="kill stop" or ARGS=all, without ARGS a list
-	$(BIN)/python -m tests.drills $(ARGS)
-
-soak: $(VENV)/installed ## a large cluster under writes and faults (docs/internals/testing.md); ARGS="--nodes 30 --minutes 30"; needs root
-	$(BIN)/python -m tests.drills.soak $(ARGS)
-
 # CI passes --cov, and so also runs the property tests and other costly unit tests.
 test: QUICK = $(if $(findstring --cov,$(ARGS)),, and not hypothesis and not thorough)
 test: $(VENV)/installed-test ## the quick unit, integration and smoke tests; ARGS=--cov adds the costly ones, and coverage
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow and not extended$(QUICK)" $(ARGS)
-
-# These tests mostly wait, so they get more workers. Tests that need a missing program, such as a browser, are skipped.
-test-all: WORKERS = 6
-test-all: $(VENV)/installed-test $(VENV)/installed-workers ## the slow tests: simulations, failures, browsers, and finally floods
-	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "slow and not alone and not extended" $(ARGS)
-	$(BIN)/python -m pytest -m "alone and not extended" tests/e2e $(ARGS)
-
-test-extended: $(VENV)/installed-lint $(VENV)/installed-test $(VENV)/installed-workers ## what CI omits: new seeds, larger clusters and longer runs of the same tests
-	NEW_SEEDS=yes $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not extended" tests/unit tests/integration $(ARGS)
-	NEW_SEEDS=yes $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "extended and not alone" $(ARGS)
-	$(BIN)/python -m pytest -m "extended and alone" tests/e2e $(ARGS)
-	$(BIN)/python tools/check_package.py --all
-	$(BIN)/python tools/check_client.py --all
-	$(BIN)/python tools/check_provider.py --all
-
-conformance: $(VENV)/installed-test ## the table of docs/guides/providers.md; needs root, nftables, haproxy, npm, go and mvn
-	$(BIN)/python -m tests.conformance $(ARGS)
-
-rollouts: $(VENV)/installed-test $(VENV)/installed-workers ## good and bad values, rolled out to real programs; needs what conformance needs, and jq
-	$(BIN)/python -m tests.rollouts $(ARGS)
 
 unit: TESTS = tests.unit tests.integration
 unit: $(VENV)/installed-test ## run the unit and integration tests with trial
@@ -67,10 +46,16 @@ lint: $(VENV)/installed-lint $(VENV)/installed-test $(VENV)/javascript/installed
 	$(BIN)/mypy
 	$(BIN)/python tools/lint_javascript.py
 
-format: $(VENV)/installed-lint $(VENV)/javascript/installed
+format: $(VENV)/installed-lint $(VENV)/javascript/installed ## format the code, and fix what the linters can
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
 	$(BIN)/python tools/lint_javascript.py --format
+
+docs: $(VENV)/installed-docs ## the manual as a site with search, in build/site; fails on a broken link
+	rm -rf build/manual
+	mkdir -p build/manual
+	tar -c *.md LICENSE docs deploy onevalue/tap.py | tar -x -C build/manual
+	$(BIN)/mkdocs build --strict
 
 reference: $(VENV)/installed-test ## regenerate the manual's tables of commands, options, routes, metrics and bounds
 	$(BIN)/python -m tools.reference
@@ -78,14 +63,19 @@ reference: $(VENV)/installed-test ## regenerate the manual's tables of commands,
 promises: $(VENV)/installed-test ## record the current public interface as promised (docs/reference/guarantees.md)
 	RECORD=yes $(BIN)/python -m pytest tests/e2e/test_promises.py
 
-figures: $(VENV)/installed-plot ## the experiments of docs/internals/testing.md; ARGS="spread detect" for some of them; takes an hour
-	$(BIN)/python -m tools.simulation_figures $(ARGS)
+clean: ## delete .venv, all builds, and the data of `make run` and `make demo`
+	rm -rf $(VENV) build *.egg-info client/build client/*.egg-info .mypy_cache .ruff_cache .pytest_cache _trial_temp* demo
 
-bench: $(VENV)/installed-test ## the tables of docs/reference/benchmarks.md; needs wrk
-	$(BIN)/python -m tools.bench $(ARGS)
+help: ## list the targets, the daily ones first
+	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / { printf "  %-14s %s\n", $$1, $$2 } /^## / { print "\n" substr($$0, 4) }' Makefile
 
-deadlines: $(VENV)/installed-test ## check the upper bounds on wall time; needs an idle machine
-	$(BIN)/python -m tools.bench.deadlines $(ARGS)
+## Longer checks
+
+# These tests mostly wait, so they get more workers. Tests that need a missing program, such as a browser, are skipped.
+test-all: WORKERS = 6
+test-all: $(VENV)/installed-test $(VENV)/installed-workers ## the slow tests: simulations, failures, browsers, and finally floods
+	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "slow and not alone and not extended" $(ARGS)
+	$(BIN)/python -m pytest -m "alone and not extended" tests/e2e $(ARGS)
 
 simulate: $(VENV)/installed-test ## a campaign of SEEDS fresh seeds, then injected bugs that must be detected
 	$(BIN)/python -m tests.simulation --seeds $(SEEDS) $(ARGS)
@@ -98,11 +88,44 @@ simulate: $(VENV)/installed-test ## a campaign of SEEDS fresh seeds, then inject
 fuzz: $(VENV)/installed-test $(VENV)/installed-fuzz ## fuzz the network parsers for a minute each; ARGS="--seconds 300 node"
 	$(BIN)/python -m tests.fuzz $(ARGS)
 
+drills: $(VENV)/installed ## failure drills (docs/internals/testing.md); ARGS="kill stop" or ARGS=all, without ARGS a list
+	$(BIN)/python -m tests.drills $(ARGS)
+
+conformance: $(VENV)/installed-test ## the conformance table of docs/internals/testing.md; needs root, nftables, haproxy, npm, go and mvn
+	$(BIN)/python -m tests.conformance $(ARGS)
+
+rollouts: $(VENV)/installed-test $(VENV)/installed-workers ## good and bad values, rolled out to real programs; needs what conformance needs, and jq
+	$(BIN)/python -m tests.rollouts $(ARGS)
+
+deadlines: $(VENV)/installed-test ## check the upper bounds on wall time; needs an idle machine
+	$(BIN)/python -m tools.bench.deadlines $(ARGS)
+
+test-extended: $(VENV)/installed-lint $(VENV)/installed-test $(VENV)/installed-workers ## what CI omits: new seeds, larger clusters and longer runs of the same tests
+	NEW_SEEDS=yes $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not extended" tests/unit tests/integration $(ARGS)
+	NEW_SEEDS=yes $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "extended and not alone" $(ARGS)
+	$(BIN)/python -m pytest -m "extended and alone" tests/e2e $(ARGS)
+	$(BIN)/python tools/check_package.py --all
+	$(BIN)/python tools/check_client.py --all
+	$(BIN)/python tools/check_provider.py --all
+
+soak: $(VENV)/installed ## a large cluster under writes and faults (docs/internals/testing.md); ARGS="--nodes 30 --minutes 30"; needs root
+	$(BIN)/python -m tests.drills.soak $(ARGS)
+
+## Figures and pictures
+
+bench: $(VENV)/installed-test ## the tables of docs/reference/benchmarks.md; needs wrk
+	$(BIN)/python -m tools.bench $(ARGS)
+
+figures: $(VENV)/installed-plot ## the experiments of docs/internals/testing.md; ARGS="spread detect" for some of them; takes an hour
+	$(BIN)/python -m tools.simulation_figures $(ARGS)
+
 picture: $(VENV)/installed-test ## the animation in README.md, from real nodes; needs chromium and chromium-driver
 	$(BIN)/python tools/pictures.py film
 
 pictures: $(VENV)/installed-test ## the live page in each state, from real nodes; ARGS="healthy large" for some of them
 	$(BIN)/python tools/pictures.py $(ARGS)
+
+## Packages and releases
 
 package: $(VENV)/installed-lint ## build and install the Python and npm packages, and upgrade an earlier release; ARGS=--all tries more installers
 	$(BIN)/python tools/check_package.py $(ARGS)
@@ -138,15 +161,6 @@ release: $(VENV)/installed-release ## build the files of a release in build/rele
 release-check: $(VENV)/installed-release ## the gate before a release: all that CI omits; needs root, and about an hour
 	$(BIN)/python tools/build_release.py --twice
 	CI=true $(MAKE) package packages conformance rollouts test-extended deadlines
-
-docs: $(VENV)/installed-docs ## the manual as a site with search, in build/site; fails on a broken link
-	rm -rf build/manual
-	mkdir -p build/manual
-	tar -c *.md LICENSE docs deploy onevalue/tap.py | tar -x -C build/manual
-	$(BIN)/mkdocs build --strict
-
-clean:
-	rm -rf $(VENV) build *.egg-info client/build client/*.egg-info .mypy_cache .ruff_cache .pytest_cache _trial_temp* demo
 
 $(VENV)/installed: setup.py
 	@echo "Installing OneValue and its packages into $(VENV): once, about half a minute."
