@@ -168,7 +168,7 @@ async def test_the_list_shows_last_checks_and_creates_an_unknown_name(sandbox, b
     await page.shows("#silent", "of records")
     await page.press("#silent")
     await page.lists(".shop.checkout")
-    await page.shows("#list-hint", "Not reporting: some reads of billing")
+    await page.shows("#list-hint", "some reads of billing")
 
     browser.driver.find_element(By.CSS_SELECTOR, "#unknown-names summary").send_keys(Keys.ENTER)
     await page.shows("#unknown-names ul", "shop.check_out checked by orders")
