@@ -7,7 +7,7 @@ from subprocess import PIPE
 
 import pytest
 
-from onevalue.client.usage.reports import FIRST_PAUSE_S
+from onevalue.client.usage.reports import FIRST_PAUSE_MAX_S
 from onevalue.common.usage_report import WantedType
 from onevalue.features.usage.records import Mark
 from tests.lab.http_client import HTTP_PORT
@@ -96,7 +96,7 @@ import os, signal, time, onevalue
 flags = onevalue.watch()
 flags.enabled("shop.checkout")
 os.kill(int(os.environ["NODE_PID"]), signal.SIGSTOP)
-end_s = time.monotonic() + {FIRST_PAUSE_S + 0.5}
+end_s = time.monotonic() + {FIRST_PAUSE_MAX_S + 0.5}
 longest_s = 0
 while (start_s := time.monotonic()) < end_s:
     assert flags.enabled("shop.checkout")

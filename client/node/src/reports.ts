@@ -5,7 +5,7 @@ import { pause, post, StatusError } from "./http";
 import type { Settings } from "./options";
 import { wellFormed } from "./protocol";
 import type { Recorder } from "./recorder";
-import { FIRST_PAUSE_MS, NO_RESPONSE, PAUSE_MS, Schedule } from "./schedule";
+import { firstPauseMs, NO_RESPONSE, PAUSE_MS, Schedule } from "./schedule";
 
 const LAST_REPORT_TIME_MAX_MS = 900; // with the time to build it, the exit waits at most a second
 
@@ -52,7 +52,7 @@ export class Reports {
     const schedule = this.#schedule;
     let seenVersion = recorder.version;
     let sent = "";
-    await pause(FIRST_PAUSE_MS, signal);
+    await pause(firstPauseMs(), signal);
     while (!signal.aborted) {
       const isRepeated = schedule.isRepeatDue(performance.now());
       if (isRepeated || (schedule.allowsChanges() && recorder.version !== seenVersion)) {

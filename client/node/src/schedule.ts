@@ -1,6 +1,7 @@
 // Decide when to report to the node of one stream, without I/O.
 
-export const FIRST_PAUSE_MS = 1000; // a program checks most of its flags just after it starts
+const FIRST_PAUSE_MIN_MS = 500; // a program checks most of its flags just after it starts
+const FIRST_PAUSE_MAX_MS = 4500;
 export const PAUSE_MS = 4000;
 
 const REPEAT_INTERVAL_MS = 300_000;
@@ -37,4 +38,9 @@ export class Schedule {
       this.#failures = 0;
     }
   }
+}
+
+/** It is random. A kill switch would otherwise queue behind the reports of all programs that start together. */
+export function firstPauseMs(): number {
+  return FIRST_PAUSE_MIN_MS + Math.random() * (FIRST_PAUSE_MAX_MS - FIRST_PAUSE_MIN_MS);
 }

@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import deferLater
 
 from onevalue.client.failover import Outcome, Request
-from onevalue.client.usage.reports import FIRST_PAUSE_S, LAST_REPORT_TIME_MAX_S, PAUSE_S, Reports
+from onevalue.client.usage.reports import LAST_REPORT_TIME_MAX_S, PAUSE_S, Reports
 from onevalue.common.deferreds import Waiters
 
 
@@ -61,7 +61,7 @@ class ReportSender:
         ended.fire(None)
 
     async def _repeat(self) -> None:
-        await deferLater(self._reactor, FIRST_PAUSE_S)
+        await deferLater(self._reactor, self._reports.first_pause_s)
         while True:
             await self._report(lambda: self._reports.due(self._reactor.seconds()))
             await deferLater(self._reactor, PAUSE_S)

@@ -11,7 +11,10 @@ from onevalue.client.usage.recorder import Recorder
 from onevalue.common.types import Rng
 from onevalue.common.usage_report import REPEAT_INTERVAL_S, USAGE_PATH
 
-FIRST_PAUSE_S: Final = 1.0  # a program checks most of its flags just after it starts
+FIRST_PAUSE_MIN_S: Final = 0.5  # a program checks most of its flags just after it starts
+FIRST_PAUSE_MAX_S: Final = 4.5
+"""The pause is random. A kill switch would otherwise queue behind the reports of all programs that start together."""
+
 PAUSE_S: Final = 4.0
 LAST_REPORT_TIME_MAX_S: Final = 1.0
 
@@ -28,10 +31,12 @@ class Reports:
         process: the id that the process sends with its streams.
 
     Attributes:
+        first_pause_s: the pause after the first stream has begun.
         url: the node that the process follows; None while it is offline. Another thread may change it.
     """
 
     def __init__(self, recorder: Recorder, program: str, selector: str | None, process: str, rng: Rng) -> None:
+        self.first_pause_s = rng.uniform(FIRST_PAUSE_MIN_S, FIRST_PAUSE_MAX_S)
         self.url: str | None = None
         self._recorder = recorder
         self._sender = {"program": _encodable(program[:_PROGRAM_LENGTH_MAX]), "select": _encodable(selector or "")}

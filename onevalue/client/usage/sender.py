@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from onevalue.client.failover import Outcome, Request
 from onevalue.client.threads import start_thread
-from onevalue.client.usage.reports import FIRST_PAUSE_S, LAST_REPORT_TIME_MAX_S, PAUSE_S, Reports
+from onevalue.client.usage.reports import LAST_REPORT_TIME_MAX_S, PAUSE_S, Reports
 
 _LOG = logging.getLogger("onevalue")
 
@@ -47,7 +47,7 @@ class ReportSender:
 
     def _run(self) -> None:
         try:
-            pause_s = FIRST_PAUSE_S
+            pause_s = self._reports.first_pause_s
             while not self._ends_within(pause_s):
                 self._report(lambda: self._reports.due(time.monotonic()))
                 pause_s = PAUSE_S

@@ -173,11 +173,11 @@ class _Notes:
             yield self._absence()
         elif self._still_checked and (readers := self._not_reporting(self._still_checked)):
             yield note(f"others may check it too. {readers}", Code.NOT_REPORTING, _path_of(self._still_checked))
-        if self._checked:
-            yield self._checkers()
         yield from self._unknown_names()
         yield from self._missing_settings()
         yield from self._mistakes
+        if self._checked:  # last, because a phone may show only the first notes
+            yield self._checkers()
 
     def _not_reporting(self, subjects: Sequence[Subject]) -> str:
         return self._usage.not_reporting([(subject.flag, subject.names) for subject in subjects])
@@ -285,8 +285,8 @@ def _shown(name: str) -> str:
 
 
 def _attributes(names: Iterable[str], similar_to: Iterable[str] = ()) -> str:
-    def rank(name: str) -> tuple[float, str]:
-        return -max((_similarity(name, other) for other in similar_to), default=0.0), name
+    def rank(name: str) -> tuple[bool, float, str]:
+        return name == USER, -max((_similarity(name, other) for other in similar_to), default=0.0), name
 
     listed = ["a user" if name == USER else _shown(name) for name in sorted(names, key=rank)]
     return first_few(listed, NAMES_SHOWN_MAX)

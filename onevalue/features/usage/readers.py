@@ -65,10 +65,9 @@ class Readers:
         self._short_lived = [stream for stream in self._short_lived if stream.ended_s >= since_s]
         unreported = [stream for stream in overdue if stream.process not in self._ended]
         if unreported:
-            # A client that has tried several nodes at once closes all streams but one.
-            running = {stream.process for stream in self._programs.table if stream.ending is None}
+            long_lived = {stream.process for stream in self._programs.table if _shows_long_life(stream, now_s)}
             for stream in unreported:
-                if stream.process not in running:
+                if stream.process not in long_lived:
                     self._table.mark(stream.application, Mark.PARTIAL, now_s)
         self._ended = {process: at_s for process, at_s in self._ended.items() if now_s - at_s <= 2 * SHORT_LIFE_S}
 
@@ -80,6 +79,11 @@ class Readers:
         for reader in self._unlisted():
             mark = Mark.SILENT_BROWSER if reader.gets_only_browser_flags else Mark.SILENT
             self._table.mark(Application(reader.name, None), mark, now_s)
+
+
+def _shows_long_life(stream: Stream, now_s: int) -> bool:
+    """A process has several streams if it has reconnected, or has tried two nodes at once and kept one."""
+    return stream.ending is None or now_s - stream.began_s > 2 * SHORT_LIFE_S
 
 
 def _mark_of(stream: OwnStream) -> Mark:

@@ -2,6 +2,7 @@
 
 import json
 import random
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPConnection
@@ -26,6 +27,7 @@ class Reporter(NamedTuple):
     application: str
     process: str
     report: Request
+    first_pause_s: float
 
 
 class _Application(FlagReader):
@@ -36,10 +38,8 @@ class _Application(FlagReader):
     def _document(self) -> Value:
         return self._fixed
 
-    def first_report(self, name: str, rng: random.Random) -> Request:
-        report = Reports(self._recorder, name, None, "", rng).due(0.0)
-        assert report is not None
-        return report
+    def reports(self, name: str, rng: random.Random) -> Reports:
+        return Reports(self._recorder, name, None, "", rng)
 
 
 def reporters_of(company: Company) -> list[Reporter]:
@@ -54,9 +54,12 @@ def reporters_of(company: Company) -> list[Reporter]:
         for name in rng.sample(names, CHECKED_COUNT):
             application.enabled(name, "ann", default=rng.choice([False, True]), **rng.choice(contexts))
         label = f"application{number:02}"
-        report = application.first_report(label, rng)
+        report = application.reports(label, rng).due(0.0)
+        assert report is not None
         for replica in range(PROGRAM_COUNT // APPLICATION_COUNT):
-            reporters.append(Reporter(len(reporters) % len(company.nodes), label, f"{label}-{replica}", report))
+            index = len(reporters) % len(company.nodes)
+            pause_s = application.reports(label, rng).first_pause_s
+            reporters.append(Reporter(index, label, f"{label}-{replica}", report, pause_s))
     rng.shuffle(reporters)
     return reporters
 
@@ -66,6 +69,18 @@ def _send(company: Company, index: int, request: Request) -> HTTPConnection:
     headers = {"Authorization": f"Bearer {company.tokens[ADMIN]}", **request.headers}
     connection.request(request.method, request.path, request.body, headers)
     return connection
+
+
+def start_together(company: Company, reporters: Sequence[Reporter]) -> None:
+    """Send each first report when our client would, if all programs got their flags now. None waits for another."""
+    began_s = time.monotonic()
+    with ExitStack() as stack:
+        connections = []
+        for reporter in sorted(reporters, key=lambda reporter: reporter.first_pause_s):
+            time.sleep(max(0.0, began_s + reporter.first_pause_s - time.monotonic()))
+            connections.append(stack.enter_context(closing(_send(company, reporter.index, reporter.report))))
+        for connection in connections:
+            content_of(connection.getresponse())
 
 
 def report_at_once(company: Company, reporters: Sequence[Reporter]) -> None:

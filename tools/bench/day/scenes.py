@@ -17,7 +17,7 @@ from tests.support.waiting import until
 from tools.bench.day import actors
 from tools.bench.day.actors import new_version, repeating
 from tools.bench.day.company import ADMIN, ELSEWHERE, FLAG_COUNT, TEAMS, Company, company_flags, switch_of
-from tools.bench.day.reporters import PROGRAM_COUNT, report_at_once, reporters_of
+from tools.bench.day.reporters import PROGRAM_COUNT, reporters_of, start_together
 from tools.bench.flag_delivery import FLAGD_PORT
 from tools.bench.processes import TIMEOUT_S
 from tools.bench.sync_clients import read_for, sync_request, sync_streams
@@ -26,7 +26,6 @@ TABS = 300
 BULK_REQUESTS = 40
 PROGRAMS = 200
 OBSERVERS = 13
-REPORTS_PAUSE_S = 3
 
 OBSERVER = f"""
 import sys, threading, onevalue
@@ -154,7 +153,7 @@ def _programs(company: Company) -> Playing:
 
 
 def _reports(company: Company) -> Playing:
-    return repeating(partial(report_at_once, company, reporters_of(company)), REPORTS_PAUSE_S)
+    return repeating(partial(start_together, company, reporters_of(company)))
 
 
 def _restart(company: Company) -> Playing:
@@ -183,6 +182,6 @@ SCENES = {
     "worker": Scene(f"new workers with {actors.FIRST_REQUESTS} requests at once", _worker),
     "observers": Scene(f"{OBSERVERS} observers that read the whole value", _observers),
     "programs": Scene(f"{PROGRAMS} connecting providers", _programs),
-    "reports": Scene(f"reports of {PROGRAM_COUNT:,} programs at once, every {REPORTS_PAUSE_S} s", _reports),
+    "reports": Scene(f"the first reports of {PROGRAM_COUNT:,} programs that start together", _reports),
     "restart": Scene("a restart of the third node", _restart),
 }

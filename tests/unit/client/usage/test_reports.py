@@ -129,6 +129,11 @@ class ScheduleTests(SynchronousTestCase):
             self.now_s += PAUSE_S
         return times_s
 
+    def test_programs_that_start_together_report_at_different_times_within_five_seconds(self):
+        rng = random.Random(1)
+        pauses_s = [Reports(self.flags._recorder, "api", None, "", rng).first_pause_s for _ in range(100)]
+        assert {int(pause_s) for pause_s in pauses_s} == {0, 1, 2, 3, 4}
+
     def test_it_repeats_within_five_minutes(self):
         first, second = self.times_of_reports(REPEAT_INTERVAL_S + PAUSE_S)
         assert first == 0

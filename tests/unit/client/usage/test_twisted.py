@@ -6,7 +6,7 @@ import random
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.client import Client
-from onevalue.client.usage.reports import FIRST_PAUSE_S, LAST_REPORT_TIME_MAX_S, PAUSE_S
+from onevalue.client.usage.reports import FIRST_PAUSE_MAX_S, LAST_REPORT_TIME_MAX_S, PAUSE_S
 from tests.support.client.scripted_node import Net, event
 
 
@@ -33,7 +33,7 @@ class TwistedReportTests(SynchronousTestCase):
         assert b"Onevalue-Usage: reports" in self.stream.request
         reading = self.successResultOf(self.watched.ready())
         assert self.watched.enabled("sale")
-        report = self.next_report(FIRST_PAUSE_S)
+        report = self.next_report(FIRST_PAUSE_MAX_S)
         assert report["checks"][0]["names"] == ["sale"]
         assert not report["partial"]
         assert reading.value == {"sale": True}

@@ -34,13 +34,13 @@ class SwitchTests(UsageTestCase):
     def test_one_programs_near_miss_shows_although_another_checks_the_flag(self):
         self.node.report("storefront", check("shop.checkout"))
         self.node.report("api", check("checkout", "shop.banner"))
-        assert self.notes("flag .shop.checkout off")[1:] == ["api checks checkout, which does not exist"]
+        assert self.notes("flag .shop.checkout off")[:-1] == ["api checks checkout, which does not exist"]
 
     def test_a_typo_shows_as_soon_as_it_is_deployed_and_until_it_is_corrected(self):
         for name, expected in (("shop.checkout", []), ("shop.check_out", ["unknown_name"]), ("shop.checkout", [])):
             self.node.clock.advance(5)
             self.node.report("api", check(name))
-            assert self.node.codes(".shop.checkout") == ["checked", *expected]
+            assert self.node.codes(".shop.checkout") == [*expected, "checked"]
 
     def test_another_teams_reports_add_nothing(self):
         self.node.report("billing", check("billing.invoices", "billing.typo"), select="billing")
@@ -105,16 +105,16 @@ class NameTests(UsageTestCase):
 class AttributeTests(UsageTestCase):
     def test_an_exclusion_names_the_attribute_that_programs_pass_instead(self):
         self.node.report("storefront", check("shop.ads", attributes=["browser", "country_code", "targetingKey"]))
-        [_, line] = self.notes("flag .shop.ads --exclude country=DE")
-        assert line.startswith("storefront has never passed country; it passes country_code, ")
+        [line, _] = self.notes("flag .shop.ads --exclude country=DE")
+        assert line == "storefront has never passed country; it passes country_code, browser, a user"
 
     def test_a_percentage_needs_a_user(self):
         self.node.report("api", check("shop.ads"))
-        assert self.notes("flag .shop.ads 10%")[1:] == ["api has never passed a user; it passes nothing"]
+        assert self.notes("flag .shop.ads 10%")[:-1] == ["api has never passed a user; it passes nothing"]
 
     def test_a_split_needs_a_user(self):
         self.node.report("api", check("shop.theme.variant", wanted="string"))
-        assert self.node.codes(".shop.theme") == ["checked", "missing_attribute"]
+        assert self.node.codes(".shop.theme") == ["missing_attribute", "checked"]
 
     def test_a_change_of_a_segment_is_followed_to_its_flags(self):
         segments = {"staff": {"users": ["ann"]}}
@@ -135,7 +135,7 @@ class AttributeTests(UsageTestCase):
         self.node.report("api", check("shop.wholesale", attributes=["plan"]))
         self.node.clock.advance(3 * 3600)
         self.node.report("api", check("shop.wholesale", attributes=["tier"]))
-        assert self.notes("flag .shop.wholesale")[1:] == ["api has not passed plan since 3 h ago; it passes tier"]
+        assert self.notes("flag .shop.wholesale")[:-1] == ["api has not passed plan since 3 h ago; it passes tier"]
 
     def test_a_kill_switch_is_not_cluttered_with_attributes(self):
         self.node.report("api", check("shop.wholesale"))

@@ -56,8 +56,9 @@ class StreamTests(SynchronousTestCase):
     def test_other_ends_of_streams_leave_an_application_complete(self):
         self.node.report("api")
         close_long = self.node.open_stream("api", "reports", process="killed")
-        self.node.clock.advance(SHORT_LIFE_S)
+        self.node.clock.advance(2 * SHORT_LIFE_S)
         close_long()
+        self.node.open_stream("api", "reports", process="killed")()  # just after it has reconnected
         self.node.open_stream("api", "inherited", process="master")()
         self.node.open_stream("api", "reports", process="hedging")
         self.node.open_stream("api", "reports", process="hedging")()
