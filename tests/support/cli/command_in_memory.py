@@ -15,6 +15,7 @@ from onevalue.cli import main as cli
 from onevalue.client import http as wire
 from onevalue.client.failover import Lost, NotSent, Outcome, Request
 from onevalue.client.responses import Response
+from onevalue.common.caching import cached_property
 from onevalue.common.members import QueryResult
 from onevalue.common.types import Generation
 from onevalue.features.rollouts.news import News, encode_news
@@ -53,8 +54,13 @@ class CommandTestCase(SynchronousTestCase):
 
     is_in_script = False  # otherwise, a command at a terminal was typed
 
+    @cached_property
+    def node(self) -> WebNode:
+        """Built on first use, because most tests assign their own."""
+        return WebNode(state=State(Generation(4), 42, "n2", 1_700_000_000.0))
+
     def setUp(self) -> None:
-        self.node = WebNode(state=State(Generation(4), 42, "n2", 1_700_000_000.0))
+        vars(self).pop("node", None)  # some tests call this again
         self.asked: list[tuple[str, Request, float]] = []
         self.ca_files: list[str | None] = []
         self.script: dict[str, list[Outcome]] = {}

@@ -2,6 +2,8 @@
 
 import json
 import re
+from copy import deepcopy
+from functools import cache
 from pathlib import Path
 
 import yaml
@@ -11,10 +13,15 @@ DOCKERFILE = (DEPLOY / "Dockerfile").read_text("utf-8")
 DAEMON_SET, STATEFUL_SET = DEPLOY / "kubernetes.yaml", DEPLOY / "kubernetes-statefulset.yaml"
 
 
+@cache
+def _objects_in(text):
+    return list(yaml.safe_load_all(text))
+
+
 def object_in(manifest, kind, name="onevalue"):
-    objects = yaml.safe_load_all(manifest.read_text("utf-8"))
+    objects = _objects_in(manifest.read_text("utf-8"))
     [found] = [each for each in objects if (each["kind"], each["metadata"]["name"]) == (kind, name)]
-    return found
+    return deepcopy(found)
 
 
 def container_of(workload):
