@@ -219,7 +219,7 @@ class NodeConfig:
         HOST_NAMES_MAX,
     )
     ofrep: bool = option(
-        "--ofrep: serve feature flags over OFREP ([feature-flags.md](../guides/feature-flags.md))",
+        "--ofrep: serve feature flags over OFREP ([ofrep.md](../reference/ofrep.md))",
         yes_or_no,
         False,
         feature="flags",
