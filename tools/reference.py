@@ -46,7 +46,7 @@ def _replace_tables(page: str, header: Row, *tables: Sequence[Row]) -> str:
     return first
 
 
-def _options_of(command: str) -> Iterator[Row]:
+def _options_of(command: str) -> Iterator[tuple[str, str]]:
     module, attribute, _ = SUBCOMMANDS[command]
     parser = argparse.ArgumentParser(add_help=False)
     getattr(import_module(module), attribute).add_options(parser)
@@ -57,17 +57,26 @@ def _options_of(command: str) -> Iterator[Row]:
         if action.nargs != 0:
             usage += f" {action.metavar or action.dest.upper()}"
         meaning = (action.help or "") % vars(action)
-        yield f"`{command}`", f"`{usage}`".replace("|", r"\|"), meaning.replace("|", r"\|")
+        yield f"`{usage}`".replace("|", r"\|"), meaning.replace("|", r"\|")
 
 
 def _with_commands(page: str) -> str:
     commands: list[Row] = []
-    options: list[Row] = []
+    commands_by_option: dict[tuple[str, str], list[str]] = {}
     for name, (_, _, summary) in SUBCOMMANDS.items():
         commands.append((f"`{name}`", summary))
         if name != RUN:
-            options.extend(_options_of(name))
+            for option in _options_of(name):
+                commands_by_option.setdefault(option, []).append(f"`{name}`")
+    shared: list[Row] = []
+    options: list[Row] = []
+    for (usage, meaning), names in commands_by_option.items():
+        if len(names) > 1:
+            shared.append((usage, meaning, ", ".join(names)))
+        else:
+            options.append((names[0], usage, meaning))
     page = _replace_tables(page, ("Command", "Purpose"), commands)
+    page = _replace_tables(page, ("Option", "Meaning", "Commands"), shared)
     return _replace_tables(page, ("Command", "Option", "Meaning"), options)
 
 

@@ -21,7 +21,7 @@ class _ReportingNodes(Nodes):
 
 def add_node_options(parser: argparse.ArgumentParser) -> None:
     """Add `--json` and the connection options, which all subcommands that contact a node share."""
-    parser.add_argument("--json", action="store_true", help="print the node's full response as JSON")
+    parser.add_argument("--json", action="store_true", help="print JSON")
     where = parser.add_argument_group("connection options")
     where.add_argument(
         "--url",
