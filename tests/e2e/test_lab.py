@@ -1,5 +1,6 @@
 """Guarantees of the lab whose loss no other test would notice."""
 
+import os
 import socket
 import sys
 from pathlib import Path
@@ -35,6 +36,19 @@ def run_python(source, home):
     return process
 
 
+SPAWNS_TWICE = """
+import pathlib
+from tests.lab.network import Network
+from tests.lab.processes import PATH, Process
+
+with Network().router.inside():
+    Process("first", ["true"], {"PATH": PATH}, pathlib.Path()).wait(30)
+second = Process("second", ["readlink", "/proc/self/ns/net"], {"PATH": PATH}, pathlib.Path())
+second.wait(30)
+print(second.output)
+"""
+
+
 def test_a_process_ends_when_its_caller_is_killed(tmp_path):
     pid = int(run_python(KILLED_CALLER, tmp_path).output)
     executable = Path(f"/proc/{pid}/exe")  # a zombie has none
@@ -44,6 +58,12 @@ def test_a_process_ends_when_its_caller_is_killed(tmp_path):
 def test_the_drills_do_not_import_pytest(tmp_path):
     process = run_python(WITHOUT_PYTEST, tmp_path)
     assert process.status == 0, process.output
+
+
+def test_a_first_process_inside_a_network_leaves_later_ones_outside(network, tmp_path):  # noqa: ARG001  # it may skip
+    process = Process("caller", [sys.executable, "-c", SPAWNS_TWICE], environment(tmp_path), ROOT)
+    assert process.wait(60) == 0, process.output
+    assert process.output.strip() == os.readlink("/proc/self/ns/net")
 
 
 def test_two_hosts_stay_apart_until_all_partitions_between_them_heal(network):

@@ -17,7 +17,7 @@ from pathlib import Path
 from tests.lab import namespaces
 from tests.lab.errors import LabError
 from tests.lab.namespaces import PATH, Namespace
-from tests.lab.processes import close_all_on
+from tests.lab.processes import close_all_on, start_spawner
 
 ROUTER = "10.0.0.100"
 HOSTS_MAX = 250
@@ -104,6 +104,7 @@ class Network:
     """A router and its hosts. The router is a host too, so a load balancer can run on it."""
 
     def __init__(self, *, has_ipv6: bool = False) -> None:
+        start_spawner()
         self._has_ipv6 = has_ipv6
         self._hosts: list[Host] = []
         self._numbers = count(1)

@@ -31,6 +31,11 @@ _SPAWNER = ThreadPoolExecutor(1, "spawner")
 """With `--pdeathsig`, a child ends with the thread that started it. This thread lasts as long as the process."""
 
 
+def start_spawner() -> None:
+    """Call this before a thread enters a network namespace. The spawner would stay in the one in which it starts."""
+    _SPAWNER.submit(lambda: None).result()
+
+
 def environment(home: Path) -> dict[str, str]:
     """Return the variables that run the tree under test, with none of the user's own settings."""
     return {"PATH": PATH, "HOME": str(home), **TREE_UNDER_TEST}
