@@ -1,9 +1,10 @@
 """Guarantees of the lab whose loss no other test would notice."""
 
-import os
 import socket
 import sys
 from pathlib import Path
+
+import pytest
 
 from tests.lab.processes import Process, environment
 from tests.lab.releases import ROOT
@@ -60,10 +61,9 @@ def test_the_drills_do_not_import_pytest(tmp_path):
     assert process.status == 0, process.output
 
 
-def test_a_first_process_inside_a_network_leaves_later_ones_outside(network, tmp_path):  # noqa: ARG001  # it may skip
-    process = Process("caller", [sys.executable, "-c", SPAWNS_TWICE], environment(tmp_path), ROOT)
-    assert process.wait(60) == 0, process.output
-    assert process.output.strip() == os.readlink("/proc/self/ns/net")
+@pytest.mark.usefixtures("network")
+def test_a_first_process_inside_a_network_leaves_later_ones_outside(tmp_path):
+    assert run_python(SPAWNS_TWICE, tmp_path).output.strip() == str(Path("/proc/self/ns/net").readlink())
 
 
 def test_two_hosts_stay_apart_until_all_partitions_between_them_heal(network):

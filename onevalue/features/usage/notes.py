@@ -121,7 +121,8 @@ def _abridged(findings: Iterable[Finding]) -> list[Finding]:
         shown += listed[:NOTES_PER_CODE_MAX]
         if further := listed[NOTES_PER_CODE_MAX:]:
             keys = list(dict.fromkeys(_shown(path_text(finding.path)) for finding in further))
-            shown.append(note(f"likewise for {first_few(keys, NAMES_SHOWN_MAX)}", Code(code)))
+            text = f"{counted(len(further), 'more such note')}, about {first_few(keys, NAMES_SHOWN_MAX)}"
+            shown.append(note(text, Code(code)))
     return shown
 
 
