@@ -5,7 +5,7 @@ import { fetchBody } from "./requests.js";
 import { ago } from "./words.js";
 
 /**
- * @typedef {{name: string, path: string | null, programs: string[]}} UnknownName
+ * @typedef {{name: string, path: string | null, programs: string[], age_s: number}} UnknownName
  * @typedef {{findings: {text: string}[], attributes: string[]}} KeyChecks
  * @typedef {object} Overview
  * @property {boolean} has_reports
@@ -17,7 +17,7 @@ import { ago } from "./words.js";
  */
 
 const POLL_MS = 10_000;
-const RECENT_S = 15 * 60; // programs repeat their reports only every 5 minutes
+export const RECENT_S = 15 * 60; // programs repeat their reports only every 5 minutes
 
 /**
  * Return the node's response, or null if there is none.

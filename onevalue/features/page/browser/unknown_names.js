@@ -1,11 +1,12 @@
 // The names that programs check although they do not exist, each with an offer to create that flag.
 
+import { RECENT_S } from "./checks.js";
 import { button, element, enable, refresh, setIfChanged } from "./dom.js";
 import { matchesSearch } from "./listing.js";
 import { canSpell } from "./new_flag.js";
 import { inView } from "./route.js";
 import { namesOf, whyLocked, whyUnavailable } from "./session.js";
-import { counted } from "./words.js";
+import { ago, counted } from "./words.js";
 
 /** @typedef {import("./checks.js").UnknownName} UnknownName */
 
@@ -47,8 +48,9 @@ export class UnknownNames {
   }
 
   /** @param {UnknownName} unknown */
-  item({ name, path, programs }) {
-    const who = element("span", { class: "muted", text: `checked by ${programs.join(", ")}` });
+  item({ name, path, programs, age_s: ageS }) {
+    const when = ageS < RECENT_S ? "" : ` ${ago(ageS)}`;
+    const who = element("span", { class: "muted", text: `checked by ${programs.join(", ")}${when}` });
     const item = element("li", {}, element("p", {}, element("code", { text: name }), " ", who));
     if (path !== null && canSpell(path)) item.append(this.offer(path));
     return item;
