@@ -67,7 +67,7 @@ def test_only_a_script_that_calls_exit_makes_its_application_partial(node):
     run_script(node, "patient", "shop.checkout")
     run_script(node, "hasty", "shop.checkout", "exit")
     until(lambda: Mark.PARTIAL in record_of(node, "hasty")["ages_s"], TIME_MAX_S, "the application is partial")
-    assert set(record_of(node, "patient")["ages_s"]) == {Mark.STREAM, Mark.REPORT}  # it was judged first
+    assert set(record_of(node, "patient")["ages_s"]) == {Mark.STREAM, Mark.REPORT, Mark.CONNECTED}  # judged first
 
 
 def test_the_command_says_that_a_checked_flag_is_outside_the_selector(node):

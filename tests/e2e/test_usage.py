@@ -18,6 +18,7 @@ from twisted.internet.threads import deferToThread
 import onevalue
 from onevalue.client import Client
 from onevalue.client.usage.reports import Reports
+from onevalue.features.usage.records import CONNECTION_SLACK_S
 from onevalue.features.usage.saving import FILE_NAME
 from onevalue.openfeature import Provider
 from tests.lab.command_process import run
@@ -184,6 +185,39 @@ async def test_no_flag_that_was_read_is_called_unchecked_without_its_reader(sand
     assert "HTTP clients" not in (await findings_of(node, f".{silent.name}.nav"))[0]["text"]
     await deferToThread(onevalue.Nodes([node.url]).get)
     assert "HTTP clients" in (await findings_of(node, f".{silent.name}.nav"))[0]["text"]
+
+
+@pytest.mark.long
+@ensure_deferred
+async def test_a_replica_with_other_code_ends_the_checks_of_the_one_that_it_replaces(sandbox):
+    nodes = await sandbox.cluster(2)
+    await nodes[0].call("PUT", "/v1/value?ack=all", data=b'{"shop": {"old": true, "new": true}}')
+
+    async def start(node, name):
+        client = Client(reactor, [node.url])
+        flags = client.watch(name="api")
+        await flags.ready()
+        assert flags.enabled(name)
+        return client
+
+    async def codes_are(old_code, new_code):
+        async def check():
+            found = [await findings_of(nodes[0], key) for key in (".shop.old", ".shop.new")]
+            return [findings and findings[0]["code"] for findings in found] == [old_code, new_code]
+
+        await eventually(check, 20, f"the flags are {old_code} and {new_code}")
+
+    async def has_run_for_some_time():
+        applications = (await nodes[0].call("GET", "/v1/usage")).json()["applications"]
+        return any((each["running_s"] or 0) > 4 * CONNECTION_SLACK_S for each in applications)
+
+    old = await start(nodes[0], "shop.old")
+    await eventually(has_run_for_some_time, 30, "the first replica is clearly older")
+    new = await start(nodes[1], "shop.new")
+    await codes_are("checked", "checked")
+    await old.stop()
+    await codes_are("unchecked", "checked")
+    await new.stop()
 
 
 @pytest.mark.long

@@ -193,7 +193,7 @@ async def test_through_haproxy_each_script_reports_its_checks_or_is_named(sandbo
         for script in reporting:
             await wait_for_check(node, script.name, "shop.ads", WantedType.BOOLEAN)
             assert facts_by_name(node, script.name).keys() == {"shop.checkout", "shop.ads"}
-            assert marks_of(node, script.name) == {Mark.STREAM, Mark.REPORT}, script.name
+            assert marks_of(node, script.name) == {Mark.STREAM, Mark.REPORT, Mark.CONNECTED}, script.name
         for script in silent:
             await wait_for_mark(node, script.name, Mark.SILENT)
             assert marks_of(node, script.name) == {Mark.SILENT}, script.name

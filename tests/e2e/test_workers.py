@@ -176,7 +176,7 @@ async def check_not_partial(node, entry, witness):
     if entry == "observer":  # it reads the whole value, which is partial under any launcher
         return
     await wait_for_overdue_reports(node, witness)
-    assert marks_of(node, PROGRAM) == {Mark.STREAM, Mark.REPORT}
+    assert marks_of(node, PROGRAM) == {Mark.STREAM, Mark.REPORT, Mark.CONNECTED}
 
 
 @pytest.mark.parametrize(("name", "entry"), [*table()])

@@ -64,7 +64,7 @@ export class Recorder {
     for (const attribute in context) {
       if (attribute === USER) {
         if (!checks.hasUser) this.#addUser(checks, context[attribute]);
-      } else if (!checks.attributes.has(attribute) && context[attribute] !== undefined) {
+      } else if (!checks.attributes.has(attribute) && isPassed(context[attribute])) {
         this.#addAttribute(checks, attribute);
       }
     }
@@ -102,7 +102,7 @@ export class Recorder {
   }
 
   #addUser(checks: Checks, user: unknown): void {
-    if (user === undefined || user === null) return;
+    if (!isPassed(user)) return;
     checks.hasUser = true;
     this.version++;
   }
@@ -116,6 +116,10 @@ export class Recorder {
       this.version++;
     }
   }
+}
+
+function isPassed(value: unknown): boolean {
+  return value !== undefined && value !== null;
 }
 
 function callOf(type: FlagValueType, fallback: unknown): Call {

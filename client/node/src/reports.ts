@@ -11,6 +11,7 @@ const LAST_REPORT_TIME_MAX_MS = 900; // with the time to build it, the exit wait
 
 export class Reports {
   readonly #schedule = new Schedule();
+  readonly #connectedMs = performance.now();
   #last: { body: string; status: Promise<number> } | undefined;
 
   /** @param signal is aborted when the stream ends. */
@@ -65,6 +66,7 @@ export class Reports {
     }
   }
 
+  /** It lacks `connected_s`, so that two of them can be compared. */
   #body(ended?: string): string {
     const { name, select } = this.settings;
     const contents = contentsOf(this.recorder, select);
@@ -72,7 +74,9 @@ export class Reports {
   }
 
   /** Returns the status of the response. */
-  async #send(body: string, signal: AbortSignal): Promise<number> {
+  async #send(contents: string, signal: AbortSignal): Promise<number> {
+    const connectedS = Math.floor((performance.now() - this.#connectedMs) / 1000);
+    const body = `{"connected_s":${connectedS},${contents.slice(1)}`;
     try {
       const response = await post(this.settings, this.url, { path: "/v1/usage", body }, signal);
       response.destroy();

@@ -98,11 +98,20 @@ function namesIn({ checks }) {
   return checks.flatMap(({ names }) => names);
 }
 
+const withoutAge = (report) => ({ ...report, connected_s: 0 });
+
 describe("reports", { concurrency: true, timeout: 2 * TIME_MAX_MS }, () => {
   test("a running program reports its checks, and then a new fact", async (t) => {
     const { node, client } = await start(t);
-    await client.getBooleanValue("shop.checkout", false, { targetingKey: "ann", plan: "pro", country: undefined });
-    assert.deepEqual(await node.nextReport(), {
+    await client.getBooleanValue("shop.checkout", false, {
+      targetingKey: "ann",
+      plan: "pro",
+      os: undefined,
+      id: null,
+    });
+    const { connected_s: connectedS, ...report } = await node.nextReport();
+    assert.ok(Number.isInteger(connectedS));
+    assert.deepEqual(report, {
       program: "orders",
       select: "shop,limits",
       checks: [{ names: ["shop.checkout"], type: "boolean", default: false, attributes: ["targetingKey", "plan"] }],
@@ -125,7 +134,7 @@ describe("reports", { concurrency: true, timeout: 2 * TIME_MAX_MS }, () => {
   test("a failed report is retried", async (t) => {
     const { node } = await start(t);
     node.respond = (response) => response.destroy();
-    assert.deepEqual(await node.nextReport(), await node.nextReport());
+    assert.deepEqual(withoutAge(await node.nextReport()), withoutAge(await node.nextReport()));
   });
 
   test("a new stream gets the report again, even after a refusal", async (t) => {
@@ -133,7 +142,7 @@ describe("reports", { concurrency: true, timeout: 2 * TIME_MAX_MS }, () => {
     node.respond = (response) => response.writeHead(404).end();
     const first = await node.nextReport();
     node.streams[0].response.destroy();
-    assert.deepEqual(await node.nextReport(), first);
+    assert.deepEqual(withoutAge(await node.nextReport()), withoutAge(first));
   });
 
   test("a refusal stops the last report", async (t) => {

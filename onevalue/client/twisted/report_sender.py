@@ -26,7 +26,7 @@ class ReportSender:
     def note_stream(self, url: str) -> None:
         if self._is_ending:
             return
-        self._reports.note_stream(url)
+        self._reports.note_stream(url, self._reactor.seconds())
         if self._repeating is None:
             self._repeating = Deferred.fromCoroutine(self._repeat()).addErrback(_ignore)
             if hasattr(self._reactor, "addSystemEventTrigger"):  # `task.react` stops no client
@@ -63,12 +63,12 @@ class ReportSender:
     async def _repeat(self) -> None:
         await deferLater(self._reactor, self._reports.first_pause_s)
         while True:
-            await self._report(lambda: self._reports.due(self._reactor.seconds()))
+            await self._report(self._reports.due)
             await deferLater(self._reactor, PAUSE_S)
 
-    async def _report(self, build: Callable[[], Request | None]) -> None:
+    async def _report(self, build: Callable[[float], Request | None]) -> None:
         url = self._reports.url
-        if url is not None and (request := build()) is not None:
+        if url is not None and (request := build(self._reactor.seconds())) is not None:
             self._reports.note_outcome(await self._send(url, request), self._reactor.seconds())
 
 

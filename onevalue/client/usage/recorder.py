@@ -113,8 +113,8 @@ class Recorder:
         if user is not None and not checks.has_user:
             checks.has_user = True
             self.has_changed = True
-        for keyword in attributes:
-            if keyword not in checks.keywords and len(checks.keywords) <= ATTRIBUTES_MAX:
+        for keyword, given in attributes.items():
+            if given is not None and keyword not in checks.keywords and len(checks.keywords) <= ATTRIBUTES_MAX:
                 checks.keywords.add(keyword)
                 self.has_changed = True
 

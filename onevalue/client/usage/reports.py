@@ -44,14 +44,16 @@ class Reports:
         self._rng = rng
         self._contents: dict[str, object] = {}
         self._is_new_stream = False
+        self._connected_s = 0.0
         self._is_refused = False
         self._repeat_s = -inf
         self._retry_pause_s = 0.0
 
-    def note_stream(self, url: str) -> None:
+    def note_stream(self, url: str, now_s: float) -> None:
         """Report again to each new stream's node. The last one may have failed before it passed the report on."""
         if self.url is None:
             self._is_new_stream = True
+            self._connected_s = now_s
         self.url = url
 
     def note_disconnection(self) -> None:
@@ -68,12 +70,12 @@ class Reports:
         if not is_repeated and contents == self._contents:
             return None
         self._contents = contents
-        return self._request(contents)
+        return self._request(contents, now_s)
 
-    def last(self) -> Request | None:
+    def last(self, now_s: float) -> Request | None:
         if self._is_refused and not self._is_new_stream:
             return None
-        return self._request({**contents_of(self._recorder), "ended": self._process})
+        return self._request({**contents_of(self._recorder), "ended": self._process}, now_s)
 
     def note_outcome(self, outcome: Outcome, now_s: float) -> None:
         status = outcome.status if isinstance(outcome, Response) else 503
@@ -87,8 +89,9 @@ class Reports:
         interval_s = REFUSED_PAUSE_S if self._is_refused else REPEAT_INTERVAL_S
         self._repeat_s = now_s + self._rng.uniform(0.8 * interval_s, interval_s - PAUSE_S)
 
-    def _request(self, contents: dict[str, object]) -> Request:
-        body = json.dumps({**self._sender, **contents}).encode()
+    def _request(self, contents: dict[str, object], now_s: float) -> Request:
+        connected_s = max(0, int(now_s - self._connected_s))
+        body = json.dumps({**self._sender, "connected_s": connected_s, **contents}).encode()
         return Request("POST", USAGE_PATH, body, {"Content-Type": "application/json"})
 
 

@@ -27,7 +27,7 @@ class ReportSender:
         self._finished = threading.Event()
 
     def note_stream(self, url: str) -> None:
-        self._reports.note_stream(url)
+        self._reports.note_stream(url, time.monotonic())
         if not self._is_started:
             _RUNNING.add(self)
             self._is_started = start_thread(self._run)
@@ -49,7 +49,7 @@ class ReportSender:
         try:
             pause_s = self._reports.first_pause_s
             while not self._ends_within(pause_s):
-                self._report(lambda: self._reports.due(time.monotonic()))
+                self._report(self._reports.due)
                 pause_s = PAUSE_S
             self._report(self._reports.last)
         finally:
@@ -63,12 +63,12 @@ class ReportSender:
             return False
         return True
 
-    def _report(self, build: Callable[[], Request | None]) -> None:
+    def _report(self, build: Callable[[float], Request | None]) -> None:
         url = self._reports.url
         if url is None or self._pid != os.getpid():  # under gevent, this thread survives a fork
             return
         try:
-            if (request := build()) is not None:
+            if (request := build(time.monotonic())) is not None:
                 self._reports.note_outcome(self._send(url, request), time.monotonic())
         except Exception:  # noqa: BLE001  # a failed report affects nothing
             _LOG.debug("cannot report the checked flags", exc_info=True)

@@ -110,7 +110,16 @@ def _description() -> Description:
     )
     report = record(
         {"program": {**TEXT, "minLength": 1}},
-        _nullable({"select": TEXT, "checks": listed(entry), "missing_in": names, "partial": FLAG, "ended": TEXT}),
+        _nullable(
+            {
+                "select": TEXT,
+                "checks": listed(entry),
+                "missing_in": names,
+                "partial": FLAG,
+                "connected_s": COUNT,
+                "ended": TEXT,
+            }
+        ),
     )
     ages = mapped(COUNT, description="seconds since each was last reported or seen")
     application = record(
@@ -118,9 +127,10 @@ def _description() -> Description:
             "program": TEXT,
             "select": TEXT,
             "ages_s": ages,
-            "checks": listed(record({"names": names, "ages_s": ages})),
+            "checks": listed(record({"names": names, "ages_s": ages, "connected_s": mapped(COUNT)})),
             "missing_in": ages,
             "unknown": ages,
+            "running_s": {**COUNT, "type": ["integer", "null"]},
         }
     )
     usage = record(

@@ -1,6 +1,6 @@
 """Find who checks a flag, and who could read it without reporting that. Nodes and the command share this."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from itertools import filterfalse
@@ -21,7 +21,10 @@ from onevalue.features.usage.records import (
     Facts,
     Mark,
     Record,
+    current,
+    is_since,
     last_check_s,
+    of_running_processes,
     times_of,
 )
 from onevalue.flags.browser_flags import is_listed
@@ -45,10 +48,20 @@ class Way(Enum):
 
 
 class Check(NamedTuple):
+    """What an application has reported about one name.
+
+    Attributes:
+        running_facts: those that a running process may have. Without any, the application has restarted since.
+    """
+
     application: Application
     name: str
     way: Way
     facts: Facts
+    running_facts: Facts
+
+    def current(self, kind: str) -> list[str]:
+        return current(self.running_facts or self.facts, kind)
 
     @property
     def time_s(self) -> int:
@@ -115,6 +128,7 @@ class Usage:
 
     Attributes:
         unknown: the names of flags that programs check, and that the node's document lacks.
+        restarts_s: since when all processes of an application have been connected, where that is known.
         recorded_s: for how long all readers have been recorded.
         missing_nodes: the nodes whose reports this one may lack.
         is_shared: False in a cluster that is too large to share reports. No absence is claimed then.
@@ -122,6 +136,7 @@ class Usage:
 
     records: Mapping[Application, Record]
     unknown: Sequence[UnknownName]
+    restarts_s: Mapping[Application, int]
     now_s: int
     recorded_s: int
     missing_nodes: Sequence[str] = ()
@@ -137,7 +152,8 @@ class Usage:
             for application in self.reporting:
                 facts = self.records[application].checks.get(name)
                 if facts is not None and _reads(way, facts):
-                    checks.append(Check(application, name, way, facts))
+                    running_facts = of_running_processes(facts, self.restarts_s.get(application))
+                    checks.append(Check(application, name, way, facts, running_facts))
         return checks
 
     def last_check_age_s(self, flag: ExportedFlag, names: FlagNames) -> int | None:
@@ -213,7 +229,7 @@ class Usage:
 
 
 def _is_gap(mark: Mark, record: Record) -> bool:
-    if mark is Mark.REPORT or mark not in record.marks:
+    if mark in {Mark.REPORT, Mark.CONNECTED} or mark not in record.marks:
         return False
     if mark is Mark.STREAM:  # a proxy may block the reports that a stream has promised
         return record.marks[mark] - record.marks.get(Mark.REPORT, -inf) > RECENT_S
@@ -236,17 +252,44 @@ def _could_see(gap: _Gap, flag: ExportedFlag, names: FlagNames) -> bool:
     return any(key is not None and is_listed(names.flags.document, key.path) for key in keys)
 
 
+def restarts(
+    records: Mapping[Application, Record], oldest_streams: Iterable[tuple[Application, int]]
+) -> dict[Application, int]:
+    """Return when the oldest open stream of each application began, if a process since then has reported.
+
+    An application without a stream is taken to have changed its selector, if another one has its name.
+    """
+    began_s: dict[Application, int] = {}
+    began_by_name_s: dict[str, int] = {}
+    for application, time_s in sorted(oldest_streams, key=lambda stream: stream[1]):
+        began_s.setdefault(application, time_s)
+        began_by_name_s.setdefault(application.name, time_s)
+    restarts_s = {}
+    for application, record in records.items():
+        if Mark.CONNECTED not in record.marks:
+            continue
+        if application in began_s:
+            if is_since(record.marks[Mark.CONNECTED], began_s[application]):
+                restarts_s[application] = began_s[application]
+        elif application.name in began_by_name_s:
+            restarts_s[application] = began_by_name_s[application.name]
+    return restarts_s
+
+
 def unknown_names(
-    records: Mapping[Application, Record], exists: Callable[[str], bool], now_s: int
+    records: Mapping[Application, Record],
+    restarts_s: Mapping[Application, int],
+    exists: Callable[[str], bool],
+    now_s: int,
 ) -> list[UnknownName]:
     """Return the checks of missing flags, the newest of each application first. A missing setting is not listed."""
     found = []
     for application, record in records.items():
         own = []
         for name in filterfalse(exists, record.checks):
-            facts = record.checks[name]
+            facts = of_running_processes(record.checks[name], restarts_s.get(application))
             is_flag = WantedType.BOOLEAN in times_of(facts, TYPE) or name.endswith(VARIANT_SUFFIX)
-            if is_flag and now_s - last_check_s(facts) <= UNKNOWN_KEPT_S:
+            if facts and is_flag and now_s - last_check_s(facts) <= UNKNOWN_KEPT_S:
                 own.append(UnknownName(name, application, last_check_s(facts)))
         found += sorted(own, key=lambda unknown: (-unknown.time_s, unknown.name))[:UNKNOWN_PER_APPLICATION_MAX]
     return found
@@ -264,6 +307,8 @@ def serialize_usage(usage: Usage, names: Sequence[str] = ()) -> dict[str, object
             checks = {name: whole.checks[name] for name in names if name in whole.checks}
             record = Record(whole.marks, checks, whole.missing_in)
         fields = serialize_record(application, record, usage.now_s)
+        restart_s = usage.restarts_s.get(application)
+        fields["running_s"] = None if restart_s is None else max(0, usage.now_s - restart_s)
         applications.append({**fields, "unknown": unknown.get(application, {})})
     return {
         "recorded_s": usage.recorded_s,
@@ -283,11 +328,14 @@ def parse_usage(fields: Mapping[str, Any]) -> Usage:
             "applications": list(),
         }:
             records = {}
+            restarts_s = {}
             unknown: list[UnknownName] = []
             for entry in fields["applications"]:
                 application, records[application] = parse_record(entry, 0)
+                if entry.get("running_s") is not None:
+                    restarts_s[application] = -parse_age(entry["running_s"])
                 ages = entry.get("unknown")
                 if isinstance(ages, dict):
                     unknown += (UnknownName(name, application, -parse_age(age_s)) for name, age_s in ages.items())
-            return Usage(records, unknown, 0, parse_age(recorded_s), [*map(str, nodes)], is_shared)
+            return Usage(records, unknown, restarts_s, 0, parse_age(recorded_s), [*map(str, nodes)], is_shared)
     raise RemoteProtocolError("invalid response: the checks of programs lack a field")

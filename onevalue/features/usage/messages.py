@@ -21,6 +21,7 @@ from onevalue.features.usage.records import (
     FACTS_PER_NAME_MAX,
     TYPE,
     UNSELECTED,
+    Fact,
     Facts,
     Mark,
     Merger,
@@ -51,13 +52,16 @@ def parse_report(fields: object, now_s: int) -> Report:
     marks: dict[str, int] = {Mark.REPORT: now_s}
     if _field(fields, "partial", default=False):
         marks[Mark.PARTIAL] = now_s
+    connected_s = now_s
+    if fields.get("connected_s") is not None:
+        connected_s = marks[Mark.CONNECTED] = now_s - parse_age(fields["connected_s"], "connected_s")
     missing_in = _names(fields, "missing_in")
-    checks = _reported_checks(_field(fields, "checks", []), REPORTED_NAMES_MAX - len(missing_in), now_s)
+    checks = _reported_checks(_field(fields, "checks", []), REPORTED_NAMES_MAX - len(missing_in), now_s, connected_s)
     record = Record(marks, checks, dict.fromkeys(missing_in, now_s))
     return Report(_application(program, _field(fields, "select", "")), record, _field(fields, "ended", ""))
 
 
-def _reported_checks(entries: list[object], room: int, now_s: int) -> dict[str, Facts]:
+def _reported_checks(entries: list[object], room: int, now_s: int, connected_s: int) -> dict[str, Facts]:
     merger = Merger()
     checks: dict[str, Facts] = {}
     for index, entry in enumerate(entries):
@@ -68,7 +72,7 @@ def _reported_checks(entries: list[object], room: int, now_s: int) -> dict[str, 
         room -= len(names)
         if room < 0:
             break
-        facts = tuple((fact, now_s) for fact in sorted(_reported_facts(entry, f"{place}.")))
+        facts = tuple(Fact(text, now_s, connected_s) for text in sorted(_reported_facts(entry, f"{place}.")))
         for name in names:
             checks[name] = merger.merged_facts(checks[name], facts) if name in checks else facts
     if room < 0:
@@ -117,7 +121,11 @@ def serialize_record(application: Application, record: Record, now_s: int) -> di
     names_by_facts: dict[Facts, list[str]] = {}
     for name, facts in record.checks.items():
         names_by_facts.setdefault(facts, []).append(name)
-    checks = [{"names": names, "ages_s": _ages(dict(facts), now_s)} for facts, names in names_by_facts.items()]
+    checks = []
+    for facts, names in names_by_facts.items():
+        ages = _ages({fact.text: fact.time_s for fact in facts}, now_s)
+        connection_ages = _ages({fact.text: fact.connected_s for fact in facts}, now_s)
+        checks.append({"names": names, "ages_s": ages, "connected_s": connection_ages})
     return {
         "program": application.name,
         "select": application.selector or "",
@@ -134,20 +142,41 @@ def _ages(times: Mapping[str, int], now_s: int) -> dict[str, int]:
 def parse_record(fields: object, now_s: int) -> tuple[Application, Record]:
     match fields:
         case {"program": str(program), "select": str(selector), "checks": list(entries), "missing_in": dict(groups)}:
-            marks = _facts(fields, now_s)
+            marks = _required_times(fields, "ages_s", now_s)
             checks: dict[str, Facts] = {}
             for entry in entries:
                 facts = _facts(entry, now_s)
                 checks.update(dict.fromkeys(_names(entry, "names"), facts))
-            return _application(program, selector), Record(dict(marks), checks, _times(groups, now_s))
+            return _application(program, selector), Record(marks, checks, _times(groups, now_s))
     raise RemoteProtocolError("a record must be an object with the fields program, select, checks and missing_in")
 
 
-def _facts(fields: object, now_s: int) -> Facts:
-    match fields:
-        case {"ages_s": dict(ages)} if 0 < len(ages) <= 2 * FACTS_PER_NAME_MAX:
-            return tuple(sorted(_times(ages, now_s).items()))
-    raise RemoteProtocolError("ages_s must be an object of some facts")
+def _facts(entry: object, now_s: int) -> Facts:
+    times = _required_times(entry, "ages_s", now_s)
+    connections = _required_times(entry, "connected_s", now_s)
+    return tuple(Fact(text, time_s, connections.get(text, time_s)) for text, time_s in sorted(times.items()))
+
+
+def _required_times(fields: object, name: str, now_s: int) -> dict[str, int]:
+    ages = fields.get(name) if isinstance(fields, dict) else None
+    if not isinstance(ages, dict) or not 0 < len(ages) <= 2 * FACTS_PER_NAME_MAX:
+        raise RemoteProtocolError(f"{name} must be an object of some facts")
+    return _times(ages, now_s)
+
+
+def serialize_oldest_streams(began_s: Mapping[Application, int], now_s: int) -> list[object]:
+    return [[name, selector or "", max(0, now_s - time_s)] for (name, selector), time_s in began_s.items()]
+
+
+def parse_oldest_streams(entries: list[Any], now_s: int) -> dict[Application, int]:
+    began_s = {}
+    for entry in entries:
+        match entry:
+            case [str(program), str(selector), age_s]:
+                began_s[_application(program, selector)] = now_s - parse_age(age_s)
+            case _:
+                raise RemoteProtocolError("a stream must be a list of a program, its selector and an age")
+    return began_s
 
 
 def _times(ages: Mapping[str, object], now_s: int) -> dict[str, int]:
@@ -156,7 +185,7 @@ def _times(ages: Mapping[str, object], now_s: int) -> dict[str, int]:
     return {fact: now_s - parse_age(age_s) for fact, age_s in ages.items()}
 
 
-def parse_age(age_s: object) -> int:
+def parse_age(age_s: object, name: str = "an age") -> int:
     if type(age_s) is not int or not 0 <= age_s < _AGE_MAX_S:
-        raise RemoteProtocolError("an age must be a whole number of seconds")
+        raise RemoteProtocolError(f"{name} must be a whole number of seconds")
     return age_s

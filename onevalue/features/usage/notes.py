@@ -15,7 +15,7 @@ from onevalue.common.wording import counted, first_few, plural
 from onevalue.document.paths import find, path_text
 from onevalue.document.values import Value, type_name
 from onevalue.features.usage.lookup import Check, FlagNames, UnknownName, Usage, Way
-from onevalue.features.usage.records import ATTRIBUTE, DEFAULT, TYPE, UNSELECTED, current, times_of
+from onevalue.features.usage.records import ATTRIBUTE, DEFAULT, TYPE, UNSELECTED, times_of
 from onevalue.flags.audiences.buckets import USER
 from onevalue.flags.controls import conditions_of
 from onevalue.flags.effects import Effect
@@ -143,16 +143,17 @@ class _Notes:
         usage = self._usage
         checks = []
         for check in usage.checks_of(subject.flag, subject.names):
-            if UNSELECTED not in dict(check.facts) or subject.names.is_selected(subject.flag, check.application):
+            if not times_of(check.facts, UNSELECTED) or subject.names.is_selected(subject.flag, check.application):
                 checks.append(check)
-            elif not subject.is_removed and not self._is_old(check):
-                self._mistakes.append(_unselected(subject, check))
+            elif not subject.is_removed and self._is_live(check):
+                self._mistakes.append(_unselected(subject, check, self._programs_of([check])))
         self._checks[subject] = checks
         if subject.is_removed and checks:
             self._still_checked.append(subject)
             return
-        live = [check for check in checks if not self._is_old(check)]
-        self._mistakes += _wrong_types(subject, live)
+        live = [check for check in checks if self._is_live(check)]
+        for check in live:
+            self._mistakes += _wrong_types(subject, check, self._programs_of([check]))
         self._mistakes += self._missing_attributes(subject, live)
         if subject.is_quiet:
             return
@@ -161,8 +162,18 @@ class _Notes:
         elif usage.is_shared and (checks or self._is_visible(subject)):
             self._unchecked.append(subject)
 
-    def _is_old(self, check: Check) -> bool:
-        return self._usage.now_s - check.time_s > UNCHECKED_AFTER_S
+    def _is_live(self, check: Check) -> bool:
+        return bool(check.running_facts) and self._usage.now_s - check.time_s <= UNCHECKED_AFTER_S
+
+    def _is_current(self, check: Check) -> bool:
+        return bool(check.running_facts) and self._usage.is_recent(check.time_s)
+
+    def _is_just_replaced(self, check: Check) -> bool:
+        """Return whether only the restart shows that a check has ended, and its age does not yet."""
+        return not check.running_facts and self._usage.is_recent(check.time_s)
+
+    def _restart_of(self, check: Check) -> str:
+        return self._usage.ago(self._usage.restarts_s[check.application])
 
     def _is_visible(self, subject: Subject) -> bool:
         return any(subject.names.is_selected(subject.flag, application) for application in self._usage.reporting)
@@ -190,6 +201,8 @@ class _Notes:
         if checks := [check for subject in subjects for check in self._checks[subject]]:
             last = max(checks, key=lambda check: check.time_s)
             period = f"since {last.application.name} did, {self._usage.ago(last.time_s)}"
+            if self._is_just_replaced(last):
+                period = f"since {last.application.name} restarted, {self._restart_of(last)}"
         text = f"no program has reported a check of {keys} {period}"
         if readers := self._not_reporting(subjects + self._still_checked):
             text += f". {readers}"
@@ -198,7 +211,8 @@ class _Notes:
     def _checkers(self) -> Finding:
         keys_by_programs: dict[str, list[str]] = {}
         for subject in self._checked:
-            keys_by_programs.setdefault(self._programs_of(self._checks[subject]), []).append(subject.text)
+            live = filter(self._is_live, self._checks[subject])
+            keys_by_programs.setdefault(self._programs_of(live), []).append(subject.text)
         clauses = []
         for programs, keys in keys_by_programs.items():
             clauses.append(f"{first_few(keys, NAMES_SHOWN_MAX)} {plural(len(keys), 'is', 'are')} checked by {programs}")
@@ -215,22 +229,27 @@ class _Notes:
         for check in sorted(self._checks[subject], key=lambda check: (-check.time_s, check.application.name)):
             program = check.application.name
             text = f"{program} last checked {subject.text} {self._usage.ago(check.time_s)}"
-            if self._usage.is_recent(check.time_s):
+            if self._is_just_replaced(check):
+                text = f"{program} has not checked {subject.text} since it restarted, {self._restart_of(check)}"
+            elif self._is_current(check):
                 text = f"{program} still checks {subject.text}"
-            if check.way in {Way.GROUP, Way.SETTING}:
-                text += f", through {_shown(check.name)}"
-            else:
-                text += f", and {self._gets} its default"
-                if defaults := current(check.facts, DEFAULT):
-                    text += f": {' or '.join(defaults)}"
-            yield note(text, Code.STILL_CHECKED, subject.flag.path)
+            yield note(text + self._fallback(check), Code.STILL_CHECKED, subject.flag.path)
+
+    def _fallback(self, check: Check) -> str:
+        """Return the end of a sentence about a removal."""
+        if check.way in {Way.GROUP, Way.SETTING}:
+            return f", through {_shown(check.name)}"
+        defaults = " or ".join(check.current(DEFAULT))
+        if not self._is_current(check):
+            return defaults and f". Its default was {defaults}"
+        return f", and {self._gets} its default" + (defaults and f": {defaults}")
 
     def _unknown_names(self) -> Iterator[Finding]:
         similarities: dict[str, float] = {}
         by_name: dict[str, list[UnknownName]] = {}
         for subject, unknown in islice(self._candidates(), COMPARISONS_MAX):
             similarity = _similarity(subject.flag.name, unknown.name)
-            has_recent_check = any(self._usage.is_recent(check.time_s) for check in self._checks[subject])
+            has_recent_check = any(map(self._is_current, self._checks[subject]))
             if similarity >= NEAR_MISS_SIMILARITY or not has_recent_check:
                 similarities[unknown.name] = max(similarity, similarities.get(unknown.name, 0.0))
                 by_name.setdefault(unknown.name, []).append(unknown)
@@ -248,14 +267,15 @@ class _Notes:
                 continue
             for unknown in unknown_names:
                 checks = (check for check in self._checks[subject] if check.application == unknown.application)
-                is_corrected = any(check.time_s > unknown.time_s for check in checks)
+                is_corrected = any(check.running_facts and check.time_s > unknown.time_s for check in checks)
                 if not is_corrected and subject.names.is_selected(subject.flag, unknown.application):
                     yield subject, unknown
 
     def _missing_settings(self) -> Iterator[Finding]:
         groups = {subject.flag.name.rpartition(".")[0] for subject in self._unchecked if not subject.is_removed}
         for application, record in self._usage.records.items():
-            for group in sorted(groups.intersection(record.missing_in)):
+            recent = [group for group, time_s in record.missing_in.items() if self._usage.is_recent(time_s)]
+            for group in sorted(groups.intersection(recent)):
                 where = _shown(group) or "the document"
                 yield note(f"{application.name} reads other names in {where} that do not exist", Code.UNKNOWN_NAME)
 
@@ -265,14 +285,14 @@ class _Notes:
             return
         needed = {condition.attribute.partition(".")[0] for condition in conditions_of(flag)}
         for check in checks:
-            passed = current(check.facts, ATTRIBUTE)
+            passed = check.current(ATTRIBUTE)
             missing = (needed | {USER} if check.way is Way.VARIANT else needed).difference(passed)
             if not missing or OTHER_ATTRIBUTES in passed or check.way is Way.GROUP:
                 continue
             to_flag = "" if self._has_one_subject else f" to {_shown(check.name)}"
             text = f"has never passed {_attributes(missing)}{to_flag}"
-            if earlier := [time_s for name, time_s in times_of(check.facts, ATTRIBUTE).items() if name in missing]:
-                text = f"has not passed {_attributes(missing)}{to_flag} since {self._usage.ago(max(earlier))}"
+            if not missing.isdisjoint(times_of(check.facts, ATTRIBUTE)):
+                text = f"has stopped passing {_attributes(missing)}{to_flag}"
             text = f"{check.application.name} {text}; it passes {_attributes(passed, missing) or 'nothing'}"
             yield note(text, Code.MISSING_ATTRIBUTE, flag.path)
 
@@ -304,24 +324,20 @@ def _letters_of_last_step(name: str) -> str:
     return "".join(filter(str.isalnum, step[:NAME_SHOWN_LENGTH_MAX])).casefold()
 
 
-def _unselected(subject: Subject, check: Check) -> Finding:
-    program, selector = check.application
+def _unselected(subject: Subject, check: Check, program: str) -> Finding:
+    selector = check.application.selector
     text = f"{program} checks {subject.text} outside its select={_shown(selector or '')}, so it gets its default"
     return note(text, Code.UNSELECTED, subject.flag.path)
 
 
-def _wrong_types(subject: Subject, checks: Sequence[Check]) -> Iterator[Finding]:
-    for check in checks:
-        if check.way is not Way.DIRECT:
-            continue
-        for wanted in filter(_TYPE_NAMES.__contains__, current(check.facts, TYPE)):
-            misfits = [value for value in _values_of(subject.flag) if not _fits(value, WantedType(wanted))]
-            if misfits:
-                text = (
-                    f"{check.application.name} reads {subject.text} as {_TYPE_NAMES[WantedType(wanted)]},"
-                    f" but it is {type_name(misfits[0])}, so the program gets its default"
-                )
-                yield note(text, Code.WRONG_TYPE, subject.flag.path)
+def _wrong_types(subject: Subject, check: Check, program: str) -> Iterator[Finding]:
+    if check.way is not Way.DIRECT:
+        return
+    for wanted, described in _TYPE_NAMES.items():
+        misfits = [value for value in _values_of(subject.flag) if not _fits(value, wanted)]
+        if misfits and wanted in check.current(TYPE):
+            text = f"{program} reads {subject.text} as {described}, but it is {type_name(misfits[0])}"
+            yield note(f"{text}, so the program gets its default", Code.WRONG_TYPE, subject.flag.path)
 
 
 def _values_of(flag: ExportedFlag) -> list[Value]:

@@ -5,11 +5,13 @@ from typing import Final
 
 from onevalue.common.usage_report import Declaration
 from onevalue.features.usage.records import Mark
-from onevalue.features.usage.table import Table
+from onevalue.features.usage.table import APPLICATIONS_MAX, Table
 from onevalue.programs.registry import PROGRAMS_MAX, Programs
 from onevalue.programs.streams import Application, Ending, OwnStream, Stream, UnlistedReader
 
 SCAN_INTERVAL_S: Final = 10
+
+SETTLED_AFTER_S: Final = 5  # a process has reported by then, and most scripts have ended
 
 SHORT_LIFE_S: Final = 15.0
 """A process that ends this early without a last report may have sent none, like a fork that calls `os._exit`."""
@@ -21,7 +23,11 @@ HTTP_CLIENTS: Final = Application("HTTP clients", None)
 
 
 class Readers:
-    """Marks the applications of this node's streams, and its readers that have no stream. Call `tick` each second."""
+    """Marks the applications of this node's streams, and its readers that have no stream. Call `tick` each second.
+
+    Attributes:
+        oldest_streams: when the oldest open stream of each application began, unless that was just now.
+    """
 
     def __init__(
         self,
@@ -30,11 +36,13 @@ class Readers:
         programs: Programs,
         unlisted: Callable[[], Iterable[UnlistedReader]],
     ) -> None:
+        self.oldest_streams: dict[Application, int] = {}
         self._seconds = seconds
         self._table = table
         self._programs = programs
         self._unlisted = unlisted
         self._scan_s = seconds()
+        self._unsettled_until_s = seconds()
         self._short_lived: list[OwnStream] = []  # until their last reports are overdue
         self._ended: dict[str, int] = {}  # when each process sent its last report
         programs.changed.connect(self._stream_changed)
@@ -47,6 +55,8 @@ class Readers:
     def tick(self) -> None:
         now_s = self._seconds()
         self._mark_short_lived(now_s)
+        if now_s <= self._unsettled_until_s or now_s >= self._scan_s:
+            self._find_oldest_streams(now_s)
         if now_s >= self._scan_s:
             self._scan_s = now_s + SCAN_INTERVAL_S
             self._scan(now_s)
@@ -55,6 +65,7 @@ class Readers:
         if not isinstance(stream, OwnStream):  # it is from an earlier run
             return
         self._table.mark(stream.application, _mark_of(stream), self._seconds())
+        self._unsettled_until_s = self._seconds() + SETTLED_AFTER_S + 2
         is_short = stream.ending is Ending.CLOSED and stream.ended_s - stream.began_s < SHORT_LIFE_S
         if is_short and stream.declaration == Declaration.REPORTS:
             self._short_lived.append(stream)
@@ -70,6 +81,15 @@ class Readers:
                 if stream.process not in long_lived:
                     self._table.mark(stream.application, Mark.PARTIAL, now_s)
         self._ended = {process: at_s for process, at_s in self._ended.items() if now_s - at_s <= 2 * SHORT_LIFE_S}
+
+    def _find_oldest_streams(self, now_s: int) -> None:
+        oldest: dict[Application, int] = {}
+        for stream in self._programs.open:  # in the order in which they began
+            if now_s - stream.began_s >= SETTLED_AFTER_S and len(oldest) < APPLICATIONS_MAX:
+                oldest.setdefault(stream.application, int(stream.began_s))
+        if oldest != self.oldest_streams:
+            self.oldest_streams = oldest
+            self._table.announce()
 
     def _scan(self, now_s: int) -> None:
         for application, mark in dict.fromkeys(

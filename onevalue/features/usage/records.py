@@ -7,7 +7,7 @@ Times are whole seconds of this process's monotonic clock. Messages and the file
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from onevalue.common.caching import cached_property
 from onevalue.common.usage_report import OTHER_ATTRIBUTES, RECENT_S
@@ -26,14 +26,33 @@ ATTRIBUTE: Final = "attribute:"
 UNSELECTED: Final = "unselected"
 """The facts about a name: "type:boolean", "default:true", "attribute:plan", or that the program cannot receive it."""
 
-Facts: TypeAlias = tuple[tuple[str, int], ...]
-"""Sorted facts with their times. Most names of an application share a few of these tuples."""
+CONNECTION_SLACK_S: Final = 3
+"""Two times of one connection differ by less, although they are rounded at each node that they pass."""
+
+
+class Fact(NamedTuple):
+    """One fact about a name.
+
+    Attributes:
+        time_s: when it was last reported.
+        connected_s: the latest time at which a process that has reported it began its stream. If all open streams
+            began later, no running process has the fact.
+    """
+
+    text: str
+    time_s: int
+    connected_s: int
+
+
+Facts: TypeAlias = tuple[Fact, ...]
+"""They are sorted. Most names of an application share a few of these tuples."""
 
 
 class Mark(StrEnum):
     """The facts about an application as a whole."""
 
     REPORT = "report"
+    CONNECTED = "connected"  # the latest `Fact.connected_s` that a report has stated
     STREAM = "stream"  # a process that has promised to report
     PARTIAL = "partial"  # some of its checks are not in the record
     SILENT = "silent"  # a reader that does not report
@@ -69,22 +88,33 @@ def _size_of(name: str) -> int:
 
 
 def _size_of_facts(facts: Facts) -> int:
-    return sum(_size_of(fact) for fact, _ in facts)
+    return sum(2 * _size_of(fact.text) for fact in facts)
 
 
 def last_check_s(facts: Facts) -> int:
-    return max(time_s for _, time_s in facts)
+    return max(fact.time_s for fact in facts)
 
 
 def times_of(facts: Facts, kind: str) -> dict[str, int]:
     """Return the facts of one kind, such as TYPE, without that prefix."""
-    return {fact.removeprefix(kind): time_s for fact, time_s in facts if fact.startswith(kind)}
+    return {fact.text.removeprefix(kind): fact.time_s for fact in facts if fact.text.startswith(kind)}
 
 
 def current(facts: Facts, kind: str) -> list[str]:
     """Return the facts of one kind that the last checks had. Older ones come from code that has been replaced."""
     since_s = last_check_s(facts) - RECENT_S
     return [fact for fact, time_s in times_of(facts, kind).items() if time_s >= since_s]
+
+
+def of_running_processes(facts: Facts, running_since_s: int | None) -> Facts:
+    """Drop the facts that only ended processes had. `running_since_s` is when the oldest open stream began."""
+    if running_since_s is None:
+        return facts
+    return tuple(fact for fact in facts if is_since(fact.connected_s, running_since_s))
+
+
+def is_since(connected_s: int, since_s: int) -> bool:
+    return connected_s >= since_s - 2 * CONNECTION_SLACK_S
 
 
 class Merger:
@@ -96,10 +126,12 @@ class Merger:
 
     Attributes:
         has_new_fact: whether a fact was added, or has returned after a pause.
+        has_new_process: whether a fact has come from a later connection.
     """
 
     def __init__(self, slack_s: int = 0) -> None:
         self.has_new_fact = False
+        self.has_new_process = False
         self._slack_s = slack_s
         self._results: dict[tuple[Facts, Facts], Facts] = {}
 
@@ -107,38 +139,48 @@ class Merger:
         checks = dict(old.checks)
         for name, facts in new.checks.items():
             checks[name] = self.merged_facts(checks.get(name, ()), facts)
-        return Record(self._latest(old.marks, new.marks), checks, self._latest(old.missing_in, new.missing_in))
+        marks = self._latest(old.marks, new.marks)
+        if Mark.CONNECTED in old.marks and Mark.CONNECTED in new.marks:
+            marks[Mark.CONNECTED] = self._later_connection(old.marks[Mark.CONNECTED], new.marks[Mark.CONNECTED])
+        return Record(marks, checks, self._latest(old.missing_in, new.missing_in))
 
     def merged_facts(self, old: Facts, new: Facts) -> Facts:
         result = self._results.get((old, new))
         if result is None:
-            result = tuple(sorted(self._latest(dict(old), _fitting(old, new)).items()))
+            by_text = {fact.text: fact for fact in old}
+            for fact in new:
+                is_extra = fact.text not in by_text and len(by_text) >= FACTS_PER_NAME_MAX
+                text = ATTRIBUTE + OTHER_ATTRIBUTES if is_extra and fact.text.startswith(ATTRIBUTE) else fact.text
+                by_text[text] = self._merged_fact(by_text.get(text), fact._replace(text=text))
+            result = tuple(sorted(by_text.values()))
             self._results[old, new] = result
         return result
 
+    def _merged_fact(self, old: Fact | None, new: Fact) -> Fact:
+        if old is None:
+            self.has_new_fact = True
+            return new
+        connected_s = self._later_connection(old.connected_s, new.connected_s)
+        return Fact(old.text, self._later(old.time_s, new.time_s), connected_s)
+
+    def _later_connection(self, old_s: int, new_s: int) -> int:
+        if new_s <= old_s + CONNECTION_SLACK_S:
+            return old_s
+        self.has_new_process = True
+        return new_s
+
     def _latest(self, old: Mapping[str, int], new: Mapping[str, int]) -> dict[str, int]:
         times = dict(old)
-        for fact, time_s in new.items():
-            known_s = times.get(fact)
-            if known_s is None or time_s > known_s + RECENT_S:
-                self.has_new_fact = True
-            if known_s is None or time_s > known_s + self._slack_s:
-                times[fact] = time_s
+        for name, time_s in new.items():
+            times[name] = self._later(times.get(name), time_s)
         return times
 
-
-def _fitting(old: Facts, new: Facts) -> dict[str, int]:
-    """Return new facts, with OTHER_ATTRIBUTES in place of the attributes beyond FACTS_PER_NAME_MAX."""
-    known = dict(old)
-    room = FACTS_PER_NAME_MAX - len(known)
-    fitting = {}
-    for fact, time_s in new:
-        if fact in known or room > 0 or not fact.startswith(ATTRIBUTE):
-            fitting[fact] = time_s
-            room -= fact not in known
-        else:
-            fitting[ATTRIBUTE + OTHER_ATTRIBUTES] = time_s
-    return fitting
+    def _later(self, old_s: int | None, new_s: int) -> int:
+        if old_s is None or new_s > old_s + RECENT_S:
+            self.has_new_fact = True
+        if old_s is None or new_s > old_s + self._slack_s:
+            return new_s
+        return old_s
 
 
 def expired(record: Record, now_s: int, existing: Container[str] | None) -> Record:
@@ -147,7 +189,7 @@ def expired(record: Record, now_s: int, existing: Container[str] | None) -> Reco
     checks = {}
     for name, facts in record.checks.items():
         if facts not in remaining:
-            remaining[facts] = tuple(_since(dict(facts), now_s - KEPT_S).items())
+            remaining[facts] = tuple(fact for fact in facts if fact.time_s >= now_s - KEPT_S)
         is_unknown = existing is not None and name not in existing
         if remaining[facts] and not (is_unknown and now_s - last_check_s(facts) > UNKNOWN_KEPT_S):
             checks[name] = remaining[facts]

@@ -63,7 +63,7 @@ class UsageRoutes:
         if flag is not None and flag.kind is not GROUP:
             subject = subject_in(flags, flag)
             findings = [finding.to_json() for finding in usage_notes(usage, [subject])]
-            facts = {check.facts for check in usage.checks_of(flag, subject.names)}
+            facts = {check.running_facts or check.facts for check in usage.checks_of(flag, subject.names)}
         if not facts:
             for record in usage.records.values():
                 facts.update(record.checks.values())

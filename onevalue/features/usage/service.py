@@ -9,9 +9,10 @@ from twisted.internet.defer import Deferred, succeed
 from onevalue.common.members import Member, Status, runs_at_least
 from onevalue.common.services import RepeatingService
 from onevalue.features.usage import sharing
-from onevalue.features.usage.lookup import UnknownName, Usage, unknown_names
+from onevalue.features.usage.lookup import Usage, restarts, unknown_names
 from onevalue.features.usage.messages import parse_report
 from onevalue.features.usage.readers import Readers
+from onevalue.features.usage.records import Mark
 from onevalue.features.usage.saving import FILE_NAME, Saving
 from onevalue.features.usage.table import Table
 from onevalue.flags.export import Export, export
@@ -35,10 +36,17 @@ class UsageService(RepeatingService):
     def __init__(self, config: NodeConfig, world: World, parts: Parts) -> None:
         super().__init__(world.reactor, TICK_S)
         self.table = Table(lambda: self.flags.named)
-        calls = MemberCalls(parts.replicator, partial(world.call_member, path=sharing.PATH))
-        self.sharing = sharing.Sharing(world.reactor, self._seconds, parts.name, parts.programs.run, self.table, calls)
         self._parts = parts
-        self._readers = Readers(self._seconds, self.table, parts.programs, self._unlisted_readers)
+        self._readers = readers = Readers(self._seconds, self.table, parts.programs, self._unlisted_readers)
+        self.sharing = sharing.Sharing(
+            world.reactor,
+            self._seconds,
+            parts.name,
+            parts.programs.run,
+            self.table,
+            MemberCalls(parts.replicator, partial(world.call_member, path=sharing.PATH)),
+            lambda: readers.oldest_streams,
+        )
         self._saving: Saving | None = None
         if config.data_dir is not None:
             path = config.data_dir / FILE_NAME
@@ -54,7 +62,8 @@ class UsageService(RepeatingService):
     def receive_report(self, fields: object) -> None:
         """Raise RemoteProtocolError, and change nothing, if the report is malformed."""
         report = parse_report(fields, self._seconds())
-        self.table.add(report.application, report.record, self._seconds())
+        is_running = Mark.CONNECTED in report.record.marks and not report.ended
+        self.table.add(report.application, report.record, self._seconds(), is_running=is_running)
         if report.ended:
             self._readers.note_last_report(report.ended)
 
@@ -65,12 +74,13 @@ class UsageService(RepeatingService):
         if is_shared:
             missing_nodes = sorted(node.name for node in self._others() if not self.sharing.has_records_of(node.name))
         records = dict(self.table.records)
-        return Usage(records, self._unknown_names(), now_s, self.table.recorded_s(now_s), missing_nodes, is_shared)
-
-    def _unknown_names(self) -> list[UnknownName]:
-        if not self.table.has_checks:
-            return []
-        return unknown_names(self.table.records, self.flags.named.__contains__, self._seconds())
+        restarts_s = {}
+        if is_shared and not missing_nodes:  # or else an older process may run at another node
+            restarts_s = restarts(records, self.sharing.oldest_streams())
+        unknown = []
+        if self.table.has_checks:
+            unknown = unknown_names(records, restarts_s, self.flags.named.__contains__, now_s)
+        return Usage(records, unknown, restarts_s, now_s, self.table.recorded_s(now_s), missing_nodes, is_shared)
 
     def startService(self) -> None:
         super().startService()

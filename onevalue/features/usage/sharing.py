@@ -5,8 +5,8 @@ While all tables are empty, nodes exchange nothing.
 """
 
 import json
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
 from math import inf
 from typing import Final
 
@@ -17,8 +17,15 @@ from twisted.logger import Logger
 from onevalue.common.deferreds import InFlight
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.logs import LimitedLog, shown
-from onevalue.features.usage.messages import parse_age, parse_record, serialize_record
+from onevalue.features.usage.messages import (
+    parse_age,
+    parse_oldest_streams,
+    parse_record,
+    serialize_oldest_streams,
+    serialize_record,
+)
 from onevalue.features.usage.table import Table
+from onevalue.programs.streams import Application
 from onevalue.replication.feature_calls import RESPONSE_SIZE_MAX, MemberCalls
 from onevalue.replication.sync_messages import load_json
 
@@ -49,6 +56,7 @@ class _Peer:
     is_wanted: bool = False
     is_pulling: bool = False
     is_current: bool = False
+    oldest_streams: Mapping[Application, int] = field(default_factory=dict)
 
 
 class Sharing:
@@ -56,12 +64,20 @@ class Sharing:
 
     Args:
         run: an id of this run of the node. Revisions start again with each.
+        oldest_streams: returns this node's `Readers.oldest_streams`. Each batch has all of them.
     """
 
     _log = Logger(namespace="onevalue.features.usage")
 
     def __init__(
-        self, reactor: IReactorTime, seconds: Callable[[], int], name: str, run: str, table: Table, calls: MemberCalls
+        self,
+        reactor: IReactorTime,
+        seconds: Callable[[], int],
+        name: str,
+        run: str,
+        table: Table,
+        calls: MemberCalls,
+        oldest_streams: Callable[[], Mapping[Application, int]],
     ) -> None:
         self._reactor = reactor
         self._seconds = seconds
@@ -69,6 +85,7 @@ class Sharing:
         self._run = run
         self._table = table
         self._calls = calls
+        self._oldest_streams = oldest_streams
         self._peers: dict[str, _Peer] = {}
         self._in_flight = InFlight()
         self._is_stopped = False
@@ -76,6 +93,12 @@ class Sharing:
 
     def has_records_of(self, name: str) -> bool:
         return name in self._peers and self._peers[name].is_current
+
+    def oldest_streams(self) -> Iterator[tuple[Application, int]]:
+        """Yield those of this node and of each other."""
+        yield from self._oldest_streams().items()
+        for peer in self._peers.values():
+            yield from peer.oldest_streams.items()
 
     def tick(self, peers: list[str]) -> None:
         self._peers = {name: self._peers.get(name) or _Peer() for name in peers}
@@ -120,11 +143,18 @@ class Sharing:
         body = await self._calls.call(name, json.dumps(request).encode()).addTimeout(CALL_TIME_MAX_S, self._reactor)
         now_s = self._seconds()
         match load_json(body, "a batch of records", RESPONSE_SIZE_MAX):
-            case {"until": [str(run), int(revision)], "records": list(records), "recorded_s": recorded_s, "more": more}:
+            case {
+                "until": [str(run), int(revision)],
+                "records": list(records),
+                "recorded_s": recorded_s,
+                "more": more,
+                "oldest_streams": list(streams),
+            }:
                 for fields in records:
                     self._table.add_copy(*parse_record(fields, now_s), now_s)
                 if not more:
                     self._table.extend_back_to(now_s - parse_age(recorded_s))
+                    peer.oldest_streams = parse_oldest_streams(streams, now_s)
                 peer.run = run
                 peer.revision = revision
                 return bool(more and records)
@@ -156,5 +186,6 @@ class Sharing:
             "until": [self._run, until],
             "records": records,
             "recorded_s": table.recorded_s(now_s),
+            "oldest_streams": serialize_oldest_streams(self._oldest_streams(), now_s),
             "more": until < table.revision,
         }

@@ -47,10 +47,10 @@ class Table:
         """Whether any name was reported. Until then, a node need not export its document for this table."""
         return any(record.checks for record in self.records.values())
 
-    def add(self, application: Application, record: Record, now_s: int) -> None:
-        """Merge what this node has seen."""
+    def add(self, application: Application, record: Record, now_s: int, *, is_running: bool = False) -> None:
+        """Merge what this node has seen. `is_running` is true for a report whose process has a stream, and goes on."""
         revision = self.revision
-        self._merge(application, record, now_s, Merger())
+        self._merge(application, record, now_s, Merger(), is_running=is_running)
         if self.revision != revision:
             self.own_revision = self.revision
 
@@ -61,7 +61,12 @@ class Table:
 
     def add_copy(self, application: Application, record: Record, now_s: int) -> None:
         """Merge a record from another node, or from the file."""
-        self._merge(application, record, now_s, Merger(SHARED_SLACK_S))
+        self._merge(application, record, now_s, Merger(SHARED_SLACK_S), is_running=False)
+
+    def announce(self) -> None:
+        """Have the other nodes pull, although no record has changed."""
+        self.revision += 1
+        self.own_revision = self.revision
 
     def recorded_s(self, now_s: int) -> int:
         return 0 if self.began_s is None else max(0, now_s - self.began_s)
@@ -75,7 +80,7 @@ class Table:
         if self.began_s is not None:
             self.began_s = now_s
 
-    def _merge(self, application: Application, record: Record, now_s: int, merger: Merger) -> None:
+    def _merge(self, application: Application, record: Record, now_s: int, merger: Merger, *, is_running: bool) -> None:
         if application not in self.records:
             application = self._admitted(application, now_s)
             if application is OVERFLOW:
@@ -87,7 +92,7 @@ class Table:
         self._put(application, new)
         if self.began_s is None:
             self.began_s = now_s
-        if merger.has_new_fact:
+        if merger.has_new_fact or (is_running and merger.has_new_process):
             self._publish(application)
         else:
             self._unpublished[application] = None

@@ -36,7 +36,7 @@ class ContentsTests(SynchronousTestCase):
         self.flags.enabled("shop.checkout", default=True)
         self.flags.enabled(".shop.ads")
         self.flags.enabled(".shop.ads", "ann")
-        self.flags.enabled(".shop.ads", "ann", plan="pro")
+        self.flags.enabled(".shop.ads", "ann", plan="pro", country=None)
         self.flags.variant("shop.theme", targetingKey="ann")
         self.flags.get("shop.order_limit", 1, user_="x")
         assert [list(entry.values()) for entry in self.contents()["checks"]] == [
@@ -116,7 +116,7 @@ class ScheduleTests(SynchronousTestCase):
     def setUp(self):
         self.flags = FixedFlags(DOCUMENT)
         self.reports = Reports(self.flags._recorder, "api\udcff", "shop", "p1", random.Random(1))
-        self.reports.note_stream("http://n1")
+        self.reports.note_stream("http://n1", 0.0)
         self.now_s = 0.0
 
     def times_of_reports(self, duration_s, outcome=OK):
@@ -146,8 +146,8 @@ class ScheduleTests(SynchronousTestCase):
             (lambda: self.flags.enabled("shop.ads"), 0),
             (lambda: self.flags._recorder.use(self.flags._recorder.flags), 0),
             (self.flags._recorder.note_raw_read, 1),
-            (lambda: self.reports.note_stream("http://n1"), 0),
-            (lambda: (self.reports.note_disconnection(), self.reports.note_stream("http://n1")), 1),
+            (lambda: self.reports.note_stream("http://n1", 0.0), 0),
+            (lambda: (self.reports.note_disconnection(), self.reports.note_stream("http://n1", 0.0)), 1),
         ):
             cause()
             assert len(self.times_of_reports(8)) == count
@@ -160,9 +160,16 @@ class ScheduleTests(SynchronousTestCase):
         self.times_of_reports(8, refusal)
         self.flags.enabled("shop.ads")
         assert self.times_of_reports(0.7 * REFUSED_PAUSE_S, refusal) == []
-        assert self.reports.last() is None
+        assert self.reports.last(self.now_s) is None
         assert self.times_of_reports(0.3 * REFUSED_PAUSE_S) != []
-        assert json.loads(self.reports.last().body)["ended"] == "p1"
+        assert json.loads(self.reports.last(self.now_s).body)["ended"] == "p1"
+
+    def test_it_says_for_how_long_the_stream_has_been_open(self):
+        self.reports.note_stream("http://n1", 50.0)
+        assert json.loads(self.reports.due(70.5).body)["connected_s"] == 70
+        self.reports.note_disconnection()
+        self.reports.note_stream("http://n2", 80.0)
+        assert json.loads(self.reports.due(83.0).body)["connected_s"] == 3
 
     def test_a_name_that_is_not_unicode_is_sent_as_in_the_stream(self):
         assert json.loads(self.reports.due(0).body)["program"] == "api?"

@@ -45,6 +45,25 @@ class ClusterTests(RampTestCase):
         self.cluster.run_for(SPREAD_S)
         assert ".shop.nav is checked by api, web" in self.notes()
 
+    def test_a_redeployment_ends_a_check_when_the_last_old_replica_has_left_any_node(self):
+        def start(index, name):
+            replica = self.cluster.connect(index)
+            self.cluster.run_for(2)
+            checks = [{"names": [name], "type": "boolean"}]
+            self.service(index).receive_report({"program": "api", "connected_s": 2, "checks": checks})
+            self.cluster.run_for(10)
+            return replica
+
+        old = start(1, "shop.nav")
+        start(2, "shop.menu")
+        assert ".shop.nav is checked by api" in self.notes()
+        self.cluster.exit(old)
+        self.cluster.run_for(SPREAD_S + 1)
+        assert "no program has reported a check of .shop.nav since api restarted" in self.notes()
+        self.cluster.crash(self.cluster.hosts[1])
+        self.cluster.run_for(40)
+        assert ".shop.nav is checked by api" in self.notes()  # that node may only be partitioned
+
     def test_nodes_without_records_exchange_nothing(self):
         pulls = self.count_pulls()
         self.cluster.run_for(2 * sharing.PULL_INTERVAL_S)

@@ -135,7 +135,7 @@ class AttributeTests(UsageTestCase):
         self.node.report("api", check("shop.wholesale", attributes=["plan"]))
         self.node.clock.advance(3 * 3600)
         self.node.report("api", check("shop.wholesale", attributes=["tier"]))
-        assert self.notes("flag .shop.wholesale")[:-1] == ["api has not passed plan since 3 h ago; it passes tier"]
+        assert self.notes("flag .shop.wholesale")[:-1] == ["api has stopped passing plan; it passes tier"]
 
     def test_a_kill_switch_is_not_cluttered_with_attributes(self):
         self.node.report("api", check("shop.wholesale"))
@@ -187,7 +187,7 @@ class RemovalTests(UsageTestCase):
         self.node.clock.advance(40 * DAY_S)
         self.node.open_stream("legacy")
         assert self.dry_run_without("checkout") == [
-            "api last checked .shop.checkout 40 days ago, and would get its default",
+            "api last checked .shop.checkout 40 days ago",
             "others may check it too. Not reporting: legacy",
         ]
 

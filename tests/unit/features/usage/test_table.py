@@ -35,7 +35,7 @@ class TableTests(SynchronousTestCase):
         reports = []
         for _ in range(60):
             entry = check(*rng.sample(NAMES[:9], 3), default=rng.random() < 0.5, attributes=rng.sample("abc", 1))
-            reports.append((rng.randrange(5000), rng.choice(("api", "web")), entry))
+            reports.append((10 * rng.randrange(500), rng.choice(("api", "web")), entry))
         other = Table(set)
         for report in reports:
             add(self.table, *report)
@@ -107,7 +107,7 @@ class TableTests(SynchronousTestCase):
     def test_the_attributes_of_a_name_are_bounded(self):
         for number in range(200):
             add(self.table, 0, "api", check("a", attributes=[f"name{number}"]))
-        facts = dict(self.table.records[API].checks["a"])
+        facts = [fact.text for fact in self.table.records[API].checks["a"]]
         assert len(facts) == FACTS_PER_NAME_MAX + 1
         assert "attribute:*" in facts
 
@@ -120,7 +120,7 @@ class TableTests(SynchronousTestCase):
             {"ages_s": {"report": -1}},
             {"ages_s": {"x" * 300: 1}},
             {"checks": [7]},
-            {"checks": [{"names": [1], "ages_s": {"type:any": 1}}]},
+            {"checks": [{"names": [1], "ages_s": {"type:any": 1}, "connected_s": {"type:any": 1}}]},
             {"missing_in": {"shop": 1e400}},
         ):
             with pytest.raises(RemoteProtocolError):
@@ -148,6 +148,7 @@ class ReportTests(SynchronousTestCase):
             {"program": "api", "checks": [good, check(*["a"] * REPORTED_NAMES_MAX)]},
             {"program": "api", "checks": [good, check("\ud800")]},
             {"program": "api", "partial": 1},
+            {"program": "api", "connected_s": 1.5},
         ):
             self.node.clock.advance(1)
             wire = self.node.start_request("POST", "/v1/usage", json.dumps(fields).encode(), JSON)
@@ -173,11 +174,13 @@ class ReportTests(SynchronousTestCase):
         self.node.report("api", check("shop.checkout", "shop.ads", "shop.typo", default=False), select="shop")
         self.node.clock.advance(7)
         [application] = self.node.get("/v1/usage?name=shop.ads&name=other").json["applications"]
+        ages = {"default:false": 7, "type:boolean": 7}
         assert application == {
             "program": "api",
             "select": "shop",
             "ages_s": {"report": 7},
-            "checks": [{"names": ["shop.ads"], "ages_s": {"default:false": 7, "type:boolean": 7}}],
+            "checks": [{"names": ["shop.ads"], "ages_s": ages, "connected_s": ages}],
+            "running_s": None,
             "missing_in": {},
             "unknown": {"shop.typo": 7},
         }
