@@ -62,7 +62,11 @@ test("a known check is no reason for another report", () => {
 
 test("the attributes of all checks add up, without those that are undefined or null", () => {
   assert.deepEqual(attributesAfter({ targetingKey: undefined, plan: undefined }, { targetingKey: null }), []);
-  assert.deepEqual(attributesAfter({ plan: "", os: null }, { targetingKey: "ann", age: 0 }), ["targetingKey", "age", "plan"]);
+  assert.deepEqual(attributesAfter({ plan: "", os: null }, { targetingKey: "ann", age: 0 }), [
+    "targetingKey",
+    "age",
+    "plan",
+  ]);
 });
 
 test("an odd key becomes a star, and takes no room", () => {
