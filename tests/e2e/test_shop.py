@@ -245,6 +245,7 @@ def kill_the_checkout_while_a_node_is_down(company, visitor):
     company.write("onevalue flag .shop.checkout off -m INC-412")
     visitor.checkout = False
     visitor.check_tab()
+    company.wait_for_log("proxy", f"Server http/{in_use} is DOWN")  # it cuts any request that it is retrying just then
     company.deploy("order_limit: 5 ", "order_limit: 6 ", other_notes=1)  # the file still says `checkout: true`
     visitor.limits |= {"ann": 6, "zoë": 6, "sam": 6}
     visitor.check_everyone()

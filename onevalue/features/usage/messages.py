@@ -66,7 +66,7 @@ def _reported_checks(entries: list[object], room: int, now_s: int, connected_s: 
     checks: dict[str, Facts] = {}
     for index, entry in enumerate(entries):
         place = f"checks[{index}]"
-        if not isinstance(entry, dict) or "names" not in entry:
+        if not isinstance(entry, dict) or entry.get("names") is None:
             raise RemoteProtocolError(f"{place} must be an object with the field names")
         names = _names(entry, "names", f"{place}.")
         room -= len(names)

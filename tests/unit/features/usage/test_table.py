@@ -147,6 +147,7 @@ class ReportTests(SynchronousTestCase):
             {"program": "api", "checks": [good, check("a", attributes=[f"a{number}" for number in range(34)])]},
             {"program": "api", "checks": [good, check(*["a"] * REPORTED_NAMES_MAX)]},
             {"program": "api", "checks": [good, check("\ud800")]},
+            {"program": "api", "checks": [{"names": None}]},
             {"program": "api", "partial": 1},
             {"program": "api", "connected_s": 1.5},
         ):
