@@ -20,6 +20,7 @@ from tools.bench.day.reporters import (
     CHECKED_COUNT,
     PROGRAM_COUNT,
     Reporter,
+    after,
     following,
     report_at_once,
     reporters_of,
@@ -52,12 +53,13 @@ def reports(directory: Path, *, quick: bool) -> str:
         empty_mib = [node.rss_mib() for node in nodes]
 
         before_s = [node.cpu_s() for node in nodes]
+        connected_at_s = time.monotonic()
         report_at_once(company, reporters)
         for index in range(len(nodes)):
             until(partial(_has_all_reports, company, index), TIMEOUT_S, "a node has and saves all reports", poll_s=1)
         start_s = max(_differences([node.cpu_s() for node in nodes], before_s))
         time.sleep(SETTLING_S)
-        percents = _cpu_percents(company, nodes, reporters, 10 if quick else STEADY_S)
+        percents = _cpu_percents(company, nodes, reporters, 10 if quick else STEADY_S, connected_at_s)
         request_rows = list(_request_rows(company, reporters[0]))
         added_mib = max(_differences([node.rss_mib() for node in nodes], empty_mib))
         file_size = (company.nodes[0].data_dir / FILE_NAME).stat().st_size
@@ -90,7 +92,7 @@ def _has_all_reports(company: Company, index: int) -> bool:
 
 
 def _cpu_percents(
-    company: Company, nodes: Sequence[Server], reporters: Sequence[Reporter], time_s: float
+    company: Company, nodes: Sequence[Server], reporters: Sequence[Reporter], time_s: float, connected_at_s: float = 0.0
 ) -> list[float]:
     """Return each node's share of a core, while these programs repeat their reports at the real rate."""
     pause_s = REPORT_INTERVAL_S / PROGRAM_COUNT
@@ -98,7 +100,7 @@ def _cpu_percents(
     start_s = time.monotonic()
     for number, reporter in enumerate(islice(cycle(reporters), round(time_s / pause_s))):
         _sleep_until(start_s + number * pause_s)
-        report_at_once(company, [reporter])
+        report_at_once(company, [after(reporter, time.monotonic() - connected_at_s)])
     _sleep_until(start_s + time_s)
     spent_s = _differences([node.cpu_s() for node in nodes], before_s)
     return [100 * each_s / (time.monotonic() - start_s) for each_s in spent_s]

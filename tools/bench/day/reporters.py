@@ -5,6 +5,7 @@ import random
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
 from http.client import HTTPConnection
 from typing import NamedTuple
 
@@ -28,6 +29,12 @@ class Reporter(NamedTuple):
     process: str
     report: Request
     first_pause_s: float
+
+
+def after(reporter: Reporter, connected_s: float) -> Reporter:
+    """Return a program whose stream has been open for this long. A constant would mean that it keeps reconnecting."""
+    body = json.dumps({**json.loads(reporter.report.body), "connected_s": int(connected_s)}).encode()
+    return reporter._replace(report=replace(reporter.report, body=body))
 
 
 class _Application(FlagReader):
