@@ -23,13 +23,13 @@ from twisted.python.failure import Failure
 from onevalue.common.atomic_files import creating, replacing
 from onevalue.common.backoff import Backoff
 from onevalue.common.deferreds import Waiters
+from onevalue.common.disk_threads import daemon_thread_pool
 from onevalue.common.logs import reason
 from onevalue.common.problems import Problem
 from onevalue.common.scheduler import cancel
 from onevalue.common.types import Reactor
 from onevalue.node.value_paths import resolve_link
 from onevalue.programs.streams import UnlistedReader
-from onevalue.store.journal.storage import daemon_thread_pool
 from onevalue.store.state import State
 from onevalue.store.store import Store
 

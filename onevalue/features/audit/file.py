@@ -18,6 +18,7 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
 from onevalue.common.atomic_files import UMASK_MODE, replace_file
+from onevalue.common.disk_threads import daemon_thread_pool
 from onevalue.common.errors import JournalError
 from onevalue.common.logs import LimitedLog, reason
 from onevalue.common.problems import Problem
@@ -26,7 +27,6 @@ from onevalue.common.types import Reactor
 from onevalue.features.audit.log import AuditLog, last_position
 from onevalue.features.audit.records import LIMIT_MAX, POSITIONS_PER_S, Entry, Event, Page, Query
 from onevalue.store.journal.journal import Journal
-from onevalue.store.journal.storage import daemon_thread_pool
 
 POSITION_FILE_NAME: Final = "audit-file.position"
 FILE_MODE: Final = 0o640  # entries show values and token changes, so only the shipper's group may read them

@@ -8,15 +8,16 @@ replaced by a short one.
 import json
 import os
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from twisted.internet.defer import Deferred, succeed
-from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.atomic_files import replace_file
+from onevalue.common.disk_threads import WriterThread
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.logs import LimitedLog
 from onevalue.common.services import RepeatingService
@@ -29,7 +30,6 @@ from onevalue.programs.stream_changes import ChangeLog
 from onevalue.programs.stream_copies import Copies
 from onevalue.programs.stream_table import StreamTable
 from onevalue.programs.streams import REMEMBERED_S, Ending, Stream
-from onevalue.store.journal.storage import daemon_thread_pool
 
 FILE_NAME: Final = "programs.jsonl"
 FILE_MODE: Final = 0o600
@@ -69,8 +69,6 @@ def load_streams(path: Path, member: str, now: float, wall_time: float) -> list[
 
 
 class Saving(RepeatingService):
-    _reactor: Reactor
-
     name = "saving of streams"
     stop_time_s = STOP_TIME_MAX_S
 
@@ -93,8 +91,7 @@ class Saving(RepeatingService):
         self._progress = ReceiverProgress()
         self._room_size = 0  # for appending; 0 until the file has been replaced
         self._lines: list[bytes] = []  # encoded, but not written until the last batch has joined them
-        self._threads = daemon_thread_pool(self.name)
-        self._writes_pending = 0
+        self._thread = WriterThread(reactor, self.name)
         self._failures = LimitedLog(_log, reactor.seconds)
 
     def startService(self) -> None:
@@ -109,17 +106,12 @@ class Saving(RepeatingService):
         was_running = self.running
         super().stopService()
         saved = self._save(is_last=True) if self._changes and was_running else succeed(None)
-        return saved.addCallback(self._stop_thread)
-
-    def _stop_thread(self, _: object) -> None:
-        """Join the thread if it is idle. One whose disk hangs is abandoned."""
-        if self._threads.started and not self._writes_pending:
-            self._threads.stop()
+        return saved.addCallback(lambda _: self._thread.stop())
 
     def _tick(self) -> None:
         now = self._reactor.seconds()
         self._changes.drop_expired(now)
-        if self._writes_pending or not self._changes:
+        if self._thread.is_busy or not self._changes:
             return
         # A shared stream needs an exact end, because its program returns to another member meanwhile.
         interval_s = HEARTBEAT_INTERVAL_S if self._count.shared else LOCAL_HEARTBEAT_INTERVAL_S
@@ -139,13 +131,8 @@ class Saving(RepeatingService):
             self._room_size = APPENDED_SIZE_MAX + len(text)
         else:
             self._room_size -= len(text)
-        if not self._threads.started:  # only now, because twistd may fork after the services are made
-            self._threads.start()
-        self._writes_pending += 1
-        writing = deferToThreadPool(
-            self._reactor, self._threads, replace_file if is_replacing else _append, self._path, text
-        )
-        return writing.addBoth(self._written)
+        write = partial(replace_file if is_replacing else _append, self._path, text)
+        return self._thread.run(write, self._failed)
 
     def _encode_batches(self, *, is_last: bool) -> bool:
         """Add unsaved changes to the lines, and return whether that was all of them."""
@@ -159,12 +146,10 @@ class Saving(RepeatingService):
                 return True
         return False
 
-    def _written(self, result: Failure | None) -> None:
-        self._writes_pending -= 1
-        if result is not None:
-            self._room_size = 0  # the file may end in half a line, so replace it
-            self._progress = ReceiverProgress()
-            self._failures.warn("cannot save {path}: {why}", path=self._path, why=result.getErrorMessage())
+    def _failed(self, failure: Failure) -> None:
+        self._room_size = 0  # the file may end in half a line, so replace it
+        self._progress = ReceiverProgress()
+        self._failures.warn("cannot save {path}: {why}", path=self._path, why=failure.getErrorMessage())
 
 
 def _append(path: Path, text: bytes) -> None:

@@ -5,16 +5,17 @@ The first line says when the file was written, and each further line is a record
 
 import json
 from collections.abc import Callable, Mapping
+from functools import partial
 from math import inf
 from pathlib import Path
 from typing import Final
 
 from twisted.internet.defer import Deferred, succeed
-from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.atomic_files import replace_file
+from onevalue.common.disk_threads import WriterThread
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.logs import LimitedLog
 from onevalue.common.types import Reactor
@@ -23,7 +24,6 @@ from onevalue.features.usage.messages import parse_age, parse_record, serialize_
 from onevalue.features.usage.records import Record
 from onevalue.features.usage.table import TABLE_SIZE_MAX, Table
 from onevalue.programs.streams import Application
-from onevalue.store.journal.storage import daemon_thread_pool
 
 FILE_NAME: Final = "usage.jsonl"
 FILE_SIZE_MAX: Final = 6 * TABLE_SIZE_MAX  # JSON has six bytes for a control character
@@ -81,15 +81,13 @@ class Saving:
     def __init__(
         self, reactor: Reactor, seconds: Callable[[], int], wall_clock: Callable[[], float], path: Path, table: Table
     ) -> None:
-        self._reactor = reactor
         self._seconds = seconds
         self._wall_clock = wall_clock
         self._path = path
         self._table = table
         self._saved_revision = 0
         self._saved_s = -inf
-        self._writes_pending = 0
-        self._threads = daemon_thread_pool("saving of checks")
+        self._thread = WriterThread(reactor, "saving of checks")
         self._failures = LimitedLog(_log, reactor.seconds)
 
     def start(self) -> None:
@@ -100,16 +98,11 @@ class Saving:
     def tick(self) -> None:
         has_changed = self._table.revision != self._saved_revision
         pause_s = self._table.size / SAVED_BYTES_PER_S if has_changed else SAVE_INTERVAL_S
-        if not self._writes_pending and self._seconds() >= self._saved_s + pause_s:
+        if not self._thread.is_busy and self._seconds() >= self._saved_s + pause_s:
             self._save()
 
     def stop(self) -> Deferred[None]:
-        return self._save().addCallback(self._stop_thread)
-
-    def _stop_thread(self, _: object) -> None:
-        """Join the thread if it is idle. One whose disk hangs is abandoned."""
-        if self._threads.started and not self._writes_pending:
-            self._threads.stop()
+        return self._save().addCallback(lambda _: self._thread.stop())
 
     def _save(self) -> Deferred[None]:
         table = self._table
@@ -119,15 +112,8 @@ class Saving:
         self._saved_revision = table.revision
         self._saved_s = now_s
         header = {"time": int(self._wall_clock()), "recorded_s": table.recorded_s(now_s), "records": len(table.records)}
-        if not self._threads.started:  # only now, because twistd may fork after the services are made
-            self._threads.start()
-        self._writes_pending += 1
-        writing = deferToThreadPool(
-            self._reactor, self._threads, _write, self._path, header, dict(table.records), now_s
-        )
-        return writing.addBoth(self._written)
+        write = partial(_write, self._path, header, dict(table.records), now_s)
+        return self._thread.run(write, self._failed)
 
-    def _written(self, result: Failure | None) -> None:
-        self._writes_pending -= 1
-        if result is not None:
-            self._failures.warn("cannot save {path}: {why}", path=self._path, why=result.getErrorMessage())
+    def _failed(self, failure: Failure) -> None:
+        self._failures.warn("cannot save {path}: {why}", path=self._path, why=failure.getErrorMessage())

@@ -9,13 +9,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from threading import Thread
 from typing import Protocol, TypeVar
 
 from twisted.internet.defer import Deferred, execute, succeed
 from twisted.internet.threads import deferToThreadPool
-from twisted.python.threadpool import ThreadPool
 
+from onevalue.common.disk_threads import daemon_thread_pool
 from onevalue.common.types import Reactor
 from onevalue.store.journal import sqlite_file
 from onevalue.store.journal.records import Transaction
@@ -41,13 +40,6 @@ class Storage(Protocol):
 
     def close(self) -> "Deferred[None]":
         """Close the file once all pending requests have finished."""
-
-
-def daemon_thread_pool(name: str) -> ThreadPool:
-    """Return a pool of one thread that does not keep the process alive, even while its disk hangs."""
-    pool = ThreadPool(0, 1, name)
-    pool.threadFactory = partial(Thread, daemon=True)  # type: ignore[assignment]  # any callable will do
-    return pool
 
 
 class FileStorage:

@@ -39,7 +39,7 @@ class Run:
 
     async def tick(self, seconds=1):
         self.clock.advance(seconds)
-        while self.saving._writes_pending:
+        while self.saving._thread.is_busy:
             await deferLater(reactor, 0.001)
 
     def missing(self):

@@ -2,12 +2,14 @@
 
 import random
 import tempfile
+import threading
 from pathlib import Path
 
 from twisted.internet import reactor
 from twisted.internet.task import deferLater
 from twisted.trial.unittest import TestCase
 
+from onevalue.features.usage import saving
 from onevalue.features.usage.messages import parse_report
 from onevalue.features.usage.saving import DOWNTIME_MAX_S, SAVE_INTERVAL_S, Saving
 from onevalue.features.usage.table import Table
@@ -24,7 +26,7 @@ class Run:
         self.table = Table(set)
         self.saving = Saving(reactor, lambda: self.now_s, lambda: wall_time + self.now_s, path, self.table)
         self.saving.start()
-        test.addCleanup(self.saving._stop_thread, None)
+        test.addCleanup(self.saving._thread.stop)
 
     def report(self, program):
         report = parse_report({"program": program, "checks": [{"names": ["größe", "a\nb\u2028"]}]}, self.now_s)
@@ -33,7 +35,7 @@ class Run:
     async def tick(self, seconds=1):
         self.now_s += seconds
         self.saving.tick()
-        while self.saving._writes_pending:
+        while self.saving._thread.is_busy:
             await deferLater(reactor, 0.001)
 
     def ages_s(self):
@@ -69,6 +71,16 @@ class SavingTests(TestCase):
         run.report("web")
         await run.saving.stop()
         assert Run(self, self.path, WALL_TIME_S + run.now_s).ages_s()["web"] == 0
+
+    async def test_a_stop_that_times_out_does_not_wait_for_the_disk(self):
+        recovered = threading.Event()
+        self.addCleanup(recovered.set)
+        written = []
+        self.patch(saving, "replace_file", lambda *_: written.append(recovered.wait(10)))
+        run = Run(self, self.path)
+        run.report("api")
+        run.saving.stop().addErrback(lambda _: None).cancel()  # as the node does at its deadline
+        assert written == []
 
     async def test_a_wrong_clock_neither_erases_nor_pins_a_fact(self):
         await self.crashed_run()
