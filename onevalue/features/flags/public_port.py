@@ -35,17 +35,6 @@ TURN_TIME_S = 0.001  # a write takes several reactor turns before the node knows
 PAUSE_FOR_WRITES_S = 0.025  # parsing and evaluation each get up to 2 ms in between
 NAMES_LOGGED_MAX = 250
 
-HEADER_NAME_SIZE_MAX = 128
-"""Twisted permanently caches the first 10,000 names of headers. Longer ones would let a visitor fill over 100 MB."""
-
-
-class _PublicChannel(LimitedChannel):
-    def headerReceived(self, line: bytes) -> bool:
-        if line.find(b":") > HEADER_NAME_SIZE_MAX:
-            self.refuse(431, f"the name of a header may have at most {HEADER_NAME_SIZE_MAX} bytes")
-            return False
-        return super().headerReceived(line)
-
 
 class _PublicSite(LimitedSite):
     body_size_max = REQUEST_SIZE_MAX
@@ -71,7 +60,7 @@ class PublicPort(ListeningService):
         self._factory = self.site = _PublicSite(
             self._routes,
             reactor,
-            protocol=_PublicChannel,
+            protocol=LimitedChannel,
             wall_clock=world.wall_clock,
             traffic=traffic,
             served=Served(),

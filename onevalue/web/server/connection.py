@@ -30,6 +30,9 @@ from onevalue.web.server.request import ANY_PATH, LimitedRequest
 HEADER_LINE_SIZE_MAX = 8192
 """The maximum size in bytes of the request line (status 414 if exceeded) or of one header (status 431)."""
 
+HEADER_NAME_SIZE_MAX = 128
+"""Twisted permanently caches the first 10,000 names of headers. Longer ones would let a client fill over 100 MB."""
+
 HEADERS_SIZE_MAX = 16384
 """The maximum total size in bytes of the request line and all headers. A larger request gets status 431."""
 
@@ -287,6 +290,9 @@ class LimitedChannel(HTTPChannel):
 
     def headerReceived(self, line: bytes) -> bool:
         """Read one header. Return False to end the request."""
+        if line.find(b":") > HEADER_NAME_SIZE_MAX:
+            self.refuse(431, f"the name of a header may have at most {HEADER_NAME_SIZE_MAX} bytes")
+            return False
         try:
             return bool(super().headerReceived(line))
         except ValueError:  # int() refuses a Content-Length of thousands of digits

@@ -232,6 +232,9 @@ class SizeTests(SyntaxTests):
             self.refuse(first + b"A: " + b"b" * HEADER_LINE_SIZE_MAX + end, 431)
             self.refuse(b"GET /" + b"b" * HEADER_LINE_SIZE_MAX + end, 414)
 
+    def test_a_header_with_a_long_name_is_431(self) -> None:
+        self.refuse(b"GET /get HTTP/1.1\r\nHost: n1\r\n" + b"A" * 200 + b": b\r\n\r\n", 431)
+
     def test_under_v1_a_refusal_is_a_problem_document(self) -> None:
         length = b"Content-Length: %d\r\n\r\n" % (BODY_SIZE_MAX + 1)
         [response] = WebNode().dial(b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\n" + length).take_responses()
