@@ -25,6 +25,7 @@ from onevalue.programs.streams import (
     NO_TRAITS,
     REMEMBERED_S,
     UNCONFIRMED,
+    Application,
     Ending,
     Label,
     OwnStream,
@@ -83,6 +84,7 @@ class Programs:
         self._versions: dict[str, Version] = {}  # by state tag
         self._superseded_s: dict[str, float] = {}  # by state tag
         self._open: dict[object, OwnStream] = {}
+        self._open_by_kind: dict[tuple[Application, str], dict[object, OwnStream]] = {}  # with their declaration
         self._addresses: Counter[str] = Counter()
         self._uncounted: set[object] = set()
         self._stalled: set[object] = set()
@@ -100,6 +102,11 @@ class Programs:
     @property
     def open(self) -> Collection[OwnStream]:
         return self._open.values()
+
+    def oldest_of_each_kind(self) -> Iterator[OwnStream]:
+        """Yield one open stream for each application and declaration, without visiting the others."""
+        for streams in self._open_by_kind.values():
+            yield next(iter(streams.values()))
 
     def _served_tag(self) -> str:
         """Return a tag that changes whenever any of this node's programs should get another value."""
@@ -159,6 +166,7 @@ class Programs:
         else:
             self._addresses[address] += 1
             self._open[key] = stream
+            self._open_by_kind.setdefault((stream.application, stream.declaration), {})[key] = stream
         return stream.place
 
     def confirm(self, key: object, version: Version | str | None = None) -> bool:
@@ -208,6 +216,10 @@ class Programs:
         stream = self._open.pop(key, None)
         if stream is None:
             return
+        kind = stream.application, stream.declaration
+        del self._open_by_kind[kind][key]
+        if not self._open_by_kind[kind]:
+            del self._open_by_kind[kind]
         self._dismissed.discard(stream)
         self._addresses[stream.address] -= 1
         if not self._addresses[stream.address]:

@@ -54,6 +54,11 @@ class StreamTable:
     def namesakes(self, label: Label) -> Collection[Stream]:
         return self._by_label.get(label, {}).values()
 
+    def first_and_last_of(self, name: str, process_id: str) -> tuple[Stream, ...]:
+        """Return those confirmed streams of a process; () if it has none."""
+        process = self._processes.get((name, process_id))
+        return () if process is None else (process.first, process.last)
+
     def has_open_stream(self, address: str) -> bool:
         return address in self._open_by_address
 

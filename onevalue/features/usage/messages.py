@@ -136,7 +136,8 @@ def serialize_record(application: Application, record: Record, now_s: int) -> di
 
 
 def _ages(times: Mapping[str, int], now_s: int) -> dict[str, int]:
-    return {fact: max(0, now_s - time_s) for fact, time_s in times.items()}
+    """An age stops at the greatest that `parse_age` accepts. Otherwise one report could make all pulls fail."""
+    return {fact: min(max(0, now_s - time_s), _AGE_MAX_S - 1) for fact, time_s in times.items()}
 
 
 def parse_record(fields: object, now_s: int) -> tuple[Application, Record]:

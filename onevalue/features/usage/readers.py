@@ -1,6 +1,7 @@
 """Record the readers whose checks may be unreported, so that a missing check is never taken for proof."""
 
 from collections.abc import Callable, Iterable
+from operator import attrgetter
 from typing import Final
 
 from onevalue.common.usage_report import Declaration
@@ -74,17 +75,16 @@ class Readers:
         since_s = now_s - LAST_REPORT_DELAY_MAX_S
         overdue = [stream for stream in self._short_lived if stream.ended_s < since_s]
         self._short_lived = [stream for stream in self._short_lived if stream.ended_s >= since_s]
-        unreported = [stream for stream in overdue if stream.process not in self._ended]
-        if unreported:
-            long_lived = {stream.process for stream in self._programs.table if _shows_long_life(stream, now_s)}
-            for stream in unreported:
-                if stream.process not in long_lived:
-                    self._table.mark(stream.application, Mark.PARTIAL, now_s)
+        for stream in overdue:
+            of_process = self._programs.table.first_and_last_of(stream.name, stream.process)
+            is_long_lived = any(_shows_long_life(other, now_s) for other in of_process)
+            if stream.process not in self._ended and not is_long_lived:
+                self._table.mark(stream.application, Mark.PARTIAL, now_s)
         self._ended = {process: at_s for process, at_s in self._ended.items() if now_s - at_s <= 2 * SHORT_LIFE_S}
 
     def _find_oldest_streams(self, now_s: int) -> None:
         oldest: dict[Application, int] = {}
-        for stream in self._programs.open:  # in the order in which they began
+        for stream in sorted(self._programs.oldest_of_each_kind(), key=attrgetter("began_s")):
             if now_s - stream.began_s >= SETTLED_AFTER_S and len(oldest) < APPLICATIONS_MAX:
                 oldest.setdefault(stream.application, int(stream.began_s))
         if oldest != self.oldest_streams:
@@ -92,10 +92,8 @@ class Readers:
             self._table.announce()
 
     def _scan(self, now_s: int) -> None:
-        for application, mark in dict.fromkeys(
-            (stream.application, _mark_of(stream)) for stream in self._programs.open
-        ):
-            self._table.mark(application, mark, now_s)
+        for stream in self._programs.oldest_of_each_kind():
+            self._table.mark(stream.application, _mark_of(stream), now_s)
         for reader in self._unlisted():
             mark = Mark.SILENT_BROWSER if reader.gets_only_browser_flags else Mark.SILENT
             self._table.mark(Application(reader.name, None), mark, now_s)

@@ -53,6 +53,7 @@ class Mark(StrEnum):
 
     REPORT = "report"
     CONNECTED = "connected"  # the latest `Fact.connected_s` that a report has stated
+    JOB = "job"  # a process has begun and ended while a namesake with another selector was running
     STREAM = "stream"  # a process that has promised to report
     PARTIAL = "partial"  # some of its checks are not in the record
     SILENT = "silent"  # a reader that does not report
@@ -76,6 +77,12 @@ class Record:
         """An estimate of its memory in bytes."""
         size = _RECORD_OVERHEAD_SIZE + sum(map(_size_of, self.checks)) + sum(map(_size_of, self.missing_in))
         return size + sum(map(_size_of_facts, set(self.checks.values())))
+
+    def with_marks(self, marks: Mapping[str, int]) -> "Record":
+        """Keep `size`, which marks do not change, and which takes milliseconds to compute."""
+        record = replace(self, marks=marks)
+        vars(record)["size"] = self.size
+        return record
 
     @property
     def last_s(self) -> int:
@@ -136,12 +143,14 @@ class Merger:
         self._results: dict[tuple[Facts, Facts], Facts] = {}
 
     def merged(self, old: Record, new: Record) -> Record:
-        checks = dict(old.checks)
-        for name, facts in new.checks.items():
-            checks[name] = self.merged_facts(checks.get(name, ()), facts)
         marks = self._latest(old.marks, new.marks)
         if Mark.CONNECTED in old.marks and Mark.CONNECTED in new.marks:
             marks[Mark.CONNECTED] = self._later_connection(old.marks[Mark.CONNECTED], new.marks[Mark.CONNECTED])
+        if not new.checks and not new.missing_in:
+            return old.with_marks(marks)
+        checks = dict(old.checks)
+        for name, facts in new.checks.items():
+            checks[name] = self.merged_facts(checks.get(name, ()), facts)
         return Record(marks, checks, self._latest(old.missing_in, new.missing_in))
 
     def merged_facts(self, old: Facts, new: Facts) -> Facts:

@@ -1,6 +1,8 @@
 """The records of all applications, within bounds that no application can use against another."""
 
+from collections import Counter
 from collections.abc import Callable, Container
+from math import inf
 from typing import Final
 
 from onevalue.features.usage.records import UNKNOWN_KEPT_S, Mark, Merger, Record, expired, trimmed
@@ -41,6 +43,8 @@ class Table:
         self._revisions: dict[Application, int] = {}  # in ascending order
         self._unpublished: dict[Application, None] = {}
         self._application_size_max = APPLICATION_SIZE_MAX
+        self._selector_counts: Counter[str] = Counter()  # by program
+        self._full_until_s = -inf  # no application can be evicted before then
 
     @property
     def has_checks(self) -> bool:
@@ -100,14 +104,17 @@ class Table:
 
     def _admitted(self, new: Application, now_s: int) -> Application:
         """Return the application under which to record a new one. One that still runs is never evicted."""
-        if sum(known.name == new.name for known in self.records) >= SELECTORS_PER_PROGRAM_MAX:
+        if self._selector_counts[new.name] >= SELECTORS_PER_PROGRAM_MAX:
             new = Application(new.name, None)
         if new in self.records or len(self.records) < APPLICATIONS_MAX:
             return new
+        if now_s <= self._full_until_s:
+            return OVERFLOW
         others = (known for known in self.records if known != OVERFLOW)
         oldest = min(others, key=lambda known: self.records[known].last_s)
         last_s = self.records[oldest].last_s
         if now_s - last_s <= UNKNOWN_KEPT_S:
+            self._full_until_s = last_s + UNKNOWN_KEPT_S
             return OVERFLOW
         self._remove(oldest)
         overflow = self.records.get(OVERFLOW, Record())
@@ -129,11 +136,17 @@ class Table:
     def _put(self, application: Application, record: Record) -> None:
         if application in self.records:
             self.size -= self.records[application].size
+        else:
+            self._selector_counts[application.name] += 1
         self.records[application] = record
         self.size += record.size
 
     def _remove(self, application: Application) -> None:
         self.size -= self.records.pop(application).size
+        self._full_until_s = -inf
+        self._selector_counts[application.name] -= 1
+        if not self._selector_counts[application.name]:
+            del self._selector_counts[application.name]
         self._revisions.pop(application, None)
         self._unpublished.pop(application, None)
 

@@ -1,9 +1,12 @@
 """A node names the readers that may check a flag without reporting it."""
 
+from unittest import mock
+
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.usage_report import RECENT_S
 from onevalue.features.usage.readers import LAST_REPORT_DELAY_MAX_S, SCAN_INTERVAL_S, SHORT_LIFE_S
+from onevalue.programs.streams import Stream
 from tests.support.features.usage_node import DAY_S, UsageNode, check
 
 
@@ -64,6 +67,22 @@ class StreamTests(SynchronousTestCase):
         self.node.open_stream("api", "reports", process="hedging")()
         self.wait_for_last_reports()
         assert self.node.not_reporting() == ""
+
+    def test_a_job_does_not_make_the_node_visit_the_streams_of_other_programs(self):
+        for number in range(50):
+            self.node.open_stream("api", "reports", process=f"worker{number}")
+        self.node.open_stream("job", "reports", process="fork")()
+        visited = set()
+
+        def read(stream, name):
+            visited.add(id(stream))
+            return object.__getattribute__(stream, name)
+
+        self.node.clock.advance(1)
+        with mock.patch.object(Stream, "__getattribute__", read):
+            self.node.clock.pump([1] * SCAN_INTERVAL_S)
+        assert len(visited) == 2
+        assert "some reads of job" in self.node.not_reporting()
 
 
 class OtherReaderTests(SynchronousTestCase):

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.usage_report import REPORT_SIZE_MAX, REPORTED_NAMES_MAX
-from onevalue.features.usage import table
+from onevalue.features.usage import records, table
 from onevalue.features.usage.messages import parse_record, parse_report, serialize_record
 from onevalue.features.usage.records import FACTS_PER_NAME_MAX, Mark
 from onevalue.features.usage.table import OVERFLOW, Table
@@ -48,6 +48,19 @@ class TableTests(SynchronousTestCase):
         record = self.table.records[API]
         there = parse_record(json.loads(json.dumps(serialize_record(API, record, 160))), 10**9)
         assert parse_record(serialize_record(*there, 10**9), 160) == (API, record)
+
+    def test_the_greatest_age_that_a_report_may_have_stays_readable(self):
+        add(self.table, 0, "api", check("a"), connected_s=2**40 - 1)
+        _, record = parse_record(serialize_record(API, self.table.records[API], 60), 0)
+        assert "a" in record.checks
+
+    def test_a_mark_does_not_visit_the_names_of_its_application(self):
+        add(self.table, 0, "api", check(*NAMES))
+        size = self.table.size
+        self.patch(records, "_size_of", lambda name: self.fail(f"measured {name}"))
+        self.table.mark(API, Mark.STREAM, 1)
+        assert self.table.records[API].marks == {Mark.REPORT: 0, Mark.STREAM: 1}
+        assert self.table.size == size
 
     def test_a_repeated_report_waits_for_the_next_publication(self):
         add(self.table, 0, "api", check("a"))
@@ -97,6 +110,30 @@ class TableTests(SynchronousTestCase):
             add(self.table, 2 * DAY_S, f"pod{number}", check(NAMES[1]))
         assert sorted(name for name, _ in self.table.records) == ["api", OVERFLOW.name, "pod0", "pod1"]
         assert self.table.records[OVERFLOW].marks == {Mark.SILENT: 2 * DAY_S}
+
+    def test_a_full_table_is_not_searched_for_each_application_that_does_not_fit(self):
+        self.patch(table, "APPLICATIONS_MAX", 100)
+        visits = []
+        last_s = records.Record.last_s.fget
+        self.patch(records.Record, "last_s", property(lambda record: visits.append(1) or last_s(record)))
+        for number in range(200):
+            self.table.mark(Application(f"pod{number}", None), Mark.SILENT, 0)
+        assert len(visits) < 500
+
+    def test_a_full_table_has_room_once_an_application_has_been_gone_for_a_day(self):
+        self.patch(table, "APPLICATIONS_MAX", 1)
+        add(self.table, 0, "gone")
+        add(self.table, DAY_S, "api")
+        assert API not in self.table.records
+        add(self.table, DAY_S + 1, "api")
+        assert API in self.table.records
+
+    def test_expired_selectors_make_room_for_others(self):
+        for number in range(table.SELECTORS_PER_PROGRAM_MAX):
+            add(self.table, 0, "api", select=f"tenant{number}")
+        self.table.expire(91 * DAY_S, has_document=True)
+        add(self.table, 91 * DAY_S, "api", select="shop")
+        assert list(self.table.records) == [("api", "shop")]
 
     def test_one_program_cannot_fill_the_table_with_selectors(self):
         for number in range(100):
