@@ -98,6 +98,7 @@ PURE = (
     "client.lookup",
     *(f"client.usage.{name}" for name in ("recorder", "contents", "reports")),
     *(f"features.usage.{name}" for name in ("records", "table", "messages", "readers", "lookup", "notes")),
+    "features.usage.responses",
 )
 """Modules and packages that run in virtual time: no Twisted, clock, socket, log or global random source."""
 

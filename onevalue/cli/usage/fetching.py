@@ -9,8 +9,9 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Response, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError, UnreachableError
 from onevalue.common.usage_report import USAGE_PATH
-from onevalue.features.usage.lookup import Usage, parse_usage
+from onevalue.features.usage.lookup import Usage
 from onevalue.features.usage.notes import SUBJECTS_MAX, Subject, subject_in, subjects_of, usage_notes
+from onevalue.features.usage.responses import parse_usage
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.findings import Code, Finding, note

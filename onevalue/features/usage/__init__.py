@@ -7,5 +7,6 @@ readers.py    the readers that do not report
 sharing.py    the exchange between nodes
 saving.py     the file
 lookup.py     who checks a flag, under any of its names
+responses.py  the JSON of all that a node knows
 notes.py      what a change or a flag's page says about that
 """

@@ -5,15 +5,13 @@ from dataclasses import dataclass
 from enum import Enum
 from itertools import filterfalse
 from math import inf
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from onevalue.common.caching import cached_property
 from onevalue.common.durations import ago, span
-from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.usage_report import RECENT_S, WantedType
 from onevalue.common.wording import first_few
 from onevalue.document.paths import Path
-from onevalue.features.usage.messages import parse_age, parse_record, serialize_record
 from onevalue.features.usage.records import (
     KEPT_S,
     TYPE,
@@ -229,7 +227,7 @@ class Usage:
 
 
 def _is_gap(mark: Mark, record: Record) -> bool:
-    if mark in {Mark.REPORT, Mark.CONNECTED} or mark not in record.marks:
+    if mark in {Mark.REPORT, Mark.CONNECTED, Mark.JOB} or mark not in record.marks:
         return False
     if mark is Mark.STREAM:  # a proxy may block the reports that a stream has promised
         return record.marks[mark] - record.marks.get(Mark.REPORT, -inf) > RECENT_S
@@ -257,7 +255,7 @@ def restarts(
 ) -> dict[Application, int]:
     """Return when the oldest open stream of each application began, if a process since then has reported.
 
-    An application without a stream is taken to have changed its selector, if another one has its name.
+    An application without a stream is taken to have changed its selector, if another one has its name. A job is not.
     """
     began_s: dict[Application, int] = {}
     began_by_name_s: dict[str, int] = {}
@@ -271,9 +269,14 @@ def restarts(
         if application in began_s:
             if is_since(record.marks[Mark.CONNECTED], began_s[application]):
                 restarts_s[application] = began_s[application]
-        elif application.name in began_by_name_s:
+        elif application.name in began_by_name_s and not _is_job(record):
             restarts_s[application] = began_by_name_s[application.name]
     return restarts_s
+
+
+def _is_job(record: Record) -> bool:
+    """Only the last run counts. A worker of a service can also end beside the old code, during a deployment."""
+    return record.marks.get(Mark.JOB, -inf) >= record.marks.get(Mark.REPORT, inf) - RECENT_S
 
 
 def unknown_names(
@@ -293,49 +296,3 @@ def unknown_names(
                 own.append(UnknownName(name, application, last_check_s(facts)))
         found += sorted(own, key=lambda unknown: (-unknown.time_s, unknown.name))[:UNKNOWN_PER_APPLICATION_MAX]
     return found
-
-
-def serialize_usage(usage: Usage, names: Sequence[str] = ()) -> dict[str, object]:
-    """With `names`, omit the checks of all others."""
-    applications = []
-    unknown: dict[Application, dict[str, int]] = {}
-    for name, application, time_s in usage.unknown:
-        unknown.setdefault(application, {})[name] = max(0, usage.now_s - time_s)
-    for application, whole in usage.records.items():
-        record = whole
-        if names:
-            checks = {name: whole.checks[name] for name in names if name in whole.checks}
-            record = Record(whole.marks, checks, whole.missing_in)
-        fields = serialize_record(application, record, usage.now_s)
-        restart_s = usage.restarts_s.get(application)
-        fields["running_s"] = None if restart_s is None else max(0, usage.now_s - restart_s)
-        applications.append({**fields, "unknown": unknown.get(application, {})})
-    return {
-        "recorded_s": usage.recorded_s,
-        "shared": usage.is_shared,
-        "missing_nodes": usage.missing_nodes,
-        "applications": applications,
-    }
-
-
-def parse_usage(fields: Mapping[str, Any]) -> Usage:
-    """Return a usage whose clock is at 0. Raise RemoteProtocolError if it is malformed."""
-    match fields:
-        case {
-            "recorded_s": recorded_s,
-            "shared": bool(is_shared),
-            "missing_nodes": list(nodes),
-            "applications": list(),
-        }:
-            records = {}
-            restarts_s = {}
-            unknown: list[UnknownName] = []
-            for entry in fields["applications"]:
-                application, records[application] = parse_record(entry, 0)
-                if entry.get("running_s") is not None:
-                    restarts_s[application] = -parse_age(entry["running_s"])
-                ages = entry.get("unknown")
-                if isinstance(ages, dict):
-                    unknown += (UnknownName(name, application, -parse_age(age_s)) for name, age_s in ages.items())
-            return Usage(records, unknown, restarts_s, 0, parse_age(recorded_s), [*map(str, nodes)], is_shared)
-    raise RemoteProtocolError("invalid response: the checks of programs lack a field")

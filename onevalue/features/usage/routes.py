@@ -10,9 +10,10 @@ from onevalue.common.scheduler import TimeSlices
 from onevalue.common.usage_report import OTHER_ATTRIBUTES, REPORT_SIZE_MAX
 from onevalue.document.paths import ABSENT, PathError, find, path_of, path_text
 from onevalue.document.values import parse_json
-from onevalue.features.usage.lookup import FlagNames, Usage, serialize_usage
+from onevalue.features.usage.lookup import FlagNames, Usage
 from onevalue.features.usage.notes import subject_in, usage_notes
 from onevalue.features.usage.records import ATTRIBUTE, Facts, current
+from onevalue.features.usage.responses import serialize_usage
 from onevalue.features.usage.service import UsageService
 from onevalue.flags.audiences.buckets import USER
 from onevalue.flags.export import Export

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from functools import partial
+from math import inf
 from typing import Any, Final
 
 from twisted.internet.defer import Deferred, succeed
@@ -10,7 +11,7 @@ from onevalue.common.members import Member, Status, runs_at_least
 from onevalue.common.services import RepeatingService
 from onevalue.features.usage import sharing
 from onevalue.features.usage.lookup import Usage, restarts, unknown_names
-from onevalue.features.usage.messages import parse_report
+from onevalue.features.usage.messages import Report, parse_report
 from onevalue.features.usage.readers import Readers
 from onevalue.features.usage.records import Mark
 from onevalue.features.usage.saving import FILE_NAME, Saving
@@ -66,6 +67,17 @@ class UsageService(RepeatingService):
         self.table.add(report.application, report.record, self._seconds(), is_running=is_running)
         if report.ended:
             self._readers.note_last_report(report.ended)
+            if self._has_older_namesake(report):
+                self.table.mark(report.application, Mark.JOB, self._seconds())
+
+    def _has_older_namesake(self, report: Report) -> bool:
+        """Return whether a program with the same name and another selector has run since before this process."""
+        connected_s = report.record.marks.get(Mark.CONNECTED, -inf)
+        ours = report.application
+        return any(
+            other.name == ours.name and other != ours and began_s < connected_s
+            for other, began_s in self.sharing.oldest_streams()
+        )
 
     def usage(self) -> Usage:
         now_s = self._seconds()

@@ -74,3 +74,15 @@ class RestartTests(UsageTestCase):
         self.start(check("shop.checkout"))()
         self.start(check("shop.ads"))()
         assert self.node.codes(".shop.checkout") == ["checked"]
+
+    def test_a_job_with_its_own_selector_keeps_its_checks_when_its_namesake_restarts(self):
+        self.deploy(check("shop.checkout"), select="shop")
+        self.start(check("billing.invoices"), select="billing")()
+        self.deploy(check("shop.checkout"), select="shop")
+        assert self.node.codes(".billing.invoices") == ["checked"]
+
+    def test_the_oldest_stream_counts_whether_or_not_it_reports(self):
+        self.node.open_stream("api")
+        self.deploy(check("shop.checkout"))
+        self.deploy()
+        assert self.node.codes(".shop.checkout") == ["checked"]
