@@ -1,22 +1,47 @@
 """Connection options, such as `--url` and `--token-file`, and their environment variables."""
 
 import argparse
+import errno
+import os
 import ssl
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 from onevalue.cli.output.progress import activity
 from onevalue.cli.subcommand import UsageError, path_in, seconds
-from onevalue.client.failover import Outcome, Request
-from onevalue.client.http import trusted_in
+from onevalue.client.failover import CLOSED, Outcome, Request
+from onevalue.client.http import TRUNCATED, trusted_in
 from onevalue.client.nodes import DEFAULT_URL, TIMEOUT_S, Nodes, split, url_of, variable
+from onevalue.client.responses import Response
+from onevalue.common.errors import UnreachableError
+
+_INTERRUPTIONS = frozenset((CLOSED, TRUNCATED, os.strerror(errno.ECONNRESET)))
+_T = TypeVar("_T")
 
 
-class _ReportingNodes(Nodes):
-    """Names the awaited node in the progress line."""
+class _CommandNodes(Nodes):
+    """Names the awaited node in the progress line, and repeats a read that was interrupted."""
+
+    def read(
+        self, path: str, more_s: float = 0.0, known: str | None = None, *, is_for_program: bool = False
+    ) -> Response:
+        return retrying_once(partial(super().read, path, more_s, known, is_for_program=is_for_program))
 
     def send(self, url: str, request: Request, more_s: float = 0.0) -> Outcome:
         with activity(f"waiting for {url}"):
             return super().send(url, request, more_s)
+
+
+def retrying_once(read: Callable[[], _T]) -> _T:
+    """A proxy closes its connections to a node that it marks down, and sends the next one to another node."""
+    try:
+        return read()
+    except UnreachableError as error:
+        if _INTERRUPTIONS.isdisjoint(error.failures):
+            raise
+    return read()
 
 
 def add_node_options(parser: argparse.ArgumentParser) -> None:
@@ -72,7 +97,7 @@ def nodes_of(options: argparse.Namespace, *, writes: bool = False) -> Nodes:
     else:
         token = variable("ONEVALUE_TOKEN")
     try:
-        return _ReportingNodes(urls, token, options.timeout, ca_file)
+        return _CommandNodes(urls, token, options.timeout, ca_file)
     except ValueError as error:
         raise UsageError(str(error)) from None
 

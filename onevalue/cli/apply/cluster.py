@@ -3,15 +3,17 @@
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import NamedTuple
 
 from onevalue.cli.history.pages import History
+from onevalue.cli.nodes import retrying_once
 from onevalue.cli.rollouts.hosts import QUERIES_MAX, members_of, query_hosts
 from onevalue.cli.status.fleet import QUICK_SETTLE_TIME_S, fleet_of
 from onevalue.cli.subcommand import CommandError
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of, reading
-from onevalue.common.errors import ClientError, RemoteProtocolError
+from onevalue.common.errors import ClientError, RemoteProtocolError, UnreachableError
 from onevalue.document.paths import Path, path_of
 from onevalue.document.values import Value
 from onevalue.store.crdt.rebasing import overlaps, owned_registers
@@ -81,6 +83,8 @@ def require_contact(nodes: Nodes, *, queries: bool = False) -> int:
     try:
         reading(nodes.read(f"/v1/value?max_stale={STALE_MAX_S}"))  # fails over to a node that is in contact
     except ClientError as error:
+        if isinstance(error, UnreachableError) and 503 not in error.failures:  # no node has said that it is stale
+            raise
         nodes.whole()  # if this fails too, contact is not the problem
         raise _out_of_contact(str(error)) from None
     expected = fleet_of(nodes, QUICK_SETTLE_TIME_S).expected
@@ -90,7 +94,7 @@ def require_contact(nodes: Nodes, *, queries: bool = False) -> int:
     if queries and expected > 1:
         reached = set()
         for _ in range(QUERIES_MAX):
-            reached |= query_hosts(nodes).keys()
+            reached |= retrying_once(partial(query_hosts, nodes)).keys()
             if 2 * len(reached) > expected:
                 break
     if expected > 1 and 2 * len(reached) <= expected:

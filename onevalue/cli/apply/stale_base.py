@@ -18,6 +18,8 @@ from onevalue.cli.apply.plan import Step
 from onevalue.cli.subcommand import printable
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
+from onevalue.common.problems import NAMED_MAX
+from onevalue.common.wording import first_few
 from onevalue.document.paths import ABSENT, Path, path_of, path_text
 from onevalue.document.values import Value, canonical
 from onevalue.flags.audiences.spellings import names_of
@@ -85,8 +87,9 @@ def stale_keys(nodes: Nodes, live: Live, steps: Sequence[Step], mark: Mark, at: 
     if trail.gap:  # the host that logged the write may be down, but this node has received it
         writes = last_writes(nodes, [step.path for step in skipped])
         stale.update(path for path, write in writes.items() if mark.left_base(write.message))
-        if any(step.file is not ABSENT and step.path not in writes for step in skipped):
-            err.write(f"onevalue: note: a key marked = may be from a cancelled apply: {printable(trail.gap)}\n")
+        if unknown := [path_text(step.path) for step in skipped if step.file is not ABSENT and step.path not in writes]:
+            text = f"cannot tell who last set {first_few(unknown, NAMED_MAX)}, so that counts as a change by hand"
+            err.write(f"onevalue: note: {printable(text)}: {printable(trail.gap)}\n")
     return stale
 
 

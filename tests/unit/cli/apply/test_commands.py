@@ -3,7 +3,7 @@
 import json
 import shlex
 
-from onevalue.client.failover import Lost, NotSent
+from onevalue.client.failover import CLOSED, TIMED_OUT, Lost, NotSent
 from onevalue.common.members import Status
 from onevalue.common.types import Generation
 from onevalue.document.paths import patched
@@ -338,6 +338,29 @@ class ContactTests(ApplyTestCase):
     def test_an_unreachable_node_is_reported_as_such(self):
         self.script["GET /v1/value"] = [NotSent("refused")] * 2
         assert "contact" not in self.apply(FASTER)[2]
+
+    def test_a_timeout_is_neither_repeated_nor_blamed_on_the_cluster(self):
+        self.script["GET /v1/value"] = [Lost(TIMED_OUT)]
+        status, _, err = self.apply(FASTER)
+        assert status != 0
+        assert "contact" not in err
+
+    def test_a_read_that_a_proxy_interrupts_is_repeated(self):
+        for route in ("GET /v1/value", "GET /v1/status", "GET /v1/members"):
+            self.script[route] = [Lost(CLOSED)]
+        assert self.apply(FASTER)[0] == 0
+        assert self.value == patched(BASE, FASTER)
+
+    def test_a_query_that_a_proxy_interrupts_is_repeated(self):
+        self.add_responding_members(n1={}, n2={})
+        self.node.clock.callLater(10, self.node.replicator.cancel_confirmations)
+        self.script["POST /v1/rollout/hosts"] = [Lost(CLOSED)]
+        assert self.apply(FASTER)[0] == 0
+        assert not self.script["POST /v1/rollout/hosts"]
+
+    def test_a_read_is_repeated_only_once(self):
+        self.script["GET /v1/members"] = [Lost(CLOSED)] * 2
+        assert self.apply(FASTER)[0] != 0
 
 
 class HostCountTests(ApplyTestCase):

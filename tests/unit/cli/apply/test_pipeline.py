@@ -50,6 +50,16 @@ class StaleBaseTests(ApplyTestCase):
         self.script["GET /v1/audit"] = [json_response(200, page)]
         self.check_revert()
 
+    def test_a_gap_names_the_keys_whose_writer_is_unknown_and_blames_no_job(self):
+        self.by_hand(".checkout=false")
+        page = {"entries": [], "next": None, "gaps": [{"text": "n2 lost its disk"}]}
+        self.script["GET /v1/audit"] = [json_response(200, page)]
+        self.script["GET /v1/history"] = [json_response(503, {})]
+        status, _, err = self.apply(FASTER, *STRICTLY)
+        assert status == 0
+        assert "cannot tell who last set .checkout" in err
+        assert "n2 lost its disk" in err
+
     def test_a_change_is_deployed_again_after_a_person_and_git_have_reverted_it(self):
         self.apply(FASTER)
         self.by_hand(".limits.rps=10")
