@@ -212,7 +212,12 @@ def _proxy_options(proxy: str | None, hosts: list[str]) -> dict[str, str]:
         raise UsageError(f"--proxy: {proxy!r} is not a host name. Give it without scheme or port, as in flags.example")
     if not hosts:
         raise UsageError("--proxy needs --join, with the hosts behind the proxy")
-    return {"host-names": proxy, "flagd": "0.0.0.0:8015", "flagd-proxied": "0.0.0.0:8016"}
+    return {
+        "host-names": proxy,
+        "flagd": "0.0.0.0:8015",
+        "flagd-proxied": "0.0.0.0:8016",
+        "ofrep-public": "0.0.0.0:8017",
+    }
 
 
 def _digest_entry(path: Path) -> str:
