@@ -11,7 +11,7 @@ from onevalue.cli.usage.listing import LastChecks
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.durations import ago
-from onevalue.common.errors import ClientError, RemoteProtocolError
+from onevalue.common.errors import ClientError, RemoteProtocolError, UnreachableError
 from onevalue.common.escaping import ellipsized
 from onevalue.common.wording import abridged, first_few
 from onevalue.document.paths import Path, path_text
@@ -24,17 +24,24 @@ REMOVABLE_SHOWN_MAX = 10
 TEXT_SHOWN_MAX = 48  # characters of an audience or a description on a terminal
 COLUMNS = ("FLAG", "STATE", "AUDIENCE", "OWNER", "CHANGED", "BY", "DESCRIPTION")
 NO_CHECKS: dict[str, object] = {"last_check": None, "unchecked": False}
+UNKNOWN_CHECKS: dict[str, object] = {"last_check": None, "unchecked": None}
 
 
 def print_flags(flags: Export, group: Path, nodes: Nodes, out: TextIO, err: TextIO, *, as_json: bool) -> None:
     summaries = list_flags(flags, group)
     changes, owners, removable = _facts_of_rows(nodes)
     summaries = [flag._replace(owner=flag.owner or owners.get(flag.path, "")) for flag in summaries]
-    last_checks = LastChecks.fetch(nodes, flags, [flag.path for flag in summaries])
+    without_checks = NO_CHECKS
+    try:
+        last_checks = LastChecks.fetch(nodes, flags, [flag.path for flag in summaries])
+    except UnreachableError as error:
+        err.write(f"onevalue: note: the last checks are unknown: {printable(str(error))}\n")
+        last_checks = None
+        without_checks = UNKNOWN_CHECKS
     if as_json:
         fields = []
         for flag in summaries:
-            of_checks = NO_CHECKS if last_checks is None else last_checks.fields(flag.path, time.time())
+            of_checks = without_checks if last_checks is None else last_checks.fields(flag.path, time.time())
             fields.append(_serialize(flag, changes.get(flag.path), is_removable=flag.path in removable) | of_checks)
         write_json({"flags": fields}, out)
         _print_silent(last_checks, err)

@@ -6,7 +6,6 @@ from typing import Final, Self
 from onevalue.cli.usage.fetching import fetch_usage
 from onevalue.client.nodes import Nodes
 from onevalue.common.durations import ago
-from onevalue.common.errors import UnreachableError
 from onevalue.common.usage_report import RECENT_S
 from onevalue.common.wording import first_few
 from onevalue.document.paths import Path, path_text
@@ -28,11 +27,8 @@ class LastChecks:
 
     @classmethod
     def fetch(cls, nodes: Nodes, flags: Export, paths: Sequence[Path]) -> Self | None:
-        """Return None if no program reports, or the node does not say."""
-        try:
-            usage = fetch_usage(nodes)
-        except UnreachableError:
-            return None
+        """Return None if no program reports, or the node is too old. Raise UnreachableError if it does not respond."""
+        usage = fetch_usage(nodes)
         return None if usage is None else cls(usage, flags, paths)
 
     def cell(self, path: Path) -> str:
