@@ -220,7 +220,7 @@ class AudienceTests(SynchronousTestCase):
     def test_an_audience_explains_itself(self):
         audience = Audience({"percent": 25, "users": {"acme": True}, "plan": {"pro": True}}, "shop.nav")
         assert audience.describe() == "25% of users, or the user acme, or users with plan pro"
-        assert audience.summary() == "25% + 1 user + plan"
+        assert audience.summary() == "25% + 1 user + plan pro"
         reasons = [
             audience.reason(*each) for each in (("acme", {}), (None, {"plan": "pro"}), (SELECTED[0], {}), ("", {}))
         ]

@@ -68,6 +68,15 @@ class RowTests(SynchronousTestCase):
             [row] = PageNode({"flags": {"f": flag}}).rows().values()
             assert (row["control"], row["on"], row["status"], row["who"]) == ("switch", *expected), flag
 
+    def test_a_short_audience_names_or_counts_the_values_of_an_attribute(self):
+        for countries, who in (
+            (["NO"], "100%, except country NO"),
+            (["NO", "SE"], "100%, except country NO, SE"),
+            (["DK", "FI", "NO", "SE"], "100%, except country DK, FI and 2 more"),
+        ):
+            flag = {"enabled": True, "enabled_for": {"percent": 100}, "disabled_for": {"country": countries}}
+            assert PageNode({"nav": flag}).rows()[".nav"]["who"] == who
+
     def test_owners_are_inherited_and_metadata_takes_precedence(self):
         fields = {"a": {"description": "x" * 1000}, "b": {"x-owner": "bob"}, "f": {"description": "schema"}}
         schema = {"properties": {"shop": {"x-owner": "ann", "properties": fields}}}
