@@ -18,17 +18,17 @@ from onevalue.cli.writes.reviews import (
     print_findings,
 )
 from onevalue.cli.writes.write_warnings import Warnings, confirm_write, key_warnings
-from onevalue.cli.writes.writing import ATTEMPTS_MAX, Write, confirm_rollout_end, send_and_report
+from onevalue.cli.writes.writing import ATTEMPTS_MAX, Write, confirm_rollout_end, send_and_report, warn_of_rollout
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of
 from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError
-from onevalue.document.paths import ABSENT, Path, find
+from onevalue.document.paths import ABSENT, Path, find, with_key
 from onevalue.document.values import Value
 from onevalue.flags import controls
 from onevalue.flags.audiences.conditions import alternatives
 from onevalue.flags.expiries import expired, expiries_in
 from onevalue.flags.export import export
-from onevalue.flags.findings import Code, Finding
+from onevalue.flags.findings import Code, Finding, note
 from onevalue.flags.review import included_at
 from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
 from onevalue.flags.surprises import likely_edit, negated_entries
@@ -82,10 +82,14 @@ def _plan(
 def _write(planned: PlannedChange, options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO) -> Reading:
     before = planned.before
     write = planned.write
+    old = before.value
     if planned.is_prepared:
         planned.validate(nodes)
         before, write = _prepare_override(planned, options, nodes)
-    return send_and_report(write, before, nodes, out, err, as_json=options.json, asked=planned.asked)
+        path = planned.asked.path
+        # The review includes a creation, but not what others have written meanwhile.
+        old = with_key(before.value, path, find(old, path)) if planned.patches.creation else before.value
+    return send_and_report(write, before, nodes, out, err, as_json=options.json, old=old, asked=planned.asked)
 
 
 def _prepare_override(planned: PlannedChange, options: argparse.Namespace, nodes: Nodes) -> tuple[Reading, Write]:
@@ -110,6 +114,8 @@ def _review(
         _confirm_creation(planned, options, out, warnings)
     check_in_advance(planned, options, nodes, out, warnings)
     if options.dry_run:
+        print_findings(map(note, _missed_entries(request, planned.before.value)), "planned", err)
+        warn_of_rollout(planned.write, planned.before, err)
         return []
     confirm_rollout_end(planned.write, planned.before, err)
     if request.rule is None:
@@ -167,14 +173,14 @@ def _protect_overrides(request: FlagRequest, planned: PlannedChange, nodes: Node
     elif request.restrict:
         _protect_copied_keys(nodes, path, plan.patch)
     elif request.rule is not None and request.exclude:
-        _protect_overridden_conditions(request, planned, nodes)
+        _check_exclusions(request, planned, nodes)
     elif plan.conversion:
         _protect_copied_keys(nodes, path, plan.conversion)
     elif isinstance(find(planned.before.value, path), bool) and not (planned.write.for_s or planned.write.force):
         _protect_hidden_flag(nodes, path)
 
 
-def _protect_overridden_conditions(request: FlagRequest, planned: PlannedChange, nodes: Nodes) -> None:
+def _check_exclusions(request: FlagRequest, planned: PlannedChange, nodes: Nodes) -> None:
     # US is in a rule's list for an hour. Excluding NO writes the whole list, so US would stay permanently.
     permanent = expired(planned.before.value, expiries_in(overrides_of(nodes, request.rule_path)))
     if request.edit_of(find(permanent, request.path)) != planned.asked.edit:
@@ -183,6 +189,8 @@ def _protect_overridden_conditions(request: FlagRequest, planned: PlannedChange,
             "that condition has an override, whose other values would get the duration of this change."
             f" Nothing was written.\n  To keep them out of the whole flag: {request.command(*words)}"
         )
+    if not planned.write.force:
+        request.require_effective_exclusions(find(planned.before.value, request.path), find(permanent, request.path))
 
 
 def _protect_hidden_flag(nodes: Nodes, path: Path) -> None:
@@ -214,7 +222,7 @@ def _report(request: FlagRequest, old: Value, new: Value, out: TextIO, err: Text
     if found.audience is None and found.definition["state"] != "ENABLED" and not is_shown:
         notes.append(f"{key_name(path)} is {state}")
     notes += _missed_entries(request, old)
-    err.writelines(f"onevalue: written, and {printable(note)}\n" for note in notes)
+    err.writelines(f"onevalue: written, and {printable(text)}\n" for text in notes)
 
 
 def _missed_entries(request: FlagRequest, old: Value) -> Iterator[str]:

@@ -13,6 +13,7 @@ from onevalue.common.errors import InputError
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
 from onevalue.flags import controls
+from onevalue.flags.audiences.conditions import NameList
 from onevalue.flags.controls import Entry
 from onevalue.flags.edits import Edit
 from onevalue.flags.flagd.rules import PERCENT
@@ -108,6 +109,29 @@ class FlagRequest:
         if self.percents:
             patch["percent"] = self.percents[-1]
         return RuleEdit(name, patch, takes_percent=self.restrict)
+
+    def require_effective_exclusions(self, *versions: Value) -> None:
+        """Raise CommandError if `--rule NAME --exclude` would leave in the users whom it is meant to take out.
+
+        A value counts as listed if the rule has it in any of these versions of the flag.
+        """
+        assert self.rule is not None
+        lists: dict[str, set[str]] = {}
+        for flag in versions:
+            for condition in controls.written_audience(flag, ENABLED_FOR).rules[self.rule].conditions:
+                if isinstance(condition, NameList):
+                    lists.setdefault(condition.key, set()).update(condition.names)
+        for attribute, name in self.exclude:
+            if attribute not in lists or name in lists[attribute]:
+                continue
+            missing = printable(f"the rule's {attribute} does not list {json_text(name)}, so nothing was written.")
+            for listed in sorted(lists[attribute]):
+                if listed.casefold() == name.casefold():
+                    command = self.command("--rule", self.rule, "--exclude", f"{attribute}={listed}")
+                    raise CommandError(f"{missing}\n  Values are case-sensitive: {command}")
+            if attribute == "segments":  # its users may also be in a listed segment
+                command = self.command("--exclude", f"{attribute}={name}")
+                raise CommandError(f"{missing}\n  To keep its users out of the whole flag: {command}")
 
     def require_clear_percentage(self, flag: Value) -> None:
         """Raise CommandError for a percentage of all users that may have been meant for one of the flag's rules."""

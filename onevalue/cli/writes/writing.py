@@ -192,11 +192,11 @@ def send_and_report(
 ) -> Reading:
     """Send a write, and print and return the new state: its tag, or a summary on a terminal.
 
-    `before` is the last state read, if any. Without it, `old` may give the previous value, for the flag warnings.
+    `before` is the last state read, if any. `old` is the value with which the review compares, by default its value.
     `is_reviewed` means that the user has seen the review.
     Raises the errors of `Write.send` and `check_overwritten`.
     """
-    if before is not None:
+    if old is None and before is not None:
         old = before.value
     try:
         written = write.send(nodes)

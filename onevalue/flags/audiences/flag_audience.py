@@ -13,6 +13,7 @@ from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.callers import PLAIN_CALLER, Caller
 from onevalue.flags.audiences.rules import RULES_SHOWN_MAX
 from onevalue.flags.audiences.spellings import segment_names, text_of
+from onevalue.flags.flagd.rules import PERCENT
 from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, RULES
 
 _NOBODY = Audience({}, "")
@@ -68,6 +69,8 @@ class FlagAudience:
             return f"{DISABLED_FOR} is invalid"
         if exclusion := self.excluded.reason(user, attributes):
             return f"excluded: {exclusion}"
+        if self.has_exclusions and self.included.percent == PERCENT:
+            return "on for everyone who is not excluded"
         if inclusion := self.included.reason(user, attributes):
             return inclusion
         failures = [rule.failure(text_of(user), attributes) for rule in self.included.rules.values()]

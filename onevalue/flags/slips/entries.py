@@ -152,7 +152,7 @@ def _nested_attributes(entry: NameList) -> Iterator[Finding]:
 
 
 def ineffective_exclusions(included: Audience, excluded: Audience) -> Iterator[Finding]:
-    """Report `users: {acme: false}` where it seems to keep acme out."""
+    """Report `users: {acme: false}` where it seems to keep acme out, and `no` where it seems to keep out `NO`."""
     if included.percent:
         for key, name in _false_names(included):
             right = f'"{DISABLED_FOR}": {shown({key: [name]})}'
@@ -163,6 +163,18 @@ def ineffective_exclusions(included: Audience, excluded: Audience) -> Iterator[F
         yield note(
             f"in {DISABLED_FOR}, {shown(key)}.{shown(name)} is false, which keeps nobody out. For that, write true"
         )
+    for key in sorted(excluded.lists.keys() - {"users"}):
+        yield from _other_case(key, excluded.lists[key], included)
+
+
+def _other_case(key: str, kept_out: frozenset[str], included: Audience) -> Iterator[Finding]:
+    admitted = set(included.lists.get(key, ()))
+    for rule in included.rules.values():
+        admitted.update(rule.lists.get(key, ()))
+    by_lower_case = {name.casefold(): name for name in sorted(admitted - kept_out)}
+    for name in sorted(kept_out - admitted):
+        if listed := by_lower_case.get(name.casefold()):
+            yield note(f"in {DISABLED_FOR}, {shown(key)} {shown(name)} does not keep out {shown(listed)}: case matters")
 
 
 def _false_names(audience: Audience) -> Iterator[tuple[str, str]]:

@@ -122,7 +122,39 @@ class TakingAwayTests(EditTestCase):
 
     def test_excluding_a_value_that_the_rule_lacks_says_so(self):
         self.hold(with_rule(country="FR"))
-        assert 'did not list "fr". It lists FR' in self.flag(".shop.nav --rule r --exclude country=fr")[1]
+        assert 'did not list "AT". It lists FR' in self.flag(".shop.nav --rule r --exclude country=AT")[1]
+
+    def test_excluding_a_listed_value_in_another_case_is_refused(self):
+        self.hold(with_rule(country=["DE", "NO"]))
+        message = self.refused(".shop.nav --rule r --exclude country=no")
+        self.flag(message.rpartition("onevalue flag ")[2])
+        assert users_with(self.node.value) == living_in("DE")
+
+    def test_excluding_a_segment_that_the_rule_lacks_is_refused(self):
+        segments = {"staff": {"users": ["ann", "bob"]}, "temps": {"users": ["bob"]}}
+        self.hold(with_rule(segments=["staff"]), segments=segments)
+        message = self.refused(".shop.nav --rule r --exclude segments=temps")
+        self.flag(message.rpartition("onevalue flag ")[2])
+        assert self.flag(".shop.nav --user bob")[0].startswith("false")
+        self.flag(".shop.nav --rule r --exclude segments=staff")
+        assert self.rule == {"segments": []}
+
+    def test_repeating_a_temporary_exclusion_of_a_segment_makes_it_permanent(self):
+        self.hold(with_rule(segments=["a", "b"]), segments={name: {"users": [name]} for name in "ab"})
+        self.flag(".shop.nav --rule r --exclude segments=b --for 1h")
+        self.flag(".shop.nav --rule r --exclude segments=b")
+        assert self.permanent == with_rule(segments=["a"])
+
+    def test_an_exclusion_from_the_whole_flag_in_another_case_gets_a_note(self):
+        for flag in (on_for(country=["DE", "NO"]), with_rule(country=["DE", "NO"])):
+            self.hold(flag)
+            assert "country no does not keep out NO" in self.flag(".shop.nav --exclude country=no")[1]
+            assert self.flag(".shop.nav --exclude country=DE")[1] == ""
+
+    def test_a_dry_run_says_which_arguments_would_miss(self):
+        self.hold(with_rule(country="FR"))
+        assert 'did not list "AT"' in self.flag(".shop.nav --rule r --exclude country=AT --dry-run")[1]
+        assert 'users has no "ann"' in self.flag(".shop.nav --remove users=ann --dry-run")[1]
 
     def test_an_exclusion_keeps_the_deadlines_of_other_values(self):
         for first in ("10% --rule r --where country=DE,FR,AT,US", "--rule r --exclude country=FR"):
@@ -254,6 +286,31 @@ class ConditionTests(EditTestCase):
             status, _, err = self.run_("check", json.dumps({"nav": flag}), "--warnings-as-errors")
             assert status == 0
             check_wording(err)
+
+
+class ReportTests(EditTestCase):
+    def test_a_flag_with_exclusions_is_not_called_on_for_everyone(self):
+        self.hold(on_for(percent=100))
+        assert self.flag(".shop.nav --user ann")[0] == "true: on for everyone\n"
+        self.flag(".shop.nav --exclude country=NO")
+        assert self.flag(".shop.nav --user ann")[0] == "true: on for everyone who is not excluded\n"
+
+    def test_a_trial_says_that_it_has_created_its_flag(self):
+        self.hold(True)
+        self.before_the_write({"nav": on_for(percent=5)})
+        err = self.at_terminal("flag", ".shop.beta", "--add", "users=ann", "--for", "1h")[2]
+        assert "shop.beta: is new" in err
+        assert "shop.nav" not in err
+
+    def test_a_trial_says_that_its_new_flag_is_public(self):
+        self.hold(True, browser_flags=["beta"])
+        assert "shop.beta becomes public" in self.flag(".shop.beta --add users=ann --for 1h")[1]
+
+    def test_a_dry_run_says_that_the_write_would_end_a_rollout(self):
+        self.hold(on_for(percent=10))
+        body = {"id": "r1", "on": ["n1"], "next": {"shop": {"nav": on_for(percent=50)}}}
+        assert self.node.request("PUT", "/v1/rollout", json.dumps(body).encode()).status == 200
+        assert "This write ends it" in self.flag(".shop.nav 20% --dry-run")[1]
 
 
 class LaterStepTests(EditTestCase):
