@@ -108,7 +108,7 @@ test-extended: $(VENV)/installed-lint $(VENV)/installed-test $(VENV)/installed-w
 	$(BIN)/python tools/check_client.py --all
 	$(BIN)/python tools/check_provider.py --all
 
-soak: $(VENV)/installed ## a large cluster under writes and faults (docs/internals/testing.md); ARGS="--nodes 30 --minutes 30"; needs root
+soak: $(VENV)/installed ## a large cluster under writes and faults (docs/internals/testing.md); ARGS="--nodes 30 --minutes 30"; needs root and npm
 	$(BIN)/python -m tests.drills.soak $(ARGS)
 
 ## Figures and pictures

@@ -17,6 +17,7 @@ from tests.drills.soak.evidence import (
     Receipt,
     Release,
     ReleaseKind,
+    Tab,
     Write,
 )
 from tests.drills.soak.report import spread_s
@@ -317,3 +318,39 @@ class EndingTests(SoakCase):
     def test_a_crashed_node_fails_the_drill(self):
         self.evidence.failures.append("n2 exited by itself")
         assert self.found() == ["n2 exited by itself"]
+
+
+class TabTests(SoakCase):
+    def setUp(self):
+        super().setUp()
+        self.tab = Tab("n2", {LIMIT: 1, SWITCH: False}, [Read(LIMIT, 0, 1), Read(LIMIT, 1, 11)])
+        self.evidence.tabs.append(self.tab)
+
+    def roll_out(self, status):
+        key = "shop.workers"
+        self.evidence.releases.append(Release(ReleaseKind.ROLLOUT, key, bool(status), "n1", status, 30, 40, ""))
+        self.evidence.final_releases[key] = 0 if status else RELEASED
+        self.tab.reads.append(Read(key, RELEASED, 39))
+
+    def test_written_values_pass(self):
+        assert self.found() == []
+
+    def test_a_value_before_its_write_is_unwritten(self):
+        self.tab.reads.append(Read(LIMIT, 1, 9))
+        assert self.found() == ["unwritten value"]
+
+    def test_a_tab_must_end_with_the_final_values(self):
+        self.tab.values[SWITCH] = True
+        assert self.found() == ["stale tab"]
+
+    def test_a_tab_without_any_response_fails(self):
+        self.evidence.tabs.append(Tab("n3"))
+        assert self.found() == ["empty tab"]
+
+    def test_a_tab_may_get_the_value_of_a_finished_rollout(self):
+        self.roll_out(status=0)
+        assert self.found() == []
+
+    def test_a_tab_must_not_get_the_value_of_a_failed_rollout(self):
+        self.roll_out(status=1)
+        assert self.found() == ["escaped value"]

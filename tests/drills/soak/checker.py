@@ -32,6 +32,7 @@ def violations(evidence):
         *_write_violations(evidence),
         *_final_value_violations(evidence),
         *_read_violations(evidence),
+        *_tab_violations(evidence),
         *_receipt_violations(evidence),
         *_release_violations(evidence),
         *ending_violations(evidence),
@@ -147,6 +148,20 @@ def _is_in_partition(write, evidence):
     return any(partition.overlaps(write.sent_s, write.sent_s) for partition in partitions)
 
 
+def _tab_violations(evidence):
+    """A tab follows its node, so it may go back with a lost disk. But it gets only values that were written."""
+    by_key = _writes_by_key(evidence)
+    rollouts = {release.key: release for release in evidence.releases}
+    for tab in evidence.tabs:
+        for read in tab.reads:
+            if read.key in evidence.initial:
+                is_written = any(_is_read_of(write, read) for write in by_key[read.key])
+                if not is_written and read.value != evidence.initial[read.key]:
+                    yield f"unwritten value: a tab at {tab.node} saw {read.key} change to {read.value}"
+            elif read.value != 0 and (read.key not in rollouts or rollouts[read.key].status != 0):
+                yield f"escaped value: a tab at {tab.node} saw {read.key}={read.value} without a finished rollout"
+
+
 # Receipts -------------------------------------------------------------------------------------------------------------
 
 
@@ -225,11 +240,18 @@ def _first_stage_value(release, program):
 
 
 def ending_violations(evidence):
-    """Yield what is wrong with the programs and their count, once the cluster should be at rest."""
+    """Yield what is wrong with the programs, their count and the tabs, once the cluster should be at rest."""
     for program in evidence.programs:
         if program.final != evidence.final_keys:
             keys = sorted({key for key, _ in program.final.items() ^ evidence.final_keys.items()})
             yield f"stale program: {program.name} lacks the final value of {', '.join(keys[:5])}"
+    final = evidence.final_keys | evidence.final_releases
+    for tab in evidence.tabs:
+        keys = [key for key, value in tab.values.items() if value != final.get(key)]
+        if keys:
+            yield f"stale tab: the tab at {tab.node} lacks the final value of {', '.join(keys[:5])}"
+        if not tab.values:
+            yield f"empty tab: {tab.node} never gave its tab any flags"
     if evidence.damaged:
         yield f"damaged document: other keys differ from the expected ones on {', '.join(evidence.damaged)}"
     if not _is_final_count_right(evidence):

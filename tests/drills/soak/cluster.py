@@ -20,7 +20,9 @@ STARTING_MAX = 3  # a start takes a second of CPU, and more at once would starve
 READY_TIME_MAX_S = 120.0
 READY_POLL_S = 0.25
 NICENESS = 5  # the drill and its programs take the times, so they must not wait for the nodes
+PUBLIC_PORT = 8017
 OPTIONS = (
+    *("--ofrep-public", f"0.0.0.0:{PUBLIC_PORT}"),
     *("--initial", "{}"),
     *("--debug-interval", "0"),
     *("--join-timeout", "60"),  # on a busy machine, a node with an empty disk must not found a new cluster

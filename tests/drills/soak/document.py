@@ -8,6 +8,8 @@ A key is a dotted path. Three teams write the keys of `initial_keys`:
 
 Each rollout and each ramp changes a key of its own, from 0 to `RELEASED`. Half of the ramps raise a rule's
 percentage. All other keys must stay as they are.
+
+Browsers may see the switches, some limits and the keys of rollouts.
 """
 
 from functools import cache
@@ -20,9 +22,11 @@ TEAMS = ("team00", "team01", "team02")
 SWITCHES_PER_TEAM = 10
 LIMITS_PER_TEAM = 80
 RULES_PER_TEAM = 40
+PUBLIC_LIMITS_PER_TEAM = 10
 
 RULE = "pro"
 OUTSIDER = {"user": "ann", "plan": "free", "seats": 10**9}  # only the plan keeps this user out
+INSIDER = "bob"  # has each flag with a switch, whenever it is on
 
 RELEASE_TEAM = "team19"
 RELEASES_MAX = FLAG_COUNT // TEAM_COUNT  # of each kind, because each ramp takes one of the team's flags
@@ -39,17 +43,21 @@ def _flags():
         # Good and bad ramps alternate, so both get flags of each kind.
         if team in {*TEAMS, RELEASE_TEAM} and len(flags) % 4 in {0, 1}:
             flags[name] = {"enabled": True, "enabled_for": {"rules": {RULE: {"plan": "pro", "percent": 100}}}}
+        if team in TEAMS and len(flags) <= SWITCHES_PER_TEAM:
+            flags[name]["enabled_for"]["users"] = [INSIDER]
     return groups
 
 
 def initial_keys():
     keys = {}
     for team in TEAMS:
-        for name in list(_flags()[team])[:SWITCHES_PER_TEAM]:
+        names = list(_flags()[team])
+        for name in names[:SWITCHES_PER_TEAM]:
             keys[f"{team}.{name}.enabled"] = True
         for number in range(LIMITS_PER_TEAM):
             keys[f"{team}.limit_{number:03}"] = 0
-        ruled = [name for name, flag in _flags()[team].items() if "rules" in flag["enabled_for"]]
+        # These flags stay on, because a provider can read a rule's condition only by evaluating it.
+        ruled = [name for name in names[SWITCHES_PER_TEAM:] if "rules" in _flags()[team][name]["enabled_for"]]
         for name in ruled[:RULES_PER_TEAM]:
             keys[f"{team}.{name}.enabled_for.rules.{RULE}.seats.at_least"] = 0
     return keys
@@ -74,7 +82,8 @@ def ramp_keys():
 
 
 def flag_of(key):
-    return key.partition(".enabled_for.")[0]
+    """Return the name by which programs check the flag or setting that has this key."""
+    return key.removesuffix(".enabled").partition(".enabled_for.")[0]
 
 
 def is_in_rule(key):
@@ -85,8 +94,19 @@ def release_keys():
     return [*rollout_keys(), *ramp_keys()]
 
 
+@cache
+def public_keys():
+    keys = [key for key in initial_keys() if is_switch(key)]
+    for team in TEAMS:
+        keys += [f"{team}.limit_{number:03}" for number in range(PUBLIC_LIMITS_PER_TEAM)]
+    return [*keys, *rollout_keys()]
+
+
 def initial_document():
     keys = initial_keys() | dict.fromkeys(release_keys(), 0)
+    for key in public_keys():
+        team, name = flag_of(key).split(".")
+        keys[f"{team}.browser_flags.{name}"] = True
     return with_keys(_flags(), keys)
 
 

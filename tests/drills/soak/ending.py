@@ -7,14 +7,14 @@ from http.client import HTTPException
 
 from tests.drills.soak.checker import Fate, ending_violations, fates
 from tests.drills.soak.document import initial_document, nested, release_keys, values_of, with_keys
-from tests.drills.soak.evidence import Outcome, Write
+from tests.drills.soak.evidence import Language, Outcome, Write
 
 SETTLE_TIME_MAX_S = 180.0  # a member needs about a minute to notice that a program's host went silent
 POLL_S = 2.0
 RESPONSE_TIME_MAX_S = 20.0
 
 
-def record_ending(cluster, watchers, evidence):
+def record_ending(cluster, watchers, browsers, evidence):
     """A wait that times out is not an error here: the checker reports what was last recorded."""
     first = cluster.members[0].node
     _poll(lambda: _record_nodes(cluster, evidence))
@@ -24,7 +24,7 @@ def record_ending(cluster, watchers, evidence):
         _call(first, "/v1/dismiss", "POST", {})
     except (OSError, HTTPException) as error:
         evidence.failures.append(f"{first.name} failed in the end: {error}")
-    _poll(lambda: _record_programs(cluster, watchers, evidence))
+    _poll(lambda: _record_programs(cluster, watchers, browsers, evidence))
 
 
 def _poll(is_settled):
@@ -54,13 +54,14 @@ def _rewrite_lost_keys(member, evidence):
         _call(member.node, "/v1/value", "PATCH", nested({key: value}))
 
 
-def _record_programs(cluster, watchers, evidence):
+def _record_programs(cluster, watchers, browsers, evidence):
     node = cluster.members[0].node
     fleet = _call(node, "/v1/fleet?programs=true&within=3")
     evidence.final_count = fleet["programs"]
     evidence.final_alarms = [json.dumps(problem) for problem in fleet["health"]["troubles"]]
     for watcher in watchers:
         watcher.program.final = watcher.keys()
+    browsers.poll_all()
     _record_documents(cluster, watchers, evidence)
     return not any(ending_violations(evidence))
 
@@ -69,7 +70,8 @@ def _record_documents(cluster, watchers, evidence):
     documents = {member.name: _call(member.node, "/v1/value")["value"] for member in cluster.up()}
     evidence.final_releases = values_of(release_keys(), documents[cluster.members[0].name])
     for watcher in watchers:
-        documents[watcher.program.name] = watcher.document
+        if watcher.program.language is Language.PYTHON:  # a provider has no document
+            documents[watcher.program.name] = watcher.document
     tried = [release.key for release in evidence.releases]
     released = {key: value for key, value in evidence.final_releases.items() if key in tried}
     expected = with_keys(initial_document(), evidence.final_keys | released)

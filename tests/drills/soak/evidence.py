@@ -1,5 +1,6 @@
 """What the drill has done and observed. All times are from `time.monotonic`, and threads only append."""
 
+from collections import Counter
 from dataclasses import dataclass, field
 from enum import Enum
 
@@ -18,6 +19,11 @@ class FaultKind(Enum):
     KILL = "kills"
     LOST_DISK = "lost disks"
     PARTITION = "partitions"
+
+
+class Language(Enum):
+    PYTHON = "Python"
+    NODE = "Node.js"
 
 
 class ReleaseKind(Enum):
@@ -91,9 +97,25 @@ class Program:
     name: str
     nodes: frozenset[str]
     is_remote: bool = False
+    language: Language = Language.PYTHON
     reads: list[Read] = field(default_factory=list)
     highest: dict[str, int] = field(default_factory=dict)
     final: dict = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class Tab:
+    """A browser that polls the public port of one node.
+
+    Attributes:
+        values: the public keys that it has now.
+        polls: the number of responses by their status. None counts the polls without a response.
+    """
+
+    node: str
+    values: dict = field(default_factory=dict)
+    reads: list[Read] = field(default_factory=list)
+    polls: Counter = field(default_factory=Counter)
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,6 +157,7 @@ class Evidence:
     releases: list[Release] = field(default_factory=list)
     faults: list[Fault] = field(default_factory=list)
     programs: list[Program] = field(default_factory=list)
+    tabs: list[Tab] = field(default_factory=list)
     receipts: list[Receipt] = field(default_factory=list)
     conflicts: set[tuple] = field(default_factory=set)
     possible_losses: dict[str, float] = field(default_factory=dict)

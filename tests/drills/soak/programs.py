@@ -1,32 +1,37 @@
-"""Start the programs, each in a process of its own (watching.py), and record what they read."""
+"""Start the programs, each in a process of its own (watching.py or watching.mjs), and record what they read."""
 
 import json
 import sys
+from itertools import cycle
+from pathlib import Path
 from queue import Empty, SimpleQueue
 from threading import Lock
 
-from tests.drills.soak.evidence import Program, Read
+from tests.drills.soak.document import INSIDER, OUTSIDER, flag_of, initial_keys, is_in_rule, is_switch, rollout_keys
+from tests.drills.soak.evidence import Language, Program, Read
 from tests.lab import programs
 from tests.lab.errors import LabError
 from tests.lab.http_client import HTTP_PORT
+from tests.lab.node_provider import provider_command
 from tests.lab.releases import ROOT
 from tests.support.waiting import until
 
 NODES_PER_LOCAL_PROGRAM = 3
-NODES_PER_REMOTE_PROGRAM = 10
-REMOTE_PROGRAMS_MIN = 2
+NODES_PER_REMOTE_PROGRAM = 7
+REMOTE_PROGRAMS_MIN = 2  # one in each language
 URLS_PER_REMOTE_PROGRAM = 3
 RESPONSE_TIME_MAX_S = 60.0
-LOCAL_APPLICATION = "web"  # the programs on the nodes' hosts are its replicas
+LOCAL_APPLICATIONS = {Language.PYTHON: "api", Language.NODE: "web"}
+"""The programs on the nodes' hosts are their replicas."""
 
 
 class Watcher(programs.Program):
     """One process, which records each change of a key in `program`."""
 
     def __init__(self, program, host, addresses, evidence, directory):
-        application = program.name if program.is_remote else LOCAL_APPLICATION
+        application = program.name if program.is_remote else LOCAL_APPLICATIONS[program.language]
         urls = [f"{address}:{HTTP_PORT}" for address in addresses]
-        command = [sys.executable, "-m", "tests.drills.soak.watching", application, *urls]
+        command = [*_command(program.language), application, *urls]
         super().__init__(program.name, command, {"PYTHONPATH": str(ROOT)}, directory, machine=host)
         self.program = program
         self._evidence = evidence
@@ -35,7 +40,7 @@ class Watcher(programs.Program):
 
     @property
     def document(self):
-        """What the program reads at this moment. Its observer may be behind."""
+        """What a Python program reads at this moment. Its observer may be behind."""
         return self._ask("document")
 
     def keys(self):
@@ -64,9 +69,33 @@ class Watcher(programs.Program):
             self._evidence.failures.append(f"escaped rule: {self.name} gave {flag} to a user outside its rule")
 
 
+def _command(language):
+    if language is Language.PYTHON:
+        return [sys.executable, "-m", "tests.drills.soak.watching"]
+    plan = {
+        "teamKeys": [_probe(key, value) for key, value in initial_keys().items()],
+        "rolloutKeys": [_probe(key, 0) for key in rollout_keys()],
+        "insider": INSIDER,
+        "outsider": OUTSIDER,
+    }
+    return [*provider_command(Path(__file__).with_name("watching.mjs")), json.dumps(plan)]
+
+
+def _probe(key, value):
+    """Describe how a provider finds the value of a key."""
+    if is_switch(key):
+        kind = "switch"
+    elif is_in_rule(key):
+        kind = "seats"
+    else:
+        kind = "number"
+    return {"key": key, "flag": flag_of(key), "kind": kind, "value": value}
+
+
 def start_watchers(members, remote_host, evidence, directory, rng, cleanup):
     """Start programs on the hosts of some members, and on a host without a node, where they can fail over."""
     watchers = []
+    languages = cycle(Language)
 
     def start(program, host, addresses):
         watcher = Watcher(program, host, addresses, evidence, directory)
@@ -76,9 +105,11 @@ def start_watchers(members, remote_host, evidence, directory, rng, cleanup):
         watchers.append(watcher)
 
     for member in members[::NODES_PER_LOCAL_PROGRAM]:
-        start(Program(f"local-{member.name}", frozenset({member.name})), member.host, ["127.0.0.1"])
+        program = Program(f"local-{member.name}", frozenset({member.name}), language=next(languages))
+        start(program, member.host, ["127.0.0.1"])
     for number in range(max(REMOTE_PROGRAMS_MIN, len(members) // NODES_PER_REMOTE_PROGRAM)):
         chosen = rng.sample(members, URLS_PER_REMOTE_PROGRAM)
-        program = Program(f"remote-{number}", frozenset(member.name for member in chosen), is_remote=True)
+        nodes = frozenset(member.name for member in chosen)
+        program = Program(f"remote-{number}", nodes, is_remote=True, language=next(languages))
         start(program, remote_host, [member.host.address for member in chosen])
     return watchers

@@ -8,7 +8,7 @@ from statistics import median
 from onevalue.store.crdt.causal import WRITERS_MAX
 from tests.drills.soak.checker import Fate, explaining_fault, fates
 from tests.drills.soak.document import is_switch
-from tests.drills.soak.evidence import FaultKind, Outcome, ReleaseKind
+from tests.drills.soak.evidence import FaultKind, Language, Outcome, ReleaseKind
 
 CALM_MARGIN_S = 3.0  # a write is calm if no fault is this close to it
 
@@ -67,9 +67,11 @@ def _workload(evidence, measured):
     acknowledged = Counter(fate for write, fate in fates(evidence).items() if write.is_acknowledged)
     faults = Counter(fault.kind for fault in evidence.faults)
     confirming = sum(receipt.confirms_all for receipt in evidence.receipts)
+    languages = Counter(program.language for program in evidence.programs)
+    polls = sum((tab.polls for tab in evidence.tabs), Counter())
     return [
         (f"{evidence.node_count} nodes for {measured.whole.duration_s / 60:.1f} minutes", "Count"),
-        ("programs", len(evidence.programs)),
+        *((f"programs in {language.value}", languages[language]) for language in Language),
         (f"writers (a version vector holds {WRITERS_MAX})", evidence.writer_count),
         *((kind.value, faults[kind]) for kind in FaultKind),
         *((f"writes: {outcome.value}", outcomes[outcome]) for outcome in Outcome),
@@ -78,6 +80,9 @@ def _workload(evidence, measured):
         ("conflicts seen", len(evidence.conflicts)),
         ("possible losses seen", len(evidence.possible_losses)),
         ("changes that programs read", sum(len(program.reads) for program in evidence.programs)),
+        ("polls of tabs: flags", polls[200]),
+        ("polls of tabs: unchanged", polls[304]),
+        ("polls of tabs: failed", polls.total() - polls[200] - polls[304]),
         ("receipts", len(evidence.receipts)),
         ("receipts that confirmed all connected programs", confirming),
     ]

@@ -11,6 +11,7 @@ from threading import Event, Thread
 
 from onevalue.store.crdt.causal import WRITERS_MAX
 from tests.drills.soak import programs
+from tests.drills.soak.browsers import Browsers
 from tests.drills.soak.cluster import Cluster
 from tests.drills.soak.document import TEAMS, initial_document, initial_keys
 from tests.drills.soak.ending import record_ending
@@ -65,11 +66,14 @@ class _Run:
         )
         self._cleanup.callback(self._stopping.set)
         evidence.programs = [watcher.program for watcher in watchers]
+        browsers = Browsers(cluster.members, evidence)
+        browsers.poll_all()
         time.sleep(evidence.node_count / NODES_PER_QUIET_S)
         self._measured.start_mib = [member.resident_mib() for member in cluster.up()]
 
         self._say(f"{len(watchers)} programs are connected; the writes begin")
         self._spawn(self._report_progress)
+        self._spawn(browsers.run, self._stopping)
         for name in TEAMS:
             self._spawn(Team(name, cluster, watchers, evidence, self._rng(name)).run, self._stopping)
         self._spawn(Releases(cluster, evidence, self._rng("releases"), self._directory).run, self._stopping)
@@ -79,7 +83,7 @@ class _Run:
 
         self._say("the faults have ended; waiting for the nodes and programs to agree")
         cluster.note_crashes()
-        record_ending(cluster, watchers, evidence)
+        record_ending(cluster, watchers, browsers, evidence)
         cluster.note_crashes()
         cluster.note_internal_errors()
         self._measured.end_mib = [member.resident_mib() for member in cluster.up()]

@@ -1,4 +1,4 @@
-"""One program of the drill. Its arguments are its name and the addresses of its nodes.
+"""One Python program of the drill. Its arguments are its name and the addresses of its nodes.
 
 It prints a line of JSON for each change that it sees. For the input "keys" or "document", it prints what it reads then.
 """
