@@ -33,6 +33,9 @@ HEADER_LINE_SIZE_MAX = 8192
 HEADER_NAME_SIZE_MAX = 128
 """Twisted permanently caches the first 10,000 names of headers. Longer ones would let a client fill over 100 MB."""
 
+_LONG_HEADER_NAME = re.compile(rb"[\w!#$%%&'*+.^`|~-]{%d,}:" % (HEADER_NAME_SIZE_MAX + 1))
+"""Only a valid name matches. Twisted refuses any other, and does not cache it."""
+
 HEADERS_SIZE_MAX = 16384
 """The maximum total size in bytes of the request line and all headers. A larger request gets status 431."""
 
@@ -290,9 +293,8 @@ class LimitedChannel(HTTPChannel):
 
     def headerReceived(self, line: bytes) -> bool:
         """Read one header. Return False to end the request."""
-        if line.find(b":") > HEADER_NAME_SIZE_MAX:
-            self.refuse(431, f"the name of a header may have at most {HEADER_NAME_SIZE_MAX} bytes")
-            return False
+        if _LONG_HEADER_NAME.match(line):
+            return True  # no route reads such a header
         try:
             return bool(super().headerReceived(line))
         except ValueError:  # int() refuses a Content-Length of thousands of digits

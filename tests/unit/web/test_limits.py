@@ -6,6 +6,7 @@ from typing import cast
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
+from twisted.web.http_headers import _nameEncoder
 
 from onevalue.common.host_counts import CONNECTIONS_PER_ADDRESS_PERCENT_MAX
 from onevalue.document.values import DENSE_CONTAINERS, VALUE_SIZE_MAX
@@ -232,8 +233,14 @@ class SizeTests(SyntaxTests):
             self.refuse(first + b"A: " + b"b" * HEADER_LINE_SIZE_MAX + end, 431)
             self.refuse(b"GET /" + b"b" * HEADER_LINE_SIZE_MAX + end, 414)
 
-    def test_a_header_with_a_long_name_is_431(self) -> None:
-        self.refuse(b"GET /get HTTP/1.1\r\nHost: n1\r\n" + b"A" * 200 + b": b\r\n\r\n", 431)
+    def test_a_long_header_name_is_accepted_but_not_kept(self) -> None:
+        name = b"A" * 200
+        [response] = WebNode().dial(b"GET /get HTTP/1.1\r\nHost: n1\r\n" + name + b": b\r\n\r\n").take_responses()
+        assert response.status == 200
+        assert name not in _nameEncoder._canonicalHeaderCache
+
+    def test_a_long_header_name_must_be_valid(self) -> None:
+        self.refuse(b"GET /get HTTP/1.1\r\nHost: n1\r\nContent-Length" + b" " * 200 + b": 5\r\n\r\n", 400)
 
     def test_under_v1_a_refusal_is_a_problem_document(self) -> None:
         length = b"Content-Length: %d\r\n\r\n" % (BODY_SIZE_MAX + 1)

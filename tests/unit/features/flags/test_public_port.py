@@ -176,7 +176,6 @@ class LimitTests(SynchronousTestCase):
             self.HEAD + b"Transfer-Encoding: chunked\r\n\r\n" + b"400\r\n%b\r\n" % (b" " * 1024) * 17: 413,
             b"POST /" + b"x" * 9000: 414,
             self.HEAD + b"A: b\r\n" * 200: 431,
-            self.HEAD + b"A" * 200 + b": b\r\nC: d\r\n\r\n": 431,
         }
         for data, status in cases.items():
             self.assert_refused(self.node.visitor(data), status)
