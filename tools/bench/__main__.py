@@ -1,4 +1,7 @@
-"""Run the benchmarks, and write their tables into docs/reference/benchmarks.md. Options select single tables."""
+"""Run the benchmarks, and write their tables into docs/reference/benchmarks.md. Options select single tables.
+
+Tables of targets, such as those that compare with the previous release, are only printed.
+"""
 
 import argparse
 import os

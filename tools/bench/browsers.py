@@ -18,7 +18,7 @@ from tools.bench.day import company
 from tools.bench.latency import WRITE_INTERVAL_S
 from tools.bench.load import CONNECTIONS, COUNTER
 from tools.bench.processes import TIMEOUT_S, Server, cluster
-from tools.bench.tables import Ratio, ratio_table
+from tools.bench.tables import Ratio, ratio_table, table
 
 PUBLIC_PORT = 8017
 BASELINE = commit_of("0.7")
@@ -88,7 +88,24 @@ class Browsers(NamedTuple):
 
 def browsers(directory: Path, *, quick: bool) -> str:
     """Polls and first evaluations at the public port, and a kill switch while that port is saturated."""
-    return ratio_table("The public port", [*_costs(directory, quick=quick), *_switches(directory, quick=quick)])
+    poll, small_poll, old_poll, first, old_first = _costs_us(directory, quick=quick)
+    quiet_ms, polled_ms, visited_ms = _switches_ms(directory, quick=quick)
+    rows = [
+        ("an unchanged poll of 50 flags, CPU µs", small_poll),
+        ("an unchanged poll of 250 flags, CPU µs", poll),
+        ("a first evaluation of 250 flags, CPU µs", first),
+        ("a switch without visitors: median, ms", quiet_ms),
+        ("a switch while polls saturate the port: 95th percentile, ms", polled_ms),
+        ("a switch while first visitors saturate it: 95th percentile, ms", visited_ms),
+    ]
+    ratios = [
+        Ratio("CPU µs of an unchanged poll of 250 flags, to `--ofrep` in 0.7", poll, old_poll, 0.25),
+        Ratio("CPU µs of a first evaluation of them, to the same", first, old_first, 0.7),
+        Ratio("CPU µs of an unchanged poll of 250 flags, to one of 50", poll, small_poll, 1.2),
+        Ratio("a switch's p95 in ms while polls saturate it, to the quiet median", polled_ms, quiet_ms, 4),
+        Ratio("a switch's p95 in ms while first visitors saturate it, to the same", visited_ms, quiet_ms, 4),
+    ]
+    return table(("The public port", "Figure"), rows) + "\n\n" + ratio_table("The public port's targets", ratios)
 
 
 def _flags(count: int) -> dict[str, object]:
@@ -107,7 +124,7 @@ def _public_node(directory: Path, flag_count: int, node_count: int = 1) -> Itera
         yield node
 
 
-def _costs(directory: Path, *, quick: bool) -> Iterator[Ratio]:
+def _costs_us(directory: Path, *, quick: bool) -> list[float]:
     with ExitStack() as stack:
         large = stack.enter_context(_public_node(directory, 250))
         small = stack.enter_context(_public_node(directory, 50))
@@ -121,20 +138,22 @@ def _costs(directory: Path, *, quick: bool) -> Iterator[Ratio]:
             Browsers(old, HTTP_PORT, is_polling=False),
         )
         rounds = [[load.cpu_us(directory) for load in loads] for _ in range(1 if quick else 5)]
-    poll, small_poll, old_poll, first, old_first = map(statistics.median, zip(*rounds, strict=True))
-    yield Ratio("CPU µs of an unchanged poll of 250 flags, to `--ofrep` in 0.7", poll, old_poll, 0.25)
-    yield Ratio("CPU µs of a first evaluation of them, to the same", first, old_first, 0.7)
-    yield Ratio("CPU µs of an unchanged poll of 250 flags, to one of 50", poll, small_poll, 1.2)
+    return [statistics.median(costs_us) for costs_us in zip(*rounds, strict=True)]
 
 
-def _switches(directory: Path, *, quick: bool) -> Iterator[Ratio]:
+def _switches_ms(directory: Path, *, quick: bool) -> tuple[float, float, float]:
+    """Return the quiet median, and the 95th percentiles beside polls and beside first visitors."""
     count = 10 if quick else 100
+
+    def p95_ms(crowd: Browsers) -> float:
+        with _saturating(crowd, directory):
+            return statistics.quantiles(_switch_times_ms(crowd.node, count), n=20, method="inclusive")[-1]
+
     with _public_node(directory, 250, node_count=3) as node:
         quiet_ms = statistics.median(_switch_times_ms(node, count))
-        for crowd, is_polling in (("polls", True), ("first visitors", False)):
-            with _saturating(Browsers(node, PUBLIC_PORT, is_polling), directory):
-                p95_ms = statistics.quantiles(_switch_times_ms(node, count), n=20, method="inclusive")[-1]
-            yield Ratio(f"a switch's p95 in ms while {crowd} saturate it, to the quiet median", p95_ms, quiet_ms, 4)
+        polled_ms = p95_ms(Browsers(node, PUBLIC_PORT, is_polling=True))
+        visited_ms = p95_ms(Browsers(node, PUBLIC_PORT, is_polling=False))
+    return quiet_ms, polled_ms, visited_ms
 
 
 @contextmanager

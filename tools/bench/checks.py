@@ -13,7 +13,7 @@ import onevalue
 from tests.lab.http_client import HTTP_PORT
 from tests.lab.releases import PREVIOUS, VERSIONS, module_of
 from tools.bench.processes import addresses, cluster
-from tools.bench.tables import table
+from tools.bench.tables import median_ratio, ratio_table, table
 
 PERCENT = 25
 ROUNDS = 15
@@ -28,13 +28,13 @@ class Row(NamedTuple):
 
     title: str
     percent: int
-    ratio_max: float | None = None
+    ratio_max: float
 
 
 ROWS = (
     Row("a switch", 100, 1.25),
     Row("a percentage check", PERCENT, 1.15),
-    Row("three conditions and a percentage", PERCENT),
+    Row("three conditions and a percentage", PERCENT, 1.15),
 )
 
 Check = Callable[[str], bool]
@@ -148,29 +148,28 @@ def checks(directory: Path, *, quick: bool) -> str:
             with suppress(ModuleNotFoundError):
                 clients[name] = stack.enter_context(start(directory))
         rows = []
+        ratios = []
         for index, row in enumerate(ROWS):
-            rows.append(_cells(row, {name: client[index] for name, client in clients.items()}, users))
-    return table(["CPU microseconds", "OneValue", OLDER, *PEERS, "Ratio", f"Ratio to {VERSIONS[PREVIOUS]}"], rows)
+            rounds = _rounds(row, {name: client[index] for name, client in clients.items()}, users)
+            rows.append(_cells(row, rounds))
+            pairs = [(costs["OneValue"], costs[OLDER]) for costs in rounds]
+            ratios.append(median_ratio(f"{row.title}, CPU µs", pairs, row.ratio_max))
+    figures = table(["CPU microseconds", "OneValue", *PEERS, "Ratio"], rows)
+    return figures + "\n\n" + ratio_table(f"A check, against {OLDER}", ratios)
 
 
-def _cells(row: Row, clients: dict[str, Check], users: list[str]) -> list[object]:
+def _rounds(row: Row, clients: dict[str, Check], users: list[str]) -> list[dict[str, float]]:
     def measure() -> dict[str, float]:
         return {name: _cost_us(name, check, users, row.percent) for name, check in clients.items()}
 
-    rounds = [measure() for _ in range(ROUNDS)]
-    costs = {name: statistics.median(one_round[name] for one_round in rounds) for name in clients}
+    return [measure() for _ in range(ROUNDS)]
+
+
+def _cells(row: Row, rounds: list[dict[str, float]]) -> list[object]:
+    costs = {name: statistics.median(one_round[name] for one_round in rounds) for name in rounds[0]}
     cheapest = min((cost for name, cost in costs.items() if name in PEERS), default=None)
     to_peer = cheapest and f"{costs['OneValue'] / cheapest:.2f} of the cheapest peer"
-    return [row.title, *map(costs.get, ("OneValue", OLDER, *PEERS)), to_peer, _to_older(row, rounds)]
-
-
-def _to_older(row: Row, rounds: list[dict[str, float]]) -> str:
-    """Compare within each round, so that a machine that slows down affects both releases."""
-    ratio = statistics.median(one_round["OneValue"] / one_round[OLDER] for one_round in rounds)
-    if row.ratio_max is None:
-        return f"{ratio:.2f}"
-    verdict = "met" if ratio <= row.ratio_max else "missed"
-    return f"{ratio:.2f} (target {row.ratio_max}, {verdict})"
+    return [row.title, *map(costs.get, ("OneValue", *PEERS)), to_peer]
 
 
 def _cost_us(name: str, check: Check, users: list[str], percent: int) -> float:

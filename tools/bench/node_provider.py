@@ -69,7 +69,13 @@ def node_provider(directory: Path, *, quick: bool) -> str:
         Ratio("the node's write to 1,000 streams, and to flagd's, ms", our_ms, flagd_ms, 1),
         Ratio("the same without our receipts, ms", unconfirmed_ms, flagd_ms, 1),
     ]
-    return f"{table(header, rows)}\n\n{ratio_table('CPU with our provider for Node.js', ratios)}"
+    streams = [(ours, our_ms), ("the same without receipts", unconfirmed_ms), (flagd, flagd_ms)]
+    tables = [
+        table(header, rows),
+        table((f"A write to {STREAMS:,} streams of", "The node's CPU, ms"), streams),
+        ratio_table("CPU with our provider for Node.js", ratios),
+    ]
+    return "\n\n".join(tables)
 
 
 def _percents(count: int, first: int) -> dict[str, int]:

@@ -20,7 +20,7 @@ from tools.bench.flag_delivery import FLAGD_PORT
 from tools.bench.load import Load
 from tools.bench.processes import TIMEOUT_S, Server, cluster
 from tools.bench.sync_clients import read_for, sync_request, sync_streams
-from tools.bench.tables import Ratio, ratio_table
+from tools.bench.tables import median_ratio, ratio_table
 
 STREAMS = 3000
 RATIO_MAX = 1.05
@@ -43,18 +43,12 @@ def overhead(directory: Path, *, quick: bool) -> str:
             reads_us = [[*pool.map(_read_cpu_us, [nodes[1] for nodes in clusters])] for _ in rounds]
     with_flags_mib = [_memory_with_flags_mib(directory, code) for code in codes]
     ratios = [
-        median_ratio("a read of 60 flags, CPU µs", reads_us),
-        median_ratio(f"a write to {STREAMS:,} streams on 1 of 3 nodes, CPU ms", writes_ms),
-        median_ratio("the memory of that node, MiB", [with_streams_mib]),
-        median_ratio(f"the memory of a single node with {LARGEST.label}, MiB", [with_flags_mib]),
+        median_ratio("a read of 60 flags, CPU µs", reads_us, RATIO_MAX),
+        median_ratio(f"a write to {STREAMS:,} streams on 1 of 3 nodes, CPU ms", writes_ms, RATIO_MAX),
+        median_ratio("the memory of that node, MiB", [with_streams_mib], RATIO_MAX),
+        median_ratio(f"the memory of a single node with {LARGEST.label}, MiB", [with_flags_mib], RATIO_MAX),
     ]
     return ratio_table("Against the previous release", ratios)
-
-
-def median_ratio(label: str, rounds: Sequence[Sequence[float]]) -> Ratio:
-    """Return the round with the median ratio."""
-    ours, previous = sorted(rounds, key=lambda pair: pair[0] / pair[1])[len(rounds) // 2]
-    return Ratio(label, ours, previous, RATIO_MAX)
 
 
 def _read_cpu_us(node: Server) -> float:

@@ -26,7 +26,7 @@ from tools.bench.day.reporters import (
     reporters_of,
 )
 from tools.bench.processes import TIMEOUT_S, Server
-from tools.bench.tables import table
+from tools.bench.tables import Ratio, ratio_table, table
 
 CPU_PERCENT_MAX = 2
 MEMORY_MIB_MAX = 15
@@ -36,7 +36,7 @@ STEADY_S = 2 * PUBLISH_INTERVAL_S  # each program reports once, and each node sh
 SETTLING_S = 5.0  # for nodes to share a burst of streams or reports
 REQUEST_ROUNDS = 15
 
-Row = tuple[str, float, str]
+Row = tuple[str, float]
 
 
 def reports(directory: Path, *, quick: bool) -> str:
@@ -63,21 +63,22 @@ def reports(directory: Path, *, quick: bool) -> str:
         request_rows = list(_request_rows(company, reporters[0]))
         added_mib = max(_differences([node.rss_mib() for node in nodes], empty_mib))
         file_size = (company.nodes[0].data_dir / FILE_NAME).stat().st_size
+    added_percent = max(_differences(percents, idle_percents))
     rows = [
-        _judged("CPU for the reports, % of a core", max(_differences(percents, idle_percents)), CPU_PERCENT_MAX),
-        ("CPU of the whole node with its streams, % of a core", max(percents), ""),
-        _judged("added memory, MiB", added_mib, MEMORY_MIB_MAX),
-        ("the file, KB", file_size / 1000, ""),
-        ("the first reports of all programs at once, CPU ms", 1000 * start_s, ""),
+        ("CPU for the reports, % of a core", added_percent),
+        ("CPU of the whole node with its streams, % of a core", max(percents)),
+        ("added memory, MiB", added_mib),
+        ("the file, KB", file_size / 1000),
+        ("the first reports of all programs at once, CPU ms", 1000 * start_s),
         *request_rows,
-        ("`GET /v1/status` before the first report, CPU ms", empty_status_ms, ""),
+        ("`GET /v1/status` before the first report, CPU ms", empty_status_ms),
     ]
-    return table((f"Reports of {PROGRAM_COUNT:,} programs", "Highest of three nodes", "Target"), rows)
-
-
-def _judged(label: str, figure: float, target: float) -> Row:
-    verdict = "met" if figure < target else "missed"
-    return label, figure, f"{target}, {verdict}"
+    ratios = [
+        Ratio("CPU, to its budget, % of a core", added_percent, CPU_PERCENT_MAX, 1),
+        Ratio("memory, to its budget, MiB", added_mib, MEMORY_MIB_MAX, 1),
+    ]
+    figures = table((f"Reports of {PROGRAM_COUNT:,} programs", "Highest of three nodes"), rows)
+    return figures + "\n\n" + ratio_table("The cost of reports", ratios)
 
 
 def _differences(afters: Sequence[float], befores: Sequence[float]) -> list[float]:
@@ -120,7 +121,7 @@ def _request_rows(company: Company, reporter: Reporter) -> Iterator[Row]:
         "/v1/status": "/v1/status",
     }
     for label, path in paths.items():
-        yield f"`GET {label}`, CPU ms", _request_ms(company, path), ""
+        yield f"`GET {label}`, CPU ms", _request_ms(company, path)
 
 
 def _request_ms(company: Company, path: str) -> float:

@@ -14,9 +14,9 @@ from tests.lab.nodes import ONEVALUE
 from tests.lab.processes import environment
 from tests.lab.releases import PREVIOUS, ROOT, code_of
 from tests.support.flags.company import described_flags
-from tools.bench.overhead import median_ratio
+from tools.bench.overhead import RATIO_MAX
 from tools.bench.processes import Server, cluster
-from tools.bench.tables import ratio_table
+from tools.bench.tables import median_ratio, ratio_table
 
 FLAG_COUNT = 5000
 COMMANDS = ("flag {} off", "flag {} on", "set {}.enabled=false", "set {}.enabled=true")
@@ -39,8 +39,10 @@ def switches(directory: Path, *, quick: bool) -> str:
                 nodes_ms.append(
                     [1000 * (node.cpu_s() - start_s) for node, start_s in zip(nodes, before_s, strict=True)]
                 )
-    ratios = [median_ratio(f"`{command.format('KEY')}`, CPU ms", rounds) for command, rounds in commands_ms.items()]
-    ratios.append(median_ratio("the node, for one of these, CPU ms", nodes_ms))
+    ratios = [
+        median_ratio(f"`{command.format('KEY')}`, CPU ms", rounds, RATIO_MAX) for command, rounds in commands_ms.items()
+    ]
+    ratios.append(median_ratio("the node, for one of these, CPU ms", nodes_ms, RATIO_MAX))
     return ratio_table(f"A switch among {FLAG_COUNT:,} flags, against the previous release", ratios)
 
 

@@ -4,6 +4,9 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+TARGET = "Target"
+"""The last heading of a table for developers. Such a table is printed, but is not part of the manual."""
+
 
 class Ratio(NamedTuple):
     """A figure, what it is compared with, and the highest acceptable quotient."""
@@ -14,22 +17,36 @@ class Ratio(NamedTuple):
     target: float
 
 
+def median_ratio(label: str, rounds: Sequence[Sequence[float]], target: float) -> Ratio:
+    """Compare within each round, so that a machine that slows down affects both figures. Return the median round."""
+    figure, base = sorted(rounds, key=lambda pair: pair[0] / pair[1])[len(rounds) // 2]
+    return Ratio(label, figure, base, target)
+
+
 def ratio_table(heading: str, ratios: Iterable[Ratio]) -> str:
     rows = []
     for label, figure, base, target in ratios:
         verdict = "met" if figure / base <= target else "missed"
         rows.append((label, figure, base, f"{figure / base:#.3g}", f"{target:g}, {verdict}"))
-    return table((heading, "Figure", "Compared with", "Ratio", "Target"), rows)
+    return table((heading, "Figure", "Compared with", "Ratio", TARGET), rows)
 
 
 def table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
-    """Return a table. A cell of None, a figure that was not measured, stays empty."""
-    return "\n".join([_row(header), "|" + "---|" * len(header), *map(_row, rows)])
+    """Return a table. A cell of None, a figure that was not measured, stays empty. An empty column is left out."""
+    columns = []
+    for heading, *cells in zip(header, *rows, strict=True):
+        is_unmeasured = cells and all(value is None for value in cells)
+        if not is_unmeasured:
+            columns.append((heading, *cells))
+    headings, *lines = zip(*columns, strict=True)
+    return "\n".join([_row(headings), "|" + "---|" * len(headings), *map(_row, lines)])
 
 
 def with_tables(page: str, tables: str) -> str:
     """Return a page in which each of these tables replaces the one with the same first heading."""
     for new in re.findall(r"(?m)(?:^\|.*\n)+", tables + "\n"):
+        if new.splitlines()[0].endswith(f"| {TARGET} |"):
+            continue
         heading = new[: new.index(" |") + 2]
         old = re.findall(rf"(?m)(?<=\n\n){re.escape(heading)}.*\n(?:\|.*\n)+", page)
         if len(old) != 1:
