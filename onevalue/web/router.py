@@ -4,15 +4,18 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from enum import IntEnum
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from klein import Klein
 from twisted.web.iweb import IRequest
+from werkzeug.routing import Map
 
 from onevalue.web.openapi.builders import Part
 
 FLAGS_PREFIX = b"/ofrep/"  # evaluates feature flags by POST, and writes nothing
 READ_METHODS = (b"GET", b"HEAD")
+MATCHERS_MAX = 32  # one for each combination of features in a process
 
 
 class Level(IntEnum):
@@ -88,6 +91,24 @@ class Route:
         return (self.method.encode(),)
 
 
+class _Pattern(NamedTuple):
+    """The part of a route that is the same on every node."""
+
+    line: str
+    rule: str
+    method: str | None  # None: any
+
+
+@lru_cache(maxsize=MATCHERS_MAX)
+def _matcher(patterns: tuple[_Pattern, ...]) -> Klein:
+    """Return an app that only finds a request's route. It is slow to compile, so the nodes of a process share it."""
+    app = Klein()
+    app.url_map.merge_slashes = False  # //get is 404, not a redirect to /get
+    for line, rule, method in patterns:
+        app.route(rule, methods=None if method is None else [method], endpoint=line)(lambda _request: None)
+    return app
+
+
 class Router(Klein):
     """A Klein app that serves declared routes only, and records each request's route for metrics.
 
@@ -100,22 +121,32 @@ class Router(Klein):
 
     def __init__(self, routes: Sequence[Route], reserved: Mapping[bytes, Level] | None = None) -> None:
         super().__init__()
-        self.url_map.merge_slashes = False  # //get is 404, not a redirect to /get
         self.routes = {route.line: route for route in routes}
         self._reserved: Mapping[bytes, Level] = {**_RESERVED, **(reserved or {})}
-        self._rules: dict[str, str] = {}
+        self._by_rule: dict[str, list[Route]] = {}
         self._static: dict[bytes, list[_Guarded]] = {}
         self._dynamic: list[tuple[re.Pattern[bytes], _Guarded]] = []
+        patterns = []
         for route in routes:
             self._add(route)
+            patterns.append(_Pattern(route.line, route.klein_rule, None if route.any_method else route.method))
+        self._matcher = _matcher(tuple(patterns))
+
+    @property
+    def url_map(self) -> Map:
+        return self._matcher.url_map
+
+    @property
+    def endpoints(self) -> dict[str, Any]:
+        return self._matcher.endpoints
 
     def _add(self, route: Route) -> None:
         rule = route.klein_rule
-        for other in (self.routes[line] for line, taken in self._rules.items() if taken == rule):
+        others = self._by_rule.setdefault(rule, [])
+        for other in others:
             if other.method == route.method or other.any_method or route.any_method:
                 raise ValueError(f"{route.line} has two handlers")
-        self._rules[route.line] = rule
-        self.route(rule, methods=None if route.any_method else [route.method], endpoint=route.line)(route.handler)
+        others.append(route)
         guarded = _Guarded(route.accepted_methods, route.level)
         if "<" in rule:
             pattern = re.sub("<[^>]+>", "[^/]+", re.sub("<path:[^>]+>", ".+", re.escape(rule)))
@@ -146,9 +177,10 @@ class Router(Klein):
         return any((path + b"/").startswith(f"{prefix}/".encode()) for prefix in private)
 
     def execute_endpoint(self, endpoint: str, request: Any, *args: Any, **kwargs: Any) -> Any:
-        """Note the route, then call its handler. A handler that was not declared as a `Route` fails here, unrun."""
-        request.route = self.routes[endpoint].label or self._rules[endpoint]
-        return super().execute_endpoint(endpoint, request, *args, **kwargs)
+        """Note the route, then call its handler. Klein awaits the result, which may be a coroutine."""
+        route = self.routes[endpoint]
+        request.route = route.label or route.klein_rule
+        return route.handler(request, *args, **kwargs)
 
 
 def routed_path(request: IRequest) -> bytes:

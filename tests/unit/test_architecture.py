@@ -293,8 +293,7 @@ class ConventionTests(SynchronousTestCase):
     def test_every_unit_test_is_in_a_class(self) -> None:
         """Trial runs no others, and pytest would start a reactor for them, which breaks those that follow."""
         for path in sorted(Path(__file__).parent.rglob("test_*.py")):
-            found = [each.name for each in ast.parse(path.read_text("utf-8")).body if isinstance(each, ast.FunctionDef)]
-            assert [name for name in found if name.startswith("test_")] == [], path
+            assert re.findall(r"(?m)^(?:async )?def test_\w*", path.read_text("utf-8")) == [], path
 
 
 def _imported_by(node: ast.AST) -> list[str]:

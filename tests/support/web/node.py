@@ -16,7 +16,6 @@ from twisted.internet.task import Clock
 from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
-from werkzeug.routing import Rule
 
 from onevalue.common.metrics import Histogram, LagFigures
 from onevalue.common.scheduler import DONE_PER_TURN, PAUSE_PER_WATCHER_S
@@ -39,14 +38,6 @@ from onevalue.web.server.factory import CONNECTIONS_MAX, LimitedSite
 from onevalue.web.service import WebService, make_site
 from tests.support.fakes import FakeMembership, TurnClock, at_once
 from tests.support.store.journals import MemoryJournal
-
-
-def _build_no_url(*_: object) -> tuple[str, str]:
-    raise AssertionError("no node builds URLs from its routes")
-
-
-# For each route werkzeug compiles two functions that build URLs. That took half of the time of all these tests.
-Rule._compile_builder = lambda *_: _build_no_url
 
 WALL_TIME_S = 1_700_000_000.0
 """Seconds since 1970 when a node is made."""
@@ -163,7 +154,7 @@ class WebNode:
     Args:
         more: fields of its NodeConfig or Context, or command-line `options`, such as --ofrep. The services of
             features run only after `start_features`.
-        serves: False omits the HTTP server `site`, whose routes dominate the construction time.
+        serves: False omits the HTTP server `site`, which saves time.
     """
 
     def __init__(

@@ -13,7 +13,7 @@ from onevalue.web.access import REALM, Access, http_exposure
 from onevalue.web.router import Level, Route, Router
 from onevalue.web.security import Guard
 from tests.support.golden import check_wording
-from tests.support.web.node import Response, WebNode, logged_errors
+from tests.support.web.node import Response, WebNode
 
 WRITE, READ, WRONG = "write-token-of-tests", "read-token-of-tests+/=", "some-token-of-nobody"
 WRITE_ONLY, BOTH = parse_tokens(f"write {WRITE}"), parse_tokens(f"write {WRITE}\nread {READ}")
@@ -57,8 +57,7 @@ class RouteTests(SynchronousTestCase):
     def test_an_undeclared_handler_never_runs(self) -> None:
         node, calls = with_tokens(None), []
         node.router.route("/v1/new")(lambda request: calls.append(request))  # noqa: PLW0108  # Klein needs a function
-        assert (send_request(node, "GET", "/v1/new").status, calls) == (500, [])
-        assert len(logged_errors(self, KeyError)) == 1
+        assert (send_request(node, "GET", "/v1/new").status, calls) == (404, [])
 
     def test_overlapping_routes_require_the_highest_level(self) -> None:
         """Klein also routes `delete` as DELETE."""

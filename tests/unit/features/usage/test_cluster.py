@@ -3,8 +3,7 @@
 from dataclasses import replace
 
 from onevalue.common.members import VERSION_TAG
-from onevalue.features.usage import sharing
-from onevalue.features.usage.service import PUBLISH_INTERVAL_S
+from onevalue.features.usage import service, sharing
 from onevalue.health import program_count
 from tests.support.cli.ramp_cluster import DOCUMENT, RampTestCase
 from tests.support.features.usage_node import service_of
@@ -13,8 +12,17 @@ from tests.support.simulation.program_cluster import ProgramCluster
 SPREAD_S = 3
 HEALED_S = 90
 
+# A quarter of the real intervals, because simulating idle nodes takes most of these tests' time.
+PUBLISH_INTERVAL_S = service.PUBLISH_INTERVAL_S // 4
+PULL_INTERVAL_S = sharing.PULL_INTERVAL_S / 4
+
 
 class ClusterTests(RampTestCase):
+    def setUp(self):
+        self.patch(service, "PUBLISH_INTERVAL_S", PUBLISH_INTERVAL_S)
+        self.patch(sharing, "PULL_INTERVAL_S", PULL_INTERVAL_S)
+        super().setUp()
+
     def report(self, index, program, *names):
         checks = [{"names": list(names), "type": "boolean", "attributes": ["targetingKey"]}]
         self.service(index).receive_report({"program": program, "checks": checks})
@@ -66,7 +74,7 @@ class ClusterTests(RampTestCase):
 
     def test_nodes_without_records_exchange_nothing(self):
         pulls = self.count_pulls()
-        self.cluster.run_for(2 * sharing.PULL_INTERVAL_S)
+        self.cluster.run_for(2 * PULL_INTERVAL_S)
         assert pulls == []
 
     def test_ages_do_not_circulate(self):
@@ -76,14 +84,14 @@ class ClusterTests(RampTestCase):
         revisions = [self.service(index).table.revision for index in range(3)]
         self.cluster.run_for(2 * PUBLISH_INTERVAL_S)
         assert [self.service(index).table.revision for index in range(3)] == revisions
-        assert len(pulls) <= 3 * 2 * (2 * PUBLISH_INTERVAL_S / sharing.PULL_INTERVAL_S)
+        assert len(pulls) <= 3 * 2 * (2 * PUBLISH_INTERVAL_S / PULL_INTERVAL_S)
 
     def test_a_repeated_report_keeps_the_check_recent_at_other_nodes(self):
         for _ in range(2):
             self.report(1, "api", "shop.nav")
-            self.cluster.run_for(PUBLISH_INTERVAL_S + 2 * sharing.PULL_INTERVAL_S)
+            self.cluster.run_for(PUBLISH_INTERVAL_S + 2 * PULL_INTERVAL_S)
         [record] = self.service(0).usage().records.values()
-        assert self.service(0).usage().now_s - record.last_s <= PUBLISH_INTERVAL_S + 2 * sharing.PULL_INTERVAL_S + 2
+        assert self.service(0).usage().now_s - record.last_s <= PUBLISH_INTERVAL_S + 2 * PULL_INTERVAL_S + 2
 
     def test_a_node_that_has_lost_its_records_gets_all_batches_and_their_period(self):
         self.patch(sharing, "BATCH_SIZE_MAX", 1)
@@ -93,9 +101,9 @@ class ClusterTests(RampTestCase):
         self.cluster.crash(self.cluster.hosts[2])
         self.cluster.start_member(2)
         assert self.programs_at(2) == []
-        self.cluster.run_for(sharing.PULL_INTERVAL_S + 10)
+        self.cluster.run_for(PULL_INTERVAL_S + 10)
         assert self.programs_at(2) == list("abcd")
-        assert self.service(2).usage().recorded_s >= 90
+        assert self.service(2).usage().recorded_s >= 60 + PULL_INTERVAL_S
 
     def test_a_partitioned_node_names_the_others_and_catches_up_afterwards(self):
         self.report(0, "api", "shop.other")
