@@ -65,7 +65,7 @@ def test_a_script_reads_with_tls_and_a_token_and_otherwise_says_what_is_wrong(no
     done = run(command, tmp_path, **right)
     assert done.stdout == "node\n"
     assert done.stderr == ""
-    for wrong, reason in (({"token": "wrong"}, "401"), ({"ca_file": ""}, "certificate"), ({"ca_file": "no"}, "ENOENT")):
+    for wrong, reason in (({"token": "wrong"}, "401"), ({"ca_file": ""}, "CA_FILE"), ({"ca_file": "no"}, "ENOENT")):
         done = run(command, tmp_path, **right | wrong)
         assert done.stdout == "node\n"
         assert "using the cache file" in done.stderr

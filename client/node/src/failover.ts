@@ -13,6 +13,13 @@ const REPETITIONS_MAX = 3;
 /** How long the last attempt may take. Earlier ones stay open as long. */
 const LAST_ATTEMPT_MS = 4000;
 
+const UNKNOWN_AUTHORITY = [
+  "DEPTH_ZERO_SELF_SIGNED_CERT",
+  "SELF_SIGNED_CERT_IN_CHAIN",
+  "UNABLE_TO_GET_ISSUER_CERT_LOCALLY",
+  "UNABLE_TO_VERIFY_LEAF_SIGNATURE",
+];
+
 export interface Opened {
   url: string;
   response: IncomingMessage;
@@ -78,6 +85,9 @@ export async function openStream(
 }
 
 function adviceFor(error: unknown): string {
+  if (error instanceof Error && "code" in error && UNKNOWN_AUTHORITY.includes(String(error.code))) {
+    return ". Set ONEVALUE_CA_FILE to the certificate of its CA";
+  }
   if (!(error instanceof StatusError)) return "";
   if (error.status === 401) return ". Set ONEVALUE_TOKEN to a valid token, and use nodes of release 0.8 or newer";
   // An older node requires an administrator's token for any POST that it does not know.

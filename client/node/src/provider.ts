@@ -14,6 +14,7 @@ import {
 } from "@openfeature/server-sdk";
 import { CompiledFlags } from "./evaluation";
 import { Follower } from "./follower";
+import { Mistakes } from "./mistakes";
 import { type OneValueOptions, type Settings, settingsOf } from "./options";
 import { Recorder } from "./recorder";
 import { FlagStore } from "./store";
@@ -27,6 +28,7 @@ export class OneValueProvider implements Provider {
   hooks: Hook[] = [];
   readonly #settings: Settings;
   readonly #recorder: Recorder | undefined;
+  readonly #mistakes: Mistakes;
   readonly #store = new FlagStore();
   readonly #flags = new CompiledFlags(this.#store);
   readonly #core = new FlagdCore(this.#flags);
@@ -35,6 +37,7 @@ export class OneValueProvider implements Provider {
   /** @throws TypeError if an option or its environment variable is malformed. */
   constructor(options: OneValueOptions = {}) {
     this.#settings = settingsOf(options);
+    this.#mistakes = new Mistakes(this.#settings.select);
     if (this.#settings.isReporting) this.#recorder = new Recorder(this.#store);
   }
 
@@ -99,7 +102,11 @@ export class OneValueProvider implements Provider {
     logger?: Logger,
   ): Promise<ResolutionDetails<T>> {
     this.#recorder?.record(type, name, fallback, context);
-    if (this.#store.facts) return this.#core.resolve(type, name, fallback, context, logger);
+    if (this.#store.facts) {
+      const details = this.#core.resolve(type, name, fallback, context, logger);
+      if (details.errorCode) this.#mistakes.note(details.errorCode, type, name);
+      return details;
+    }
     const errorMessage = "no node has sent flags yet";
     return { value: fallback, reason: "ERROR", errorCode: ErrorCode.PROVIDER_NOT_READY, errorMessage };
   }

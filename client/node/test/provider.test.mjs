@@ -61,6 +61,31 @@ for (const [name, fail] of Object.entries(FAILURES)) {
   });
 }
 
+async function startWithSelector(select) {
+  const url = await node((response) => send(response, 1));
+  await OpenFeature.setProviderAndWait(new OneValueProvider({ url, select, cacheDir: "" }));
+}
+
+test("a check outside the selector is logged once", async () => {
+  await startWithSelector("limit,shop");
+  for (const name of ["billing.pay", "billing.pay", "shop.not_created_yet"]) await client.getBooleanValue(name, true);
+  assert.deepEqual(warnings, [
+    'onevalue: flag "billing.pay" is outside select "limit,shop", so this program gets its default',
+  ]);
+});
+
+test("a check of the wrong type is logged", async () => {
+  await startWithSelector("limit");
+  assert.equal(await client.getBooleanValue("limit", true), true);
+  assert.match(warnings.join(), /"limit" is not of type boolean/);
+});
+
+test("names that are built from users cannot flood the log", async () => {
+  await startWithSelector("limit");
+  for (let user = 0; user < 500; user++) await client.getBooleanValue(`users.${user}`, false);
+  assert.equal(warnings.length, 100);
+});
+
 test("a start without flags says why, and uses defaults", async () => {
   await start(await node((response) => response.writeHead(401).end('{"detail": "unknown token"}')));
   await next(ProviderEvents.Error);
