@@ -297,7 +297,10 @@ def _hint_for(error: ClientError, options: argparse.Namespace) -> str:
         if any(url.startswith("https:") for url in named) and TIMED_OUT in error.failures:
             return ". If the node has no certificate, use http://"
         if CLOSED in error.failures or os.strerror(errno.ECONNRESET) in error.failures:
-            return ". The node may have just stopped. Try again, or specify another node with --url"
+            advice = ". The node may have just stopped. Try again, or specify another node with --url"
+            if not any(url.startswith("https:") for url in named):
+                advice += ". If the node has a certificate, use https://"
+            return advice
     return ""
 
 

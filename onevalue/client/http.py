@@ -248,7 +248,7 @@ def reason_of(error: Exception) -> str:
         case ssl.SSLCertVerificationError():
             reason = f"its certificate is not trusted: {error.verify_message}"
             if error.verify_code in UNKNOWN_AUTHORITY:
-                reason += ". Pass its CA certificate with --ca-file"
+                reason += ". Set ONEVALUE_CA_FILE to the certificate of its CA"
             return reason
     text = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
     return text or type(error).__name__

@@ -32,6 +32,7 @@ from onevalue.flags.shapes import Kind
 from onevalue.flags.slips.fields import slips_in_flag
 from onevalue.flags.slips.names import entry_mistake
 
+_SWITCH_WORDS = frozenset(("true", "false", "on", "off", "yes", "no"))
 Entry = tuple[str, str]
 """A list of an audience and a name in it, such as ("users", "acme"); or an attribute and its value."""
 
@@ -294,7 +295,11 @@ def switch(flag: ExportedFlag, *, on: bool, pending: Value = None) -> Value:
     if flag.kind is Kind.AUDIENCE:
         return {"enabled": on}
     if flag.kind is not Kind.FLAGD:
-        raise InputError(f"{path_text(flag.path)} is not a switch, so it has no on and off")
+        key = path_text(flag.path)
+        problem = f"{key} is not a switch, so it has no on and off"
+        if isinstance(source, str) and source.strip().lower() in _SWITCH_WORDS:
+            problem += f". It is the string {shown(source)}. To make it a switch, set {key}={shown(on)}"
+        raise InputError(problem)
     if not is_boolean(flag):
         return {"state": "ENABLED" if on else "DISABLED"}
     return switch_boolean(source, on=on, pending=pending)

@@ -294,7 +294,7 @@ async def test_https_requires_a_trusted_certificate(sandbox: Sandbox) -> None:
         status, _, err = await run(node.url, sandbox, "set", "7")
         assert (status, node.requests) == (1, [])
         assert "its certificate is not trusted: " in err
-        assert "--ca-file" in err
+        assert "ONEVALUE_CA_FILE" in err
         assert await run(node.url, sandbox, "get", "--ca-file", str(ca_file)) == (0, "1\n", "")
         assert (await run(node.url, sandbox, "get", "--ca-file", "/nonexistent"))[0] == 2
         doubting = Client(reactor, [node.url])

@@ -11,6 +11,7 @@ from onevalue.common.escaping import ellipsized
 from onevalue.document.paths import ABSENT, Path, find, patched, replacing_patch, take_path
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, type_name
 from onevalue.flags.rule_edits import require_existing_rules
+from onevalue.flags.shapes import is_browser_entry
 
 _ASSIGNMENT = re.compile(r"""\.(?!\.?/|[0-9]+$)|[^\s"{}\[\]=]+(?:["\[][^=]*|\s*)=""")
 _INDEX = re.compile(r"\[[0-9]+\]")
@@ -85,6 +86,8 @@ def patch_of(keys: Mapping[Path, Value], old: Value, at: Path = ()) -> Value:
             kind = f"{type_name(old)}, not an object"
             if isinstance(old, list):
                 kind = f"a list of length {len(old)}"
+                if is_browser_entry((*at, name)):
+                    kind += ". Add the name to that list in your file, or with `onevalue edit`"
             raise CommandError(f"cannot set {key_name(next(iter(inner)))}: {key_name(at)} is {kind}")
         child = find(old, (name,))
         if child is not ABSENT or any(new is not None or path == (*at, name) for path, new in inner.items()):

@@ -73,7 +73,7 @@ def ramp(request: FlagRequest, options: argparse.Namespace, out: TextIO, err: Te
         if options.dry_run:
             return Exit.DONE
         review = outcome.review(nodes)
-        print_findings(review.remarks + review.annotations, "planned", err)
+        print_findings(map(_of_last_step, review.remarks + review.annotations), "planned", err)
         if creation is not None:
             written = replace(creation, message=options.message).send(nodes)
             print_findings(node_findings(written.document, review), "written", err)
@@ -85,6 +85,13 @@ def ramp(request: FlagRequest, options: argparse.Namespace, out: TextIO, err: Te
     if options.json:
         write_json({"findings": []} if options.dry_run else nodes.whole().document, out)
     return Exit.DONE
+
+
+def _of_last_step(finding: Finding) -> Finding:
+    """The review is of the ramp's outcome, so a percentage that it names does not apply yet."""
+    if finding.code != Code.PERCENT_BESIDE_RULES:
+        return finding
+    return finding.within("after the last step,", finding.path)
 
 
 def _notes_at_end(outcome: PlannedChange, nodes: Nodes) -> list[Finding]:

@@ -41,7 +41,7 @@ class ExchangeTests(SynchronousTestCase):
         node = self.node(tls=tls)
         outcome = http.exchange(node.url, WRITE, PATIENCE_S, str(Authority.new(self.directory, "other").file))
         assert isinstance(outcome, NotSent)
-        assert "--ca-file" in outcome.reason
+        assert "ONEVALUE_CA_FILE" in outcome.reason
         assert node.requests == []
 
     def test_a_certificate_for_another_name_is_not_blamed_on_the_authority(self):
@@ -49,4 +49,4 @@ class ExchangeTests(SynchronousTestCase):
         url = self.node(tls=tls).url.replace("127.0.0.1", "localhost")
         outcome = http.exchange(url, WRITE, PATIENCE_S, str(ca_file))
         assert "not trusted" in outcome.reason
-        assert "--ca-file" not in outcome.reason
+        assert "ONEVALUE_CA_FILE" not in outcome.reason

@@ -129,6 +129,18 @@ class AudienceTests(FlagTestCase):
         lines += [".shop.hosts.0 off", ".shop.broken off", ".shop.rules 5%", ".shop.nav.x 5%", ".flags 5%", ".shop.nva"]
         check_wording("".join(map(self.refused, lines)))
 
+    def test_a_switch_that_has_become_a_string_gets_a_remedy_that_works(self):
+        self.hold("false")
+        assert "set .shop.nav=false" in self.refused(".shop.nav off")
+        assert self.run_("set", ".shop.nav=false")[0] == 0
+        assert self.nav is False
+
+    def test_adding_to_a_list_of_public_flags_gets_a_remedy(self):
+        self.hold(NAV, checkout=True, browser_flags=["nav"])
+        status, _, err = self.run_("set", ".shop.browser_flags.checkout=true")
+        assert status == 1
+        assert "onevalue edit" in err
+
     def test_set_warns_that_it_drops_the_audience(self):
         for argument in (".shop.nav=false", '{"shop": {"nav": false}}'):
             self.hold(NAV)

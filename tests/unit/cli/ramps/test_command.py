@@ -338,3 +338,13 @@ class PersonTests(RampTestCase):
             flag = state.value["shop"]["nav"]
             assert {name: flag[name] for name in changes} == changes, f"seed {seed}"
             assert {override.stamp.author for override in state.context.overrides} <= {"oncall"}, f"seed {seed}"
+
+
+class ReviewTests(RampTestCase):
+    def test_a_note_about_the_final_percentage_says_when_it_applies(self):
+        nav = {"enabled": True, "enabled_for": {"percent": 0, "rules": {"pro": {"plan": "pro"}}}}
+        self.cluster.write(0, {"shop": {"nav": nav}})
+        status, err = self.ramp("50%,100%")
+        assert status == 0
+        [note] = [line for line in err.splitlines() if "everyone matches" in line]
+        assert "after the last step" in note
