@@ -3,6 +3,7 @@
 import gc
 import pkgutil
 import re
+from functools import cache
 from importlib import import_module
 from pathlib import Path
 
@@ -15,6 +16,7 @@ TESTS = Path(__file__).parent
 GC_THRESHOLDS = (50_000, 20, 100)
 
 
+@cache
 def _is_trial(path: Path) -> bool:
     return path.relative_to(TESTS).parts[0] in {"unit", "integration"}
 
@@ -46,12 +48,18 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     return None
 
 
-def pytest_collection_finish() -> None:
-    """Import the whole package. Hypothesis draws constants from the loaded modules, which must not vary by worker."""
+def pytest_collection_finish(session: pytest.Session) -> None:
+    # Before each test, trial resets every loaded module's warnings. So modules that no test needs slow all of them.
+    if any(item.get_closest_marker("hypothesis") for item in session.items):
+        _import_whole_package()
+    _collect_garbage()
+
+
+def _import_whole_package() -> None:
+    """Hypothesis draws constants from the loaded modules, which must not vary by worker."""
     for module in pkgutil.walk_packages(onevalue.__path__, "onevalue."):
         if not module.name.endswith("__main__"):
             import_module(module.name)
-    _collect_garbage()
 
 
 def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:

@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Any, cast
 
 import jsonschema_rs
-import schemathesis
 import urllib3  # noqa: F401  # schemathesis imports it lazily, and its import binds a socket
 from twisted.internet.defer import fail, succeed
 from twisted.trial.unittest import SynchronousTestCase
@@ -70,6 +69,8 @@ def send_request(
 
 class DocumentTests(SynchronousTestCase):
     def test_it_is_openapi(self) -> None:
+        import schemathesis  # noqa: PLC0415  # slow, and otherwise each of pytest's workers would load it
+
         schemathesis.openapi.from_dict(DOCUMENT).validate()
         for name, schema in DOCUMENT["components"]["schemas"].items():
             assert jsonschema_rs.meta.is_valid({"$schema": "https://json-schema.org/draft/2020-12/schema", **schema}), (
