@@ -251,6 +251,8 @@ def reason_of(error: Exception) -> str:
                 reason += ". Set ONEVALUE_CA_FILE to the certificate of its CA"
             return reason
     text = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
+    if isinstance(error, OSError) and error.filename:  # a request opens no other file
+        text = f"cannot read the CA file {error.filename}: {text}"
     return text or type(error).__name__
 
 

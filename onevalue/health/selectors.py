@@ -13,6 +13,8 @@ _REMEDY = "correct its select= or ONEVALUE_SELECT, or create the flags"
 
 
 def selector_problems(programs: Programs, state: State) -> Iterator[Problem]:
+    if state.is_placeholder:  # after a loss of all data, creating the flags would spoil the restore
+        return
     # Only watches send a pid. The sync server reports flagd's providers, which also lack the flags.
     applications = {stream.application for stream in programs.open if stream.traits.pid}
     unmatched: set[tuple[str, str]] = set()

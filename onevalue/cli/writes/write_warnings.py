@@ -79,7 +79,7 @@ def warn_of_removals(old: Value, new: Value, err: TextIO, dropped_min: int = DRO
 
 
 def confirm_write(keys: Mapping[Path, Value], old: Value, new: Value, out: TextIO, err: TextIO) -> None:
-    """Warn if a write would remove most keys. At a terminal, ask then, or if it creates a key resembling another."""
+    """Warn if a write would remove most keys. At a terminal, ask then, and before likely mistakes."""
     is_doubtful = warn_of_removals(old, new, err)
     if not (sys.stdin.isatty() and out.isatty()):
         return
@@ -89,8 +89,18 @@ def confirm_write(keys: Mapping[Path, Value], old: Value, new: Value, out: TextI
         if similar := _similar(path, keys, old):
             err.write(f"onevalue: {key_name(path)} would be a new key, but resembles {key_name(similar)}\n")
             is_doubtful = True
+    for path, value in islice(_broken_switches(old, new), TYPE_WARNINGS_MAX):
+        risk = "so programs that check it would get their default, which may be on"
+        err.write(f"onevalue: the switch {key_name(path)} would become {type_name(value)}, {risk}\n")
+        is_doubtful = True
     if is_doubtful:
         confirm("Write?", err)
+
+
+def _broken_switches(old: Value, new: Value) -> Iterator[tuple[Path, Value]]:
+    for path, before, after in differences(old, new):
+        if path and is_switch(before) and isinstance(after, str | int | float) and not is_switch(after):
+            yield path, after
 
 
 def key_warnings(keys: Mapping[Path, Value], before: Value, *, new_keys: bool) -> Iterator[str]:

@@ -44,6 +44,12 @@ class ExchangeTests(SynchronousTestCase):
         assert "ONEVALUE_CA_FILE" in outcome.reason
         assert node.requests == []
 
+    def test_a_missing_ca_file_is_named(self):
+        tls, _ = certified(self.directory)
+        missing = str(self.directory / "typo.pem")
+        outcome = http.exchange(self.node(tls=tls).url, WRITE, PATIENCE_S, missing)
+        assert f"CA file {missing}" in outcome.reason
+
     def test_a_certificate_for_another_name_is_not_blamed_on_the_authority(self):
         tls, ca_file = certified(self.directory)
         url = self.node(tls=tls).url.replace("127.0.0.1", "localhost")

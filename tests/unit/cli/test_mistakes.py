@@ -83,6 +83,17 @@ class SimilarKeyTests(ShopTestCase):
 
 
 class TypeTests(ShopTestCase):
+    def test_a_terminal_asks_before_a_switch_becomes_a_string_or_a_number(self):
+        for word in ('.shop.checkout="false"', ".shop.checkout=0", '.shop={"checkout": "no"}'):
+            status, _, err = self.at_terminal("set", word, types="\n")
+            assert status == 1
+            assert "the switch .shop.checkout would become" in err
+            assert self.value == VALUE
+
+    def test_a_confirmed_change_of_a_switchs_type_is_written(self):
+        assert self.at_terminal("set", ".shop.checkout=0", types="y\n")[0] == 0
+        assert self.value["shop"]["checkout"] == 0
+
     def test_a_float_that_becomes_an_integer(self):
         for word in (".shop.rate=0", '.shop={"rate": 0}', '{"shop": {"rate": 0}}'):
             assert "write 0.0" in self.set(word)

@@ -5,12 +5,15 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.client.event_stream import StateFollower
 from onevalue.client.replica import Replica
 from onevalue.client.responses import HostIdentity
+from onevalue.common.types import Generation
 from onevalue.flags.export import export
+from onevalue.health.selectors import selector_problems
 from onevalue.programs.dismissals import Alarm, Dismissal
 from onevalue.programs.recent_writes import SeenWrite
 from onevalue.programs.streams import Application
 from onevalue.programs.trials import Trial
 from onevalue.store.stage import Stage, staged
+from onevalue.store.state import State
 from tests.support.client.followers import start_stream
 from tests.support.web.node import WatchTestCase
 
@@ -66,6 +69,10 @@ class UnmatchedTests(WatchTestCase):
         self.connect("search")
         self.change(staged(DOCUMENT, Stage(("n2",), {**DOCUMENT, "search": 1}, "r1")))
         assert self.problems() == []
+
+    def test_a_node_without_a_document_blames_no_selector(self):
+        self.connect("shop")
+        assert list(selector_problems(self.node.context.programs, State(Generation(0), 42))) == []
 
     def test_many_are_counted(self):
         self.connect("v,w,x,y,z")
