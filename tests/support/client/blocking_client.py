@@ -57,8 +57,9 @@ class Member:
 
     def __call__(self, link: socket.socket, request: bytes) -> None:
         if request.startswith(b"POST /v1/usage "):
-            self.reports.append(json.loads(request.partition(b"\r\n\r\n")[2]))
-            link.sendall(raw_response(200, {}))
+            if body := request.partition(b"\r\n\r\n")[2]:  # a client that stops may send only the headers
+                self.reports.append(json.loads(body))
+                link.sendall(raw_response(200, {}))
             return
         connection = Connection(link, request)
         with suppress(OSError):

@@ -12,6 +12,7 @@ from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.state import State
 from onevalue.store.store import Condition
 from onevalue.store.write_options import WriteOptions
+from tests.support.simulation.settings import UNCOMPRESSED
 
 VOTERS = ("n00000", "n00001", "n00002")
 
@@ -26,7 +27,7 @@ class StrictCluster(SynchronousTestCase):
     nodes = 4
 
     def setUp(self) -> None:
-        self.cluster = Cluster(1, self.nodes, Link(LATENCIES["lan"]), Settings(voters=VOTERS))
+        self.cluster = Cluster(1, self.nodes, Link(LATENCIES["lan"]), Settings(swim=UNCOMPRESSED, voters=VOTERS))
         for host in self.cluster.hosts:
             self.start(host)
         self.run_for(8)

@@ -9,6 +9,7 @@ from onevalue.programs.streams import NO_TRAITS, Ending, Traits
 from onevalue.simulation.cluster import Cluster, Settings
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.web.views.programs import serialize_programs
+from tests.support.simulation.settings import UNCOMPRESSED
 
 
 @dataclass(eq=False)
@@ -26,7 +27,7 @@ class Program:
 
 class ProgramCluster(Cluster):
     def __init__(self, size=3, seed=1, tags=()):
-        super().__init__(seed, size, Link(LATENCIES["lan"]), Settings())
+        super().__init__(seed, size, Link(LATENCIES["lan"]), Settings(swim=UNCOMPRESSED))
         self.programs = []
         self.tags = tags
 

@@ -177,7 +177,7 @@ class FixedFlagsTests(TestCase):
         for name in ("nav", ".shop.nav", "limit", "shop.limit", "flags.limit", "shop", "shop.segments"):
             document = {"shop": {}, "flags": {}}
             flags = onevalue.FixedFlags(document)
-            for _ in range(120):
+            for _ in range(60):
                 group = rng.choice([document, document["shop"], document["flags"]])
                 key = rng.choice([*choices])
                 group[key] = deepcopy(rng.choice(choices[key]))

@@ -24,6 +24,7 @@ from onevalue.store.journal import sqlite_tables
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.storage import MemoryStorage
 from onevalue.web.extension import calls_of
+from tests.support.simulation.settings import UNCOMPRESSED
 
 A, B, C = NAMES = ("n00000", "n00001", "n00002")
 
@@ -46,7 +47,7 @@ class SqliteDisk(Disk):
 
 
 class ClusterTestCase(SynchronousTestCase):
-    settings = Settings()
+    settings = Settings(swim=UNCOMPRESSED)
 
     def setUp(self) -> None:
         self.cluster = Cluster(1, 3, Link(LATENCIES["lan"]), self.settings)

@@ -155,7 +155,7 @@ class ClusterTests(RampTestCase):
     def test_a_ramp_says_at_its_start_and_end_that_nobody_checks_the_flag(self):
         self.report(1, "api", "shop.navigation")
         self.cluster.run_for(SPREAD_S)
-        status, err = self.ramp("10%,100%")
+        status, err = self.ramp("10%,100%", "--every", "2s")
         lines = err.splitlines()
         absences = [index for index, line in enumerate(lines) if "no program has reported a check" in line]
         steps = [index for index, line in enumerate(lines) if " is at " in line]
@@ -166,4 +166,4 @@ class ClusterTests(RampTestCase):
     def test_a_ramp_of_a_checked_flag_gets_one_line(self):
         self.report(1, "api", "shop.nav")
         self.cluster.run_for(SPREAD_S)
-        assert self.ramp("10%,100%")[1].count("note: ") == 1
+        assert self.ramp("10%,100%", "--every", "2s")[1].count("note: ") == 1
