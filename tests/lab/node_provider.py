@@ -3,22 +3,16 @@
 import shutil
 from pathlib import Path
 
-from onevalue.common.atomic_files import replacing, unique_temporary
 from tests.lab.npm import node_modules
+from tests.lab.provider_scripts import script_command
 from tests.support.skips import skip_if_missing
 from tools.build_provider import compiled
 
 
 def provider_command(script: Path, *imported: Path) -> list[str]:
-    """Return the command for a copy of the script, which can import `onevalue-provider`, the SDK and `imported`."""
+    """Return `script_command`, or skip the test if this machine has no Node.js."""
     skip_if_missing(None if shutil.which("npm") else "no npm: install Node.js 20 or newer")
-    directory = compiled() / "scripts"
-    directory.mkdir(exist_ok=True)
-    for source in (script, *imported):
-        copy = directory / source.name
-        with replacing(copy, unique_temporary(copy)) as temporary:  # another test may be starting it
-            shutil.copyfile(source, temporary)
-    return ["node", str(directory / script.name)]
+    return script_command(script, *imported)
 
 
 def link_packages(directory: Path) -> None:

@@ -12,7 +12,7 @@ from tests.drills.soak.evidence import Language, Program, Read
 from tests.lab import programs
 from tests.lab.errors import LabError
 from tests.lab.http_client import HTTP_PORT
-from tests.lab.node_provider import provider_command
+from tests.lab.provider_scripts import script_command
 from tests.lab.releases import ROOT
 from tests.support.waiting import until
 
@@ -78,7 +78,7 @@ def _command(language):
         "insider": INSIDER,
         "outsider": OUTSIDER,
     }
-    return [*provider_command(Path(__file__).with_name("watching.mjs")), json.dumps(plan)]
+    return [*script_command(Path(__file__).with_name("watching.mjs")), json.dumps(plan)]
 
 
 def _probe(key, value):

@@ -1,0 +1,18 @@
+"""Prepare scripts that import our provider for Node.js. Drills use this module too, so it does not import pytest."""
+
+import shutil
+from pathlib import Path
+
+from onevalue.common.atomic_files import replacing, unique_temporary
+from tools.build_provider import compiled
+
+
+def script_command(script: Path, *imported: Path) -> list[str]:
+    """Return the command for a copy of the script, which can import `onevalue-provider`, the SDK and `imported`."""
+    directory = compiled() / "scripts"
+    directory.mkdir(exist_ok=True)
+    for source in (script, *imported):
+        copy = directory / source.name
+        with replacing(copy, unique_temporary(copy)) as temporary:  # another test may be starting it
+            shutil.copyfile(source, temporary)
+    return ["node", str(directory / script.name)]
