@@ -88,7 +88,7 @@ def stale_keys(nodes: Nodes, live: Live, steps: Sequence[Step], mark: Mark, at: 
         writes = last_writes(nodes, [step.path for step in skipped])
         stale.update(path for path, write in writes.items() if mark.left_base(write.message))
         if unknown := [path_text(step.path) for step in skipped if step.file is not ABSENT and step.path not in writes]:
-            text = f"cannot tell who last set {first_few(unknown, NAMED_MAX)}, so that counts as a change by hand"
+            text = f"cannot find who last set {first_few(unknown, NAMED_MAX)}, so that counts as a change by hand"
             err.write(f"onevalue: note: {printable(text)}: {printable(trail.gap)}\n")
     return stale
 

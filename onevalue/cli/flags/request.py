@@ -113,7 +113,7 @@ class FlagRequest:
     def require_effective_exclusions(self, *versions: Value) -> None:
         """Raise CommandError if `--rule NAME --exclude` would leave in the users whom it is meant to take out.
 
-        A value counts as listed if the rule has it in any of these versions of the flag.
+        A value counts as listed if any of these versions of the flag lists it in the rule.
         """
         assert self.rule is not None
         lists: dict[str, set[str]] = {}

@@ -57,7 +57,7 @@ class StaleBaseTests(ApplyTestCase):
         self.script["GET /v1/history"] = [json_response(503, {})]
         status, _, err = self.apply(FASTER, *STRICTLY)
         assert status == 0
-        assert "cannot tell who last set .checkout" in err
+        assert "cannot find who last set .checkout" in err
         assert "n2 lost its disk" in err
 
     def test_a_change_is_deployed_again_after_a_person_and_git_have_reverted_it(self):
