@@ -35,6 +35,9 @@ class Run:
     async def tick(self, seconds=1):
         self.now_s += seconds
         self.saving.tick()
+        await self.until_saved()
+
+    async def until_saved(self):
         while self.saving._thread.is_busy:
             await deferLater(reactor, 0.001)
 
@@ -74,13 +77,14 @@ class SavingTests(TestCase):
 
     async def test_a_stop_that_times_out_does_not_wait_for_the_disk(self):
         recovered = threading.Event()
-        self.addCleanup(recovered.set)
         written = []
         self.patch(saving, "replace_file", lambda *_: written.append(recovered.wait(10)))
         run = Run(self, self.path)
         run.report("api")
         run.saving.stop().addErrback(lambda _: None).cancel()  # as the node does at its deadline
-        assert written == []
+        recovered.set()
+        await run.until_saved()
+        assert written == [True]  # False if the stop blocked until the write gave up
 
     async def test_a_wrong_clock_neither_erases_nor_pins_a_fact(self):
         await self.crashed_run()
