@@ -1,6 +1,5 @@
 """Tests of the blocking client, against nodes on real ports whose connections the test controls."""
 
-import json
 import logging
 import socket
 import threading
@@ -16,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 import onevalue
 from onevalue.client import reconnection
 from onevalue.document.values import Value
-from tests.support.client.scripted_node import STREAM_HEAD, event, raw_response, scripted_node
+from tests.support.client.scripted_node import STREAM_HEAD, event, scripted_node
 
 PATIENCE_S = 20.0
 POLL_S = 0.005
@@ -42,25 +41,16 @@ class Connection:
 
 
 class Member:
-    """Sends each connection the next greeting, or else the last one, and keeps it open until the client closes it.
-
-    A report of checks does not count as a connection. Its body is added to `reports`.
-    """
+    """Sends each connection the next greeting, or else the last one, and keeps it open until the client closes it."""
 
     url = ""
 
     def __init__(self, *greetings: bytes) -> None:
         self.connections: list[Connection] = []
-        self.reports: list[Any] = []
         self._greetings = greetings
         self._lock = threading.Lock()
 
     def __call__(self, link: socket.socket, request: bytes) -> None:
-        if request.startswith(b"POST /v1/usage "):
-            if body := request.partition(b"\r\n\r\n")[2]:  # a client that stops may send only the headers
-                self.reports.append(json.loads(body))
-                link.sendall(raw_response(200, {}))
-            return
         connection = Connection(link, request)
         with suppress(OSError):
             with self._lock:

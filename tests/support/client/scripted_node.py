@@ -23,6 +23,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from onevalue.common.types import Generation
+from onevalue.common.usage_report import USAGE_PATH
 from onevalue.document.values import Value
 from onevalue.store.state import State
 from tests.lab.certificates import Authority
@@ -139,12 +140,14 @@ class ScriptedNode:
     Attributes:
         script: called with the connection and the request, once a request is complete.
         tls: None serves plain HTTP.
+        hides_reports: accept reports of checks without the script. A client sends them at random times.
         port: the listening port.
-        requests: all requests received.
+        requests: all requests that the script has received.
     """
 
     script: Script
     tls: ssl.SSLContext | None = None
+    hides_reports: bool = False
     port: int = 0
     requests: list[bytes] = field(default_factory=list)
     _open: list[socket.socket] = field(default_factory=list)
@@ -176,13 +179,16 @@ class ScriptedNode:
             self._open.append(connection)
         with suppress(OSError), connection:
             request = _read_request(connection)
+            if self.hides_reports and request.startswith(f"POST {USAGE_PATH} ".encode()):
+                connection.sendall(raw_response(200, {}))
+                return
             self.requests.append(request)
             self.script(connection, request)
 
 
 @contextmanager
 def scripted_node(script: Script, tls: ssl.SSLContext | None = None) -> Generator[ScriptedNode, None, None]:
-    node = ScriptedNode(script, tls)
+    node = ScriptedNode(script, tls, hides_reports=True)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         node.port = listener.getsockname()[1]
         serving = threading.Thread(target=node.serve, args=[listener], daemon=True)
