@@ -86,6 +86,13 @@ test("names that are built from users cannot flood the log", async () => {
   assert.equal(warnings.length, 100);
 });
 
+test("many names outside the selector do not hide a wrong type", async () => {
+  await startWithSelector("limit");
+  for (let user = 0; user < 500; user++) await client.getBooleanValue(`users.${user}`, false);
+  await client.getBooleanValue("limit", true);
+  assert.match(warnings.at(-1), /"limit" is not of type boolean/);
+});
+
 test("a start without flags says why, and uses defaults", async () => {
   await start(await node((response) => response.writeHead(401).end('{"detail": "unknown token"}')));
   await next(ProviderEvents.Error);
