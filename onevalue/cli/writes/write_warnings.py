@@ -99,8 +99,20 @@ def confirm_write(keys: Mapping[Path, Value], old: Value, new: Value, out: TextI
 
 def _broken_switches(old: Value, new: Value) -> Iterator[tuple[Path, Value]]:
     for path, before, after in differences(old, new):
-        if path and is_switch(before) and isinstance(after, str | int | float) and not is_switch(after):
+        if not path or is_switch(after) or not isinstance(after, str | int | float):
+            continue
+        if is_switch(before) or _is_boolean_flag(old, path):
             yield path, after
+
+
+def _is_boolean_flag(document: Value, path: Path) -> bool:
+    if not is_flag(find(document, path), path):
+        return False
+    from onevalue.flags.controls import is_boolean  # noqa: PLC0415  # slow to import
+    from onevalue.flags.export import export  # noqa: PLC0415
+
+    flag = export(document).at(path)
+    return flag is not None and is_boolean(flag)
 
 
 def key_warnings(keys: Mapping[Path, Value], before: Value, *, new_keys: bool) -> Iterator[str]:

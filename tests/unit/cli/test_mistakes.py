@@ -90,6 +90,25 @@ class TypeTests(ShopTestCase):
             assert "the switch .shop.checkout would become" in err
             assert self.value == VALUE
 
+    def test_a_terminal_asks_before_a_boolean_flag_becomes_a_string(self):
+        flags = {
+            "nav": {"enabled": False, "enabled_for": {"percent": 10}},
+            "colours": {"enabled": True, "enabled_for": {"percent": 10}, "split": {"red": 1, "blue": 1}},
+            "sale": {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"},
+        }
+        for name, flag in flags.items():
+            self.set(f".shop.{name}={json.dumps(flag)}")
+            status, _, err = self.at_terminal("set", f'.shop.{name}="off"', types="\n")
+            assert status == 1
+            assert f"the switch .shop.{name} would become a string" in err
+            assert self.value["shop"][name] == flag
+
+    def test_a_flag_of_strings_becomes_a_string_without_a_prompt(self):
+        flag = {"state": "ENABLED", "variants": {"a": "red", "b": "blue"}, "defaultVariant": "a"}
+        self.set(f".shop.theme={json.dumps(flag)}")
+        assert self.at_terminal("set", '.shop.theme="blue"', types="\n")[0] == 0
+        assert self.value["shop"]["theme"] == "blue"
+
     def test_a_confirmed_change_of_a_switchs_type_is_written(self):
         assert self.at_terminal("set", ".shop.checkout=0", types="y\n")[0] == 0
         assert self.value["shop"]["checkout"] == 0
