@@ -8,7 +8,6 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from onevalue.programs.judge.history import (
-    AT_ONCE_S,
     NOTICEABLE_SHARE,
     SOON_S,
     UNUSUAL_FACTOR,
@@ -63,7 +62,7 @@ def _loop_of_entry_point(history: History) -> Harm | None:
 
 def freeze(history: History) -> Harm | None:
     """A fifth of the stage's new canaries froze soon after they got the change."""
-    added = _added_runs(history)
+    added = history.added_runs
     frozen = replicas_of(run for run in added if run.is_frozen and run.has_failed_within(SOON_S))
     if not _is_noticeable(len(frozen), added):
         return None
@@ -72,9 +71,8 @@ def freeze(history: History) -> Harm | None:
 
 def sudden_exit(history: History) -> Harm | None:
     """A fifth of the stage's new canaries exited at once, and nothing has replaced them within the patience."""
-    added = _added_runs(history)
-    victims = replicas_of(run for run in added if run.has_failed_within(AT_ONCE_S)) - history.whole
-    if not victims or not _is_noticeable(min(len(victims), history.lasting_shortage()), added):
+    victims = history.suddenly_lost
+    if not victims or not _is_noticeable(min(len(victims), history.lasting_shortage()), history.added_runs):
         return None
     return Harm(Symptom.LOSS, min(victims), len(victims))
 
@@ -114,10 +112,6 @@ def unhealed_trial(runs: Sequence[Run], now: float) -> str:
     if len(after) < len(before) and len(replicas_of(after)) < len(replicas_of(before)):
         return digest
     return ""
-
-
-def _added_runs(history: History) -> list[Run]:
-    return [run for run in history.canary_runs if run.changed_s >= history.terms.began_s]
 
 
 def _is_noticeable(count: int, added: Sequence[Run]) -> bool:

@@ -137,6 +137,16 @@ class History:
         times_s = (since_s, (since_s + self.now) / 2, self.now)
         return self.shortage(max(map(self.whole_at, times_s), key=len))
 
+    @property
+    def added_runs(self) -> list[Run]:
+        """The programs that got the change in this stage."""
+        return [run for run in self.canary_runs if run.changed_s >= self.terms.began_s]
+
+    @property
+    def suddenly_lost(self) -> set[str]:
+        """The stage's new canaries that failed just as the change reached them, and have not returned."""
+        return replicas_of(run for run in self.added_runs if run.has_failed_within(AT_ONCE_S)) - self.whole
+
     def awaited(self, whole: set[str]) -> list[str]:
         """Return the canaries that are gone without a replacement, and whose loss cannot be judged yet."""
         since_s = self.now - self.terms.patience_s - AT_ONCE_S
@@ -144,6 +154,10 @@ class History:
         if not self.has_only_moved(self.now):
             # Its member ended the stream, so nobody would have seen it crash.
             gone |= replicas_of(run for run in self.canary_runs if run.ended_s < inf and not run.has_failed)
+        if self.suddenly_lost and not self.lasting_shortage():
+            # A canary crashes at 0 s, but a deployment's extra pod hides the shortage until 30 s. The rule for sudden
+            # exits counts the patience from then, so this wait must too.
+            gone |= self.suddenly_lost
         if gone <= whole:
             return []
         return sorted(gone - whole)[: self.shortage(whole)]

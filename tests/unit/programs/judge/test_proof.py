@@ -43,6 +43,18 @@ class ProofTests(SynchronousTestCase):
         for now, expected in ((82.9, []), (83, ["b"])):
             assert more_canaries(judged(runs, now, share=0.1).history, ["b"], "seed") == expected
 
+    def test_a_sudden_exit_is_awaited_until_a_late_shortage_can_be_judged(self):
+        runs = [new("a", ended_s=1), old("b"), old("c", ended_s=30), old("successor of c", 2)]
+        for now in (31, 64, 92.9):
+            assert more_canaries(judged(runs, now, share=0.1).history, ["b"], "seed") == []
+        assert judged(runs, 92.9, share=0.1).doubt is Doubt.AWAITED
+        assert judged(runs, 93, share=0.1).harm
+
+    def test_that_wait_ends_if_too_few_canaries_have_exited_for_harm(self):
+        runs = [new("a", ended_s=1), *many(new, "web", 9), old("c", ended_s=30), old("successor of c", 2)]
+        assert not passes(runs, 92.9)
+        assert passes(runs, 93)
+
     def test_one_that_vanished_with_its_node_is_awaited_until_it_returns(self):
         runs = [new("a", ended_s=20, has_failed=False), *many(new, "web", 4)]
         assert judged(runs, 500).doubt is Doubt.AWAITED
