@@ -12,7 +12,7 @@ from onevalue.common.usage_report import WantedType
 from onevalue.features.usage.records import Mark
 from tests.lab.http_client import HTTP_PORT
 from tests.lab.processes import Process, environment
-from tests.lab.releases import PREVIOUS, code_of
+from tests.lab.releases import code_of, commit_of
 from tests.lab.sandbox import START_WITHIN_S, free_address, request
 from tests.lab.secured_processes import ADMIN, READER, token_file
 from tests.support.client.reported_checks import facts_by_name
@@ -23,6 +23,7 @@ from tests.support.waiting import at_once, ensure_deferred, eventually
 from tools.bench.deadlines import Deadline
 
 FLAGS = {"shop": {"checkout": True, "ads": False}}
+BEFORE_REPORTS = commit_of("0.7")
 
 CHECKS = "print(check('shop.checkout'), flush=True); sys.stdin.read(); print(check('shop.ads'))"
 OUTPUT = "True\nFalse\n"
@@ -182,7 +183,7 @@ async def test_through_haproxy_each_script_reports_its_checks_or_is_named(sandbo
     silent = [
         start(sandbox, url, "turned-off", SCRIPTS["blocking"], ONEVALUE_USAGE="no", **token),
         start(sandbox, url, "turned-off-reactor", SCRIPTS["twisted"], ONEVALUE_USAGE="no", **token),
-        start(sandbox, url, "older", SCRIPTS["blocking"], PYTHONPATH=code_of(PREVIOUS), **token),
+        start(sandbox, url, "older", SCRIPTS["blocking"], PYTHONPATH=code_of(BEFORE_REPORTS), **token),
     ]
     forking = start(sandbox, url, "forking", FORKING, **token)
     await finish([*reporting, *silent, forking])
@@ -205,7 +206,7 @@ async def test_through_haproxy_each_script_reports_its_checks_or_is_named(sandbo
 
 @ensure_deferred
 async def test_scripts_do_not_notice_that_an_older_node_refuses_their_reports(sandbox):
-    node = await start_node(sandbox, environ={"PYTHONPATH": code_of(PREVIOUS)})
+    node = await start_node(sandbox, environ={"PYTHONPATH": code_of(BEFORE_REPORTS)})
     assert (await node.call("POST", "/v1/usage", json={"program": "shop"})).status == 404
     scripts = start_each(sandbox, node.url)
     await finish(scripts)

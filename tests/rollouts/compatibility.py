@@ -35,7 +35,7 @@ _SCENARIOS = (
         why_no_ramp="the command of 0.5 has no ramps",
     ),
     Scenario(
-        "0.7's --rollout token with the new command",
+        "the previous release's --rollout token with the new command",
         Layout.NAT,
         Application("script", replicas=6),
         GOOD,
@@ -65,7 +65,7 @@ _SCENARIOS = (
         Promoted(),
     ),
     Scenario(
-        "0.7 on one member, behind NAT",
+        "the previous release on one member, behind NAT",
         Layout.NAT,
         Application("script"),
         GOOD,
@@ -73,7 +73,7 @@ _SCENARIOS = (
         old_members=("n2",),
     ),
     Scenario(
-        "0.7 on two hosts, one of which the command uses",
+        "the previous release on two hosts, one of which the command uses",
         Layout.HOSTS,
         Application("node"),
         GOOD,
@@ -82,7 +82,7 @@ _SCENARIOS = (
         is_extended=True,
     ),
     Scenario(
-        "0.7 is upgraded on a member during the rollout",
+        "the previous release is upgraded on a member during the rollout",
         Layout.HOSTS,
         Application("script", release="0.5"),
         GOOD,
@@ -134,7 +134,7 @@ _SCENARIOS = (
         is_extended=True,
     ),
     Scenario(
-        "0.7 on the member whose watch --exec fails",
+        "the previous release on the member whose watch --exec fails",
         Layout.HOSTS,
         Application("exec", replicas=1),
         CRASH,

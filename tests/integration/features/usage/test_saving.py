@@ -1,6 +1,7 @@
 """The file of the records survives crashes, damage and wrong clocks."""
 
 import random
+import shutil
 import tempfile
 import threading
 from pathlib import Path
@@ -14,6 +15,7 @@ from onevalue.features.usage.messages import parse_report
 from onevalue.features.usage.saving import DOWNTIME_MAX_S, SAVE_INTERVAL_S, Saving
 from onevalue.features.usage.table import Table
 
+FIXTURES = Path(__file__).parents[3] / "data" / "usage"
 WALL_TIME_S = 1_700_000_000
 YEAR_S = 365 * 86400
 
@@ -62,6 +64,16 @@ class SavingTests(TestCase):
         assert after.ages_s() == {"api": 350, "web": 250, "cron": 150}
         assert after.table.records["api", None].checks.keys() == before.table.records["api", None].checks.keys()
         assert after.table.recorded_s(0) == 300
+
+    def test_the_file_of_each_release_opens(self):
+        """A node of that release saved it, after two programs had checked a flag. Never regenerate them."""
+        fixtures = [*FIXTURES.glob("*.jsonl")]
+        assert fixtures
+        for fixture in fixtures:
+            shutil.copyfile(fixture, self.path)
+            records = Run(self, self.path).table.records
+            assert records.keys() == {("shop.py", None), ("web", "shop")}
+            assert records["web", "shop"].checks.keys() == {"shop.checkout"}
 
     async def test_a_repeated_report_is_saved_later_or_at_the_stop(self):
         run = await self.crashed_run()
