@@ -27,11 +27,11 @@ class CatchUp:
 
     def __init__(self, bases: KnownBases) -> None:
         self._bases = bases
-        self._needs_whole_state = False  # the last patch was unusable
+        self.needs_whole_state = False  # the last patch was unusable
 
     def asking_for_patch(self, request: SyncMessage, current: State) -> SyncMessage:
         """Return a request that allows a patch in its response, if this node can use one."""
-        if len(current.text) < PATCHED_SIZE_MIN or self._needs_whole_state:
+        if len(current.text) < PATCHED_SIZE_MIN or self.needs_whole_state:
             return request
         if self._bases.with_tag(current.tag) is None:  # a state without a causal context is no base
             return request
@@ -67,11 +67,11 @@ class CatchUp:
         """Return a response with the state that its patch produces; None if the patch is unusable."""
         if response.patch is None:
             if response.state is not None:
-                self._needs_whole_state = False
+                self.needs_whole_state = False
             return response
         state = self._result_of(response.patch)
         if state is None or state.tag != response.tag or _has_wrong_stamps(state, response.patch, response.digest):
-            self._needs_whole_state = True
+            self.needs_whole_state = True
             return None
         return replace(response, state=state, named="", named_digest="", patch=None)
 

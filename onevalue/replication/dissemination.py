@@ -73,13 +73,15 @@ class Dissemination:
         return any(member.name == name and member.is_present for member in self.members)
 
     def receive_events(self, events: Sequence[UserEvent], now: float) -> None:
-        """Process the newest value event in a batch, which is a single gossiped event or all events of a push/pull."""
+        """Process the value events of a batch, which is a single gossiped event or all events of a push/pull."""
         admitted = [(item, event) for event in events if (item := self._admitted(event, now)) is not None]
         states = [(item, event) for item, event in admitted if isinstance(item, FullState)]
         tags = [(item, event) for item, event in admitted if isinstance(item, Announced)]
+        states.sort(key=lambda pair: pair[0].state.order)
+        tags.sort(key=lambda pair: pair[0].generation)
         # DEPARTURE (newest-only): Serf relays all events, whereas a superseded one is dropped here.
         if states:
-            newest, event = max(states, key=lambda pair: pair[0].state.order)
+            newest, event = states.pop()
             if self._take_state(newest, now, is_fresh=event.relay_wanted):
                 self._relay(event)
         for item, event in admitted:
@@ -87,10 +89,15 @@ class Dissemination:
                 self._take_patch(item, event, now)
         self.patches.retry()
         if tags:
-            tags.sort(key=lambda pair: pair[0].generation)
-            announced, event = tags[-1]
+            announced, event = tags.pop()
             if self._fetch_write(announced, now):
                 self._relay(event)
+        # The others may be concurrent writes. Serf delivers each event once, so no later copy would bring them.
+        for older, _ in states:
+            if older.basis is not None:
+                self._fetch_write(older, now)
+        for announced, _ in tags:
+            self._fetch_write(announced, now)
 
     def changed(self, change: Change) -> None:
         """Handle a change of the store: announce a local write, or the result of a merge after a partition."""
@@ -106,26 +113,32 @@ class Dissemination:
             self._bases.share(change.new)
 
     def _take_state(self, item: FullState, now: float, *, is_fresh: bool) -> bool:
-        """Merge an event's state. Return True if the event should be relayed: it is the newest, or changed our state.
+        """Merge an event's state. Return whether to relay the event: it is the newest, or has changed our state."""
+        state = item.state
+        if item.basis is not None and not state.is_strict:
+            derived = self._bases.derived(state, item.basis)
+            if derived is None:
+                return self._fetch_context(item, now, is_fresh=is_fresh, has_base=bool(item.basis.on))
+            state = derived
+        return self._store.merge(state, Source.EVENT) or state == self._store.current
+
+    def _fetch_context(self, item: FullState, now: float, *, is_fresh: bool, has_base: bool) -> bool:
+        """Fetch an event's state, whose causal context cannot be derived here. Return whether to relay the event.
 
         A state without a causal context counts as containing all earlier writes, so it reverts changes on every host.
         Accept such a state only if its context might never arrive, and never from an event replayed after a partition.
         """
-        state = item.state
-        current = self._store.current
-        if item.basis is not None and not state.is_strict:
-            derived = self._bases.derived(state, item.basis)
-            if derived is None and state <= current:
-                return state == current  # the node with the lower state does the fetching
-            if derived is None:
-                value = state if is_fresh and self._contacts.needs_http_port(item.holder) else None
-                if value is not None and self.is_present(item.holder) and not self._contacts.tagged_named(item.holder):
-                    self.take_whole(value)  # the holder is unreachable over HTTP
-                    return True
-                few = bool(item.basis.on)  # otherwise no base yields the context, and all nodes fetch it
-                return self.fetch(state.tag, [item.holder], Source.EVENT, now, value, at_once=few)
-            state = derived
-        return self._store.merge(state, Source.EVENT) or state == self._store.current
+        if item.state <= self._store.current:
+            self._fetch_write(item, now)  # it may be concurrent with our state
+            return item.state == self._store.current
+        value = None
+        if is_fresh and self._contacts.needs_http_port(item.holder):
+            value = item.state
+            if self.is_present(item.holder) and not self._contacts.tagged_named(item.holder):
+                self.take_whole(value)  # the holder is unreachable over HTTP
+                return True
+        # If the event names a base, few nodes lack it. Otherwise all nodes fetch the state.
+        return self._fetch_write(item, now, value, at_once=has_base)
 
     def _take_patch(self, patched: Patched, event: UserEvent, now: float) -> None:
         """Apply a patch, or schedule a fetch. Always relay the patch, since other nodes may have its base state."""
@@ -137,12 +150,27 @@ class Dissemination:
             self.outgoing.relay_patch(event.raw, self.members, is_newest=is_newest)
         self._wake()
 
-    def _fetch_write(self, write: Announced | Patched, now: float, *, has_patch: bool = False) -> bool:
+    def _fetch_write(
+        self,
+        write: Announced | Patched | FullState,
+        now: float,
+        value: State | None = None,
+        *,
+        at_once: bool = False,
+        has_patch: bool = False,
+    ) -> bool:
         """Fetch the write that an event announces, unless this node has it. Return whether it is the newest state."""
-        current = self._store.current
-        count = len(self.members)
         is_newest = self.fetching.announced(
-            write.tag, [write.holder], Source.EVENT, current, count, now, has_patch=has_patch, origin=write.holder
+            write.tag,
+            [write.holder],
+            Source.EVENT,
+            self._store.current,
+            len(self.members),
+            now,
+            value,
+            at_once=at_once,
+            has_patch=has_patch,
+            origin=write.holder,
         )
         if self.fetching.deadline is not None:
             self._wake()
@@ -191,23 +219,10 @@ class Dissemination:
             self._wake()
         return refused
 
-    def fetch(
-        self,
-        tag: str,
-        holders: Sequence[str],
-        source: Source,
-        now: float,
-        value: State | None = None,
-        *,
-        at_once: bool = False,
-    ) -> bool:
-        """Fetch the state with this tag from members that have it. Return whether it is the newest known state."""
-        current = self._store.current
-        count = len(self.members)
-        item = self.fetching.announced(tag, holders, source, current, count, now, value, at_once=at_once)
-        if item:
+    def fetch(self, tag: str, holders: Sequence[str], source: Source, now: float) -> None:
+        """Fetch the state with this tag from members that have it, if it is the newest known state."""
+        if self.fetching.announced(tag, holders, source, self._store.current, len(self.members), now):
             self._wake()
-        return item
 
     def _relay(self, event: UserEvent) -> None:
         if event.relay_wanted:

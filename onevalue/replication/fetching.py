@@ -27,7 +27,11 @@ SPACING_S = 0.002
 WAIT_MAX_S = 1.0  # the longest jitter before the first query
 
 REORDER_S = 0.1
-"""The extra delay before fetching when a patch arrives before its base state. The base is usually still in transit."""
+"""The longest extra delay before fetching when a patch arrives before its base state, which may still be in transit.
+
+The base may also be a merge that only the sender has made. So a small cluster, where fetches are few, waits less:
+SPACING_S per member.
+"""
 
 CONTEXT_TIMEOUT_S = 5.0
 """How long to wait for a value's causal context, from the first query, before merging the value without it.
@@ -64,6 +68,7 @@ class _Wanted:
         origin: the node that announced the state as its write; "" if unknown.
         is_overtaken: whether a state of a higher generation is known.
         awaited: a holder that was busy with another exchange when its turn came.
+        queries_holder: whether the last query went to a member that had announced the state.
     """
 
     tag: str
@@ -77,11 +82,17 @@ class _Wanted:
     origin: str = ""
     is_overtaken: bool = False
     awaited: str = ""
+    queries_holder: bool = False
 
     def add(self, holders: Sequence[str]) -> None:
         """Remember the first of these members as a source of the state, unless HOLDERS_MAX are already known."""
         if len(self.holders) < HOLDERS_MAX:
             self.holders += [name for name in holders[:1] if name not in self.holders]
+
+    def was_merged_into(self, tag: str | None) -> bool:
+        """Return whether the response to the last query, which has another tag, includes this state."""
+        # A and B write the same key at generation 6, and B wins. A then has B's tag, and no node has A's.
+        return self.queries_holder and tag is not None and generation_of(tag) >= self.generation
 
     def overtake(self) -> None:
         """Leave one query, of the origin. The value must not be merged without its context any more."""
@@ -209,7 +220,7 @@ class Fetcher:
         """Return the delay before the first attempt to fetch a state."""
         wait_s = 0.0 if at_once else self._rng.uniform(0.0, min(WAIT_MAX_S, SPACING_S * members))
         if has_patch:
-            wait_s += REORDER_S
+            wait_s += min(REORDER_S, SPACING_S * members)
             if self._wanted is not None:  # a stream of patches must not postpone the fetch of their base indefinitely
                 wait_s = min(wait_s, self._wanted.next_at - now)
         return wait_s
@@ -262,19 +273,22 @@ class Fetcher:
         if name != self._queried:
             return
         self._queried = None
-        wanted = self._wanted
-        if wanted is not None and tag == wanted.tag:  # fetched, and compared with our state
-            self._compared = wanted.tag
-            del self._queue[0]
-        elif wanted is not None and wanted.tag == self._queried_for:
-            wanted.next_at = now if wanted.is_overtaken else now + PAUSE_S
+        for wanted in list(self._queue):
+            was_requested = wanted.tag == self._queried_for
+            if tag == wanted.tag or (was_requested and wanted.was_merged_into(tag)):
+                self._compared = wanted.tag
+                self._queue.remove(wanted)
+            elif was_requested:
+                wanted.next_at = now if wanted.is_overtaken else now + PAUSE_S
 
     def _choose(self, wanted: _Wanted, idle: Sequence[Contact]) -> Contact | None:
         while wanted.holders:
             name = wanted.holders.pop(0)
             for contact in idle:
                 if contact.name == name:
+                    wanted.queries_holder = True
                     return contact
+        wanted.queries_holder = False
         if wanted.is_overtaken or not idle:
             return None
         return self._rng.sample(idle, 1)[0]

@@ -41,6 +41,10 @@ class PendingExchanges:
         self.want(contact, Source.JOIN)
         self._queries[contact.name] = None
 
+    def repeat(self, exchange: Exchange) -> None:
+        """Start a running exchange again, instead of ending it."""
+        self._wanted.append(exchange)
+
     def end(self, exchange: Exchange) -> None:
         self._contacts.end(exchange.contact)
         self._queries.pop(exchange.contact.name, None)

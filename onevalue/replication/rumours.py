@@ -147,7 +147,7 @@ class OutgoingRumour:
             self._event_wait = self._events.next_token()
 
     def _payload(self, state: State) -> bytes:
-        base = self._bases.shared
+        base = self._bases.base_for(state)
         if base.stage is None and state.stage is not None and len(document_text(state.newest)) > OWN_EVENT_SIZE_MAX:
             # The patch would hold the rollout's whole document, so do not even encode it.
             return encode_event(state, self._name, cluster=self._cluster.event_token)
@@ -202,6 +202,10 @@ class FullState:
     @property
     def generation(self) -> Generation:
         return self.state.generation
+
+    @property
+    def tag(self) -> str:
+        return self.state.tag
 
 
 def encode_event(

@@ -135,6 +135,15 @@ class CatchUpTests(SynchronousTestCase):
             assert self.behind.store.current is before
             self.assert_whole(self.response())
 
+    def test_an_unusable_patch_repeats_the_request_at_once_but_only_once(self):
+        self.change({"count": 1})
+        response = self.response()
+        response["patch"]["after"] = "1-0000000000000000"
+        for repeated in (["ahead"], []):
+            self.deliver(response)
+            self.behind.turn()
+            assert list(self.behind.under_way) == repeated
+
     def test_a_patch_cannot_exceed_the_size_limit(self):
         before = self.behind.store.current
         self.change({"count": 1})

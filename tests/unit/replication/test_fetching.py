@@ -6,6 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import EVENT_NAME, Member, UserEvent
 from onevalue.common.types import Generation
+from onevalue.replication.delta_bases import DeltaBase
 from onevalue.replication.fetching import (
     ATTEMPTS_MAX,
     GIVE_UP_S,
@@ -46,6 +47,10 @@ def node_with(*others: Member, initial: State | None = None) -> Node:
 
 def announcement(held: State, *, relay_wanted: bool = True) -> UserEvent:
     return UserEvent(EVENT_NAME, encode_event(held), b"raw", relay_wanted)
+
+
+def without_known_base(held: State) -> UserEvent:
+    return UserEvent(EVENT_NAME, encode_event(held, basis=DeltaBase("unknown", "")), b"raw", relay_wanted=True)
 
 
 class EventTests(SynchronousTestCase):
@@ -314,6 +319,32 @@ class ConcurrentWriteTests(SynchronousTestCase):
         self.serve(later)
         self.assert_has_both()
         assert not self.node.under_way
+
+    def test_a_whole_state_that_sorts_lower_is_fetched_if_its_base_is_unknown(self) -> None:
+        self.node.store.merge(self.high, Source.EVENT)
+        self.node.replicator.receive_events([without_known_base(write(EMPTY, {"a": 1}, "a"))], self.node.now)
+        self.node.run(4 * SPACING_S)
+        assert list(self.node.under_way) == ["a"]
+
+    def test_each_announced_write_of_a_batch_is_fetched(self) -> None:
+        self.node.replicator.receive_events([announcement(self.low), announcement(self.high)], self.node.now)
+        self.node.run(4 * SPACING_S)
+        self.serve(self.high)
+        self.serve(self.low)
+        self.assert_has_both()
+
+    def test_each_whole_state_of_a_batch_is_fetched(self) -> None:
+        self.node.store.merge(self.high, Source.EVENT)
+        writes = {name: write(EMPTY, {name: 1}, name) for name in "ac"}
+        self.node.replicator.receive_events([without_known_base(held) for held in writes.values()], self.node.now)
+        self.node.run(4 * SPACING_S)
+        self.serve(writes["c"])
+        assert list(self.node.under_way) == ["a"]
+
+    def test_a_write_that_lost_at_its_origin_does_not_delay_the_next_fetch(self) -> None:
+        self.announce(self.low, write(self.base, {"c": 1}, "c"))
+        self.node.respond("a", write(self.base, {"a": 2}, "b"))
+        assert list(self.node.under_way) == ["c"]
 
     def test_only_its_origin_is_queried_for_an_overtaken_write(self) -> None:
         self.node.store.merge(self.high, Source.EVENT)

@@ -204,9 +204,28 @@ class MissingBaseTests(SynchronousTestCase):
         """Kept patches apply when their base arrives."""
         writer, reader = pair()
         first, *rest = [write(writer, limit(number + 1)) for number in range(PATCHES_KEPT_MAX + 1)]
+        reader.set_peers(member(WRITER), *members(100))
         deliver(reader, *reversed(rest))
         reader.run(REORDER_S * 0.9)
         deliver(reader, first)
+        assert_in_sync_without_fetch(writer, reader)
+
+    def test_small_cluster_fetches_a_missing_base_within_milliseconds(self) -> None:
+        writer, reader = pair()
+        write(writer, limit(1))  # lost
+        deliver(reader, write(writer, limit(2)))
+        reader.run(0.01)
+        assert list(reader.under_way) == [WRITER]
+
+    def test_write_that_is_overtaken_on_its_way_to_the_disk_needs_no_fetch(self) -> None:
+        writer, reader = pair()
+        deliver(reader, write(writer, limit(1)))
+        base = writer.store.current
+        draft = State(Generation(base.generation + 1), limit(2), WRITER, writer.now)
+        committing = apply_write(base, draft, writer.store.writer)
+        deliver(writer, write(reader, with_key(limit(1), ("other",), 1)))
+        writer.store.merge(committing, Source.SET)
+        deliver(reader, last_event(writer))
         assert_in_sync_without_fetch(writer, reader)
 
     def test_kept_patches_are_bounded(self) -> None:
