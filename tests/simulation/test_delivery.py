@@ -1,0 +1,26 @@
+"""A short campaign of concurrent writes. `make simulate` runs a long one with fresh seeds."""
+
+from unittest.mock import patch
+
+import pytest
+
+from onevalue.replication.dissemination import Dissemination
+from tests.simulation.delivery import simulate
+
+SEEDS_WITH_VANISHED_TAGS = (111, 202, 214)  # a holder merges the state before it is fetched
+SEED_WITH_AN_EVICTED_BASE = 131601718
+
+
+@pytest.mark.parametrize("seed", [*range(15), *SEEDS_WITH_VANISHED_TAGS, SEED_WITH_AN_EVICTED_BASE])
+def test_concurrent_writes_arrive_without_anti_entropy(seed):
+    assert simulate(seed)[1] is None
+
+
+def test_the_checker_detects_a_dropped_state_that_sorts_lower():
+    fetch_context = Dissemination._fetch_context
+
+    def fetch_only_higher_states(self, item, *args, **kwargs):
+        return item.state > self._store.current and fetch_context(self, item, *args, **kwargs)
+
+    with patch.object(Dissemination, "_fetch_context", fetch_only_higher_states):
+        assert any("lack a write" in str(simulate(seed)[1]) for seed in range(100))
