@@ -11,6 +11,7 @@ from twisted.application.service import Service
 
 from onevalue.common.types import Reactor
 from onevalue.node.assembly import Parts, assemble, make_gossip
+from onevalue.node.embedding import EmbeddedValue
 from onevalue.node.host import host_services, make_web, open_world
 from onevalue.node.options import Options
 from onevalue.node.service import Node
@@ -27,7 +28,8 @@ def makeService(options: Options, reactor: Reactor = None) -> Node:
     store = StoreService(config, world)  # the value and its generation
     parts = assemble(config, world, store, gossip)  # the writer, the LoopingCall broadcaster and the features
     web = make_web(config, world, parts)  # the Klein resource
-    return service_tree(store, parts, [web], host_services(config, world, parts, web))
+    value = EmbeddedValue(parts)  # get, set and observe, for an application in the same process
+    return service_tree(store, parts, [web], [*host_services(config, world, parts, web), value])
 
 
 def service_tree(store: StoreService, parts: Parts, servers: list[Service], helpers: list[Service]) -> Node:

@@ -5,6 +5,8 @@ from types import CoroutineType
 
 from onevalue.client.responses import Reading
 
+TWISTED_ADVICE = "Write: observe(lambda reading: Deferred.fromCoroutine(observer(reading)))"
+
 
 def call_synchronously(observer: Callable[[Reading], object], reading: Reading, advice: str) -> None:
     """Raise TypeError with `advice` if the observer returns a coroutine, which nothing would await."""

@@ -22,6 +22,8 @@ from onevalue.common.types import GOSSIP_PORT_DEFAULT, Address, host_port, port_
 
 LOOPBACK = "127.0.0.1"
 
+ANY_PORT = -1  # stands for port 0 in --bind, because 0 stands for a missing port
+
 LOOKUP_TIME_MAX_S = 2.0  # How long startup waits for DNS. A failing name server can take 30 s to time out.
 EVERYWHERE = "0.0.0.0"  # noqa: S104  # only if a join or advertise address requires it
 
@@ -36,7 +38,7 @@ _TRANSIENT = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.ENETDOWN, errno.EADDR
 LOOPBACK_CACHE_MAX = 256  # size of the cache of `is_loopback`, which is called for each HTTP request
 
 
-def split_host_port(text: str, default_port: int) -> tuple[str, int]:
+def split_host_port(text: str, default_port: int, *, allows_any: bool = False) -> tuple[str, int]:
     """Split `HOST`, `HOST:PORT`, `[IPV6]`, `[IPV6]:PORT` or a bare IPv6 address into host and port.
 
     Raises:
@@ -62,10 +64,16 @@ def split_host_port(text: str, default_port: int) -> tuple[str, int]:
             raise ValueError("is neither HOST:PORT nor an IPv6 address") from None
     if not port:
         return host, default_port
-    number = port_number(port)
+    return host, _parse_port(port, allows_any=allows_any)
+
+
+def _parse_port(text: str, *, allows_any: bool) -> int:
+    number = port_number(text)
+    if number == 0 and allows_any:
+        return ANY_PORT
     if not number:
         raise ValueError("has an invalid port: use a number from 1 to 65535")
-    return host, number
+    return number
 
 
 class GossipAddresses(NamedTuple):
@@ -124,12 +132,12 @@ def _default_bind(advertised: IPv4Address | IPv6Address) -> str:
 
 
 def own_address(text: str) -> Address:
-    """Parse HOST[:PORT] and resolve the host. The port is 0 if it is missing.
+    """Parse HOST[:PORT] and resolve the host. The port is 0 if it is missing, and ANY_PORT if it is given as 0.
 
     Raises:
         ValueError: the address is invalid or does not resolve. The caller prefixes the message with the input.
     """
-    host, port = split_host_port(text, 0)
+    host, port = split_host_port(text, 0, allows_any=True)
     return _resolved(host), port
 
 

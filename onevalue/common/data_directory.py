@@ -1,9 +1,16 @@
-"""Create the data directory, lock it for this process, and keep other users from writing to it."""
+"""Create the data directory, lock it for this process, and keep other users from writing to it.
+
+twistd builds a node as root, and only then switches to the user of `--uid`. So the files that root creates here go to
+the directory's owner, as SQLite gives a write-ahead log to the owner of its database.
+"""
 
 import os
+import shlex
 import stat
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from onevalue.common.atomic_files import sync_directory
 from onevalue.common.errors import JournalError
@@ -17,6 +24,11 @@ OTHER_WRITERS = stat.S_IWGRP | stat.S_IWOTH  # permission bits that would let ot
 USABLE = "Nothing was changed. Check its permissions for the user running onevalue, and the free disk space"
 
 
+class Owner(NamedTuple):
+    uid: int
+    gid: int
+
+
 def make_directory(directory: Path) -> None:
     """Create a directory and its missing parents, durably. Raise OSError if that fails."""
     new = [path for path in (directory, *directory.parents) if not path.exists()]
@@ -24,6 +36,74 @@ def make_directory(directory: Path) -> None:
     for path in new:
         with suppress(PermissionError):  # a writable directory may be unreadable
             sync_directory(path.parent)
+
+
+def make_directory_for(directory: Path, owner: Owner) -> None:
+    """Create a directory for `owner`. An existing one keeps its owner. Raise JournalError if that fails."""
+    try:
+        if directory.exists():
+            return
+        make_directory(directory)
+        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+    except OSError as error:
+        raise JournalError(unusable(directory, error)) from error
+    _give(descriptor, owner)
+    os.close(descriptor)
+
+
+def create_file(path: Path) -> None:
+    """Create an empty, private file for the directory's owner. Raise FileExistsError even for a dangling link."""
+    owner = owner_of(path.parent)
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE)
+    _give(descriptor, owner)
+    os.close(descriptor)
+
+
+def owner_of(path: Path) -> Owner:
+    status = path.stat()
+    return Owner(status.st_uid, status.st_gid)
+
+
+def _give(descriptor: int, owner: Owner) -> None:
+    if os.geteuid() == 0 and owner.uid != 0:
+        with suppress(OSError):  # as on NFS. If that matters, `require_writable` reports it
+            os.fchown(descriptor, *owner)
+
+
+def require_writable(directory: Path, names: Iterable[str]) -> None:
+    """Raise JournalError unless the current user can write to a directory, and to those of its files that exist."""
+    user = _user_name(os.geteuid())
+    try:
+        for parent in reversed(directory.parents):
+            if not os.access(parent, os.X_OK, effective_ids=True):
+                raise JournalError(
+                    f"user {user} cannot reach {directory}, because {parent} {_ownership(parent)}."
+                    " Choose another --data-dir"
+                )
+        files = [directory / name for name in names]
+        for path in (directory, *filter(os.path.exists, files)):
+            if not os.access(path, os.R_OK | os.W_OK, effective_ids=True):
+                remedy = "chmod -R u+rwX" if owner_of(path).uid == os.geteuid() else f"chown -R {user}"
+                raise JournalError(
+                    f"user {user} cannot write {path}, which {_ownership(path)}."
+                    f" If the directory is only this node's, run: {remedy} {shlex.quote(str(directory))}"
+                )
+    except OSError as error:
+        raise JournalError(unusable(directory, error)) from error
+
+
+def _ownership(path: Path) -> str:
+    status = path.stat()
+    return f"belongs to {_user_name(status.st_uid)} with mode {stat.S_IMODE(status.st_mode):03o}"
+
+
+def _user_name(uid: int) -> str:
+    import pwd  # noqa: PLC0415  # missing on Windows
+
+    try:
+        return pwd.getpwuid(uid).pw_name
+    except KeyError:
+        return str(uid)
 
 
 def lock_directory(directory: Path) -> int:
@@ -38,7 +118,9 @@ def lock_directory(directory: Path) -> int:
 
     try:
         make_directory(directory)
-        lock = os.open(directory / LOCK_NAME, os.O_RDWR | os.O_CREAT, FILE_MODE)
+        with suppress(FileExistsError):
+            create_file(directory / LOCK_NAME)
+        lock = os.open(directory / LOCK_NAME, os.O_RDWR)
     except OSError as error:
         raise JournalError(unusable(directory, error)) from error
     try:

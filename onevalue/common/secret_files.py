@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final, Generic, TypeVar
 
 from onevalue.common.atomic_files import creating, replacing
-from onevalue.common.data_directory import make_directory, unusable
+from onevalue.common.data_directory import make_directory, owner_of, unusable
 from onevalue.common.errors import ConfigError, LocalProtocolError, OptionError
 from onevalue.common.key_text import KEY_SIZES, KEYS_MAX, decode_key, encode_key, fingerprint
 from onevalue.common.logs import reason
@@ -40,6 +40,7 @@ class SecretFile(Generic[T]):
         what: a word for the file's contents in error messages, such as "keys".
         parse: parses the content. The message of its ValueError is shown after the path.
         path: the file's path. It is absolute, because a daemon changes its working directory.
+        user: the user to whom the process will switch, if any.
     """
 
     option: str
@@ -47,11 +48,28 @@ class SecretFile(Generic[T]):
     size_max: int
     parse: Callable[[str], T]
     path: Path
+    user: int | None = None
 
     def read(self) -> T:
         """Read and parse the file. Raise ConfigError if it is unreadable, invalid or accessible to other users."""
         with named(str(self.path), option=f"--{self.option}"):
-            return self.parse(read_secrets(self.path, self.what, self.size_max))
+            return self.parse(read_secrets(self.path, self.what, self.size_max, self.user))
+
+    def reader(self) -> Callable[[], T]:
+        """Return a function like `read`. It returns the present content if the process loses access by leaving root."""
+        if os.geteuid() != 0:
+            return self.read
+        try:
+            content = self.read()
+        except ConfigError:
+            return self.read
+
+        def read() -> T:
+            if os.geteuid() != 0 and not os.access(self.path, os.R_OK, effective_ids=True):
+                return content
+            return self.read()
+
+        return read
 
 
 @contextmanager
@@ -65,7 +83,7 @@ def named(subject: str, alternative: str = "", *, option: str = "") -> Iterator[
         raise (OptionError(option, message) if option else ConfigError(message)) from None
 
 
-def read_secrets(path: Path, what: str, size_max: int) -> str:
+def read_secrets(path: Path, what: str, size_max: int, user: int | None = None) -> str:
     """Read a secret file, following symbolic links.
 
     The checks apply to the open descriptor, so the file cannot be swapped in between. Invalid UTF-8 becomes U+FFFD,
@@ -73,13 +91,13 @@ def read_secrets(path: Path, what: str, size_max: int) -> str:
 
     Raises:
         OSError: the file cannot be read.
-        ValueError: the file is too large, is not a private regular file, or belongs to neither root nor this user. The
-            caller prefixes the message with the path.
+        ValueError: the file is too large, is not a private regular file, or belongs to neither root nor `user`,
+            by default the current one. The caller prefixes the message with the path.
     """
     without_waiting = getattr(os, "O_NONBLOCK", 0)  # do not block on a FIFO; Windows has none
     descriptor = os.open(path, os.O_RDONLY | without_waiting)
     try:
-        _check(path, os.fstat(descriptor), what)
+        _check(path, os.fstat(descriptor), what, user)
         with os.fdopen(descriptor, "rb", closefd=False) as file:
             data = file.read(size_max + 1)
     finally:
@@ -89,12 +107,13 @@ def read_secrets(path: Path, what: str, size_max: int) -> str:
     return text_of(data, "replace")
 
 
-def _check(path: Path, status: os.stat_result, what: str) -> None:
+def _check(path: Path, status: os.stat_result, what: str, user: int | None) -> None:
     if not stat.S_ISREG(status.st_mode):
         raise ValueError("is not a regular file")
     if not hasattr(os, "geteuid"):
         return  # Windows, where only clients run, and Python does not expose permissions
-    user = os.geteuid()
+    if user is None:
+        user = os.geteuid()
     if status.st_uid not in {0, user}:
         who = f"user {status.st_uid}, not to root or to the user running onevalue ({user})"
         raise ValueError(f"belongs to {who}. If its {what} are yours, run chown {user} {path}")
@@ -133,7 +152,10 @@ class KeyringFile:
             raise ConfigError(unusable(self._path.parent, error)) from None
         alternative = ". Or move the file away to start with --key-file"
         with named(f"{self._path}: the saved keyring", alternative), suppress(FileNotFoundError):
-            return _parse_keys(read_secrets(self._path, "keys", KEY_FILE_SIZE_MAX))
+            user = os.geteuid()
+            if user == 0:  # with `twistd --uid`, root reads what the directory's owner has saved
+                user = owner_of(self._path.parent).uid
+            return _parse_keys(read_secrets(self._path, "keys", KEY_FILE_SIZE_MAX, user))
         return None
 
     def save(self, keys: Sequence[bytes]) -> None:

@@ -47,6 +47,7 @@ class Driver:
         deadline: Callable[[], float | None],
     ) -> None:
         self.is_open = False
+        self._is_bound = False
         self._reactor = reactor
         self._serf = serf
         self._transport = transport
@@ -61,9 +62,15 @@ class Driver:
         self._has_left = False
         self._leaving: Deferred[None] | None = None
 
+    def bind(self) -> None:
+        """Bind both ports, once. If either is in use, raise CannotListenError and leave both unbound."""
+        if not self._is_bound:
+            self._transport.open(self)
+            self._is_bound = True
+
     def open(self) -> None:
-        """Bind both ports. If either is in use, raise CannotListenError and leave both unbound."""
-        self._transport.open(self)
+        """Bind the ports as `bind` does, and begin to run the core's timer."""
+        self.bind()
         self.is_open = True
 
     def leave(self) -> Deferred[None]:

@@ -129,6 +129,10 @@ class GossipService(Observable, Service):
 
     # Starting and stopping ------------------------------------------------------------------------------------------
 
+    def privilegedStartService(self) -> None:
+        """Bind both ports before twistd drops its privileges, so that a port below 1024 is possible."""
+        self._driver.bind()
+
     def startService(self) -> None:
         """Bind both ports, become a member, and begin to dial the join addresses.
 

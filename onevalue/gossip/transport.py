@@ -22,6 +22,7 @@ from onevalue.common.early_ports import EarlyPorts
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.scheduler import Worker
 from onevalue.common.types import Address, Reactor
+from onevalue.gossip.free_port import FreePort
 from onevalue.gossip.streams import InboundStream, MessageReader, OutboundStream, StreamContext, StreamFactory, TakeCall
 from onevalue.gossip.swim.stream_requests import StreamRequest
 from onevalue.gossip.wire.encryption import Envelope
@@ -89,6 +90,7 @@ class Sockets:
     Args:
         bind: numeric host, and port.
         stream_time_max_s: seconds that a stream opened by another node may take.
+        free_port: sockets that are already bound to `bind`, unless an earlier node has used them.
 
     Attributes:
         take_call: builds the protocol for HTTP calls from other nodes. If None, an HTTP call counts as malformed.
@@ -101,9 +103,11 @@ class Sockets:
         bind: Address,
         envelope: Envelope,
         stream_time_max_s: float,
+        free_port: FreePort | None = None,
     ) -> None:
         self._reactor = reactor
         self._bind = bind
+        self._free_port = free_port
         self._envelope = envelope
         self._stream_time_max_s = stream_time_max_s
         self.take_call: TakeCall | None = None
@@ -116,7 +120,7 @@ class Sockets:
         return 0 if self._connections is None else self._connections.inbound
 
     def open(self, receiver: Receiver) -> None:
-        host, port = self._bind
+        host, _ = self._bind
         udp = Udp(self._reactor, receiver.datagram_received, ipv6=":" in host)
         connections = Connections(
             reactor=self._reactor,
@@ -125,17 +129,30 @@ class Sockets:
             receiver=receiver,
             take_call=self.take_call,
         )
-        listener = EarlyPorts(self._reactor)
-        self._ports.append(listener.listenUDP(port, udp, interface=host, maxPacketSize=RECEIVE_BUFFER))
+        if self._free_port is not None and self._free_port.is_open:
+            self._adopt(self._free_port, udp, connections.factory)
+        else:
+            self._listen(udp, connections.factory)
         with suppress(OSError):  # some systems refuse what is above their limit
             self._ports[0].getHandle().setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, UDP_BUFFER)
+        self._udp = udp
+        self._connections = connections
+
+    def _listen(self, udp: "Udp", factory: StreamFactory) -> None:
+        host, port = self._bind
+        listener = EarlyPorts(self._reactor)
+        self._ports.append(listener.listenUDP(port, udp, interface=host, maxPacketSize=RECEIVE_BUFFER))
         try:
-            self._ports.append(listener.listenTCP(port, connections.factory, ACCEPT_QUEUE_MAX, host))
+            self._ports.append(listener.listenTCP(port, factory, ACCEPT_QUEUE_MAX, host))
         except Exception:
             self._ports.pop().stopListening()
             raise
-        self._udp = udp
-        self._connections = connections
+
+    def _adopt(self, port: FreePort, udp: "Udp", factory: StreamFactory) -> None:
+        port.tcp.listen(ACCEPT_QUEUE_MAX)
+        self._ports.append(self._reactor.adoptDatagramPort(port.udp.fileno(), port.udp.family, udp, RECEIVE_BUFFER))
+        self._ports.append(self._reactor.adoptStreamPort(port.tcp.fileno(), port.tcp.family, factory))
+        port.close()  # the reactor has duplicated the descriptors
 
     def send(self, data: bytes, address: Address) -> None:
         if self._udp is not None:

@@ -13,12 +13,14 @@ from pathlib import Path
 from twisted.internet.ssl import Certificate
 
 from onevalue.common.addresses import LOOPBACK, HttpAddress, advertised_address, own_address, split_host_port
+from onevalue.common.data_directory import Owner
 from onevalue.common.option_text import BYTES, SECONDS
 from onevalue.common.secret_files import AuthFile, KeyFile, auth_file, key_file
 from onevalue.common.tokens import TokenFile, token_file
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT, Address, host_port
 from onevalue.common.voters import VOTERS_MAX
 from onevalue.document.values import VALUE_SIZE_DEFAULT, Value
+from onevalue.gossip.free_port import FreePort
 from onevalue.gossip.serf.join_addresses import TARGETS_MAX
 from onevalue.gossip.settings import LAN, LOCAL, WAN, ReplicationSettings, SerfSettings, SwimSettings
 from onevalue.gossip.wire.schema import META_SIZE_MAX
@@ -29,7 +31,6 @@ from onevalue.node.option import (
     Within,
     cluster_label,
     file_of,
-    file_unless_none,
     gossip_setting,
     host_name,
     initial_value,
@@ -81,11 +82,13 @@ class NodeConfig:
     Attributes:
         name, advertise, bind, http: the node's name and addresses. "" and 0 mean unset, until `Options` fills in the
             defaults.
-        data_dir: the data directory; None if the node keeps no journal.
+        data_dir: the data directory's absolute path; None if the node keeps no journal.
         agent: the Serf agent's address; None if the node uses the built-in engine.
         replication: replication settings that no option changes.
         finds_address: whether the node tracks its host's address, because no address to advertise was given.
         advertised_name: the host name in --advertise, if that name did not resolve at startup; otherwise "".
+        user: the user and group to which twistd will switch after it has built the node, if known.
+        free_port: the gossip port, if --bind asked for any free one.
         ignored: unknown ONEVALUE_ variables in the environment.
         odd: warnings about seemingly mistyped values of options that identify the node, such as --name.
     """
@@ -115,7 +118,7 @@ class NodeConfig:
         beside_agent=False,
     )
     bind: Address = option(
-        "--bind HOST[:PORT]: the address on which gossip listens, for UDP and TCP",
+        "--bind HOST[:PORT]: the address on which gossip listens, for UDP and TCP. Port 0 takes a free port",
         own_address,
         ("", 0),
         words=f"[depends on `--join` and `--advertise`](#listening-addresses), port {GOSSIP_PORT_DEFAULT}",
@@ -196,8 +199,9 @@ class NodeConfig:
     token_file: TokenFile | None = option(
         "--token-file FILE: client tokens, one `write TOKEN` or `read TOKEN` per line, preferably as digests"
         " ([tokens.md](../operations/tokens.md#the-token-file)). Reloaded on SIGHUP",
-        file_unless_none(token_file),
+        file_of(token_file),
         None,
+        may_be_none=True,
         words="none: anyone can read and write",
     )
     authorities: Sequence[Certificate] | None = option(
@@ -331,8 +335,9 @@ class NodeConfig:
     key_file: KeyFile | None = option(
         "--key-file FILE: the cluster's encryption keys: one per line in base64, as `serf keygen` prints them, or a"
         " Serf keyring file",
-        file_unless_none(key_file),
+        file_of(key_file),
         None,
+        may_be_none=True,
         words="none: nothing is encrypted",
     )
     verify_incoming: bool = option(
@@ -418,6 +423,8 @@ class NodeConfig:
     odd: tuple[str, ...] = ()
     finds_address: bool = False
     advertised_name: str = ""
+    user: Owner | None = None
+    free_port: FreePort | None = None
 
 
 OPTIONS: dict[str, Option] = {

@@ -9,7 +9,7 @@ from functools import partial
 from twisted.application.service import Service
 from twisted.logger import Logger
 
-from onevalue.common.data_directory import restrict_writes
+from onevalue.common.data_directory import make_directory_for, restrict_writes
 from onevalue.common.early_ports import EarlyPorts
 from onevalue.common.http_client import QuietPool
 from onevalue.common.secret_files import KeyringFile, choose_keys
@@ -69,7 +69,11 @@ def open_world(config: NodeConfig, reactor: Reactor = None) -> World:
         journal=_open_journal(config, reactor),
         home=identity_of(config),
         transport=Sockets(
-            reactor=reactor, bind=config.bind, envelope=envelope, stream_time_max_s=config.swim.stream_timeout_s
+            reactor=reactor,
+            bind=config.bind,
+            envelope=envelope,
+            stream_time_max_s=config.swim.stream_timeout_s,
+            free_port=config.free_port,
         ),
         exchange_states=partial(exchange_states, sync_client, signer),
         call_member=partial(call_member, call_client, persistent_client, signer),
@@ -137,6 +141,8 @@ def _open_journal(config: NodeConfig, reactor: Reactor) -> Journal:
     if config.data_dir is None:
         return memory_journal(reactor, config.history_max)
     warn(renamed(config))
+    if config.user is not None:
+        make_directory_for(config.data_dir, config.user)
     journal = open_journal(config.data_dir, reactor, config.history_max)
     if config.join and identity_of(config).differences(journal.contents.home):
         journal.contents = replace(journal.contents, peers=())  # they may belong to another cluster

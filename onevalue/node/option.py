@@ -7,12 +7,13 @@ like "is not an integer from 1 to 64".
 import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from socket import inet_aton
 from typing import Any, Generic, TypeVar
 
 from onevalue.common.addresses import split_host_port
+from onevalue.common.data_directory import Owner
 from onevalue.common.errors import ConfigError, OptionError, RemoteProtocolError
 from onevalue.common.members import HTTP_TAG
 from onevalue.common.option_text import QUOTES, bare, in_units, items, variable_in, without_secrets
@@ -49,6 +50,7 @@ class Option:
         verbatim: advice on changing the value fleet-wide, set only for options that identify a node or cluster. Such
             values keep their quotes and whitespace, because a running cluster may depend on the exact text.
         is_json: whether the value is JSON, in which quotes are significant.
+        may_be_none: as for `checked_secret`.
         feature: the directory in features/ that implements the option, if any (feature.py).
     """
 
@@ -62,6 +64,7 @@ class Option:
     beside_agent: bool = True
     verbatim: str = ""
     is_json: bool = False
+    may_be_none: bool = False
     feature: str = ""
 
     @property
@@ -203,28 +206,23 @@ def yes_or_no(text: str) -> bool:
 
 
 def file_of(kind: Callable[[Path], SecretFile[T]]) -> Callable[[str], SecretFile[T]]:
-    """Return a parser for the path of a secret file, which also checks that the file is usable."""
-
-    def read(text: str) -> SecretFile[T]:
-        file = kind(Path(text))
-        file.read()
-        return file
-
-    return read
+    """Return a parser for the path of a secret file. `checked_secret` reads it, once the node's user is known."""
+    return lambda text: kind(Path(text))
 
 
-def file_unless_none(kind: Callable[[Path], SecretFile[T]]) -> Callable[[str], SecretFile[T] | None]:
-    """Return a parser for the path of a secret file. A file that contains only the word `none` counts as no file.
+def checked_secret(file: SecretFile[T], user: Owner | None, *, may_be_none: bool) -> SecretFile[T] | None:
+    """Return a secret file for a node that will run as `user`. Raise ConfigError if it is unusable.
 
-    systemd cannot omit an option, so the unit supplies that word when /etc lacks the file (deploy/onevalue.service).
+    With `may_be_none`, a file that contains only the word `none` counts as no file. systemd cannot omit an option, so
+    the unit supplies that word when /etc lacks the file (deploy/onevalue.service).
     """
-
-    def read(text: str) -> SecretFile[T] | None:
-        file = kind(Path(text))
-        content = SecretFile(file.option, file.what, file.size_max, str.strip, file.path).read()
-        return None if content == "none" else file_of(kind)(text)
-
-    return read
+    if user is not None:
+        file = replace(file, user=user.uid)
+    unparsed = SecretFile(file.option, file.what, file.size_max, str.strip, file.path, file.user)
+    if may_be_none and unparsed.read() == "none":
+        return None
+    file.read()
+    return file
 
 
 @dataclass(frozen=True, slots=True)

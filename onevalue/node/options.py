@@ -17,15 +17,19 @@ from twisted.python import usage
 
 import twisted
 from onevalue import __version__
-from onevalue.common.addresses import choose_addresses, http_at, is_numeric
+from onevalue.common.addresses import ANY_PORT, choose_addresses, http_at, is_numeric
+from onevalue.common.data_directory import Owner
 from onevalue.common.errors import ConfigError, LocalProtocolError, OptionError
+from onevalue.common.logs import reason
 from onevalue.common.members import CALLS_AT_GOSSIP, HTTP_TAG, MERGES_BY_KEY, VERSION_TAG
 from onevalue.common.option_text import unabbreviated
+from onevalue.common.secret_files import SecretFile
 from onevalue.common.types import GOSSIP_PORT_DEFAULT
+from onevalue.gossip.free_port import take_free_port
 from onevalue.gossip.settings import SerfSettings, SwimSettings
 from onevalue.gossip.wire.serf_messages import encode_tags
 from onevalue.node.config import AGENT_DEFAULT, OPTIONS, PROFILES, VOTERS_MIN, NodeConfig
-from onevalue.node.option import Option
+from onevalue.node.option import Option, checked_secret
 from onevalue.node.value_paths import check_copies, refuse_overwriting
 
 LONGEST_HTTP_TAG = "https:65535"
@@ -117,9 +121,22 @@ class Options(usage.Options):
         raw = {field: OPTIONS[field].cleaned(text) for field, text in given.items()}
         _reject_ineffective(raw)
         values = {field: OPTIONS[field].value_of(text) for field, text in raw.items()}
+        user = self._user()
+        for field, value in values.items():
+            if isinstance(value, SecretFile):
+                values[field] = checked_secret(value, user, may_be_none=OPTIONS[field].may_be_none)
         refuse_overwriting(raw, OPTIONS)
-        config = NodeConfig(**{"debug_interval_s": self.debug_interval_s, **values})
+        config = NodeConfig(user=user, **{"debug_interval_s": self.debug_interval_s, **values})
         return replace(_completed(config, self._environ), ignored=_unknown_variables(self._environ), odd=odd)
+
+    def _user(self) -> Owner | None:
+        """Return twistd's own --uid and --gid. As for chown, a group of -1 means no change."""
+        twistd: Mapping[str, int | None] = self.parent or {}
+        uid = twistd.get("uid")
+        gid = twistd.get("gid")
+        if uid is None:
+            return None
+        return Owner(uid, -1 if gid is None else gid)
 
     def _text(self, option: Option) -> str | None:
         """Return an option's raw value from the command line or else the environment, or None."""
@@ -180,9 +197,12 @@ def _unknown_variables(variables: Iterable[str]) -> tuple[str, ...]:
 
 def _completed(given: NodeConfig, environ: Mapping[str, str]) -> NodeConfig:
     """Fill in the defaults and settings that depend on several options."""
+    given = _with_free_port(given)
     bind, advertise, finds_address = choose_addresses(given.bind, given.advertise, given.join)
     name = given.name or OPTIONS["name"].value_of(default_name(advertise[1]))
-    data_dir = None if given.no_journal else given.data_dir or _default_data_dir(name, environ)
+    data_dir = None
+    if not given.no_journal:
+        data_dir = (given.data_dir or _default_data_dir(name, environ)).absolute()  # twistd changes to --rundir later
     files = {"value-file": given.value_file, "flags-file": given.flags_file, "audit-file": given.audit_file}
     check_copies(files, given.value_dir, data_dir)
     tags = _with_own_tags(given.tags)
@@ -206,6 +226,17 @@ def _completed(given: NodeConfig, environ: Mapping[str, str]) -> NodeConfig:
         advertised_name="" if is_numeric(given.advertise[0]) else given.advertise[0],
         agent=(given.agent or AGENT_DEFAULT) if given.engine == "agent" else None,
     )
+
+
+def _with_free_port(given: NodeConfig) -> NodeConfig:
+    host, port = given.bind
+    if port != ANY_PORT:
+        return given
+    try:
+        free_port = take_free_port(host)
+    except OSError as error:
+        raise OptionError("--bind", f"cannot take a free port on {host}: {reason(error)}") from None
+    return replace(given, bind=(host, free_port.number), free_port=free_port)
 
 
 def _with_own_tags(tags: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]:

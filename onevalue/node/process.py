@@ -1,5 +1,6 @@
 """Process-wide settings and signals, for a node that owns its process (daemon.py)."""
 
+import codecs
 import gc
 import os
 import resource
@@ -15,6 +16,7 @@ from twisted.application.service import Service
 from twisted.internet.error import ReactorNotRunning
 from twisted.logger import Logger
 
+from onevalue.common.installation import PACKAGE
 from onevalue.common.types import Reactor
 
 SWITCH_INTERVAL_S = 0.0005
@@ -69,6 +71,16 @@ def stop(reactor: Reactor) -> None:
         reactor.stop()
 
 
+def _warn_of_unreadable_code() -> None:
+    for path in (sys.base_prefix, PACKAGE):
+        if not os.access(path, os.R_OK, effective_ids=True):
+            _LOG.warn(
+                "this user cannot read {path}, so code that is loaded on demand will fail, as for /metrics."
+                " Install Python and OneValue where the user of --uid can read them",
+                path=str(path),
+            )
+
+
 class ProcessService(Service):
     """Tunes the interpreter, and calls `reload` on SIGHUP.
 
@@ -84,9 +96,13 @@ class ProcessService(Service):
         self._previous: Any = None
         self._had_terminal = False
 
+    def privilegedStartService(self) -> None:
+        codecs.lookup("idna")  # every request needs it, and the user of --uid may be unable to import it
+
     def startService(self) -> None:
         """Install the handler once the reactor runs, which is after Twisted has installed its own."""
         super().startService()
+        _warn_of_unreadable_code()
         sys.setswitchinterval(SWITCH_INTERVAL_S)
         gc.freeze()  # modules and services live until the end, so collections need not scan them
         self._reactor.callWhenRunning(self._install)

@@ -4,7 +4,7 @@ import errno
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, NoReturn
 
 from twisted.application.service import IService, MultiService, Service
 from twisted.internet.defer import Deferred, TimeoutError, maybeDeferred  # noqa: A004  # Twisted has its own
@@ -13,7 +13,11 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from onevalue.client.responses import Reading
+from onevalue.common.errors import JournalError
+from onevalue.document.values import Value
 from onevalue.node.assembly import Parts
+from onevalue.node.embedding import EmbeddedValue
 
 STOP_TIME_MAX_S = 1.0
 """The grace period for a service to stop, on top of its own `stop_time_s`. Shutdown then continues without it."""
@@ -42,7 +46,9 @@ class StartError(SystemExit, Exception):
 
 
 class Node(MultiService):
-    """A MultiService that stops its children one at a time, each within a deadline.
+    """A MultiService that stops its children one at a time, each within a deadline. It runs only once.
+
+    `get`, `set` and `observe` are promised to applications that embed a node (docs/extras/twisted.md).
 
     Attributes:
         stop_order: the children to stop first, and functions to call between them. The other children stop after
@@ -55,8 +61,28 @@ class Node(MultiService):
     def __init__(self, clock: IReactorTime) -> None:
         super().__init__()
         self._clock = clock
+        self._has_stopped = False
         self._waiters: list[Deferred[None]] = []
         self.stop_order: list[IService | Callable[[], object]] = []
+
+    def get(self) -> Deferred[Reading]:
+        """Read the state as `Client.get` does, once the node has started and finished its initial sync."""
+        return Deferred.fromCoroutine(self._value.get())
+
+    def set(
+        self, value: Value, *, if_match: str | None = None, author: str | None = None, message: str | None = None
+    ) -> Deferred[Reading]:
+        """Write the value as `Client.set` does, once the node has started and finished its initial sync."""
+        return Deferred.fromCoroutine(self._value.set(value, if_match, author or "", message or ""))
+
+    def observe(self, observer: Callable[[Reading], object]) -> Callable[[], None]:
+        """Call `observer` when the value changes, logging its errors. Return a function that unsubscribes."""
+        return self._value.observe(observer)
+
+    @property
+    def _value(self) -> EmbeddedValue:
+        value: EmbeddedValue = self.getServiceNamed(EmbeddedValue.name)
+        return value
 
     def add(self, *children: IService) -> None:
         """Add children. They start in this order."""
@@ -65,16 +91,17 @@ class Node(MultiService):
 
     def privilegedStartService(self) -> None:
         """Open privileged ports. Raise StartError as `startService` does."""
-        with self._reporting_listen_errors():
+        with self._starting():
             super().privilegedStartService()
 
     def startService(self) -> None:
         """Start all services.
 
         Raises:
-            StartError: a port cannot be opened. One log line says which, and what to do.
+            StartError: a port cannot be opened, or the journal cannot be written. One log line says what to do.
+            RuntimeError: the node was stopped before.
         """
-        with self._reporting_listen_errors():
+        with self._starting():
             super().startService()
 
     def stopService(self) -> Deferred[None]:
@@ -83,6 +110,7 @@ class Node(MultiService):
         A second call waits for the same shutdown.
         """
         Service.stopService(self)
+        self._has_stopped = True
         waiter: Deferred[None] = Deferred()
         self._waiters.append(waiter)
         if len(self._waiters) == 1:
@@ -110,14 +138,19 @@ class Node(MultiService):
             self.log.failure("a service did not stop cleanly", failure)
 
     @contextmanager
-    def _reporting_listen_errors(self) -> Iterator[None]:
-        # Use the log, because a daemon has no standard error.
+    def _starting(self) -> Iterator[None]:
+        if self._has_stopped:
+            raise RuntimeError("a stopped node cannot start again: make a new one with makeService(options)")
         try:
             yield
         except (CannotListenError, OSError) as error:
-            why = _listen_error(error)
-            self.log.critical("onevalue: {why}", why=why)
-            raise StartError(why) from None
+            self._fail_to_start(_listen_error(error))
+        except JournalError as error:
+            self._fail_to_start(str(error))
+
+    def _fail_to_start(self, why: str) -> NoReturn:
+        self.log.critical("onevalue: {why}", why=why)  # a daemon has no standard error
+        raise StartError(why) from None
 
 
 def _listen_error(error: CannotListenError | OSError) -> str:

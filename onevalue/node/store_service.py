@@ -39,6 +39,10 @@ class StoreService(Service):
         run_id = world.new_id()[:RUN_ID_LENGTH]
         self.store = Store(saved or State(Generation(0), config.initial), config.name, run_id, on_error)
 
+    def startService(self) -> None:
+        self._journal.check_permissions()
+        super().startService()
+
     def stopService(self) -> Deferred[None]:
         super().stopService()
         return self._journal.close()

@@ -53,8 +53,10 @@ def integer(args: Parameters, name: str, low: int, high: int) -> int | None:
 
 def note(args: Parameters, name: str, size_max: int) -> str:
     """Return a single-line string; "" if it is absent. Raise ProblemError (400) if it is too long or multi-line."""
-    if not (given := text(args, name)):
-        return ""
+    return checked_note(text(args, name) or "", name, size_max)
+
+
+def checked_note(given: str, name: str, size_max: int) -> str:
     if len(given.encode()) > size_max:
         raise ProblemError(400, f"{name} is {len(given.encode())} bytes of UTF-8 (limit {size_max})")
     if any(category(char) in _UNPRINTABLE for char in given):

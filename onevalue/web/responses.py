@@ -180,12 +180,6 @@ def handle_errors(app: "Klein", store: Store, error_log: ErrorLog) -> None:
 def _problem_of(error: BaseException | None, request: IRequest, store: Store) -> ProblemError | None:
     """Return the response for an expected error, or None for an unexpected one."""
     match error:
-        case ProblemError():
-            return error
-        case NotReadyError():
-            return ProblemError(503, str(error), {"Retry-After": str(max(1, math.ceil(error.retry_after_s)))})
-        case ConflictError() | SchemaError():
-            return _rejected_write(error, store.current)
         case MethodNotAllowed():
             allow = ", ".join(sorted(error.valid_methods or ()))
             return ProblemError(
@@ -193,6 +187,19 @@ def _problem_of(error: BaseException | None, request: IRequest, store: Store) ->
             )
         case NotFound():
             return ProblemError(404, "no such path")
+        case _:
+            return problem_of_error(error, store)
+
+
+def problem_of_error(error: BaseException | None, store: Store) -> ProblemError | None:
+    """Return the response for an expected error of a read or write, or None for an unexpected one."""
+    match error:
+        case ProblemError():
+            return error
+        case NotReadyError():
+            return ProblemError(503, str(error), {"Retry-After": str(max(1, math.ceil(error.retry_after_s)))})
+        case ConflictError() | SchemaError():
+            return _rejected_write(error, store.current)
         case _:
             return _problem_by_type(error)
 

@@ -28,6 +28,7 @@ async def test_all_promised_interfaces_exist_and_new_ones_are_recorded(sandbox: 
         *promises.variables(),
         *promises.protocols(),
         *promises.flag_forms(),
+        *promises.embedding(),
         *promises.python("".join(page.read_text(encoding="utf-8") for page in PYTHON_PAGES)),
         *promises.metrics(full_node().get("/metrics").body.decode()),
     }

@@ -22,7 +22,7 @@ from onevalue.client.default_name import entry_point, this_command
 from onevalue.client.event_stream import HEARTBEAT, SILENCE_MAX_S, StateFollower
 from onevalue.client.failover import Outcome, Request
 from onevalue.client.flags import FlagReader
-from onevalue.client.observers import call_synchronously
+from onevalue.client.observers import TWISTED_ADVICE, call_synchronously
 from onevalue.client.reconnection import JitteredBackoff
 from onevalue.client.replica import Replica
 from onevalue.client.responses import HostIdentity, Reading
@@ -39,7 +39,6 @@ from onevalue.common.usage_report import Declaration
 from onevalue.document.values import Value
 
 CLOSE_TIME_MAX_S = 2.0
-_ASYNC_ADVICE = "Write: observe(lambda reading: Deferred.fromCoroutine(observer(reading)))"
 
 
 class OpenStream(typing.Protocol):
@@ -144,7 +143,7 @@ class TwistedWatch(FlagReader):
 
         def guarded(reading: Reading) -> None:
             try:
-                call_synchronously(observer, reading, _ASYNC_ADVICE)
+                call_synchronously(observer, reading, TWISTED_ADVICE)
             except (SystemExit, GeneratorExit) as error:  # `Signal` lets these through, and they would end the stream
                 raise RuntimeError("an observer tried to exit") from error
 

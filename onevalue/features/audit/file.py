@@ -17,7 +17,7 @@ from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
-from onevalue.common.atomic_files import UMASK_MODE, replace_file
+from onevalue.common.atomic_files import replace_file
 from onevalue.common.disk_threads import daemon_thread_pool
 from onevalue.common.errors import JournalError
 from onevalue.common.logs import LimitedLog, reason
@@ -223,7 +223,7 @@ def _append_durably(path: Path, lines: bytes) -> os.stat_result:
 
 def _save_position(path: Path, position: int) -> None:
     try:
-        replace_file(path, str(position).encode(), UMASK_MODE)
+        replace_file(path, str(position).encode())
     except OSError as error:
         raise OSError(f"its position cannot be saved in {path}: {error.strerror}") from None
 

@@ -2,6 +2,7 @@
 
 from functools import partial
 
+from onevalue.common.data_directory import make_directory_for, owner_of
 from onevalue.features.tasks.api import description, routes
 from onevalue.features.tasks.routes import TaskRoutes
 from onevalue.features.tasks.service import Tasks
@@ -23,6 +24,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         JournalError: the journal is damaged, locked or unreadable. Nothing was changed.
     """
     if config.data_dir is not None and config.name in config.task_voters:
+        make_directory_for(config.data_dir / DIRECTORY, owner_of(config.data_dir))
         journal = open_journal(config.data_dir / DIRECTORY, world.reactor, history_max=0)
     else:
         journal = memory_journal(world.reactor, history_max=0)

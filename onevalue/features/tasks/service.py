@@ -131,6 +131,7 @@ class Tasks(Service):
 
     def startService(self) -> None:
         """If this node is a task voter, start verifying its stored vote. It takes part in votes once that is done."""
+        self._journal.check_permissions()
         super().startService()
         self._admission.startService()
 

@@ -134,6 +134,7 @@ class UsageService(RepeatingService):
                 yield member
 
     def _unlisted_readers(self) -> Iterator[UnlistedReader]:
+        yield from self._parts.readers
         for feature in self._parts.features:
             yield from feature.readers
 

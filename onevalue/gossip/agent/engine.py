@@ -85,7 +85,7 @@ class AgentEngine(AgentRequests, Observable, Service):
         link = AgentLink(
             reactor=reactor,
             endpoint=endpoint,
-            auth_key=lambda: None if auth_file is None else auth_file.read(),
+            auth_key=(lambda: None) if auth_file is None else auth_file.reader(),
             begin=self._begin,
             hold=self._hold,
             changed=self._link_changed,

@@ -85,6 +85,7 @@ class Journal:
         reactor: Reactor,
         *,
         path: Path | None = None,
+        check_permissions: Callable[[], None] = lambda: None,
         contents: Contents = EMPTY,
         release: Callable[[], None] = lambda: None,
     ) -> None:
@@ -96,6 +97,7 @@ class Journal:
         self._storage = storage
         self._reactor = reactor
         self._path = path
+        self._check_permissions = check_permissions
         self._name = "the journal in memory" if path is None else str(path)
         self.condition = JournalCondition(self._name, contents)
         self._release = release
@@ -248,6 +250,10 @@ class Journal:
     def read(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
         """Run a function on the SQLite connection in the journal's thread. The Deferred can fail as `history` does."""
         return self._reads.begin(reading) if self.refusal is None else fail(JournalError(self.refusal))
+
+    def check_permissions(self) -> None:
+        """Raise JournalError if the current user cannot write the file. twistd may switch users after it was opened."""
+        self._check_permissions()
 
     def status(self) -> Mapping[str, object]:
         return {

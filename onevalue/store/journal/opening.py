@@ -4,7 +4,7 @@ import os
 from functools import partial
 from pathlib import Path
 
-from onevalue.common.data_directory import lock_directory
+from onevalue.common.data_directory import lock_directory, require_writable
 from onevalue.common.types import Reactor
 from onevalue.store.journal import sqlite_file
 from onevalue.store.journal.journal import Journal
@@ -36,7 +36,14 @@ def open_journal(directory: Path, reactor: Reactor, history_max: int = HISTORY_M
         os.close(lock)
         raise
     storage = FileStorage(path, reactor, history_max, contents.state)
-    return Journal(storage, reactor, path=path, contents=contents, release=partial(os.close, lock))
+    return Journal(
+        storage,
+        reactor,
+        path=path,
+        check_permissions=partial(require_writable, directory, [path.name, f"{path.name}-wal"]),
+        contents=contents,
+        release=partial(os.close, lock),
+    )
 
 
 def memory_journal(reactor: Reactor, history_max: int = HISTORY_MAX_DEFAULT) -> Journal:

@@ -145,9 +145,8 @@ class WholeNodeTests(WholeNodeTestCase):
         options = Options({})
         options.parseOptions([f"--bind=127.0.0.1:{port}", "--http=tcp:0:interface=127.0.0.1", "--no-journal"])
         second: Any = makeService(options, reactor)
-        second.privilegedStartService()
         with pytest.raises(SystemExit):
-            second.startService()
+            second.privilegedStartService()
         yield second.stopService()
         yield node.stopService()
 

@@ -25,6 +25,7 @@ from onevalue.flags.findings import Code, Level
 from onevalue.gossip.agent.rpc import REQUESTS as RPC_COMMANDS
 from onevalue.node.config import OPTIONS
 from onevalue.node.options import Options
+from onevalue.node.service import Node
 from onevalue.web.openapi.components import ANYWHERE
 
 ROOT = Path(__file__).parents[3]
@@ -279,6 +280,14 @@ def python(page: str) -> Iterator[str]:
                 yield from _members(f"python {module}.{name}", found, page)
             elif callable(found):
                 yield from _parameters(f"python {module}.{name}", found)
+
+
+def embedding() -> Iterator[str]:
+    """Yield the members of an embedded node, with their parameters."""
+    for member in (Node.get, Node.set, Node.observe):
+        name = f"python onevalue.tap.makeService().{member.__name__}"
+        yield name
+        yield from _parameters(name, member)
 
 
 def _members(name: str, kind: type, page: str) -> Iterator[str]:

@@ -113,7 +113,8 @@ class SpellingTests(SynchronousTestCase):
         ]:
             config = parse(*ADVERTISED, **{f"ONEVALUE_{field.upper()}": text})
             [warning] = config.odd
-            assert (str(getattr(config, field)), repr(text) in warning) == (text, True)
+            assert str(getattr(config, field)).removeprefix(f"{Path.cwd()}/") == text
+            assert repr(text) in warning
         assert parse(*ADVERTISED, "--name=web#1", '--initial="$5 #1 $a"').odd == ()
 
     def test_a_name_with_which_no_node_could_start_is_cleaned(self) -> None:
@@ -123,7 +124,7 @@ class SpellingTests(SynchronousTestCase):
         assert parse("--data-dir=~/data").data_dir == self.directory / "data"
         Path("~/data").mkdir(parents=True)
         config = parse("--data-dir=~/data")
-        assert (config.data_dir, len(config.odd)) == (Path("~/data"), 1)
+        assert (config.data_dir, len(config.odd)) == (Path.cwd() / "~/data", 1)
 
 
 class TextTests(SynchronousTestCase):

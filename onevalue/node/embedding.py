@@ -1,0 +1,114 @@
+"""The value, for an application that embeds a node. Results and errors are those of the Twisted client."""
+
+from collections.abc import Callable
+
+from twisted.application.service import Service
+from twisted.internet.interfaces import IDelayedCall
+from twisted.logger import Logger
+
+from onevalue.client.observers import TWISTED_ADVICE, call_synchronously
+from onevalue.client.responses import Reading, Response, refusal
+from onevalue.client.write_request import text_of
+from onevalue.common.deferreds import Waiters
+from onevalue.common.errors import OneValueError, UnreachableError
+from onevalue.common.scheduler import cancel
+from onevalue.common.signals import Signal
+from onevalue.document.values import Value
+from onevalue.node.assembly import Parts
+from onevalue.programs.streams import UnlistedReader
+from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX, State
+from onevalue.store.store import Condition
+from onevalue.store.write_options import WriteOptions
+from onevalue.web.requests import checked_note
+from onevalue.web.responses import ProblemError, facts_of, problem_body, problem_of_error
+
+EMBEDDING_APPLICATIONS = UnlistedReader("applications that embed a node")
+
+
+class EmbeddedValue(Service):
+    """Implements `get`, `set` and `observe` of a `Node`."""
+
+    name = "value"
+    _log = Logger(namespace="onevalue")
+
+    def __init__(self, parts: Parts) -> None:
+        self._parts = parts
+        self._observers: Signal[[Reading]] = Signal(lambda _: self._log.failure("an observer of the value failed"))
+        self._waiters: Waiters[None] = Waiters()
+        self._notification: IDelayedCall | None = None
+        self._observed_text = b""
+        self._has_stopped = False
+        parts.store.observe(lambda _: self._notify_soon())
+        parts.replicator.observe_ready(self._notify_soon)
+
+    def startService(self) -> None:
+        super().startService()
+        self._notify_soon()
+
+    def stopService(self) -> None:
+        super().stopService()
+        self._has_stopped = True
+        cancel(self._notification)
+        self._waiters.fire(None)
+
+    async def get(self) -> Reading:
+        await self._until_ready()
+        self._parts.readers.add(EMBEDDING_APPLICATIONS)
+        return self._current().copied()
+
+    async def set(self, value: Value, if_match: str | None, author: str, message: str) -> Reading:
+        text = text_of(value)  # at once, because the caller may modify the value later
+        await self._until_ready()
+        writer = self._parts.writer
+        condition = None
+        if if_match is not None and if_match != "*":
+            condition = Condition.of(if_match)
+        try:
+            author = checked_note(author, "author", AUTHOR_SIZE_MAX)
+            message = checked_note(message, "message", MESSAGE_SIZE_MAX)
+            state = await writer.write(writer.drafts.read(text), WriteOptions(condition, author, message))
+        except (OneValueError, ProblemError) as error:
+            problem = problem_of_error(error, self._parts.store)
+            if problem is None:
+                raise
+            _, body = problem_body(b"/v1/value", problem)
+            raise refusal(Response(problem.status, None, body)) from None
+        return self._reading(state).copied()
+
+    def observe(self, observer: Callable[[Reading], object]) -> Callable[[], None]:
+        self._parts.readers.add(EMBEDDING_APPLICATIONS)
+        if self._is_ready and not self._observers:
+            self._observed_text = self._parts.store.here.text
+        return self._observers.connect(lambda reading: call_synchronously(observer, reading, TWISTED_ADVICE))
+
+    @property
+    def _is_ready(self) -> bool:
+        return bool(self.running) and not self._parts.replicator.learning
+
+    async def _until_ready(self) -> None:
+        """Wait for the start and the initial sync, which takes at most --join-timeout."""
+        if not self._is_ready and not self._has_stopped:
+            await self._waiters.wait()
+        if self._has_stopped:
+            raise UnreachableError("the node was stopped")
+
+    def _notify_soon(self) -> None:
+        # The application may write, which an observer of the store must not do in the same turn.
+        if self.running and self._notification is None and (self._observers or self._waiters):
+            self._notification = self._parts.clock.callLater(0, self._notify)
+
+    def _notify(self) -> None:
+        self._notification = None
+        if not self._is_ready:
+            return
+        reading = self._current()
+        if reading.state.text != self._observed_text:
+            self._observed_text = reading.state.text
+            self._observers.send(reading.copied())
+        self._waiters.fire(None)
+
+    def _current(self) -> Reading:
+        return self._reading(self._parts.store.current).on(self._parts.name)
+
+    def _reading(self, state: State) -> Reading:
+        return Reading(state, state.tag, {**facts_of(state), "node": self._parts.name})

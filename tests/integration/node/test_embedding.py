@@ -1,0 +1,114 @@
+"""`get`, `set` and `observe` of an embedded node, its life cycle, and its free port."""
+
+import json
+import socket
+from typing import Any
+
+import pytest
+from twisted.internet.defer import Deferred
+from twisted.python.usage import UsageError
+
+from onevalue.client import ConditionFailedError, Reading, RefusedError, UnfitValueError, UnreachableError
+from onevalue.node.embedding import EMBEDDING_APPLICATIONS
+from tests.support.node.whole_node import WholeNodeTestCase, build_node, configured
+
+HOST = "127.0.0.1"
+ANY_PORT = f"--bind={HOST}:0"
+
+
+class EmbeddingTests(WholeNodeTestCase):
+    def node(self, *arguments: str) -> Any:
+        return self.start("n", ANY_PORT, *arguments, host=HOST)
+
+    async def test_a_write_has_its_author_and_message(self) -> None:
+        node = self.node()
+        written = await node.set({"open": True}, author="ann", message="at last")
+        reading = await node.get()
+        assert reading.tag == written.tag
+        assert reading.value == {"open": True}
+        assert reading.state.author == "ann"
+        assert reading.state.message == "at last"
+
+    async def test_the_application_cannot_modify_the_stored_value(self) -> None:
+        node = self.node()
+        node.observe(lambda reading: reading.generation and reading.value["users"].append("observed"))
+        value = {"users": ["ann"]}
+        writing = node.set(value)
+        value["users"].append("given")
+        (await writing).value["users"].append("written")
+        (await node.get()).value["users"].append("read")
+        assert node.parts.store.current.value == {"users": ["ann"]}
+
+    async def test_an_outdated_tag_is_refused(self) -> None:
+        node = self.node()
+        reading = await node.get()
+        await node.set(1, if_match=reading.tag)
+        with pytest.raises(ConditionFailedError):
+            await node.set(2, if_match=reading.tag)
+
+    async def test_invalid_writes_fail_as_over_http(self) -> None:
+        schema = self.directory / "schema.json"
+        schema.write_text(json.dumps({"type": "integer"}))
+        node = self.node(f"--schema={schema}", "--value-size-max=10")
+        with pytest.raises(RefusedError, match=r"^422"):
+            await node.set("seven")
+        with pytest.raises(RefusedError, match=r"^413"):
+            await node.set(10**12)
+        with pytest.raises(RefusedError, match=r"^400"):
+            await node.set(7, author="two\nlines")
+        with pytest.raises(UnfitValueError):
+            await node.set({1, 2})
+        assert (await node.get()).generation == 0
+
+    async def test_an_observer_may_write_even_if_another_fails(self) -> None:
+        node = self.node()
+        await node.get()
+        written: Deferred[Reading] = Deferred()
+
+        def increment(reading: Reading) -> None:
+            unsubscribe()
+            node.set(reading.value + 1).chainDeferred(written)
+
+        node.observe(lambda _: 1 / 0)
+        unsubscribe = node.observe(increment)
+        await node.set(1)
+        assert (await written).value == 2
+        await node.stopService()
+        assert self.flushLoggedErrors(ZeroDivisionError)
+
+    async def test_a_reading_application_counts_as_a_user_of_flags(self) -> None:
+        node = self.node()
+        assert not node.parts.readers
+        await node.get()
+        assert node.parts.readers == {EMBEDDING_APPLICATIONS}
+
+    async def test_stopping_fails_the_calls_that_wait(self) -> None:
+        node = build_node(configured("--no-journal", host=HOST))
+        waiting = node.set(1)
+        await node.stopService()
+        self.failureResultOf(waiting, UnreachableError)
+        self.failureResultOf(node.get(), UnreachableError)
+
+    async def test_a_new_node_replaces_a_stopped_one(self) -> None:
+        config = configured(ANY_PORT, f"--data-dir={self.directory}", host=HOST)
+        stopped = build_node(config)
+        stopped.startService()
+        await stopped.set(7)
+        await stopped.stopService()
+        for start in (stopped.privilegedStartService, stopped.startService):
+            with pytest.raises(RuntimeError, match="make a new one"):
+                start()
+        node = build_node(config)
+        self.addCleanup(node.stopService)
+        node.startService()
+        assert (await node.get()).value == 7
+
+    def test_a_free_port_is_advertised_and_held_until_the_start(self) -> None:
+        config = configured(ANY_PORT, "--no-journal", host=HOST)
+        for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
+            with socket.socket(type=kind) as other, pytest.raises(OSError, match="in use"):
+                other.bind(config.advertise)
+
+    def test_port_0_cannot_be_advertised(self) -> None:
+        with pytest.raises(UsageError, match="invalid port"):
+            configured(f"--advertise={HOST}:0", host=HOST)
