@@ -10,11 +10,18 @@ from onevalue.client.responses import Response, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError, UnreachableError
 from onevalue.common.usage_report import USAGE_PATH
 from onevalue.features.usage.lookup import Usage
-from onevalue.features.usage.notes import SUBJECTS_MAX, Subject, subject_in, subjects_of, usage_notes
+from onevalue.features.usage.notes import (
+    SUBJECTS_MAX,
+    Subject,
+    notes_without_reports,
+    subject_in,
+    subjects_of,
+    usage_notes,
+)
 from onevalue.features.usage.responses import parse_usage
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
-from onevalue.flags.findings import Code, Finding, note
+from onevalue.flags.findings import Finding
 from onevalue.flags.review import Review
 
 AFTER_WRITE_TIME_MAX_S: Final = 0.3
@@ -37,14 +44,12 @@ def _notes_on(subjects: Sequence[Subject], nodes: Nodes, *, is_written: bool) ->
     try:
         usage = fetch_usage(nodes, names, AFTER_WRITE_TIME_MAX_S if is_written else TIME_MAX_S)
     except UnreachableError as error:
-        if is_written or not any(subject.is_removed for subject in subjects):
-            return []
-        return [note(f"cannot tell whether programs still check what this removes: {error}", Code.NOT_REPORTING)]
+        return notes_without_reports(subjects, str(error), is_written=is_written)
     return [] if usage is None else usage_notes(usage, subjects, is_written=is_written)
 
 
 def fetch_usage(nodes: Nodes, names: Sequence[str] = (), time_max_s: float = TIME_MAX_S) -> Usage | None:
-    """Return None if the node is too old, or has no report. Raise UnreachableError if it does not respond."""
+    """Return None if the node is too old. Raise UnreachableError if it does not respond."""
     query = urlencode([("name", name) for name in dict.fromkeys(names)])
     path = f"{USAGE_PATH}?{query}" if 0 < len(query) <= QUERY_LENGTH_MAX else USAGE_PATH
     outcome = nodes.send(nodes.urls[0], Request("GET", path), time_max_s - nodes.timeout_s)
@@ -53,7 +58,6 @@ def fetch_usage(nodes: Nodes, names: Sequence[str] = (), time_max_s: float = TIM
     if outcome.status >= 500:
         raise UnreachableError(f"status {outcome.status}")
     try:
-        usage = parse_usage(document_of(outcome))
+        return parse_usage(document_of(outcome))
     except (ClientError, RemoteProtocolError):
         return None
-    return usage if usage.reporting else None

@@ -29,7 +29,9 @@ class LastChecks:
     def fetch(cls, nodes: Nodes, flags: Export, paths: Sequence[Path]) -> Self | None:
         """Return None if no program reports, or the node is too old. Raise UnreachableError if it does not respond."""
         usage = fetch_usage(nodes)
-        return None if usage is None else cls(usage, flags, paths)
+        if usage is None or not usage.reporting:
+            return None
+        return cls(usage, flags, paths)
 
     def cell(self, path: Path) -> str:
         age_s = self._ages_s[path]

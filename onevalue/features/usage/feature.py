@@ -41,7 +41,9 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
 
     def notes(review: Review) -> list[Finding]:
         usage = service.usage()
-        return usage_notes(usage, subjects_of(review)) if usage.reporting else []
+        if usage.is_shared and not usage.reporting:
+            return []  # without working out the change's effects
+        return usage_notes(usage, subjects_of(review))
 
     def status() -> dict[str, object]:
         unknown = listed_unknown(service.usage())

@@ -1,7 +1,7 @@
 """The notes about who checks the flags of a change, or one flag. They are never more than notes.
 
 They say "no reported check" and never "unused": a switch on an error path may go unchecked for a year.
-If no application that could see a flag reports, there are none.
+If no application that could see a flag reports, there are none, unless the cluster is too large to know that.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -100,8 +100,25 @@ def _is_plain(flag: ExportedFlag) -> bool:
 
 
 def usage_notes(usage: Usage, subjects: Sequence[Subject], *, is_written: bool = False) -> list[Finding]:
-    if not usage.reporting:
+    found = []
+    if usage.reporting:
+        found = _notes_on_reports(usage, subjects, is_written=is_written)
+    if not usage.is_shared:
+        why = "the cluster is too large to share their reports"
+        found += notes_without_reports(subjects, why, is_written=is_written, who="programs at other nodes")
+    return found
+
+
+def notes_without_reports(
+    subjects: Sequence[Subject], why: str, *, is_written: bool, who: str = "programs"
+) -> list[Finding]:
+    """Before a removal, say that reports are unavailable. The lack of a note would suggest that it is safe."""
+    if is_written or not any(subject.is_removed for subject in subjects):
         return []
+    return [note(f"cannot tell whether {who} still check what this removes: {why}", Code.NOT_REPORTING)]
+
+
+def _notes_on_reports(usage: Usage, subjects: Sequence[Subject], *, is_written: bool) -> list[Finding]:
     notes = _Notes(usage, is_written=is_written, has_one_subject=len(subjects) == 1)
     for subject in subjects[:SUBJECTS_MAX]:
         notes.add(subject)

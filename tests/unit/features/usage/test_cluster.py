@@ -1,9 +1,14 @@
 """Nodes share their records through crashes and partitions, in virtual time."""
 
+import json
 from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from onevalue.common.members import VERSION_TAG
 from onevalue.features.usage import service, sharing
+from onevalue.flags.findings import Code
+from onevalue.flags.review import Review
 from onevalue.health import program_count
 from tests.support.cli.ramp_cluster import DOCUMENT, RampTestCase
 from tests.support.features.usage_node import service_of
@@ -38,6 +43,12 @@ class ClusterTests(RampTestCase):
 
     def notes(self):
         return self.run_("flag", ".shop.nav")[2]
+
+    def notes_on_removal(self):
+        directory = Path(self.enterContext(TemporaryDirectory()))
+        (directory / "last.json").write_text(json.dumps(DOCUMENT))
+        (directory / "prod.json").write_text('{"shop": {"other": true}}')
+        return self.run_("apply", f"{directory}/prod.json", f"--base={directory}/last.json", "--prune", "--dry-run")[2]
 
     def count_pulls(self):
         pulls = []
@@ -139,6 +150,32 @@ class ClusterTests(RampTestCase):
         assert "reported" not in self.run_("flag")[2]
         self.report(0, "api", "shop.nav")
         assert "is checked by api" in self.notes()
+
+    def test_a_large_cluster_says_that_it_cannot_tell_who_checks_a_removed_flag(self):
+        self.patch(program_count, "SHARING_MEMBERS_MAX", 2)
+        self.start_cluster()
+        self.report(1, "api", "shop.nav")
+        self.cluster.run_for(SPREAD_S)
+        assert "cannot tell" in self.notes_on_removal()
+        self.report(0, "web", "shop.other")
+        assert "cannot tell" in self.notes_on_removal()
+
+    def test_a_large_cluster_says_so_in_the_preview_of_any_client(self):
+        self.patch(program_count, "SHARING_MEMBERS_MAX", 2)
+        self.start_cluster()
+        review = Review(DOCUMENT, {}, annotators=self.cluster.parts(0).annotators)
+        assert [finding.code for finding in review.annotations] == [Code.NOT_REPORTING]
+
+    def test_failed_nodes_do_not_make_a_cluster_large(self):
+        self.patch(program_count, "SHARING_MEMBERS_MAX", 2)
+        self.start_cluster()
+        self.report(1, "api", "shop.nav")
+        self.cluster.crash(self.cluster.hosts[2])
+        self.cluster.run_for(20)
+        notes = self.notes_on_removal()
+        assert "api still checks .shop.nav" in notes
+        assert "Not reporting: programs at n00002" in notes
+        assert "cannot tell" not in notes
 
     def test_older_nodes_are_named_and_their_time_does_not_count(self):
         self.cluster = ProgramCluster(tags=[(VERSION_TAG, "0.7.0")])
