@@ -94,7 +94,15 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             "Read the state: the document, its generation, where and when it was written",
             response("the state", ref("HeldState")),
             (409, 503, 504),
-            parameters=("If-Match", "If-None-Match", "wait", "min_generation", "max_stale", "consistent"),
+            parameters=(
+                "If-Match",
+                "If-None-Match",
+                "wait",
+                "after_write",
+                "min_generation",
+                "max_stale",
+                "consistent",
+            ),
         ),
         Route(
             "PUT /v1/value",

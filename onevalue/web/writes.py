@@ -11,6 +11,7 @@ from onevalue.common.errors import BusyError
 from onevalue.replication.acknowledgements import Confirmed
 from onevalue.store.crdt.merging import is_intact
 from onevalue.store.state import State
+from onevalue.store.write_ids import WriteId
 from onevalue.store.write_options import DEFAULTS, WriteOptions
 from onevalue.web.context import Context
 from onevalue.web.requests import is_own_client
@@ -64,7 +65,15 @@ class Writes:
         self, written: Deferred[State], base: State, request: IRequest, quorum: Quorum, until: float
     ) -> bytes:
         state = await written
-        return self._respond(request, state, base, _ack_fields(state, await self._confirmed(state, quorum, until)))
+        confirmed = await self._confirmed(state, quorum, until)
+        return self._respond(request, state, base, _ack_fields(state, confirmed, self._committed_fields(state)))
+
+    def _id_of(self, state: State) -> str:
+        return WriteId(state.generation, self._context.store.writer).text
+
+    def _committed_fields(self, state: State) -> dict[str, object]:
+        """Return the fields of an error response to a write that is committed nevertheless."""
+        return {"written": state, "write_id": self._id_of(state)}
 
     def _confirmed(self, state: State, quorum: Quorum, until: float) -> "Deferred[Confirmed]":
         """Return a Deferred that fires with the outcome when enough nodes acknowledge the state, or at `until`."""
@@ -85,7 +94,7 @@ class Writes:
             )
         except BusyError as error:
             raise ProblemError(
-                504, f"{error}; the write is committed on this node", extras={"written": state}
+                504, f"{error}; the write is committed on this node", extras=self._committed_fields(state)
             ) from None
         return done
 
@@ -94,13 +103,13 @@ class Writes:
         # tag for their next If-Match from it, and would otherwise overwrite concurrent changes.
         request.setHeader(b"ETag", f'"{state.tag}"'.encode())
         facts = {"node": self._context.name, "last_contact_s": self._context.membership.last_contact_s()}
-        more = {**more, **self.reviews.of_write(base, state)}
+        more = {"write_id": self._id_of(state), **more, **self.reviews.of_write(base, state)}
         if (changes := self._context.writer.timer_changes.get(state)) is not None:
             more = {**more, "timers": serialize_timer_changes(changes, self._context.countdown)}
         return respond_json_bytes(request, state_text(state, {**facts, **more}))
 
 
-def _ack_fields(state: State, confirmed: Confirmed) -> dict[str, object]:
+def _ack_fields(state: State, confirmed: Confirmed, error_fields: dict[str, object]) -> dict[str, object]:
     """Return the response fields about acknowledgements.
 
     Raises:
@@ -109,12 +118,12 @@ def _ack_fields(state: State, confirmed: Confirmed) -> dict[str, object]:
     acks = {"needed": confirmed.needed, "held": confirmed.held}
     if confirmed.winner is not None:
         detail = f"a concurrent write won generation {state.generation}: {confirmed.winner.tag}"
-        raise ProblemError(409, detail, extras={"winner": confirmed.winner, "written": state})
+        raise ProblemError(409, detail, extras={"winner": confirmed.winner, **error_fields})
     if confirmed.held < confirmed.needed:
         detail = (
             f"{confirmed.held} of {confirmed.needed} nodes have the write so far; it is committed and still replicating"
         )
-        raise ProblemError(504, detail, extras={"acks": acks, "written": state})
+        raise ProblemError(504, detail, extras={"acks": acks, **error_fields})
     if confirmed.superseded_by is None:
         return {"acks": acks}
     return {"acks": acks, "superseded_by": confirmed.superseded_by}

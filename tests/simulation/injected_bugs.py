@@ -39,6 +39,7 @@ from onevalue.store.crdt import merging, rebasing
 from onevalue.store.journal.journal import Journal
 from onevalue.store.state import State, with_context
 from onevalue.store.store import Source, Store
+from onevalue.store.write_ids import WriteId
 from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 from tests.simulation import rollouts
@@ -153,6 +154,7 @@ BUGS: dict[str, Sequence[_Patch]] = {
     ],
     "the larger value wins whole": [(store, "merge", lambda one, other: max(with_context(other), one))],
     "takes a value whole during a partition": [(Contacts, "needs_http_port", lambda _self, _name: True)],
+    "a higher generation proves a write": [(WriteId, "is_in", lambda self, state: state.generation >= self.generation)],
     "writes without learning": [(Learning, "start", _nothing)],
     "does not journal what it learns": [(Journal, "learn", _nothing)],
     "suspicions never end": [(MemberStates, "_declare_dead", _nothing)],
@@ -169,6 +171,16 @@ BUGS: dict[str, Sequence[_Patch]] = {
 }
 """For each bug, the attributes to replace, and what replaces them."""
 
+_PARTITIONED_SWITCHES = {
+    "nodes": 6,
+    "faults": ("partition",),
+    "fault_pause_s": 4.0,
+    "faults_s": 40.0,
+    "write_pause_s": 1.0,
+    "rollouts": False,
+    "parts": True,
+}
+
 NARROWED: dict[str, dict[str, Any]] = {
     "a leave and a join intent of one time": {
         "nodes": 8,
@@ -180,15 +192,8 @@ NARROWED: dict[str, dict[str, Any]] = {
         "large": 0.0,
         "confirmed": 0.0,
     },
-    "the larger value wins whole": {
-        "nodes": 6,
-        "faults": ("partition",),
-        "fault_pause_s": 4.0,
-        "faults_s": 40.0,
-        "write_pause_s": 1.0,
-        "rollouts": False,
-        "parts": True,
-    },
+    "the larger value wins whole": _PARTITIONED_SWITCHES,
+    "a higher generation proves a write": _PARTITIONED_SWITCHES,
     "takes a value whole during a partition": {
         "nodes": 6,
         "faults": ("one_way", "partition"),

@@ -19,12 +19,14 @@ from onevalue.replication.sync_messages import STATE_SENT_SIZE_MAX
 from onevalue.simulation.cluster import Host, SimNode
 from onevalue.store.state import State
 from onevalue.store.store import Condition
+from onevalue.store.write_ids import WriteId
 from onevalue.store.write_options import WriteOptions
 from tests.simulation.checker import Checker, Violation
 from tests.simulation.faults import Faults
 from tests.simulation.parts import Parts
 from tests.simulation.rollouts import Rollouts
 from tests.simulation.scenario import Scenario
+from tests.simulation.sessions import Sessions
 from tests.simulation.upgrade import UpgradingCluster
 
 SETTLE_S: Mapping[str, float] = {"local": 150.0, "lan": 150.0, "wan": 400.0}
@@ -97,6 +99,8 @@ class Run:
         self._rollouts = Rollouts(scenario, self.cluster, self._checker, self._say)
         self._parts = Parts(self.cluster)
         self._checker.observe_wipes(self._parts.wiped)
+        self._sessions = Sessions(self.cluster, self._checker.report_violation)
+        self._checker.observe_wipes(self._sessions.wiped)
         self._writing = True
         self._of_writes = Random(f"{scenario.seed} of writes")
 
@@ -152,7 +156,12 @@ class Run:
             self._pass(1.0)
 
     def _unsettled(self) -> str | None:
-        return self._checker.unsettled() or self._rollouts.unsettled() or self._parts.unsettled()
+        return (
+            self._checker.unsettled()
+            or self._rollouts.unsettled()
+            or self._parts.unsettled()
+            or self._sessions.unsettled()
+        )
 
     def _say(self, text: str) -> None:
         self.trace(text)
@@ -179,6 +188,7 @@ class Run:
     def _starting(self, node: SimNode, host: Host) -> None:
         self._checker.starting(node, host, [seed for seed in self._seeds if seed is not host])
         self._rollouts.starting(node, host)
+        self._sessions.starting(node)
         if self._writing and self._rng.random() < EAGER:
             node.clock.callLater(self._rng.uniform(0, EAGER_S), self._write, host, self._rng.randrange(10))
 
@@ -217,12 +227,14 @@ class Run:
             self._checker.acknowledged(node, host, state, known)
             if self.scenario.parts:
                 self._parts.acknowledged(host, path, number)
+                self._sessions.acknowledged(host, path, number, WriteId(state.generation, node.parts.store.writer))
             if needed:
                 self._confirm(node, state, needed)
 
         # As from a client: in a turn of its own.
         condition = Condition.of(node.current.tag) if conditional else None
         if self.scenario.parts:
+            self._sessions.writing(host, number)
             compute = partial(self._parts.changed, path=path, number=number, is_large=is_large)
             node.clock.callLater(0, self._change, node, compute, condition, acknowledged)
         else:

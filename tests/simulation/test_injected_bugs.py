@@ -36,6 +36,7 @@ KNOWN = {
     "an ended rollout returns": 121,
     "programs never hear of the end": 121,
     "the larger value wins whole": 1,
+    "a higher generation proves a write": 1,
     "takes a value whole during a partition": 25,
 }
 SIMULATED = [draw(seed) for seed in SEEDS]
@@ -62,6 +63,14 @@ def test_an_injected_bug_causes_a_violation(bug: str, seed: int) -> None:
 )
 def test_without_the_bug_there_is_no_violation(scenario: Scenario) -> None:
     assert Run(scenario).simulate().violation is None
+
+
+@pytest.mark.parametrize(
+    ("bug", "guarantee"),
+    [("a higher generation proves a write", "read your writes"), ("the larger value wins whole", "monotonic reads")],
+)
+def test_each_session_guarantee_is_checked(bug: str, guarantee: str) -> None:
+    assert guarantee in injected.simulate(bug, KNOWN[bug]).violation
 
 
 def test_each_bug_has_its_seed() -> None:

@@ -92,6 +92,7 @@ PURE = (
     "store.authorization",
     "store.flag_guards",
     "store.rule_guards",
+    "store.write_ids",
     "store.write_messages",
     "common.problems",
     "common.usage_report",

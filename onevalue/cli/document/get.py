@@ -42,7 +42,7 @@ Print the document, or one key.
         "--min-generation",
         type=generation,
         metavar="N",
-        help="fail if the generation is below N; see --wait",
+        help="fail if the generation is below N, which other writes raise too; see --wait",
     )
     parser.add_argument(
         "--wait",

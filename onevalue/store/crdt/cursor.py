@@ -219,7 +219,7 @@ def _pending_overrides(
 
 def _has_received(ours: CausalContext, stamp: Stamp) -> bool:
     # Pruning keeps the writers of pending overrides, so the floor need not be trusted here.
-    return stamp.generation <= ours.versions.get(stamp.writer, 0)
+    return ours.lists(stamp.writer, stamp.generation)
 
 
 def _takes_rollout(cursor: Cursor, state: State) -> bool:

@@ -41,7 +41,8 @@ PARAMETERS: Mapping[str, tuple[str, Part, str]] = {
     NONCE_HEADER: ("header", TEXT, "required if the cluster has a key"),
     SIGNATURE_HEADER: ("header", TEXT, "required if the cluster has a key"),
     "wait": ("query", number(0, limits.WAIT_MAX_S, "number"), "seconds to wait for a matching state"),
-    "min_generation": ("query", GENERATION, "504 if the generation is still lower after `wait`"),
+    "after_write": ("query", TEXT, "a `write_id`; 504 unless the state provably includes that write within `wait`"),
+    "min_generation": ("query", GENERATION, "504 if the generation is still lower after `wait`; it proves no write"),
     "consistent": ("query", words(["yes"]), "the state that was acknowledged last; only in a strict cluster"),
     "max_stale": (
         "query",

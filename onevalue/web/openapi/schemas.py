@@ -177,6 +177,7 @@ def _value(value_size_max: int) -> Part:
             ref("HeldState"),
             {},
             {
+                "write_id": {**TEXT, "description": "opaque; pass it as `after_write` to read this write at any node"},
                 "acks": ref("Acks"),
                 "superseded_by": ref("State"),
                 "timers": ref("TimerChanges"),
@@ -246,6 +247,7 @@ def _errors() -> Part:
             "error_id": {**TEXT, "description": "with 500: the id of the error in the log"},
             "reason": {**TEXT, "description": "for status 422: `detail` without the advice to force the write"},
             "excerpt": {**TEXT, "description": "for invalid JSON: the line, with a caret under the error"},
+            "write_id": {**TEXT, "description": "with `written`: the id of that write, for `after_write`"},
             **dict.fromkeys(("current", "written", "winner"), ref("State")),
             "parts": {
                 **OBJECT,

@@ -7,7 +7,7 @@ from functools import partial
 from twisted.internet.defer import Deferred
 from twisted.web.iweb import IRequest
 
-from onevalue.common.errors import ConflictError
+from onevalue.common.errors import ConflictError, RemoteProtocolError
 from onevalue.common.limits import STALE_MAX_S, WAIT_MAX_S
 from onevalue.common.members import Status
 from onevalue.common.voters import NO_CONSISTENT_READS
@@ -17,6 +17,7 @@ from onevalue.document.values import Value
 from onevalue.store.crdt.registers import leaves
 from onevalue.store.operations import Operations
 from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.write_ids import WriteId
 from onevalue.store.write_options import WriteOptions
 from onevalue.web.context import Context
 from onevalue.web.extension import Extension
@@ -71,6 +72,7 @@ class ValueRoutes:
     async def _read_with_options(self, request: LimitedRequest) -> bytes:
         wait_s = seconds(request.args, "wait", 0.0, WAIT_MAX_S) or 0.0
         min_generation = integer(request.args, "min_generation", 0, GENERATION_MAX) or 0
+        write_id = _awaited_write(request)
         stale_max_s = seconds(request.args, "max_stale", 0.0, STALE_MAX_S)
         known = tags_of(request, "If-None-Match")
         store = self._context.store
@@ -83,15 +85,14 @@ class ValueRoutes:
             await newest()
 
         def wanted(state: State) -> bool:
-            return state.generation >= min_generation and not includes(known, state.tag)
+            return _why_behind(state, min_generation, write_id) is None and not includes(known, state.tag)
 
         self._require_contact(stale_max_s)
         if wait_s and known != ["*"] and not wanted(store.current):
             request.channel.respond_within(wait_s + RESPONSE_TIME_MAX_S)
             await self._watchers.wait(request, wanted, wait_s)
             self._require_contact(stale_max_s)
-        if store.current.generation < min_generation:
-            why = f"this node's generation is still {store.current.generation}, not {min_generation}"
+        if why := _why_behind(store.current, min_generation, write_id):
             if stopping := request.channel.site.stopping:
                 why += ", and this node is stopping; try another node"
             raise ProblemError(503 if stopping else 504, why, extras={"current": store.current})
@@ -132,6 +133,8 @@ class ValueRoutes:
 
         With `pointer`, respond with that key only; its ETag then changes only when the key does.
         """
+        if b"after_write" in request.args:  # ignoring it would pass an older value off as the write's result
+            raise ProblemError(400, "/v1/value.json does not take after_write; read /v1/value instead")
         state = self._context.store.here
         pointer = text(request.args, "pointer")
         if pointer is not None:
@@ -210,6 +213,25 @@ class ValueRoutes:
         if not isinstance(found, dict):
             current = self._context.store.current
             raise ProblemError(409, f"{what} is not a JSON object; use PUT", extras={"current": current})
+
+
+def _awaited_write(request: IRequest) -> WriteId | None:
+    given = text(request.args, "after_write")
+    if given is None:
+        return None
+    try:
+        return WriteId.parse(given)
+    except RemoteProtocolError as error:
+        raise ProblemError(400, f"after_write: {error}") from None
+
+
+def _why_behind(state: State, min_generation: int, write_id: WriteId | None) -> str | None:
+    """Return why a state is too old for a read, or None if it may be served."""
+    if state.generation < min_generation:
+        return f"this node's generation is still {state.generation}, not {min_generation}"
+    if write_id is not None and not write_id.is_in(state):
+        return "the write in after_write has not reached this node, or is too old to verify"
+    return None
 
 
 def _select(value: Value, pointer: str) -> Value:

@@ -1,10 +1,11 @@
-"""Schemathesis hooks that skip streaming routes and shorten waits."""
+"""Schemathesis hooks that skip streaming routes, shorten waits and supply opaque ids."""
 
 from typing import Any
 
 import schemathesis
 
 from onevalue.common.limits import ACK_TIMEOUT_MAX_S, QUERY_TIME_MAX_S, WAIT_MAX_S
+from onevalue.store.write_ids import WriteId
 
 ENDLESS = ("/v1/watch", "/v1/flags", "/v1/live")
 MOMENT_S = 0.05
@@ -30,6 +31,8 @@ def before_call(_context: schemathesis.HookContext, case: schemathesis.Case[Any]
         case.body["timeout_s"] = MOMENT_S
     if case.query and "ack" in case.query:
         case.query.setdefault("timeout", MOMENT_S)
+    if case.query and isinstance(case.query.get("after_write"), str):
+        case.query["after_write"] = WriteId(1, "n2").text  # the description does not give away its format
     if case.method == "PUT" and case.headers and case.headers.get("If-None-Match") == "*":
         del case.headers["If-None-Match"]  # there always is a state, so nothing would ever be written
 

@@ -1,4 +1,4 @@
-"""GET /v1/value with `wait`, `min_generation` and `max_stale`."""
+"""GET /v1/value with `wait`, `after_write`, `min_generation` and `max_stale`."""
 
 from twisted.internet.endpoints import TCP4ServerEndpoint
 from twisted.internet.testing import MemoryReactorClock
@@ -11,11 +11,13 @@ from onevalue.common.types import Generation
 from onevalue.replication.rumours import encode_event
 from onevalue.store.state import State
 from onevalue.store.store import Source
+from onevalue.store.write_ids import WriteId
 from onevalue.web.server.connection import RESPONSE_TIME_MAX_S
 from onevalue.web.server.factory import SWEEP_INTERVAL_S, LimitedSite
 from onevalue.web.service import WebService
 from onevalue.web.watch import WATCHERS_PERCENT_MAX
 from tests.support.fakes import TurnClock, make_member
+from tests.support.store.writes import EMPTY, write
 from tests.support.web.node import Response, WebNode, Wire, logged_errors
 
 
@@ -143,6 +145,53 @@ class GenerationTests(ReadTestCase):
         assert [r.json["value"] for r in wire.take_responses()] == [7]
 
 
+class OwnWriteTests(ReadTestCase):
+    ELSEWHERE = write(EMPTY, {"x": 1}, "n2")
+    QUERY = f"after_write={WriteId(ELSEWHERE.generation, 'n2').text}"
+
+    def receive(self, state: State) -> None:
+        self.node.store.merge(state, Source.EVENT)
+        self.node.clock.advance(0.1)
+
+    def test_a_higher_generation_waits_for_the_write(self) -> None:
+        self.node.put(b'{"y": 1}')
+        wire = self.send_request(f"{self.QUERY}&wait=5")
+        self.node.put(b'{"y": 2}')
+        assert wire.take_bytes() == b""
+        self.receive(self.ELSEWHERE)
+        [response] = wire.take_responses()
+        assert response.json["value"] == {"x": 1, "y": 2}
+
+    def test_a_write_that_leaves_the_tag_unchanged_ends_the_wait(self) -> None:
+        tag = self.node.put(b'{"x": 1}').json["tag"]
+        wire = self.send_request(f"{self.QUERY}&wait=5")
+        assert wire.take_bytes() == b""
+        self.receive(self.ELSEWHERE)
+        [response] = wire.take_responses()
+        assert response.json["tag"] == tag
+
+    def test_a_missing_write_is_504(self) -> None:
+        self.node.put(b'{"y": 1}')
+        wire = self.send_request(f"{self.QUERY}&wait=5")
+        self.node.clock.advance(5)
+        assert [response.status for response in wire.take_responses()] == [504]
+        assert self.read(self.QUERY, known=self.tag).status == 504
+
+    def test_a_write_that_changes_nothing_has_its_own_id(self) -> None:
+        first = self.node.put(b"1").json["write_id"]
+        second = self.node.put(b"1").json["write_id"]
+        assert first != second
+        assert self.read(f"after_write={second}").status == 200
+
+    def test_a_dry_run_has_no_id(self) -> None:
+        response = self.node.request("PUT", "/v1/value/dry-run", b"1")
+        assert response.status == 200
+        assert "write_id" not in response.json
+
+    def test_the_bare_value_does_not_ignore_the_parameter(self) -> None:
+        assert self.node.get(f"/v1/value.json?{self.QUERY}").status == 400
+
+
 class StaleTests(ReadTestCase):
     def test_a_node_with_recent_contact_responds(self) -> None:
         self.node.membership.contact_s = 2.0
@@ -208,6 +257,7 @@ class ParameterTests(ReadTestCase):
                 "9" * 400,
             ],
             "min_generation": ["", "abc", "-1", "1.0", "9223372036854775808", "9" * 400, "1_0"],
+            "after_write": ["", "null", "7", "7-6b86b273ff34fce1"],
             "max_stale": ["", "abc", "-1", "nan", "inf", "9" * 400, "1e10"],
         }
         for name, inputs in bad.items():

@@ -110,6 +110,7 @@ class WriteTests(ProblemTestCase):
             "tag": node.store.current.tag,
             "node": "n1",
             "last_contact_s": None,
+            "write_id": "w1.bjE",
         }
         assert response.headers["etag"] == f'"{node.store.current.tag}"'
 

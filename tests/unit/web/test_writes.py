@@ -60,6 +60,14 @@ class AckTests(SynchronousTestCase):
         assert response.json["written"]["tag"] == cluster.node.store.current.tag
         assert cluster.node.store.current.value == 7
 
+    def test_a_write_with_too_few_acks_can_be_read_by_its_id(self) -> None:
+        cluster = Cluster("n2")
+        wire = cluster.put("?ack=2&timeout=2")
+        cluster.wait(2.1)
+        response = only(wire)
+        assert response.status == 504
+        assert cluster.node.get(f"/v1/value?after_write={response.json['write_id']}").json["value"] == 7
+
     def test_a_superseding_state_is_reported(self) -> None:
         cluster = Cluster("n2")
         wire = cluster.put("?ack=2")
