@@ -30,6 +30,11 @@ class Writes:
         self._context = context
         self.reviews = Reviews(context)
 
+    def check_parameters(self, request: IRequest) -> None:
+        """Raise the 400 that `execute` would, for a route that checks its precondition earlier (RFC 9110, 13.2.1)."""
+        quorum_of(request, self._context.cluster_size)
+        with_client(request, self._context.access)
+
     def execute(self, request: IRequest, write: Write, options: WriteOptions = DEFAULTS) -> Deferred[bytes]:
         """Call `write` on behalf of the client, and respond when enough nodes have acknowledged the new state."""
         context = self._context

@@ -50,6 +50,7 @@ class UndoRoutes:
 
     async def undo(self, request: IRequest) -> bytes:
         tag = Body(request, ("tag",)).optional("tag", (str,), None)
+        self._writes.check_parameters(request)
         condition = condition_of(request)
         _require(condition, self._store.current)  # first, as after another write there may be nothing to undo
         found = await self._reversal(tag)

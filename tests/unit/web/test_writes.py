@@ -84,6 +84,11 @@ class AckTests(SynchronousTestCase):
         response = only(wire)
         assert (response.status, response.json["winner"]["value"], response.json["written"]["value"]) == (409, 8, 7)
 
+    def test_an_undo_reports_a_malformed_parameter_before_a_failed_condition(self) -> None:
+        node = Cluster("n2").node
+        for query, status in (("timeout=1", 412), ("timeout=false", 400), ("message=a%0Ab", 400)):
+            assert node.request("POST", f"/v1/undo?{query}", b"{}", {"If-Match": '"other"'}).status == status
+
     def test_an_invalid_ack_is_400_and_nothing_is_written(self) -> None:
         cluster = Cluster("n2")
         for query in ("ack=0", "ack=-1", "ack=two", "ack=", "ack=10001", "ack=2&ack=3", "ack=%D9%A2"):
