@@ -2,22 +2,26 @@
 
 Five nodes, three of them voters, run in network namespaces. They are killed, stopped and partitioned, and their disks
 are filled and wiped, while clients read and write on all of them. The checks match tests/simulation/strict.py: every
-response carries a generation, and each generation has one write.
+response carries a generation, and each generation has one write. tests/e2e/test_linearizability.py also gives the
+history of a short run to Porcupine.
 """
 
 import argparse
-import json
 import random
 import shutil
 import sys
 import time
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from http.client import HTTPException
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from threading import Event, Lock, Thread
+from threading import Event, Lock
+from typing import Any
 
 from tests.drills.disks import fill, small_disk
+from tests.drills.history import INITIAL_VALUE, Operation
 from tests.lab.network import Network
 from tests.lab.nodes import NodeProcess
 from tests.support.waiting import until
@@ -27,6 +31,11 @@ CLIENTS = 8
 RESPONSE_TIME_MAX_S = 9.0
 SETTLE_S = 40.0
 """Seconds after a lost disk within which the new one must vote."""
+
+REFUSALS = frozenset({412, 503})
+"""The statuses of a write that must never take effect."""
+
+Fault = Callable[[], None]
 
 
 class Checker:
@@ -63,7 +72,7 @@ class Checker:
                     self._report_violation(f"{value} has generation {generation}, which does not follow {base}")
                 self._check_state(generation, state["value"])
                 self.reported = max(self.reported, generation)
-            elif value is not None and status in {412, 503}:
+            elif value is not None and status in REFUSALS:
                 self._refused[value] = None
                 if value in self._written.values():
                     self._report_violation(f"{value} was refused with {status}, and is there")
@@ -79,16 +88,32 @@ class Checker:
         print(f"VIOLATION: {what}", flush=True)
 
 
+def _request(node: NodeProcess, method: str, path: str, **keywords: Any) -> tuple[int, dict[str, Any]]:
+    """Return the status, which is 0 without a response, and the state of a successful response."""
+    try:
+        response = node.request(method, path, timeout_s=RESPONSE_TIME_MAX_S, **keywords)
+        return response.status, response.json() if response.status == 200 else {}
+    except (OSError, HTTPException, ValueError):
+        return 0, {}
+
+
 class Drill:
-    def __init__(self, directory: Path, stack: ExitStack, seed: int) -> None:
+    def __init__(self, directory: Path, stack: ExitStack, seed: int, *, is_strict: bool = True) -> None:
         self.checker = Checker()
+        self.history: list[Operation] = []
         self._over = Event()
         self._rng = random.Random(seed)
         self._network = Network()
         stack.callback(self._network.close)
         machines = [self._network.host() for _ in range(5)]
         hosts = [machine.address for machine in machines]
-        options = ["--voters", ",".join(VOTERS)]
+        options = []
+        self._read_path = "/v1/value"
+        self.faults = [self._kill, self._partition, self._stop, self._fill, self._kill, self._partition]
+        if is_strict:
+            options = ["--voters", ",".join(VOTERS)]
+            self._read_path += "?consistent=yes"
+            self.faults.append(self._wipe_disk)
         self.nodes = []
         for number, machine in enumerate(machines, 1):
             disk = directory / f"disk{number}"
@@ -100,47 +125,67 @@ class Drill:
             stack.callback(node.close)
             node.spawn()
 
-    def simulate(self, seconds: float) -> None:
-        until(lambda: all(node.accepts_writes() for node in self.nodes), 40, "the voters decide")
-        clients = [Thread(target=self._client, args=(number,), daemon=True) for number in range(CLIENTS)]
+    def run(self, faults: Iterable[Fault], pause_max_s: float = 0.0) -> None:
+        """Cause one fault after the other. Each client pauses for up to `pause_max_s` between its requests."""
+        until(lambda: all(node.accepts_writes() for node in self.nodes), SETTLE_S, "the nodes accept writes")
+        until(lambda: all(len(node.statuses()) == len(self.nodes) for node in self.nodes), SETTLE_S, "all have joined")
+        response = self.nodes[0].request("PUT", "/v1/value", INITIAL_VALUE, RESPONSE_TIME_MAX_S)
+        assert response.status == 200, response.text
+        until(lambda: all(node.state()["value"] == INITIAL_VALUE for node in self.nodes), SETTLE_S, "all are in sync")
+        with ThreadPoolExecutor(CLIENTS) as pool:
+            clients = [pool.submit(self._client, number, pause_max_s) for number in range(CLIENTS)]
+            try:
+                for fault in faults:
+                    time.sleep(self._rng.uniform(1, 6))
+                    fault()
+            finally:
+                self._over.set()
         for client in clients:
-            client.start()
+            client.result()
+
+    def random_faults(self, seconds: float) -> Iterator[Fault]:
+        """Yield faults for so long, or until the first violation."""
         end, reported = time.monotonic() + seconds, time.monotonic()
         while time.monotonic() < end and not self.checker.violations:
-            time.sleep(self._rng.uniform(1, 6))
-            fault = self._rng.choice(
-                (self._kill, self._kill, self._stop, self._partition, self._partition, self._fill, self._wipe_disk)
-            )
-            fault()
+            yield self._rng.choice(self.faults)
             if time.monotonic() - reported > 60:
                 reported = time.monotonic()
                 print(f"{end - reported:.0f} s left; responses by status: {self.checker.responses}", flush=True)
-        self._over.set()
-        for client in clients:
-            client.join(2 * RESPONSE_TIME_MAX_S)
 
-    def _client(self, number: int) -> None:
+    def _client(self, number: int, pause_max_s: float) -> None:
         rng, count = random.Random(number), 0
-        while not self._over.is_set():
+        while not self._over.wait(rng.uniform(0, pause_max_s)):
             count += 1
-            node, floor = rng.choice(self.nodes), self.checker.reported
-            value = None if rng.random() < 0.2 else f"{number}-{count}"
-            base = None
-            headers: dict[str, str] = {}
-            try:
-                if value is not None and rng.random() < 0.4:
-                    state = node.state()
-                    base, headers = state["generation"], {"If-Match": f'"{state["tag"]}"'}
-                if value is None:
-                    response = node.request("GET", "/v1/value?consistent=yes", timeout_s=RESPONSE_TIME_MAX_S)
-                else:
-                    body = json.dumps(value).encode()
-                    response = node.request("PUT", "/v1/value", body, timeout_s=RESPONSE_TIME_MAX_S, headers=headers)
-                self.checker.verify(
-                    response.status, response.json() if response.status == 200 else {}, value, floor, base
-                )
-            except (OSError, HTTPException, ValueError):
-                self.checker.verify(0, {}, None, floor, None)  # open
+            node = rng.choice(self.nodes)
+            if rng.random() < 0.4:
+                self._read(node)
+            else:
+                self._write(node, f"{number}-{count}", is_conditional=rng.random() < 0.4)
+
+    def _read(self, node: NodeProcess) -> None:
+        floor, call_ns = self.checker.reported, time.monotonic_ns()
+        status, state = _request(node, "GET", self._read_path)
+        if status == 200:
+            read = Operation(is_write=False, value=state["value"], call_ns=call_ns, return_ns=time.monotonic_ns())
+            self.history.append(read)
+        self.checker.verify(status, state, None, floor, None)
+
+    def _write(self, node: NodeProcess, value: str, *, is_conditional: bool) -> None:
+        base: dict[str, Any] = {}
+        headers = {}
+        if is_conditional:
+            status, base = _request(node, "GET", "/v1/value")
+            if status != 200 or base["generation"] == 0:  # a wiped node has no value yet
+                return
+            headers["If-Match"] = f'"{base["tag"]}"'
+        floor, call_ns = self.checker.reported, time.monotonic_ns()
+        status, state = _request(node, "PUT", "/v1/value", body=value, headers=headers)
+        if status not in REFUSALS:
+            return_ns = time.monotonic_ns() if status == 200 else None
+            self.history.append(
+                Operation(is_write=True, value=value, call_ns=call_ns, return_ns=return_ns, expected=base.get("value"))
+            )
+        self.checker.verify(status, state, value, floor, base.get("generation"))
 
     # Faults -----------------------------------------------------------------------------------------------------------
 
@@ -205,7 +250,7 @@ def main() -> int:
     options = parser.parse_args()
     with TemporaryDirectory(prefix="onevalue-strict-") as directory, ExitStack() as stack:
         drill = Drill(Path(directory), stack, options.seed)
-        drill.simulate(60 * options.minutes)
+        drill.run(drill.random_faults(60 * options.minutes))
         responses = drill.checker.responses
         print(
             f"{sum(responses.values())} operations; by status: {responses}; {len(drill.checker.violations)} violations"
