@@ -3,6 +3,7 @@
 import shutil
 import subprocess
 from contextlib import ExitStack, closing, suppress
+from hashlib import sha256
 from pathlib import Path
 
 import pytest
@@ -15,11 +16,12 @@ from tests.lab.processes import Process, environment
 from tests.lab.releases import code_of, commit_of
 from tests.support.waiting import until
 from tools.build_provider import SOURCE
-from tools.loopback import reserve_address
+from tools.loopback import refusing_port, reserve_address
 
 pytestmark = pytest.mark.clients
 
 SCRIPT = Path(__file__).parents[1] / "support/client/short_script.mjs"
+CACHES = Path(__file__).parents[1] / "data/caches"
 TIME_MAX_S = 90
 READ = "read-token-of-tests"
 WRITE = "write-token-of-tests"
@@ -70,6 +72,23 @@ def test_a_script_reads_with_tls_and_a_token_and_otherwise_says_what_is_wrong(no
         assert done.stdout == "node\n"
         assert "using the cache file" in done.stderr
         assert reason in done.stderr
+
+
+def cache_name(url):
+    digest = sha256(f'["shop",["{url}"]]'.encode()).hexdigest()
+    return f"flags-{digest[:16]}.jsonl"
+
+
+def test_a_script_starts_from_the_cache_file_of_each_release(tmp_path):
+    """A real provider of that release saved it, while `.shop.checkout` had an override. Never regenerate them."""
+    fixtures = [*CACHES.glob(f"*/{cache_name('http://127.0.21.1:8080')}")]
+    assert fixtures
+    url = f"http://127.0.0.1:{refusing_port()}"
+    for fixture in fixtures:
+        shutil.copyfile(fixture, tmp_path / cache_name(url)).chmod(0o600)
+        assert (
+            run([*provider_command(SCRIPT), "shop.banner"], tmp_path, url=url, cache_dir=tmp_path).stdout == "Grüße\n"
+        )
 
 
 @pytest.mark.extended

@@ -3,4 +3,5 @@ import { OpenFeature } from "@openfeature/server-sdk";
 import { OneValueProvider } from "onevalue-provider";
 
 await OpenFeature.setProviderAndWait(new OneValueProvider({ select: "shop" }));
-console.log(await OpenFeature.getClient().getStringValue("shop.source", "default"));
+const name = process.argv[2] ?? "shop.source";
+console.log(await OpenFeature.getClient().getStringValue(name, "default"));
