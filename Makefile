@@ -36,9 +36,9 @@ test: QUICK = $(if $(findstring --cov,$(ARGS)),, and not hypothesis and not thor
 test: $(VENV)/installed-test ## the quick unit, integration and smoke tests; ARGS=--cov adds the costly ones, and coverage
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow and not extended$(QUICK)" $(ARGS)
 
-unit: TESTS = tests.unit tests.integration
-unit: $(VENV)/installed-test ## run the unit and integration tests with trial
-	$(BIN)/python -m twisted.trial --temp-directory=_trial_temp $(TESTS)
+unit: TESTS = tests.quick
+unit: $(VENV)/installed-test ## the quick unit and integration tests under trial; TESTS=tests.unit.store for all of one package
+	$(BIN)/python -m twisted.trial $(if $(filter-out 0,$(WORKERS)),-j$(WORKERS)) $(TESTS)
 
 lint: $(VENV)/installed-lint $(VENV)/installed-test $(VENV)/javascript/installed ## style, types; needs npm
 	$(BIN)/ruff check .
@@ -104,6 +104,7 @@ test-extended: $(VENV)/installed-lint $(VENV)/installed-test $(VENV)/installed-w
 	NEW_SEEDS=yes $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not extended" tests/unit tests/integration $(ARGS)
 	NEW_SEEDS=yes $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "extended and not alone" $(ARGS)
 	$(BIN)/python -m pytest -m "extended and alone" tests/e2e $(ARGS)
+	$(MAKE) unit TESTS="tests.unit tests.integration"
 	$(BIN)/python tools/check_package.py --all
 	$(BIN)/python tools/check_client.py --all
 	$(BIN)/python tools/check_provider.py --all

@@ -3,6 +3,7 @@
 import os
 from collections.abc import Callable
 from typing import Any, TypeVar
+from unittest import SkipTest
 
 import pytest
 
@@ -16,14 +17,14 @@ _Test = TypeVar("_Test", bound=Callable[..., Any])
 
 def takes_long(test: _Test) -> _Test:
     """Leave a unit test or class to `make test-all`, and run it without coverage, which would quadruple its time."""
-    if os.environ.get("ONLY_QUICK_TESTS"):  # for trial, which has no markers
-        test.skip = "takes long"
     marked: _Test = pytest.mark.slow(pytest.mark.no_cover(test))
     return marked
 
 
 def skip_if_missing(missing: str | None) -> None:
     """Skip the test if this machine lacks what `missing` names. Fail in CI instead, unless only root is missing."""
-    if missing is not None:
-        expected = os.environ.get("CI") and (os.geteuid() == 0 or "root" not in missing)
-        (pytest.fail if expected else pytest.skip)(missing)
+    if missing is None:
+        return
+    if os.environ.get("CI") and (os.geteuid() == 0 or "root" not in missing):
+        pytest.fail(missing)
+    raise SkipTest(missing)  # trial would report pytest's own exception as an error

@@ -5,6 +5,7 @@ import socket
 import sys
 from collections.abc import Callable
 from typing import Any
+from unittest import skipIf
 
 import pytest
 from twisted.internet.error import CannotListenError
@@ -31,7 +32,7 @@ class Refusing(MemoryReactorClock):
     listenTCP = listenUDP = _refuse
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only there a port can wait")
+@skipIf(sys.platform != "linux", reason="only there a port can wait")
 class EarlyPortsTests(SynchronousTestCase):
     def listeners(self) -> list[Callable[[], Any]]:
         reactor = EarlyPorts(Refusing())

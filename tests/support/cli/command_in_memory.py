@@ -20,6 +20,7 @@ from onevalue.common.members import QueryResult
 from onevalue.common.types import Generation
 from onevalue.features.rollouts.news import News, encode_news
 from onevalue.store.state import State
+from tests.support.environment.isolation import use_virtual_time
 from tests.support.fakes import make_member
 from tests.support.web.node import WebNode, unchunked
 
@@ -60,6 +61,7 @@ class CommandTestCase(SynchronousTestCase):
         return WebNode(state=State(Generation(4), 42, "n2", 1_700_000_000.0))
 
     def setUp(self) -> None:
+        use_virtual_time(self)
         vars(self).pop("node", None)  # some tests call this again
         self.asked: list[tuple[str, Request, float]] = []
         self.ca_files: list[str | None] = []

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from typing import Any
+from unittest import TestCase
 from unittest.mock import patch
 
 from twisted.internet import reactor
@@ -57,6 +58,15 @@ def isolated() -> Iterator[list[str]]:
         _active.append(state)
         stack.callback(_active.pop)
         yield state.violations
+
+
+def use_virtual_time(test: TestCase) -> None:
+    """Give a unit test the same time under trial as under pytest. An integration test keeps the real time.
+
+    Trial has no hook around each test, so a test whose result depends on `time` must call this in `setUp`.
+    """
+    if test.id().startswith("tests.unit.") and not _active:
+        test.enterContext(isolated())
 
 
 def _for_our_code(virtual: Callable[..., Any], real: Callable[..., Any]) -> Callable[..., Any]:

@@ -2,8 +2,8 @@
 
 import resource
 import time
+from unittest import skipIf
 
-import pytest
 from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -19,9 +19,7 @@ class ProcessTests(SynchronousTestCase):
         assert reactor.seconds is process.SINCE_BOOT
         assert begun.seconds() == 0.0
 
-    @pytest.mark.skipif(
-        not hasattr(time, "CLOCK_BOOTTIME"), reason="this system has no clock that counts suspended time"
-    )
+    @skipIf(not hasattr(time, "CLOCK_BOOTTIME"), reason="this system has no clock that counts suspended time")
     def test_the_clock_includes_suspended_time(self) -> None:
         assert getattr(process.SINCE_BOOT, "args", None) == (time.CLOCK_BOOTTIME,)
         assert process.SINCE_BOOT() <= process.SINCE_BOOT()

@@ -4,9 +4,11 @@ import json
 import re
 from collections.abc import Iterator
 from dataclasses import replace
+from importlib import metadata
 from pathlib import Path
 
 import yaml
+from packaging.version import Version
 from prometheus_client.parser import text_string_to_metric_families
 from twisted.internet.interfaces import IReactorThreads
 from twisted.trial.unittest import SynchronousTestCase
@@ -207,7 +209,10 @@ class MetricsTests(SynchronousTestCase):
 
     def test_an_invalid_accept_header_gets_plain_text(self) -> None:
         node = WebNode()
-        for accept in ("application/openmetrics-text; version=new", "text/plain; version=1.x", "\xff", ";=,"):
+        invalid = ["text/plain; version=1.x", "\xff", ";=,"]
+        if Version(metadata.version("prometheus-client")) >= Version("0.23"):  # earlier ones ignore the version
+            invalid.append("application/openmetrics-text; version=new")
+        for accept in invalid:
             response = node.get("/metrics", Accept=accept)
             assert (response.status, response.headers["content-type"].partition(";")[0]) == (200, "text/plain"), accept
 
