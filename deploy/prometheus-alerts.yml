@@ -106,6 +106,14 @@ groups:
           summary: "{{ $labels.job }} has been unhealthy for 15 minutes"
           description: "A host or a task voter may be down. `onevalue status` on any host names the problem."
 
+      - alert: OneValueExpiresSoon
+        expr: onevalue_expiry_near == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "A {{ $labels.kind }} in use at {{ $labels.instance }} expires soon"
+          description: "After that, changes stop reaching programs. `onevalue status` on that host says what to replace."
+
       - alert: OneValueNotReady
         expr: onevalue_ready == 0
         for: 2m

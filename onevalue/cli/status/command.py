@@ -105,7 +105,7 @@ def _write_all(document: Document, fleet: FleetReport, out: TextIO) -> None:
         if rows:
             out.write(f"\n{heading}:\n")
             out.writelines(f"    {row}\n" for row in rows)
-    internals = {name: fact for name, fact in document.items() if name != "health"}
+    internals = {name: fact for name, fact in document.items() if name not in {"health", "warnings"}}
     if isinstance(journal := internals.get("journal"), dict):
         internals["journal"] = {JOURNAL_LABELS.get(name, name): fact for name, fact in journal.items()}
     out.write(f"\nDetails of {cell(document.get('name'))}:\n")
@@ -118,7 +118,20 @@ def _details(document: Document, width: int | None = None) -> str:
     if isinstance(state, dict) and isinstance(state.get("time"), int | float):
         when = utc(state["time"])
         shown["state"] = f"{_value(state)}, tag {cell(state.get('tag'))}, by {cell(state.get('origin'))} at {when}"
+    if "warnings" in shown:
+        shown["warnings"] = _warnings(document)
+    if "expiries" in shown:
+        shown["expiries"] = [f"{expiry['subject']}: {utc(expiry['expires'])}" for expiry in document["expiries"]]
     return pairs(shown, width)
+
+
+def _warnings(document: Document) -> list[str]:
+    """Describe what needs attention, but fails no health check."""
+    lines = []
+    for warning in document.get("warnings") or ():
+        clauses = filter(None, (warning["text"], warning["mend"]))
+        lines.append("; ".join(map(cell, clauses)))
+    return lines
 
 
 def _program_details(fleet: FleetReport) -> dict[str, object]:
@@ -139,6 +152,7 @@ def _terminal_summary(document: Document, fleet: FleetReport, out: TextIO) -> di
 
     lines = {"health": _health(fleet, out, NEXT_LINE)}
     lines |= _labelled("fix", _all_remedies(fleet))
+    lines |= _labelled("warning", _warnings(document))
     lines["value"] = _value(state, get_terminal_size().columns - LABEL_WIDTH)
     if "value" not in state:
         lines["value"] += ", too long to show here. To read it: onevalue get"

@@ -11,6 +11,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
+from onevalue.common.expiry import earliest_by_kind
 from onevalue.common.members import count_by_status
 from onevalue.common.membership import EngineFigures
 from onevalue.common.metrics import ClientFigures, Histogram, LagFigures
@@ -74,6 +75,7 @@ class Exposition(Collector):
         yield from _value(context, self._http.last_change.state)
         yield from _writes(context, self._arrivals)
         yield from _members(context, figures)
+        yield from _expiries(context)
         yield from _packets(figures)
         yield from _events(context, figures)
         yield from _journal(context)
@@ -126,6 +128,17 @@ def _writes(context: Context, arrivals: Arrivals) -> Iterator[Metric]:
     yield _counters("onevalue_merges", "States accepted from other nodes, by source.", "source", merges)
     meaning = "Time from a write at another node to its arrival here, by the wall clocks of the two hosts."
     yield _histogram("onevalue_spread_seconds", meaning, arrivals.delays)
+
+
+def _expiries(context: Context) -> Iterator[Metric]:
+    expiries = context.health.expiries()
+    earliest = earliest_by_kind(expiries)
+    meaning = "The earliest expiry of this node's certificates, and of its connected programs' tokens."
+    times = GaugeMetricFamily("onevalue_expiry_timestamp_seconds", meaning, labels=["kind"])
+    yield _rows(times, (([kind], expiry.expires) for kind, expiry in earliest.items()))
+    near = {expiry.kind for expiry in expiries if expiry.is_near(context.wall_clock())}
+    warnings = GaugeMetricFamily("onevalue_expiry_near", "1 if a certificate or token expires soon.", labels=["kind"])
+    yield _rows(warnings, (([kind], kind in near) for kind in ("certificate", "token")))
 
 
 def _members(context: Context, figures: EngineFigures) -> Iterator[Metric]:

@@ -327,6 +327,13 @@ def _cluster(feature_fields: Part) -> Part:
         "exposure": listed(TEXT),
         "health": HEALTH,
     }
+    if_any = {
+        "warnings": listed(record({"text": TEXT, "mend": TEXT}), description="these fail no health check"),
+        "expiries": listed(
+            record({"kind": TEXT, "subject": TEXT, "expires": {**SECONDS, "description": "Unix time"}}),
+            description="the first of this node's certificates to expire, and of its connected programs' tokens",
+        ),
+    }
     reply = record({"from": TEXT, "payload_base64": BASE64}, {"payload": {**TEXT, "description": "if it is UTF-8"}})
     return {
         "Members": record({"rtt_from": TEXT, "members": listed(ref("Member"))}),
@@ -334,7 +341,7 @@ def _cluster(feature_fields: Part) -> Part:
         "Targets": listed(record({"targets": listed(TEXT), "labels": mapped(TEXT)})),
         "Status": record(
             status,
-            feature_fields,
+            {**if_any, **feature_fields},
             description="for people; later versions may add fields",
         ),
         "QueryResult": record({"acks": listed(TEXT), "answers": listed(reply)}),

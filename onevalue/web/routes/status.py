@@ -5,7 +5,9 @@ from dataclasses import asdict
 
 from twisted.web.iweb import IRequest
 
+from onevalue.common.expiry import earliest_by_kind
 from onevalue.common.members import count_by_status
+from onevalue.health.report import HealthReport
 from onevalue.store.state import State, context_of
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Traffic
@@ -73,6 +75,7 @@ class StatusRoutes:
             "exposure": list(context.exposure()),
             **dict.fromkeys(NULL_WHEN_OFF),
         }
+        document |= _warnings_and_expiries(context.health)
         for feature in self._extensions:
             document |= feature.status()
             if feature.clients is not None:
@@ -94,6 +97,17 @@ class StatusRoutes:
         if here.missed is not None:
             return respond_text(request, f"ready, but {here.missed}\n".encode())
         return respond_text(request, b"ready\n")
+
+
+def _warnings_and_expiries(health: HealthReport) -> dict[str, object]:
+    fields: dict[str, object] = {}
+    if advisories := health.advisories():
+        fields["warnings"] = [{"text": advisory.text, "mend": advisory.remedy} for advisory in advisories]
+    if earliest := earliest_by_kind(health.expiries()).values():
+        fields["expiries"] = [
+            {"kind": expiry.kind, "subject": expiry.subject, "expires": expiry.expires} for expiry in earliest
+        ]
+    return fields
 
 
 def _shown(state: State) -> dict[str, object]:

@@ -217,6 +217,7 @@ class MetricsTests(SynchronousTestCase):
             assert (response.status, response.headers["content-type"].partition(";")[0]) == (200, "text/plain"), accept
 
     def test_a_thread_renders_a_snapshot(self) -> None:
+        WebNode().get("/metrics")  # the first scrape of a process also imports in a thread
         reactor = GossipReactor()
         alsoProvides(reactor, IReactorThreads)
         node = WebNode(clock=reactor)
