@@ -1,6 +1,7 @@
 """Write acknowledgements: which members are queried, which count, and when the wait ends."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
@@ -12,6 +13,7 @@ from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.replication.node import Node, member, members, state
+from tests.support.store.writes import EMPTY, write
 
 
 class AckRig:
@@ -43,6 +45,16 @@ class AckRig:
     def only(self) -> Confirmed:
         [result] = self.results
         return result
+
+
+class PrunedVectorTests(SynchronousTestCase):
+    def test_a_pruned_version_vector_confirms_no_write_that_it_does_not_list(self) -> None:
+        rig = AckRig([member("b")])
+        written = rig.write(1, 2)
+        other = write(write(EMPTY, {"x": 1}, "b"), {"x": 2}, "b")
+        rig.holds("b", other.changed(context=replace(other.context, versions_floor=written.generation)))
+        rig.node.run(5.0)
+        assert rig.only.held == 1
 
 
 class QueryTests(SynchronousTestCase):
