@@ -1,10 +1,12 @@
 """A node that owns its process: what `twistd onevalue` and `onevalue run` start. The node itself is built in tap.py."""
 
 import os
+import sys
 
 from onevalue import tap
 from onevalue.common.errors import ConfigError, JournalError
 from onevalue.node import process
+from onevalue.node.log_output import unblocked
 from onevalue.node.options import Options
 from onevalue.node.service import Node
 from onevalue.node.systemd import SystemdNotifier, take_notify_socket
@@ -29,6 +31,8 @@ def makeService(options: Options) -> Node:
         node = tap.makeService(options, reactor)
     except (JournalError, ConfigError) as error:
         raise SystemExit(f"onevalue: {error}") from None
+    if options.parent and options.parent.get("nodaemon"):
+        sys.stdout = unblocked(sys.stdout, reactor)  # twistd is about to begin its log there
     reloader = node.getServiceNamed("reloader")
     node.add(process.ProcessService(reactor, reloader.reload))
     if systemd is not None:

@@ -19,6 +19,7 @@ from twisted.python.usage import UsageError
 
 from onevalue.cli.subcommand import Exit
 from onevalue.daemon import makeService
+from onevalue.node.log_output import unblocked
 from onevalue.node.options import Options
 from onevalue.node.process import stop
 
@@ -50,14 +51,14 @@ def run(words: Sequence[str]) -> int:
     except UsageError as error:
         sys.stderr.write(f"onevalue run: {error}\n{options.getUsage()}")
         return Exit.USAGE
-    levels = LogLevelFilterPredicate(LogLevel.warn)
-    levels.setLogLevelForNamespace("onevalue", LogLevel.info)
-    observer = FilteringLogObserver(FileLogObserver(sys.stderr, _format_event), [levels])
-    globalLogBeginner.beginLoggingTo([observer], redirectStandardIO=False)
-    node = makeService(options)
 
     from twisted.internet import reactor  # noqa: PLC0415  # importing it installs it
 
+    levels = LogLevelFilterPredicate(LogLevel.warn)
+    levels.setLogLevelForNamespace("onevalue", LogLevel.info)
+    observer = FilteringLogObserver(FileLogObserver(unblocked(sys.stderr, reactor), _format_event), [levels])
+    globalLogBeginner.beginLoggingTo([observer], redirectStandardIO=False)
+    node = makeService(options)
     node.privilegedStartService()
     node.startService()
     reactor.addSystemEventTrigger("before", "shutdown", node.stopService)
