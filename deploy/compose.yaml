@@ -48,11 +48,22 @@ services:
     command:
       - |
         cd /secrets
-        onevalue init --digests --read-token --certificate --join "$$NODES" --proxy "$$PROXY" --dir . > /dev/null
-        install -o 7946 -m 600 onevalue.key onevalue.tokens onevalue.crt onevalue.tls-key /for-nodes
-        install -o 7946 -m 600 onevalue.crt /for-proxy
-        install -o 7946 -m 600 onevalue.tls-key /for-proxy/onevalue.crt.key # where HAProxy looks for the key
-    volumes: [secrets:/secrets, node-secrets:/for-nodes, proxy-secrets:/for-proxy]
+        if [ ! -e onevalue.key ] && [ -e /for-nodes/onevalue.key ]; then
+          echo "warning: the volume with the clients' tokens was lost. Your copies of them remain valid" >&2
+          install -p -m 600 /for-nodes/onevalue.* .
+          chmod 644 onevalue.crt
+        fi
+        [ -e onevalue.tokens ] || read_token=--read-token
+        onevalue init --digests $$read_token --certificate --join "$$NODES" --proxy "$$PROXY" --dir . > /dev/null
+        # A copy that is newer than its source may have been edited.
+        provide() { [ "$$2" -nt "$$1" ] || install -p -o 7946 -m 600 "$$1" "$$2"; }
+        for file in onevalue.key onevalue.tokens onevalue.crt onevalue.tls-key; do
+          provide $$file /for-nodes/$$file
+        done
+        provide /for-nodes/onevalue.crt /for-proxy/onevalue.crt
+        provide /for-nodes/onevalue.tls-key /for-proxy/onevalue.crt.key # where HAProxy looks for the key
+        install -m 644 /etc/haproxy.cfg /for-proxy # the proxy's user may be unable to read the clone
+    volumes: [secrets:/secrets, node-secrets:/for-nodes, proxy-secrets:/for-proxy, "./haproxy.cfg:/etc/haproxy.cfg:ro,z"]
 
   n1:
     <<: *server
@@ -85,14 +96,14 @@ services:
     command:
       - |
         sed "s/ 10.0.0.1:/ $$N1:/; s/ 10.0.0.2:/ $$N2:/; s/ 10.0.0.3:/ $$N3:/; s|/etc/onevalue.crt|/secrets/onevalue.crt|" \
-          /etc/haproxy.cfg > /tmp/haproxy.cfg
+          /secrets/haproxy.cfg > /tmp/haproxy.cfg
         exec haproxy -W -db -f /tmp/haproxy.cfg
     networks:
       default:
         ipv4_address: ${FLAGS_NETWORK:-172.30.79}.10
         aliases: [onevalue] # a name that the certificate lists
     ports: ["8080:8080", "8015:8015", "8017:8017"]
-    volumes: ["./haproxy.cfg:/etc/haproxy.cfg:ro,z", proxy-secrets:/secrets:ro]
+    volumes: [proxy-secrets:/secrets:ro]
 
 networks:
   default:
