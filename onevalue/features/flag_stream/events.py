@@ -18,7 +18,7 @@ from onevalue.flags.selectors import selects_all
 from onevalue.store.crdt.cursor import Cursor
 from onevalue.store.crdt.stamps import Timer
 from onevalue.store.stage import Place
-from onevalue.web.cursor_events import CursorEvents, Cursors
+from onevalue.web.cursor_events import CURSOR_SIZE_MAX, CursorEvents, Cursors
 from onevalue.web.event_stream import EventStream, named_event
 from onevalue.web.server.request import LimitedRequest
 from onevalue.web.state_events import Snapshot, StateTopic
@@ -176,6 +176,8 @@ def _stage_choice(writes: NewWrites, member: Cursor, *, is_in_stage: bool) -> st
 
 
 def _held_in(text: bytes, *, is_cached: bool, is_outdated: bool) -> Held | None:
+    if len(text) > CURSOR_SIZE_MAX:
+        return None
     try:
         return held_of(json.loads(text)["state"], is_cached=is_cached, is_outdated=is_outdated)
     except (ValueError, LookupError, TypeError, OverflowError, RecursionError):

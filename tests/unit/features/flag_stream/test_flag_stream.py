@@ -6,10 +6,12 @@ from dataclasses import replace
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.flag_stream.entries import Entries
+from onevalue.features.flag_stream.events import _held_in
 from onevalue.flags import flagd_document
 from onevalue.flags.audiences.buckets import seed_of
 from onevalue.flags.export import export
 from onevalue.store.state import EPOCH_SIZE, State
+from onevalue.web.cursor_events import CURSOR_SIZE_MAX
 from tests.support.client.flag_streams import FlagStream, audience
 from tests.support.client.moving_programs import shop, with_rollout
 from tests.support.store.writes import EMPTY, write
@@ -36,6 +38,13 @@ def behind(program, node, **headers):
     """Return the field `behind` for a program that moves between nodes with these states."""
     held = first_event(program)
     return first_event(node, held["cursor"], Held=held["tag"], **headers)["behind"]
+
+
+class RequestSizeTests(SynchronousTestCase):
+    def test_an_oversized_cursor_is_not_parsed(self):
+        text = json.dumps(first_event(FIRST)["cursor"]).encode()
+        assert _held_in(text, is_cached=False, is_outdated=False) is not None
+        assert _held_in(text.ljust(CURSOR_SIZE_MAX + 1), is_cached=False, is_outdated=False) is None
 
 
 class ChangeTests(SynchronousTestCase):
