@@ -261,6 +261,16 @@ def has_address(host: str) -> bool:
         return error.errno != errno.EADDRNOTAVAIL
 
 
+def is_own_address(text: str, bind: Address, advertise: Address) -> bool:
+    """Return whether HOST[:PORT] is this node's gossip address. A name never is: it may resolve to others later."""
+    host, port = split_host_port(text, GOSSIP_PORT_DEFAULT)
+    if not is_numeric(host):
+        return False
+    if (str(ip_address(host)), port) in {bind, advertise}:
+        return True
+    return bind in {(EVERYWHERE, port), (EVERYWHERE_6, port)} and has_address(host)
+
+
 def _routes_to_itself(probe: socket.socket, host: str) -> bool:
     """Return whether a socket's bound address is local. With `ip_nonlocal_bind`, a successful bind proves nothing."""
     if ":" in host:  # IPv6 selects a local destination as its own source (RFC 6724, rule 1)

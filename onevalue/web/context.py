@@ -35,7 +35,7 @@ class Context:
         applied: collects the reports of local programs on whether they could apply the value.
         started_s: `clock.seconds()` when the node started.
         exposure: returns a warning for each interface that is currently unauthenticated or unencrypted.
-        expects_others: whether the node was started to join others. If so, having no peer indicates a partition.
+        has_join_targets: whether the node was started to join a cluster. If so, an unwritten value may be outdated.
         cors_origins: the sites whose pages may read from this node (`--cors-origin`).
         annotators: add notes to the review of each preview and dry run. A feature may append one.
     """
@@ -65,7 +65,7 @@ class Context:
     exposure: Callable[[], Sequence[str]] = tuple
     access: Access = field(default_factory=Access)
     host_names: Sequence[str] = ()
-    expects_others: bool = False
+    has_join_targets: bool = False
     cors_origins: Sequence[str] = ()
     annotators: list[Annotator] = field(default_factory=list)
 

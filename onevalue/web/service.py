@@ -97,7 +97,7 @@ def make_site(
         cursors,
         traffic,
         lambda: gatherResults([extension.written() for extension in extensions], consumeErrors=True),
-        lambda: context.replicator.learning or (context.expects_others and not context.store.current.count),
+        lambda: context.replicator.learning or (context.has_join_targets and not context.store.current.count),
         next((extension.newest for extension in extensions if extension.newest), None),
     )
     writes = Writes(context)

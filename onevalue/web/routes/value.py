@@ -126,7 +126,7 @@ class ValueRoutes:
         if context.membership.problem() is not None:  # then the member list may be outdated
             return False
         others = (member for member in context.membership.members() if member.name != context.name)
-        return not context.expects_others and all(member.status is Status.LEFT for member in others)
+        return not context.health.expects_others and all(member.status is Status.LEFT for member in others)
 
     def read_bare_value(self, request: IRequest) -> bytes:
         """Respond with the bare value, for programs that load their settings from a URL, or 304 if the ETag matches.

@@ -40,6 +40,21 @@ class IsolatedTests(SynchronousTestCase):
         assert "alone" in self.why(contact_s=None)
         assert self.why(contact_s=None, expects=False) == ""
 
+    def lone_node(self, *join, **more):
+        node = WebNode(join=join, **more)
+        node.membership.contact_s = None
+        return node
+
+    def test_a_node_that_joins_only_its_own_address_is_meant_to_be_alone(self):
+        node = self.lone_node("127.0.0.1", "127.0.0.1:7946")
+        assert node.health.isolated() is None
+        assert node.get("/v1/value?max_stale=5").status == 200
+
+    def test_a_name_another_address_or_the_cluster_size_expects_others(self):
+        assert self.lone_node("localhost").health.isolated()
+        assert self.lone_node("127.0.0.1", "127.0.0.1:7947").health.isolated()
+        assert self.lone_node("127.0.0.1", cluster_size=2).health.isolated()
+
     def test_a_learning_node_is_not_isolated(self):
         assert self.why(contact_s=None, learning=True) == ""
         assert self.why(Status.FAILED, contact_s=None, learning=True) == ""
