@@ -162,6 +162,11 @@ class Fleet:
         hosts = self.hosts()
         return not self._replicator.learning and not hosts.suspect and hosts.up == hosts.count
 
+    def reaches_majority(self) -> bool:
+        """Return whether more than half of the expected hosts respond, including this one."""
+        expected = self.cluster_size or self.hosts().count
+        return 2 * sum(not member.suspect for member in self.up()) > expected
+
     def unresponsive_since_s(self, name: str) -> float:
         return self._absences.unresponsive_since_s(name)
 

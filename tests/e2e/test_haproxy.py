@@ -1,5 +1,6 @@
 """The shipped HAProxy configuration, in front of scripted nodes."""
 
+import json
 import os
 import re
 import shutil
@@ -17,6 +18,7 @@ from tests.lab.certificates import Authority
 from tests.support.client.scripted_node import certified, raw_response, scripted_node
 from tests.support.project.manifests import DEPLOY
 from tests.support.skips import skip_if_missing
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 
@@ -42,11 +44,15 @@ def stack():
 
 
 def start_proxy(stack, directory, ports, check_port, *, pem=None, ca_file=None):
-    """Return the ports that stand for 8080, 8015 and 8017. All checks pass, as they do just after a node has died."""
+    """Return the ports that stand for 8080, 8015 and 8017.
+
+    With a `check_port`, all checks pass, as they do just after a node has died.
+    """
     listeners = {port: stack.enter_context(socket.create_server(("127.0.0.1", 0))) for port in (8080, 8015, 8017)}
     text = (DEPLOY / "haproxy.cfg").read_text()
     text = text.replace("maxconn 9000", f"maxconn {CONNECTIONS_MAX}").replace("7500", str(PROGRAMS_MAX))
-    text = text.replace("check port 8080", f"check port {check_port}").replace("/etc/onevalue.crt", str(ca_file))
+    text = text.replace("check port 8080", f"check port {check_port}" if check_port else "check")
+    text = text.replace("/etc/onevalue.crt", str(ca_file))
     for port, listener in listeners.items():
         text = text.replace(f"bind :{port}", f"bind fd@{listener.fileno()}")
     for number, port in enumerate(ports, 1):
@@ -90,6 +96,24 @@ def test_programs_leave_room_for_a_kill_switch(stack, tmp_path, used):
             served += len(program.recv(1))
     check_write(ports[8080])
     assert served == PROGRAMS_MAX
+
+
+@pytest.mark.parametrize("has_majority", [True, False])
+def test_browsers_avoid_a_partitioned_node_unless_it_is_the_last(stack, tmp_path, has_majority):
+    def partitioned(connection, request):
+        connection.sendall(raw_response(503 if b"majority=true" in request else 200, {"on": True}))
+
+    def others(connection, _request):
+        connection.sendall(raw_response(200 if has_majority else 503, {"on": False}))
+
+    ports = [stack.enter_context(scripted_node(script)).port for script in (partitioned, others, others)]
+    url = f"http://127.0.0.1:{start_proxy(stack, tmp_path, ports, None)[8017]}"
+
+    def all_polls_agree():
+        polls = [exchange(url, Request("POST", "/ofrep/v1/evaluate/flags", b"{}"), TIMEOUT_S) for _ in range(12)]
+        return all(poll.status == 200 and json.loads(poll.body)["on"] is not has_majority for poll in polls)
+
+    until(all_polls_agree, TIMEOUT_S, "the checks have chosen the nodes")
 
 
 def start_tls_proxy(stack, directory, *, trusts_node=True):

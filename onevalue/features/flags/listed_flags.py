@@ -71,6 +71,12 @@ class ListedFlags:
         self._snapshot = _Snapshot({}, version)
         self._prepared: dict[str, ListedFlag] = {}  # keeps the work of a request that was cancelled
 
+    @property
+    def may_be_lost(self) -> bool:
+        """Whether this node may have lost its disk. Its empty list of flags would make each tab drop its own."""
+        state = self._store.current
+        return not state.count and not served_flags(export(state.value))
+
     def not_modified(self, body: bytes, held_tags: list[str] | None) -> Reply | None:
         """Return 304 if it takes no evaluation to see that a browser's flags are current."""
         if self._state is not self._store.current:

@@ -18,6 +18,7 @@ from onevalue.features.flags.bulk_queue import BulkQueue, WriteActivity
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.listed_flags import ListedFlags, Reply
 from onevalue.features.flags.ofrep import REQUEST_SIZE_MAX
+from onevalue.features.flags.public_connection import PublicChannel
 from onevalue.features.flags.public_routes import CORS_HEADERS, PublicRoutes
 from onevalue.flags.browser_flags import served_flags
 from onevalue.flags.export import export
@@ -27,7 +28,6 @@ from onevalue.node.world import World
 from onevalue.web.context import Context
 from onevalue.web.counters import Served, Traffic
 from onevalue.web.responses import ErrorLog
-from onevalue.web.server.connection import LimitedChannel
 from onevalue.web.server.factory import LimitedSite
 from onevalue.web.server.response_cache import ResponseCache
 
@@ -55,12 +55,12 @@ class PublicPort(ListeningService):
         writes = WriteActivity(context, PAUSE_FOR_WRITES_S)
         flags = ListedFlags(context.store, world.envelope, context.version)
         self._queue: BulkQueue[Reply] = BulkQueue(reactor, writes.pause_s)
-        self._routes = PublicRoutes(flags, self._queue, freshness)
+        self._routes = PublicRoutes(flags, self._queue, freshness, context.fleet)
         traffic = Traffic(connections_max=self.connections_max)
         self._factory = self.site = _PublicSite(
             self._routes,
             reactor,
-            protocol=LimitedChannel,
+            protocol=PublicChannel,
             wall_clock=world.wall_clock,
             traffic=traffic,
             served=Served(),

@@ -16,7 +16,8 @@ from onevalue.features.flags.bulk_queue import BulkQueue, OverloadedError
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.listed_flags import ListedFlags, Reply
 from onevalue.features.flags.ofrep import FLAGS_PATH, RETRY_AFTER_S
-from onevalue.web.requests import tags_of
+from onevalue.health.fleet import Fleet
+from onevalue.web.requests import is_true, tags_of
 from onevalue.web.responses import ProblemError, respond_json_bytes
 from onevalue.web.server.request import LimitedRequest
 
@@ -32,22 +33,32 @@ _GENERAL_ERROR = b'{"errorCode": "GENERAL"}'
 class PublicRoutes(Resource):
     """Routes the port's requests, and counts them for `status` and the metrics."""
 
-    def __init__(self, flags: ListedFlags, queue: BulkQueue[Reply], freshness: Freshness) -> None:
+    def __init__(self, flags: ListedFlags, queue: BulkQueue[Reply], freshness: Freshness, fleet: Fleet) -> None:
         super().__init__()
         self.requests = {"all_flags": 0, "one_flag": 0}
         self.events = {"unchanged": 0, "withheld": 0, "overloaded": 0}
         self._flags = flags
         self._queue = queue
         self._freshness = freshness
+        self._fleet = fleet
 
     def render(self, request: LimitedRequest) -> int:
         if request.path in _BULK_PATHS or request.path.startswith(_PREFIX):
             self._route_evaluation(request)
         elif request.path == b"/readyz" and request.method in {b"GET", b"HEAD"}:
-            self._send(Reply(200 if self._freshness.is_fresh else 503), request)
+            self._send(Reply(self._readiness(request)), request)
         else:
             self._send(Reply(404), request)
         return NOT_DONE_YET
+
+    def _readiness(self, request: LimitedRequest) -> int:
+        try:
+            needs_majority = is_true(request.args, "majority")
+        except ProblemError as problem:
+            return problem.status
+        if needs_majority and not self._fleet.reaches_majority():
+            return 503
+        return 200 if self._freshness.is_fresh else 503
 
     def _route_evaluation(self, request: LimitedRequest) -> None:
         if request.method == b"OPTIONS":
@@ -58,7 +69,7 @@ class PublicRoutes(Resource):
         elif request.method != b"POST":
             request.setHeader(b"Allow", b"OPTIONS, POST")
             self._send(Reply(405), request)
-        elif not self._freshness.is_fresh:
+        elif not self._freshness.is_fresh or self._flags.may_be_lost:
             self._refuse(request, 503, "withheld")
         elif request.path in _BULK_PATHS:
             self._evaluate_all(request)

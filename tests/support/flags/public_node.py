@@ -27,9 +27,9 @@ def values_in(response):
 class PublicNode(WebNode):
     """The methods of `WebNode` use the ordinary port, and those here the public one."""
 
-    def __init__(self, value, *options, has_peers=False, **more):
+    def __init__(self, value, *options, has_peers=False, generation=1, **more):
         options = ("--ofrep-public=0.0.0.0:8017", *options)
-        state = State(Generation(1), value)
+        state = State(Generation(generation), value)
         super().__init__(state=state, clock=TurnReactor(), expects_others=has_peers, options=options, **more)
         services = [service for feature in self.features for service in feature.services]
         [self.port] = [service for service in services if isinstance(service, PublicPort)]

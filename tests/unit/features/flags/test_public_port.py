@@ -9,12 +9,15 @@ from openfeature.contrib.tools.flagd.core.targeting import targeting
 from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.common.members import Status
 from onevalue.features.flags.bulk_queue import WAIT_TIME_MAX_S
 from onevalue.features.flags.listed_flags import ListedFlag, ListedFlags
 from onevalue.features.flags.ofrep import EVENTS, REQUEST_SIZE_MAX
+from onevalue.features.flags.public_connection import COOKIES_SIZE_MAX
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.store.stage import Stage, staged
 from onevalue.web.server.connection import LINGER_TIME_MAX_S, REQUEST_TIME_MAX_S
+from tests.support.fakes import make_member
 from tests.support.flags.ofrep import FLAGS, ON
 from tests.support.flags.public_node import PublicNode, body_of, request_bytes, values_in
 
@@ -151,6 +154,51 @@ class TagTests(SynchronousTestCase):
         evaluations = record_calls(self, node, ListedFlag, "evaluate")
         assert node.poll(plan="unknown", tag=tag).status == 304
         assert len(evaluations) == 1
+
+
+class ReadinessTests(SynchronousTestCase):
+    def test_a_node_that_may_have_lost_its_disk_leaves_tabs_their_flags(self):
+        node = PublicNode({}, generation=0)
+        assert node.poll().status == 503
+        assert node.visit(f"POST {FLAGS}/shop.nav").status == 503
+        assert node.visit("GET /readyz").status == 200
+        node.receive_value({})
+        assert node.poll().status == 200
+
+    def test_an_initial_value_may_list_flags(self):
+        assert PublicNode(VALUE, generation=0).poll().status == 200
+
+    def test_a_proxy_can_ask_whether_the_node_reaches_a_majority(self):
+        node = PublicNode(VALUE)
+        failed = make_member("n3", http="http:8080", status=Status.FAILED)
+        for second, status in (({}, 200), ({"suspect": True}, 503), ({"status": Status.FAILED}, 503)):
+            node.membership.set_members(make_member("n1"), make_member("n2", http="http:8080", **second), failed)
+            assert node.visit("GET /readyz?majority=true").status == status
+            assert node.visit("GET /readyz").status == 200
+        assert node.visit("GET /readyz?majority=perhaps").status == 400
+
+
+class CookieTests(SynchronousTestCase):
+    def request_with(self, *sizes):
+        cookies = b"".join(b"Cookie: %b\r\n" % (b"c" * size) for size in sizes)
+        return request_bytes(body=body_of("ann")).replace(b"Content-Length", cookies + b"Content-Length")
+
+    def test_cookies_are_discarded_however_they_arrive(self):
+        node = PublicNode(VALUE)
+        for sizes in ([10], [9000], [8000] * 3, [9000, 10, 9000], [COOKIES_SIZE_MAX * 2 // 3]):
+            data = self.request_with(*sizes) * 2
+            within_delimiter = data.index(b"\nContent-Length")
+            for step in (1460, within_delimiter, len(data)):
+                wire = node.visitor()
+                for start in range(0, len(data), step):
+                    wire.channel.dataReceived(data[start : start + step])
+                    assert len(wire.channel._buffer) < 9000
+                assert [values_in(response)["shop.nav"] for response in wire.take_responses()] == [True, True]
+                wire.lose()
+
+    def test_more_than_any_browser_sends_is_refused(self):
+        [response] = PublicNode(VALUE).visitor(self.request_with(COOKIES_SIZE_MAX)).take_responses()
+        assert response.status == 431
 
 
 class LimitTests(SynchronousTestCase):
