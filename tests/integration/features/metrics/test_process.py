@@ -1,8 +1,10 @@
 """The metrics of this process, which come from /proc and the real clock."""
 
+import os
 import shutil
 import tempfile
 from pathlib import Path
+from unittest import skipIf
 
 from prometheus_client import ProcessCollector
 from twisted.trial.unittest import SynchronousTestCase
@@ -13,6 +15,7 @@ from onevalue.features.metrics.exposition import OwnProcess
 class ProcessTests(SynchronousTestCase):
     """Against the collector of prometheus_client."""
 
+    @skipIf("faketime" in os.environ.get("LD_PRELOAD", ""), "libfaketime does not shift the boot time in /proc/stat")
     def test_process_metrics_work_with_a_restricted_proc(self) -> None:
         """Show the start time without /proc/stat, which deploy/onevalue.service hides."""
         directory = Path(tempfile.mkdtemp(prefix="onevalue-"))

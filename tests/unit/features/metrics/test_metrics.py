@@ -26,6 +26,7 @@ from onevalue.replication.core import COUNTERS as SPREAD_COUNTERS
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
+from tests.support.environment.isolation import use_virtual_time
 from tests.support.fakes import make_member
 from tests.support.features.metrics_node import SqliteLike, full_node
 from tests.support.gossip.memory_reactor import GossipReactor
@@ -51,6 +52,9 @@ def of(samples: Samples, sample: str, /, **labels: str) -> float | None:
 
 
 class MetricsTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        use_virtual_time(self)
+
     def test_the_generation_and_numeric_value_are_exported(self) -> None:
         node = WebNode()
         node.store.merge(State(Generation(3), True, "n2", WALL_TIME_S), Source.EVENT)
@@ -231,6 +235,7 @@ class MetricsTests(SynchronousTestCase):
 
 class DistTests(SynchronousTestCase):
     def setUp(self) -> None:
+        use_virtual_time(self)
         self.names = {"up", *(name for name, _ in scrape(full_node()))}
 
     def test_the_documentation_says_what_each_counter_counts(self) -> None:
