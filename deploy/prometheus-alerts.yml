@@ -87,6 +87,23 @@ groups:
           summary: "{{ $labels.instance }} knows of a program that has not returned since its node failed"
           description: "It may be using a stale value. `onevalue status --all` lists such programs."
 
+      - alert: OneValueProgramRefused
+        expr: onevalue_programs_refused{kind="known"} > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} refuses the token of a known program"
+          description: "It gets no changes. `onevalue status` names it. Redeploy it with a valid token."
+
+      - alert: OneValueUnknownProgramRefused
+        # Anyone who reaches the port can cause this, so it must not page.
+        expr: max by (job) (onevalue_programs_refused{kind="unknown"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }} refuses a program that it has never accepted"
+          description: "`onevalue status` shows the name that it claims. If it is yours, give it a valid token."
+
       - alert: OneValueHostUnhealthy
         # Whatever makes `onevalue status --check` exit with 1, unless a more specific alert pages for this host.
         expr: |

@@ -46,6 +46,11 @@ def digest_of(token: bytes) -> bytes:
     return sha256(token).digest()
 
 
+def fingerprint_of(digest: bytes) -> str:
+    """Return an id by which nodes recognize a token. It is never shown."""
+    return sha256(digest).hexdigest()[:32]
+
+
 @dataclass(frozen=True, slots=True)
 class Tokens:
     """A node's tokens. Only digests are stored, so no log or memory dump can reveal a token.
@@ -55,12 +60,14 @@ class Tokens:
         comments: each token's comment, keyed by digest. The comment is recorded as the author of the token's writes.
         issued: the right and the name of each token that is not in the file, keyed by digest.
         warnings: about lines of the file that are valid, but may be mistakes.
+        places: where each token is in the file, such as "line 3", keyed by digest.
     """
 
     rights: Mapping[bytes, Right] = field(repr=False)
     comments: Mapping[bytes, str] = field(default_factory=dict, repr=False)
     issued: Mapping[bytes, tuple[Right, str]] = field(default_factory=dict, repr=False)
     warnings: tuple[str, ...] = ()
+    places: Mapping[bytes, str] = field(default_factory=dict, repr=False, compare=False)
 
     def right_of(self, token: bytes) -> Right | None:
         return self._entry(self._known(token))[0]
@@ -79,6 +86,9 @@ class Tokens:
         """Return the right, comment and read access of the token with this digest; b"" means an anonymous client."""
         right, comment = self._entry(digest)
         return right, comment, self.permits(right, Right.READ)
+
+    def may_read(self, digest: bytes) -> bool:
+        return self.permits(self._entry(digest)[0], Right.READ)
 
     def _entry(self, digest: bytes) -> tuple[Right | None, str]:
         if digest in self.rights:
@@ -153,7 +163,8 @@ def parse_tokens(text: str) -> Tokens:
     for digest, (where, _, comment) in entries.items():
         if any(_reveals(comment, token, other) for other, (_, token, _) in entries.items() if other != digest):
             raise ValueError(f"is invalid in {where}: its comment, which is public, has another token. Remove it there")
-    return Tokens(rights, comments, warnings=tuple(warnings))
+    places = {digest: where for digest, (where, _, _) in entries.items()}
+    return Tokens(rights, comments, warnings=tuple(warnings), places=places)
 
 
 def _parse_entry(line: str) -> tuple[Right, str, bytes, str]:

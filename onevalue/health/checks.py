@@ -53,6 +53,14 @@ class ObservedProblem(Problem):
     """A problem of another host that only this host can see, and therefore reports to the others."""
 
 
+class UnverifiedProblem(ObservedProblem):
+    """A problem that anyone can cause without a token. It comes last, and is never `here`, which would page."""
+
+
+def unverified_last(problems: Sequence[Problem]) -> list[Problem]:
+    return sorted(problems, key=lambda problem: isinstance(problem, UnverifiedProblem))
+
+
 class Health(NamedTuple):
     """The health of the fleet.
 
@@ -72,6 +80,7 @@ def evaluate(here: LocalHealth, hosts: Hosts, *, asked: bool = True) -> Health:
     """Return the health of a node and its fleet. Hosts that did not respond are a problem only if `asked` is set."""
     mismatches = [f"{host} {why}." for host, why in hosts.absent.items() if why not in _ABSENT]
     faults = [*_local_problems(here, mismatches=bool(mismatches)), *_host_problems(here.name, hosts)]
+    faults = unverified_last(faults)
     problems = sorted(
         [*faults, *_staleness(here, hosts), *_missing(hosts, asked=asked)], key=lambda problem: problem.waits
     )

@@ -15,7 +15,7 @@ from typing import Final
 from onevalue.health.fleet import Fleet
 from onevalue.health.program_count import ProgramCount
 from onevalue.programs.stream_table import StreamTable
-from onevalue.programs.streams import Ending, Stream, program_name
+from onevalue.programs.streams import REFUSED, Ending, Stream, program_name
 from onevalue.programs.succession import CLOCK_ERROR_MAX_S
 
 REFUSAL_TIME_S: Final = 3.0
@@ -65,6 +65,8 @@ def _last_of_one_program(namesakes: Collection[Stream]) -> Stream | None:
     last = None
     ended_s = -inf
     for stream in sorted(namesakes, key=lambda stream: stream.began_s):
+        if stream.tag == REFUSED:
+            continue
         if stream.began_s < ended_s - CLOCK_ERROR_MAX_S:
             return None
         last = stream

@@ -8,7 +8,7 @@ from onevalue.common.problems import Problem
 from onevalue.common.wording import and_more
 from onevalue.health.node_status import SharedLosses
 from onevalue.programs.dismissals import dismiss_command
-from onevalue.programs.streams import Ending, Stream
+from onevalue.programs.streams import REFUSED, Ending, Stream
 from onevalue.programs.tally import Tally
 
 ALARM_AFTER_S: Final = 30.0
@@ -44,6 +44,8 @@ class Missing(NamedTuple):
     def reason(self, now: float) -> str:
         """Such as "has not been seen since m1 went down, 40 s ago"."""
         stream = self.stream
+        if stream.tag == REFUSED:
+            return f"is refused by {stream.member}, because it has no valid token"
         peer = stream.address or stream.member
         event = _EVENTS[stream.ending or Ending.FAILED].format(member=stream.member, peer=peer)
         ago = coarse_duration(now - stream.ended_s) or "a few seconds"
@@ -88,7 +90,8 @@ def reported_problems(member: str, losses: SharedLosses) -> list[Problem]:
 
 def _remedy(name: str) -> str:
     return (
-        "restart the program with the address of a node that is up; `onevalue status --all` lists such programs."
+        "make sure that the program can reach a node that is up, and restart it only if it needs another address;"
+        " `onevalue status --all` lists such programs."
         f" If it is gone: {dismiss_command(name)}"
     )
 

@@ -58,6 +58,7 @@ class HostStatus:
     Attributes:
         problem: why the node cannot write to disk; "" if it reports no disk problem.
         warning: any other problem, worded to name the host; "" if there is none.
+        advisory: the first of its warnings that fail no health check; "" if there is none, or no room.
         held_s: how long the node has had its state; None if not reported.
         rollout: the id of the rollout whose new value this host serves, or that has failed here; "" if there is none.
             If the query names a ramp's step, this and `works` are about that step.
@@ -81,6 +82,7 @@ class HostStatus:
     losses: SharedLosses | None = None
     unshared: Unshared = field(default_factory=Unshared)
     watchers: Sequence[WatcherStatus] = ()
+    advisory: str = ""
 
     @property
     def is_failing(self) -> bool:
@@ -107,6 +109,7 @@ def encode_host_status(  # noqa: PLR0913  # the fields of the response
     losses: SharedLosses | None = None,
     unshared: Unshared | None = None,
     watchers: Sequence[WatcherStatus] = (),
+    advisory: str = "",
 ) -> bytes:
     """Return this node's status as JSON of at most RESPONSE_SIZE_MAX bytes.
 
@@ -133,14 +136,15 @@ def encode_host_status(  # noqa: PLR0913  # the fields of the response
     for name, text in (("trouble", problem), ("worry", warning)):
         if text:
             response[name] = shortened(text, PROBLEM_SIZE_MAX)
-    for more in (*_optional_fields(state, programs or Tally(), losses, watchers), *_lists(unshared or Unshared())):
+    optional = _optional_fields(state, programs or Tally(), losses, watchers, advisory)
+    for more in (*optional, *_lists(unshared or Unshared())):
         if len(canonical({**response, **more})) <= RESPONSE_SIZE_MAX:
             response |= more
     return canonical(response)
 
 
 def _optional_fields(
-    state: State, programs: Tally, losses: SharedLosses | None, watchers: Sequence[WatcherStatus]
+    state: State, programs: Tally, losses: SharedLosses | None, watchers: Sequence[WatcherStatus], advisory: str
 ) -> Iterator[dict[str, Value]]:
     """Yield the groups of fields that a response has if there is room, the most important first."""
     listed: dict[str, Value] = {"watchers": [[*watcher] for watcher in watchers]}
@@ -155,6 +159,8 @@ def _optional_fields(
     yield {"origin": state.origin, "time": state.time}
     if watchers and not is_urgent:
         yield listed
+    if advisory:
+        yield {"advisory": shortened(advisory, CLAUSE_SIZE_MAX)}
     if len(state.text) <= RESPONSE_SIZE_MAX:
         yield {"value": state.whole}
 
@@ -188,6 +194,7 @@ def decode_host_status(payload: bytes | str) -> HostStatus | None:
         problem=_short_string(obj.get("trouble")),
         warning=_short_string(obj.get("worry")),
         held_s=held_s,
+        advisory=_clause(obj.get("advisory")),
         rollout=_short_string(obj.get("rollout")),
         works=works if isinstance(works, bool) else None,
         digests={name: _short_string(digest) for name, digest in digests.items()},

@@ -22,7 +22,7 @@ NO_RUN: Final = Report("-", ok=False)
 _STUCK: Final = {
     "hung": ("hangs", "kill that run; if it is only slow, give `onevalue watch` a longer --stuck-after"),
     "failing": ("keeps failing", "see the log of `onevalue watch` there"),
-    "silent": ("is frozen or was killed", "restart `onevalue watch` there"),
+    "silent": ("is frozen or was killed", "check its log and that it can connect, then restart `onevalue watch` there"),
 }
 
 

@@ -17,12 +17,14 @@ from onevalue.common.wording import and_more
 from onevalue.document.values import tag_of
 from onevalue.programs.dismissals import Alarm, dismiss_command
 from onevalue.programs.exec_watchers import ExecWatchers, Watcher
+from onevalue.programs.refusals import REFUSAL_SHOWN_S, Refusals
 from onevalue.programs.reports import Report
 from onevalue.programs.stream_table import StreamTable
 from onevalue.programs.streams import (
     HOSTNAME_SIZE_MAX,
     NAME_SIZE_MAX,
     NO_TRAITS,
+    REFUSED,
     REMEMBERED_S,
     UNCONFIRMED,
     Application,
@@ -52,11 +54,14 @@ FROZEN_AFTER_S: Final = 10.0  # without any response to a write
 
 TAGS_MAX: Final = 1024
 KEPT_SIZE_MAX: Final = 160  # of the keys that a problem names for a program
-REFUSAL_SHOWN_S: Final = 120.0  # providers may wait that long before they retry
 
 _RESTORE_FIRST = "this node has no value: run `onevalue restore FILE`. A program that restarts first loses its flags"
 _WRITE_AGAIN = "bring back the node that accepted those writes. If they are lost, write these keys again"
 _MAKE_ROOM = "add nodes, or raise the node's limit of open files (docs/reference/http.md)"
+_RESUME = (
+    "resume that program if it is paused. If it runs, it may have the value and only fail to confirm: check DNS and"
+    " certificates from its host. Restart it only once a new connection works there, or it may get its defaults"
+)
 _V = TypeVar("_V")
 
 
@@ -75,6 +80,7 @@ class Programs:
         self.run = tag_of(store.writer.encode())[:RUN_LENGTH]
         self.version = Version()
         self.table = StreamTable()
+        self.refusals = Refusals(seconds, self.table)
         self.changed: Signal[[Stream]] = Signal(store.on_error)
         self.unnamed_read: Signal[[]] = Signal(store.on_error)
         self._seconds = seconds
@@ -85,6 +91,7 @@ class Programs:
         self._superseded_s: dict[str, float] = {}  # by state tag
         self._open: dict[object, OwnStream] = {}
         self._open_by_kind: dict[tuple[Application, str], dict[object, OwnStream]] = {}  # with their declaration
+        self._open_by_token: dict[bytes, dict[object, OwnStream]] = {}
         self._addresses: Counter[str] = Counter()
         self._uncounted: set[object] = set()
         self._stalled: set[object] = set()
@@ -106,6 +113,10 @@ class Programs:
     def oldest_of_each_kind(self) -> Iterator[OwnStream]:
         """Yield one open stream for each application and declaration, without visiting the others."""
         for streams in self._open_by_kind.values():
+            yield next(iter(streams.values()))
+
+    def oldest_of_each_token(self) -> Iterator[OwnStream]:
+        for streams in self._open_by_token.values():
             yield next(iter(streams.values()))
 
     def _served_tag(self) -> str:
@@ -134,6 +145,23 @@ class Programs:
 
     # Streams ----------------------------------------------------------------------------------------------------------
 
+    def next_id(self) -> str:
+        self._streams_begun += 1
+        return f"{self.run}-{self._streams_begun}"
+
+    def new_stream(self, name: str, address: str, process: str, traits: Traits, token: bytes) -> OwnStream:
+        """Return an unlisted stream, in which all that the client has said is bounded text."""
+        return OwnStream(
+            id=self.next_id(),
+            member=self._store.host,
+            name=program_name(name),
+            address=address,
+            process=shortened(escape_controls(process), NAME_SIZE_MAX),
+            began_s=self._seconds(),
+            traits=_bounded(traits),
+            token=token,
+        )
+
     def connect(
         self,
         key: object,
@@ -144,29 +172,22 @@ class Programs:
         traits: Traits = NO_TRAITS,
         probe: Callable[[], object] | None = None,
         declaration: str = "",
+        token: bytes = b"",
     ) -> Place:
         """List a stream, and return its program's place in rollouts. The arguments are those of `OwnStream`.
 
         The stream counts from its first `confirm`, because a proxy may block the client's heartbeats.
         """
-        self._streams_begun += 1
-        stream = OwnStream(
-            id=f"{self.run}-{self._streams_begun}",
-            member=self._store.host,
-            name=program_name(name),
-            address=address,
-            process=shortened(escape_controls(process), NAME_SIZE_MAX),
-            began_s=self._seconds(),
-            traits=_bounded(traits),
-            probe=probe,
-            declaration=declaration[:NAME_SIZE_MAX],
-        )
+        stream = self.new_stream(name, address, process, traits, token)
+        stream.probe = probe
+        stream.declaration = declaration[:NAME_SIZE_MAX]
         if len(self._open) >= PROGRAMS_MAX or self._addresses[address] >= PROGRAMS_MAX // 2:
             self._uncounted.add(key)
         else:
             self._addresses[address] += 1
             self._open[key] = stream
             self._open_by_kind.setdefault((stream.application, stream.declaration), {})[key] = stream
+            self._open_by_token.setdefault(token, {})[key] = stream
         return stream.place
 
     def confirm(self, key: object, version: Version | str | None = None) -> bool:
@@ -216,10 +237,8 @@ class Programs:
         stream = self._open.pop(key, None)
         if stream is None:
             return
-        kind = stream.application, stream.declaration
-        del self._open_by_kind[kind][key]
-        if not self._open_by_kind[kind]:
-            del self._open_by_kind[kind]
+        _remove_from(self._open_by_kind, (stream.application, stream.declaration), key)
+        _remove_from(self._open_by_token, stream.token, key)
         self._dismissed.discard(stream)
         self._addresses[stream.address] -= 1
         if not self._addresses[stream.address]:
@@ -244,7 +263,7 @@ class Programs:
         self.changed.send(stream)
 
     def restore(self, stream: Stream) -> None:
-        """Add an ended stream of an earlier run of this node."""
+        """Add an ended stream of an earlier run of this node, or a placeholder."""
         self.table.add(stream)
         self.changed.send(stream)
 
@@ -291,7 +310,7 @@ class Programs:
 
     def _has_moved(self, label: Label, after_s: float) -> bool:
         elsewhere = (stream for stream in self.table.namesakes(label) if stream.member != self._store.host)
-        return any(stream.ended_s > after_s for stream in elsewhere)
+        return any(stream.ended_s > after_s and stream.tag != REFUSED for stream in elsewhere)
 
     # Results ----------------------------------------------------------------------------------------------------------
 
@@ -353,7 +372,7 @@ class Programs:
     def gap(self) -> str:
         """Return why some of this node's programs may be uncounted; "" if all are counted."""
         now = self._seconds()
-        if now - self._refused_s < REFUSAL_SHOWN_S:
+        if now - self._refused_s < REFUSAL_SHOWN_S or self.refusals.has_uncounted():
             return f"{self._store.host} has refused programs"
         if self._uncounted or now - self.table.overflowed_s < REMEMBERED_S:
             return f"{self._store.host} has too many programs to count"
@@ -379,7 +398,7 @@ class Programs:
         if self.is_frozen(slowest):
             text += " (frozen)"
         text += and_more(len(overdue) - 1, ", and {} more")
-        remedy = f"resume or restart that program. If it is harmless: {dismiss_command(slowest.name)}"
+        remedy = f"{_RESUME}. If it is harmless: {dismiss_command(slowest.name)}"
         yield Problem(text, remedy if self._store.current.count else _RESTORE_FIRST, here=True)
 
     def _ahead(self, now: float) -> list[OwnStream]:
@@ -399,6 +418,12 @@ def _bounded(traits: Traits) -> Traits:
         hostname=shortened(escape_controls(traits.hostname), HOSTNAME_SIZE_MAX),
         entry_point=shortened(escape_controls(traits.entry_point), NAME_SIZE_MAX),
     )
+
+
+def _remove_from(groups: dict[_V, dict[object, OwnStream]], group: _V, key: object) -> None:
+    del groups[group][key]
+    if not groups[group]:
+        del groups[group]
 
 
 def _put_last(by_tag: dict[str, _V], tag: str, value: _V) -> None:

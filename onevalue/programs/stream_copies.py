@@ -114,5 +114,5 @@ class Copies:
     def clear(self, but: str) -> None:
         """Forget all copies, and the streams of all members but one."""
         self.by_member.clear()
-        for stream in [stream for stream in self._table if stream.member != but]:
+        for stream in [stream for stream in self._table.with_placeholders() if stream.member != but]:
             self._table.remove(stream)

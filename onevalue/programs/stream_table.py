@@ -8,7 +8,7 @@ from math import inf
 from typing import Final
 
 from onevalue.programs.joint_endings import JointEndings
-from onevalue.programs.streams import REMEMBERED_S, UNCONFIRMED, Ending, Label, Stream
+from onevalue.programs.streams import REFUSED, REMEMBERED_S, UNCONFIRMED, Ending, Label, Stream
 from onevalue.programs.succession import Unreplaced, unreplaced
 
 CLOSED_MAX: Final = 60_000
@@ -46,12 +46,17 @@ class StreamTable:
         self._outdated: set[Label] = set()
 
     def __iter__(self) -> Iterator[Stream]:
-        return iter(self._by_id.values())
+        """Iterate without the placeholders of refused programs, which say nothing about any change."""
+        return (stream for stream in self._by_id.values() if stream.tag != REFUSED)
+
+    def with_placeholders(self) -> list[Stream]:
+        return list(self._by_id.values())
 
     def get(self, stream_id: str) -> Stream | None:
         return self._by_id.get(stream_id)
 
     def namesakes(self, label: Label) -> Collection[Stream]:
+        """Return the streams with this name and address, including placeholders."""
         return self._by_label.get(label, {}).values()
 
     def first_and_last_of(self, name: str, process_id: str) -> tuple[Stream, ...]:
@@ -133,7 +138,7 @@ class StreamTable:
                 continue
             # The streams of one process replace each other, so only its first and its last concern namesakes.
             process = self._processes.get((stream.name, stream.process))
-            if process is None or process.first is stream:
+            if stream.tag != REFUSED and (process is None or process.first is stream):
                 begun.append(stream)
             if stream.ending is not None and (process is None or process.last is stream):
                 ended.append(stream)
@@ -144,7 +149,8 @@ class StreamTable:
     def _add_to_process(self, stream: Stream) -> None:
         process = self._processes.setdefault((stream.name, stream.process), _Process(stream, stream))
         self._outdated |= {process.first.label, process.last.label}
-        if stream.began_s < process.first.began_s:
+        # A placeholder replaces no namesake, so it yields to the first real stream.
+        if (stream.tag == REFUSED, stream.began_s) < (process.first.tag == REFUSED, process.first.began_s):
             process.first = stream
         if stream.began_s >= process.last.began_s:
             process.last = stream

@@ -1,7 +1,7 @@
 """The record of one stream from a member to a program. Times are in this node's monotonic clock."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import lru_cache
 from math import inf
@@ -25,6 +25,9 @@ IDS_CACHED_MAX: Final = 16_384
 
 UNCONFIRMED: Final = "-"
 """The tag of a stream that was closed before its first receipt. It shows a crash, but is not part of any count."""
+
+REFUSED: Final = "!"
+"""The tag of a stream that never began, because its token was refused (placeholders.py)."""
 
 Label = tuple[str, str]
 """A program's name and address. Many programs can share one."""
@@ -182,6 +185,11 @@ class Stream:
         return self.traits.hostname or self.address or self.member
 
     @property
+    def name_and_host(self) -> tuple[str, str]:
+        """Unlike `program`, this is the same at all members that run on the program's own host."""
+        return self.name, self.traits.hostname or self.address
+
+    @property
     def program(self) -> str:
         """Such as "api on 10.2.0.7"."""
         return f"{self.name} on {self.host}"
@@ -197,6 +205,7 @@ class OwnStream(Stream):
         probe: asks the program to confirm its version again. It must not raise.
         kept: the keys in which the program has had writes that this node lacks, since `kept_since_s`.
         declaration: whether the program reports its checks (common/usage_report.py); "" if it does not say.
+        token: the digest of its token; b"" if it sends none, or its port asks for none.
     """
 
     version: Version | None = None
@@ -205,3 +214,4 @@ class OwnStream(Stream):
     kept: str = ""
     kept_since_s: float = inf
     declaration: str = ""
+    token: bytes = field(default=b"", repr=False)

@@ -175,7 +175,12 @@ def _bearer_in(sent: Sequence[bytes]) -> bytes | None:
 
 
 def _digest_of(request: IRequest) -> bytes:
-    bearer = _bearer_of(request)
+    return digest_in(request.requestHeaders.getRawHeaders(b"Authorization", []))
+
+
+def digest_in(authorization: Sequence[bytes]) -> bytes:
+    """Return the digest of the token in Authorization headers; b"" if there is none."""
+    bearer = _bearer_in(authorization)
     return b"" if bearer is None else digest_of(bearer)
 
 

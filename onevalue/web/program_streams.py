@@ -16,10 +16,12 @@ from onevalue.common.host_counts import program_address
 from onevalue.common.silent_hosts import disable_user_timeout, silence_s
 from onevalue.common.stream_ids import addressed_id
 from onevalue.common.usage_report import USAGE_HEADER, Declaration
+from onevalue.programs.refusals import CLIENT_TIMING
 from onevalue.programs.registry import Programs
 from onevalue.programs.streams import Ending, Traits
 from onevalue.store.stage import Place
 from onevalue.store.state import ORIGIN_LENGTH_MAX
+from onevalue.web.access import digest_in
 from onevalue.web.event_stream import BEHIND_TIME_MAX_S, EventStream, named_event
 from onevalue.web.requests import header, is_own_client
 from onevalue.web.server.request import LimitedRequest
@@ -60,6 +62,7 @@ class ProgramStream:
             traits=traits,
             probe=lambda: stream.beat(PROBE),
             declaration=_header(request, USAGE_HEADER.encode()),
+            token=_token_of(request),
         )
         if traits.can_be_canary:
             request.write(named_event("place", json.dumps(place._asdict()).encode()))
@@ -92,6 +95,22 @@ class ProgramStream:
         # The node aborts a connection that its client has half-closed.
         is_by_program = self._channel.is_half_closed or not is_by_node
         self._programs.disconnect(self.id, Ending.CLOSED if is_by_program else Ending.ENDED)
+
+
+def note_unauthenticated(programs: Programs, host: str, request: LimitedRequest) -> None:
+    """Record a request that got 401, if it was for a program's stream."""
+    name = _header(request, PROGRAM_HEADER)
+    is_stream = request.path == b"/v1/watch" or b"text/event-stream" in (request.getHeader(b"Accept") or b"")
+    if not name or not is_stream:
+        return
+    address = program_address(request.getClientAddress(), request.getHost())
+    process = _header(request, b"OneValue-Process")
+    stream = programs.new_stream(name, address, process, _traits(request, address, host), _token_of(request))
+    programs.refusals.add(stream, CLIENT_TIMING)
+
+
+def _token_of(request: LimitedRequest) -> bytes:
+    return digest_in(request.requestHeaders.getRawHeaders(b"Authorization", []))
 
 
 def note_unnamed_read(programs: Programs, request: IRequest) -> None:

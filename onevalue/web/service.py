@@ -11,6 +11,7 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IAddress, IListeningPort, IReactorTime, IStreamServerEndpoint
 from twisted.logger import Logger
 from twisted.protocols.tls import TLSMemoryBIOFactory
+from twisted.web.iweb import IRequest
 
 from onevalue.common.services import ListeningService, readable_address
 from onevalue.common.types import host_port
@@ -21,7 +22,8 @@ from onevalue.web.counters import LastChangingWrite, Served, Traffic
 from onevalue.web.cursor_events import Cursors
 from onevalue.web.extension import Extension, HttpParts, calls_of
 from onevalue.web.openapi.document import OpenApiRoutes
-from onevalue.web.responses import ErrorLog, handle_errors
+from onevalue.web.program_streams import note_unauthenticated
+from onevalue.web.responses import ErrorLog, ProblemError, handle_errors
 from onevalue.web.router import Level, Route, Router
 from onevalue.web.routes.feature_calls import FeatureCallRoutes
 from onevalue.web.routes.node_calls import CallRoutes
@@ -30,6 +32,7 @@ from onevalue.web.security import CorsResource, Guard, HostCheck, refuse_cross_s
 from onevalue.web.server.caching_connection import CachingChannel
 from onevalue.web.server.connection import LimitedChannel
 from onevalue.web.server.factory import CONNECTIONS_MAX, LimitedSite, callers_admitted
+from onevalue.web.server.request import LimitedRequest
 from onevalue.web.server.response_cache import ContactSample, ResponseCache
 from onevalue.web.views.stale_switches import StaleSwitches
 from onevalue.web.watch import ADDRESS_RESERVE_PERCENT, WATCHERS_PERCENT_MAX, Watchers
@@ -131,9 +134,7 @@ def make_site(
     handle_errors(app, context.store, error_log)
 
     host_check = HostCheck([context.name, *context.host_names])
-    guard = Guard(
-        app.resource(), [host_check, partial(context.access.authorize, app), refuse_cross_site], reactor, traffic
-    )
+    guard = Guard(app.resource(), [host_check, partial(_authorize, context, app), refuse_cross_site], reactor, traffic)
     sites = CorsResource(guard, context.cors_origins)
     site = LimitedSite(
         sites if context.cors_origins else guard,
@@ -151,6 +152,15 @@ def make_site(
     )
     _follow_tokens(site, context.access)
     return site
+
+
+def _authorize(context: Context, router: Router, request: IRequest) -> None:
+    try:
+        context.access.authorize(router, request)
+    except ProblemError as problem:
+        if problem.status == 401 and isinstance(request, LimitedRequest):
+            note_unauthenticated(context.programs, context.name, request)
+        raise
 
 
 def _follow_tokens(site: LimitedSite, access: Access) -> None:

@@ -67,6 +67,32 @@ async def test_a_token_works_on_all_hosts_until_it_is_revoked(sandbox, options):
 
 
 @ensure_deferred
+async def test_a_forgotten_program_stays_known_if_the_file_changes_while_its_node_is_down(sandbox):
+    old = "the-old-token-of-readers"
+    admin = token_file(sandbox, "admin", f"write {ADMIN}\n")
+    options = token_file(sandbox, "all", f"write {ADMIN}\n")
+    n1, n2 = await sandbox.cluster(2, options=options)
+    await printed(n1, sandbox, "set", VALUE, "--ack", "all", *admin)
+    token_file(sandbox, "all", f"write {ADMIN}\nread {old}\n")
+    n2.process.signal("HUP")
+
+    async def has_reloaded():
+        return (await n2.call("GET", "/v1/value", headers=bearer("x" * 16))).status == 401
+
+    await eventually(has_reloaded, 10, "n2 requires a token")
+    await n2.stop()
+    token_file(sandbox, "all", f"write {ADMIN}\nread the-new-token-of-readers\n")
+    await n2.start()
+
+    async def is_counted():
+        await n2.call("GET", "/v1/watch", headers={**bearer(old), "OneValue-Program": "api"})
+        return (await n1.call("GET", "/v1/fleet", headers=bearer(ADMIN))).json()["programs"]["missing"] == 1
+
+    await eventually(is_counted, 20, "n1 counts the program that n2 refuses")
+    assert json.loads(await printed(n1, sandbox, "token", "list", "--json", *admin))["unreported"] == []
+
+
+@ensure_deferred
 async def test_status_names_an_older_node_and_another_token_file(sandbox):
     admin, other = token_file(sandbox, "admin", f"write {ADMIN}\n"), token_file(sandbox, "other", f"write {'x' * 16}\n")
     n1, _ = await sandbox.cluster(2, options=admin)

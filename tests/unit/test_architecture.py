@@ -87,6 +87,7 @@ PURE = (
         for name in ("freshness", "grpc_messages", "pacing", "sync_documents", "sync_protocol", "sync_listings")
     ),
     "features.flags.sync_callers",
+    "features.flags.sync_calls",
     "client.replica",
     *(f"features.tokens.{name}" for name in ("grants", "ledger", "scopes", "flag_effects")),
     "store.authorization",

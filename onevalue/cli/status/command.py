@@ -73,6 +73,8 @@ def status(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     document = document_of(nodes.read("/v1/status"))
     fleet = fleet_of(nodes, CHECK_TIME_S if options.check else SETTLE_TIME_S, programs=not options.check)
     document = {**document, "health": fleet.document["health"]}
+    if "warnings" in fleet.document:
+        document = {**document, "warnings": fleet.document["warnings"]}
     if options.json:
         write_json({**document, "programs": fleet.document.get("programs")}, out)
     elif options.all and out.isatty():

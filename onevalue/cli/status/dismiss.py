@@ -30,7 +30,7 @@ conflicts. The document does not change, and the history records who dismissed t
     parser.add_argument(
         "--program",
         metavar="NAME",
-        help="clear the current alarms about the programs with this name: missing, frozen, stuck or crashing",
+        help="clear the current alarms about the programs with this name: missing, frozen, refused, stuck or crashing",
     )
     add_message_option(parser)
     add_node_options(parser)

@@ -19,6 +19,7 @@ from onevalue.cli.subcommand import (
     age,
     cell,
     key_path,
+    printable,
     standard_input,
     table,
     utc,
@@ -28,12 +29,14 @@ from onevalue.cli.writes.writing import add_message_option, author
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.client.write_request import write_request
+from onevalue.common.wording import first_few
 from onevalue.document.paths import ABSENT, find, path_text
 from onevalue.document.values import Value, canonical
 from onevalue.features.tokens.grants import BY_DIGEST, EXPIRES_MAX_S, PREFIX, SECRET_SIZE
 
 PUSH_WAIT_S = 20.0  # how long a node may take to notify all other hosts
 INPUT_SIZE_MAX = 1024  # bytes of standard input from which `revoke -` reads a token
+PROGRAMS_SHOWN_MAX = 20
 _TOKEN = re.compile(f"{PREFIX}[0-9a-f]{{{2 * SECRET_SIZE}}}")
 
 
@@ -46,7 +49,7 @@ This command needs a write token from the token file, and a cluster with a key (
   onevalue token create support --write .shop.banner --expires 90d    prints the token, once
   onevalue token create ci --write .shop --rollout .shop.release      the release changes only in stages
   onevalue token create dashboard                                     may only read
-  onevalue token list
+  onevalue token list                                                 and their programs (terminal or --json)
   onevalue token revoke support
   onevalue token revoke - < leaked.token                              by the token itself
   onevalue audit --tokens                                             who created and revoked tokens
@@ -79,13 +82,41 @@ def token(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         return _create(nodes, options, out, err)
     if options.action == "revoke":
         return _revoke(nodes, options, out, err)
-    document = document_of(nodes.read("/v1/tokens"))
+    route = "/v1/tokens"
+    if options.json or out.isatty():
+        route += "?users=true"
+    document = document_of(nodes.read(route, PUSH_WAIT_S))
     if options.json:
         write_json(document, out)
     else:
         head = ("NAME", "WRITE", "ROLLOUT", "EXPIRES", "CREATED", "BY")
         out.write(table(head, [_row(grant) for grant in document["tokens"]]))
+        if "file_tokens" in document:
+            _write_users(document, out)
+    _warn_of_unreported(document, err)
     return Exit.DONE
+
+
+def _write_users(document: Document, out: TextIO) -> None:
+    out.write("\nPrograms that use each token:\n")
+    for entry in document["file_tokens"]:
+        label = f"{entry['right']} token in {entry['place']} of the token file"
+        if entry["name"]:
+            label = f"{entry['name']} ({label})"
+        out.write(f"    {printable(label)}: {_programs(entry)}\n")
+    out.writelines(f"    {cell(grant['name'])}: {_programs(grant)}\n" for grant in document["tokens"])
+
+
+def _programs(entry: Document) -> str:
+    names = first_few([*map(printable, entry["programs"])], PROGRAMS_SHOWN_MAX)
+    if entry["more_programs"]:
+        return f"at least {names}"
+    return names or "none"
+
+
+def _warn_of_unreported(document: Document, err: TextIO) -> None:
+    if names := document.get("unreported"):
+        err.write(f"onevalue: the programs of {cell(names)} are not listed: down, without a key, or an older release\n")
 
 
 def _create(nodes: Nodes, options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
@@ -121,6 +152,9 @@ def _revoke(nodes: Nodes, options: argparse.Namespace, out: TextIO, err: TextIO)
         write_json(document, out)
     elif not unreached:
         out.write(f"{cell(document['name'])} is revoked on all {node_noun(out)}s\n")
+    if document.get("programs"):
+        err.write(f"onevalue: these programs get no changes until they have a new token: {_programs(document)}\n")
+    _warn_of_unreported(document, err)
     if unreached:
         err.write(
             f"onevalue: revoked, except on {cell(unreached)}. The token may work there until the node"

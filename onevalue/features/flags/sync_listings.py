@@ -5,7 +5,7 @@ program keeps its listing in between, so it stays in the count, and keeps its ag
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from math import inf
 from typing import Final
@@ -24,6 +24,7 @@ class Listing:
 
     name: str
     traits: Traits
+    token: bytes = field(repr=False)
     place: Place | None = None
     reset_s: float = inf
 
@@ -42,15 +43,15 @@ class Listings:
     def next_deadline_s(self) -> float:
         return self._renewing[0].reset_s + RENEWAL_TIME_MAX_S if self._renewing else inf
 
-    def begin(self, name: str, address: str, traits: Traits) -> Listing:
+    def begin(self, name: str, address: str, traits: Traits, token: bytes) -> Listing:
         """Return the listing of a call that gets its first document."""
         for listing in self._renewing:
-            if (listing.name, listing.traits) == (name, traits):
+            if (listing.name, listing.traits, listing.token) == (name, traits, token):
                 self._renewing.remove(listing)
                 return listing
-        listing = Listing(name, traits)
+        listing = Listing(name, traits, token)
         probe = partial(self._probe, listing)
-        listing.place = self._programs.connect(listing, name, address, traits=traits, probe=probe)
+        listing.place = self._programs.connect(listing, name, address, traits=traits, probe=probe, token=token)
         self._programs.confirm(listing)
         return listing
 

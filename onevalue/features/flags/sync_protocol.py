@@ -8,7 +8,7 @@ While pacing holds a newer document back, nothing confirms it.
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from contextlib import suppress
 from enum import IntEnum
 from math import inf
 from typing import Final, Protocol
@@ -21,13 +21,15 @@ from h2.exceptions import ProtocolError
 from h2.settings import SettingCodes, Settings
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.features.flags.grpc_messages import EMPTY_METADATA, parse_request
+from onevalue.features.flags.grpc_messages import EMPTY_METADATA
 from onevalue.features.flags.pacing import Pacer, needs_pacing
-from onevalue.features.flags.sync_callers import Origin, is_relayed, renewal_age_s, split_provider_id
+from onevalue.features.flags.sync_callers import Origin, is_relayed, renewal_age_s
+from onevalue.features.flags.sync_calls import NOTHING, Call
 from onevalue.features.flags.sync_documents import Document
 from onevalue.features.flags.sync_listings import RENEWAL_TIME_MAX_S, Listing, Listings
+from onevalue.programs.refusals import PROVIDER_TIMING
 from onevalue.programs.registry import Programs
-from onevalue.programs.streams import Ending, Version
+from onevalue.programs.streams import Ending
 from onevalue.store.stage import Place
 
 METHODS: Final = ("SyncFlags", "FetchAllFlags")  # those that return flags, and are counted
@@ -51,7 +53,6 @@ WAIT_TIME_MAX_S: Final = 5.0
 READ_TIME_MAX_S: Final = 30.0
 """The time after which a client that does not read is dropped, unless `Programs.keeps_stalled` has room for it."""
 
-_NOTHING: Final = memoryview(b"")
 _PATHS: Final = {f"/flagd.sync.v1.FlagSyncService/{method}".encode(): method for method in (*METHODS, "GetMetadata")}
 _RESPONSE_HEADERS: Final = ((":status", "200"), ("content-type", "application/grpc"))
 _IN_MINORITY: Final = "this node cannot reach most of the others, so one of them may have newer flags"
@@ -67,53 +68,6 @@ class Status(IntEnum):
     UNAUTHENTICATED = 16
 
 
-@dataclass(slots=True, eq=False)
-class Call:
-    """One gRPC call.
-
-    Attributes:
-        request: the request so far; None once it is complete and authorized.
-        document: the response message that was begun last, of which `unsent` is the rest.
-        version: the newest version whose export is `document`.
-        pinged: the version that the call's only unacknowledged PING confirms.
-        is_probed: whether that PING is a probe, which follows no new document.
-        listing: None until a `SyncFlags` call gets its first document.
-        pacer: None if the client needs no pacing.
-        is_held: whether the pacer holds back a newer document.
-        unmatched: the items of the selector that match no flag.
-        hostname: the host in the provider's id.
-        is_relayed: whether it comes through an HTTP/2 proxy.
-        renewable_s: the time from which a reset may be a renewal.
-    """
-
-    stream_id: int
-    name: str
-    method: str
-    selector: str
-    authorization: Sequence[bytes] = field(repr=False)
-    deadline_s: float
-    request: bytes | None = b""
-    document: bytes = b""
-    unsent: memoryview = _NOTHING
-    version: Version | None = None
-    pinged: Version | None = None
-    needs_ping: bool = False
-    is_probed: bool = False
-    listing: Listing | None = None
-    pacer: Pacer | None = None
-    is_held: bool = False
-    unmatched: tuple[str, ...] = ()
-    hostname: str = ""
-    is_relayed: bool = False
-    renewable_s: float = inf
-
-    @property
-    def next_deadline_s(self) -> float:
-        if self.pacer is None or self.unsent:
-            return self.deadline_s
-        return min(self.deadline_s, self.pacer.next_s if self.is_held else self.pacer.repeat_s)
-
-
 class Server(Protocol):
     programs: Programs
 
@@ -125,6 +79,9 @@ class Server(Protocol):
 
     def may_read(self, authorization: Sequence[bytes]) -> bool:
         """Return whether a call with these `authorization` headers may read the flags."""
+
+    def token_in(self, authorization: Sequence[bytes]) -> bytes:
+        """Return the digest of the token on which a call depends; b"" if there is none."""
 
     def sends_away(self, name: str, address: str) -> bool:
         """Return whether a program should try another member first."""
@@ -234,7 +191,7 @@ class SyncConnection:
     def check_tokens(self, now: float) -> None:
         for call in tuple(self.calls.values()):
             if not self._server.may_read(call.authorization):
-                self._refuse(call, Status.UNAUTHENTICATED, _TOKEN_REQUIRED, now)
+                self._refuse_token(call, now)
 
     def close(self, now: float) -> None:
         """End all calls with a status that clients retry, and close the connection."""
@@ -306,17 +263,14 @@ class SyncConnection:
             self._end(call, Status.UNIMPLEMENTED, "this port serves only flagd's in-process resolver", now)
             return
         if not self._server.may_read(call.authorization):
-            self._refuse(call, Status.UNAUTHENTICATED, _TOKEN_REQUIRED, now)
+            self._refuse_token(call, now)
             return
         try:
-            provider_id, selector = parse_request(call.request or b"")
+            call.read_request()
         except RemoteProtocolError as error:
             self._refuse(call, Status.INVALID_ARGUMENT, str(error), now)
             return
         call.request = None
-        call.selector = call.selector or selector
-        if provider_id:
-            call.name, call.hostname = split_provider_id(provider_id)
         # Other calls do not prove that the connection is in use: Java's provider asks for metadata at the same time.
         is_first = all(other.listing is None for other in self.calls.values())
         if call.method == "SyncFlags" and is_first and self._server.sends_away(call.name, self.origin.address):
@@ -347,7 +301,8 @@ class SyncConnection:
             self._h2.send_headers(call.stream_id, _RESPONSE_HEADERS)
             if call.method == "SyncFlags":
                 traits = self.origin.traits(call.selector, call.hostname, is_relayed=call.is_relayed)
-                call.listing = self._listings.begin(call.name, self.origin.address, traits)
+                token = self._server.token_in(call.authorization)
+                call.listing = self._listings.begin(call.name, self.origin.address, traits, token)
         document = self._server.document(call.selector, call.listing.place if call.listing else None)
         is_new = document.message != call.document
         call.is_held = is_new and call.pacer is not None and now < call.pacer.next_s
@@ -384,7 +339,7 @@ class SyncConnection:
             self._document_sent(call, now)
 
     def _document_sent(self, call: Call, now: float) -> None:
-        call.unsent = _NOTHING
+        call.unsent = NOTHING
         call.deadline_s = inf
         if call.method != "SyncFlags":
             self._end(call, Status.OK, "", now)
@@ -414,6 +369,22 @@ class SyncConnection:
                 call.is_probed = True
                 self._wake()
                 return
+
+    def _refuse_token(self, call: Call, now: float) -> None:
+        if call.request:
+            with suppress(RemoteProtocolError):  # the call keeps the name of its user agent
+                call.read_request()
+        if call.method:  # even GetMetadata, since a provider may get no further
+            programs = self._server.programs
+            traits = self.origin.traits(call.selector, call.hostname, is_relayed=call.is_relayed)
+            token = self._server.token_in(call.authorization)
+            programs.refusals.add(
+                programs.new_stream(call.name, self.origin.address, "", traits, token),
+                PROVIDER_TIMING,
+                was_accepted=call.listing is not None,
+                is_countable=call.method == "SyncFlags",
+            )
+        self._refuse(call, Status.UNAUTHENTICATED, _TOKEN_REQUIRED, now)
 
     def _refuse(self, call: Call, status: Status, why: str, now: float, event: str = "refused") -> None:
         self._server.report(event, self._peer, why, status)

@@ -32,8 +32,9 @@ from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.http_endpoint import endpoint_of
 from onevalue.node.world import World
-from onevalue.programs.registry import REFUSAL_SHOWN_S
+from onevalue.programs.refusals import REFUSAL_SHOWN_S
 from onevalue.programs.streams import Ending
+from onevalue.web.access import digest_in
 
 TICK_S: Final = 0.25  # the precision of deadlines. Only connections that have one are checked
 CLOSE_TIME_MAX_S: Final = 1.0  # time for a closing connection to flush
@@ -90,6 +91,9 @@ class SyncService(ClientsService):
     def may_read(self, authorization: Sequence[bytes]) -> bool:
         return self._anonymous or self._access.may_read(authorization)
 
+    def token_in(self, authorization: Sequence[bytes]) -> bytes:
+        return b"" if self._anonymous else digest_in(authorization)
+
     def admitted(self, method: str, selector: str) -> None:
         self.requests[method] += 1
         if selects_all(selector):
@@ -126,11 +130,8 @@ class SyncService(ClientsService):
         self.lines.info("refused the flagd client at {peer}: {why}", peer=peer, why=why)
 
     def _problems(self) -> Iterator[Problem]:
-        """Report refused programs. They have no stream, so the receipts would look complete without them."""
+        """Report waiting programs. They have no stream, so the receipts would look complete without them."""
         recent = {status for status, at_s in self._refused_s.items() if self.reactor.seconds() < at_s + REFUSAL_SHOWN_S}
-        if Status.UNAUTHENTICATED in recent and not self.may_read(()):
-            remedy = "give them a read token, or add --flagd-anonymous; the log has their addresses"
-            yield Problem("flagd clients without a valid token get no flags", remedy, here=True)
         if Status.UNAVAILABLE in recent and not self._freshness.is_fresh:
             remedy = "after a loss of all data, run `onevalue restore FILE` first: any other write replaces their flags"
             yield Problem("flagd clients are waiting for this cluster's first value", remedy, here=True)

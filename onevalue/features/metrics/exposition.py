@@ -166,6 +166,10 @@ def _members(context: Context, figures: EngineFigures) -> Iterator[Metric]:
         "Programs that have lacked a write for 30 s since their node failed.",
         sum(program.is_alarming for program in missing),
     )
+    known, unknown = context.programs.refusals.alarming()
+    meaning = "Programs that this node keeps refusing for their tokens, one per name and host."
+    refused = GaugeMetricFamily("onevalue_programs_refused", meaning, labels=["kind"])
+    yield _rows(refused, [(["known"], len(known)), (["unknown"], len(unknown))])
     suspects = sum(member.suspect for member in members)
     yield _gauge("onevalue_members_suspect", "Members that are alive, but suspected to have failed.", suspects)
     lost = len(membership.lost())

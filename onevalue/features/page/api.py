@@ -24,7 +24,7 @@ from onevalue.web.openapi.builders import (
     words,
 )
 from onevalue.web.openapi.components import response, text_response
-from onevalue.web.openapi.schemas import credit, hosts, lost, shown, stale_switches, temporary
+from onevalue.web.openapi.schemas import credit, hosts, lost, shown, stale_switches, temporary, warnings
 from onevalue.web.router import Level, Route
 
 
@@ -156,7 +156,7 @@ def _events() -> Part:
                 "rollout": rollout,
             },
         ),
-        "LiveHosts": record({**hosts(), "generation": COUNT}, {"faulty_programs": faulty}),
+        "LiveHosts": record({**hosts(), "generation": COUNT}, {"faulty_programs": faulty, **warnings()}),
         "LiveHistory": record(
             {"states": listed(record(state, {**credit(), "rollout": step})), "events": listed(event)}
         ),

@@ -1,4 +1,4 @@
-"""Drive the search for crash loops, and serve the query that dismisses the alarms about a program."""
+"""Drive the search for crash loops and the count of refused programs, and serve the query that dismisses alarms."""
 
 from collections.abc import Callable, Iterable, Sequence
 
@@ -7,10 +7,14 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
 from onevalue.common.scheduler import cancel
+from onevalue.common.services import RepeatingService
 from onevalue.features.receipts.progress import TICK_S
 from onevalue.programs.crash_loops import CrashLoops
 from onevalue.programs.dismissals import Alarm, decode_dismissal, encode_fields
+from onevalue.programs.placeholders import Placeholders
+from onevalue.programs.registry import Programs
 from onevalue.store.store import Store
+from onevalue.web.access import Access
 
 _log = Logger(namespace="onevalue.features.receipts")
 
@@ -37,6 +41,25 @@ class LoopTimer(Service):
         self._next_tick = None
         self._wake()  # first, so that an error cannot end the ticks
         self._loops.tick()
+
+
+class RefusalTimer(RepeatingService):
+    name = "counting of refused programs"
+
+    def __init__(self, reactor: IReactorTime, programs: Programs, access: Access) -> None:
+        super().__init__(reactor, TICK_S)
+        self._refusals = programs.refusals
+        self._placeholders = Placeholders(programs)
+        self._access = access
+        access.changed.connect(self._forget_admitted)
+
+    def _tick(self) -> None:
+        self._refusals.prune()
+        self._placeholders.update(self._reactor.seconds())
+
+    def _forget_admitted(self) -> None:
+        tokens = self._access.tokens
+        self._refusals.forget(lambda refusal: tokens is None or tokens.may_read(refusal.stream.token))
 
 
 def serve_dismissal(sources: Sequence[Callable[[], Iterable[Alarm]]], payload: bytes) -> bytes:

@@ -5,7 +5,7 @@ from functools import partial
 from twisted.application.service import Service
 
 from onevalue.features.receipts import forwarding, sharing
-from onevalue.features.receipts.alarms import LoopTimer, serve_dismissal
+from onevalue.features.receipts.alarms import LoopTimer, RefusalTimer, serve_dismissal
 from onevalue.features.receipts.routes import HeartbeatRoutes
 from onevalue.features.receipts.saving import FILE_NAME, Saving
 from onevalue.node.assembly import Parts
@@ -32,10 +32,12 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     loops = CrashLoops(world.reactor.seconds, world.wall_clock, parts.store, parts.programs.table)
     parts.health.checks.append(loops.problems)
     services: list[Service] = [forwarder, sharer, LoopTimer(world.reactor, parts.store, loops)]
+    if parts.access.tokens is not None:
+        services.append(RefusalTimer(world.reactor, parts.programs, parts.access))
     if config.data_dir is not None:
         path = config.data_dir / FILE_NAME
         services.append(Saving(world.reactor, world.wall_clock, path, parts.name, parts.programs, parts.program_count))
-    alarms = [parts.programs.alarms, parts.program_count.alarms, loops.alarms]
+    alarms = [parts.programs.alarms, parts.program_count.alarms, loops.alarms, parts.programs.refusals.alarms]
     parts.membership.serve_query(dismissals.QUERY_NAME, partial(serve_dismissal, alarms))
     return Feature(
         services=services,

@@ -65,7 +65,7 @@ def load_streams(path: Path, member: str, now: float, wall_time: float) -> list[
     except (OSError, ValueError, LookupError, TypeError, OverflowError, RecursionError, RemoteProtocolError) as error:
         _log.warn("cannot read all of {path}, so some programs may be uncounted: {why}", path=path, why=repr(error))
     copies.lose(member, Ending.FAILED)
-    return list(table)
+    return table.with_placeholders()
 
 
 class Saving(RepeatingService):

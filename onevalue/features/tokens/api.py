@@ -3,6 +3,7 @@
 from onevalue.features.tokens.grants import EXPIRES_MAX_S, NAME
 from onevalue.features.tokens.routes import TokenRoutes
 from onevalue.features.tokens.sync import PATH
+from onevalue.features.tokens.users import USERS_PATH
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.web.extension import HttpParts
 from onevalue.web.openapi.builders import COUNT, FLAG, OBJECT, TEXT, Description, Part, fields, listed, number, record
@@ -21,7 +22,23 @@ def routes(handlers: TokenRoutes, http: HttpParts) -> list[Route]:
         "created_by": TEXT,
     }
     unreached: Part = {"unreached": listed(TEXT, description="the nodes that have not stored the change yet")}
+    users: Part = {"programs": listed(TEXT, description="such as `api on web-1`"), "more_programs": FLAG}
+    unreported: Part = {"unreported": listed(TEXT, description="the nodes whose programs are unknown")}
+    in_file = record({**dict.fromkeys(("name", "place", "right"), TEXT), **users})
+    listing = record(
+        {"tokens": listed(record({**grant, "expired": FLAG}, users))}, {"file_tokens": listed(in_file), **unreported}
+    )
     return [
+        Route(
+            f"POST {USERS_PATH}",
+            Level.OPEN,
+            http.receive_call,
+            "listTokenUsers",
+            "Internal: report which of this node's programs use each token",
+            response("the programs of each token", OBJECT),
+            (503,),
+            parameters=(NONCE_HEADER, SIGNATURE_HEADER),
+        ),
         Route(
             f"POST {PATH}",
             Level.OPEN,
@@ -38,8 +55,9 @@ def routes(handlers: TokenRoutes, http: HttpParts) -> list[Route]:
             handlers.list_tokens,
             "listTokens",
             "List the tokens that are not revoked; only for administrators",
-            response("the tokens, by name", record({"tokens": listed(record({**grant, "expired": FLAG}))})),
-            (403,),
+            response("the tokens, by name", listing),
+            (400, 403),
+            parameters=("users",),
         ),
         Route(
             "POST /v1/tokens",
@@ -58,7 +76,7 @@ def routes(handlers: TokenRoutes, http: HttpParts) -> list[Route]:
             handlers.revoke_token,
             "revokeToken",
             "Revoke a token on all nodes; only for administrators",
-            response("the token is revoked", record({"name": _NAME, **unreached})),
+            response("the token is revoked", record({"name": _NAME, **unreached}, {**users, **unreported})),
             (404, 409, 503),
             parameters=CREDIT,
         ),

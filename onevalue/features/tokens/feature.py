@@ -3,11 +3,13 @@
 from functools import partial
 
 from onevalue.features.tokens.api import description, routes
+from onevalue.features.tokens.former import FormerTokens
 from onevalue.features.tokens.health import TokenHealth
 from onevalue.features.tokens.registry import FEATURE, Registry
 from onevalue.features.tokens.routes import TokenRoutes
 from onevalue.features.tokens.scopes import Pace
 from onevalue.features.tokens.sync import PATH, LedgerSync
+from onevalue.features.tokens.users import USERS_PATH, TokenUsers
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
@@ -44,13 +46,18 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
     health = TokenHealth(replicator.name, reactor.seconds, registry, world.access, fleet)
     parts.health.checks.append(health.problems)
     parts.health.digests.append(health.digests)
+    former = FormerTokens(world.wall_clock, parts.journal, world.access, registry)
+    parts.programs.refusals.fate_of = former.fate_of
+    user_calls = MemberCalls(replicator, partial(world.call_member, path=USERS_PATH))
+    users = TokenUsers(reactor, parts.programs, world.access, registry, user_calls)
+    parts.health.expiry_sources.append(users.expiries)
     return Feature(
-        services=[registry, sync],
-        routes=lambda context, http: routes(TokenRoutes(context, registry, sync), http),
-        calls={PATH: sync.receive},
+        services=[registry, sync, former],
+        routes=lambda context, http: routes(TokenRoutes(context, registry, sync, users), http),
+        calls={PATH: sync.receive, USERS_PATH: users.receive},
         description=description,
         export_tokens=registry.export,
-        restore_tokens=TokenRoutes(parts, registry, sync).restore,
+        restore_tokens=TokenRoutes(parts, registry, sync, users).restore,
     )
 
 

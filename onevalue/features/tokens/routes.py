@@ -16,9 +16,10 @@ from onevalue.features.tokens.history import record_of, subject_of
 from onevalue.features.tokens.ledger import GRANT_SIZE_MAX, ISSUED_MAX, REVOKED, Entries, parse_entries
 from onevalue.features.tokens.registry import Registry
 from onevalue.features.tokens.sync import NEEDS_KEY, LedgerSync
+from onevalue.features.tokens.users import TokenUsers, Usage
 from onevalue.store.journal.records import Action
 from onevalue.web.context import Context
-from onevalue.web.requests import Body
+from onevalue.web.requests import Body, is_true
 from onevalue.web.responses import ProblemError, respond_json
 from onevalue.web.write_request import with_client
 
@@ -26,17 +27,39 @@ _PATTERN = re.compile("[*?,]")  # characters by which a key looks like a wildcar
 
 
 class TokenRoutes:
-    def __init__(self, context: Context, registry: Registry, sync: LedgerSync) -> None:
+    def __init__(self, context: Context, registry: Registry, sync: LedgerSync, users: TokenUsers) -> None:
         self._context = context
         self._registry = registry
         self._sync = sync
+        self._users = users
 
-    def list_tokens(self, request: IRequest) -> bytes:
+    async def list_tokens(self, request: IRequest) -> bytes:
+        if not is_true(request.args, "users"):
+            return respond_json(request, {"tokens": list(self._issued().values())})
+        usage = await self._users.collect(self._peers())
+        document = {
+            "tokens": [row | usage.serialize(digest) for digest, row in self._issued().items()],
+            "file_tokens": self._in_file(usage),
+            "unreported": self._with_missing_hosts([*usage.unreported]),
+        }
+        return respond_json(request, document)
+
+    def _issued(self) -> dict[bytes, dict[str, object]]:
         now = self._context.wall_clock()
-        grants = sorted(self._registry.grants.values(), key=lambda grant: (grant.name, grant.created))
-        return respond_json(
-            request, {"tokens": [grant.to_json() | {"expired": grant.has_expired(now)} for grant in grants]}
-        )
+        rows: dict[bytes, dict[str, object]] = {}
+        for digest, grant in sorted(self._registry.grants.items(), key=lambda item: (item[1].name, item[1].created)):
+            rows[bytes.fromhex(digest)] = {**grant.to_json(), "expired": grant.has_expired(now)}
+        return rows
+
+    def _in_file(self, usage: Usage) -> list[dict[str, object]]:
+        tokens = self._context.access.tokens
+        if tokens is None:
+            return []
+        rows = []
+        for digest, place in tokens.places.items():
+            row = {"name": tokens.comments[digest], "place": place, "right": tokens.rights[digest].value}
+            rows.append(row | usage.serialize(digest))
+        return rows
 
     async def create_token(self, request: IRequest) -> bytes:
         """Create a token, and respond with it when the reachable hosts have stored its grant."""
@@ -76,7 +99,13 @@ class TokenRoutes:
             for grant in grants.values()
         ]
         unreached = await self._commit(dict.fromkeys(grants, REVOKED), actions, "")
-        return respond_json(request, {"name": found.name if found else token_name, "unreached": unreached})
+        document: dict[str, object] = {"name": found.name if found else token_name, "unreached": unreached}
+        if not self._context.access.may_read(()):
+            # Only now, so that a slow node cannot delay the revocation.
+            usage = await self._users.collect([name for name in self._peers() if name not in unreached])
+            document |= usage.serialize(*map(bytes.fromhex, grants))
+            document["unreported"] = sorted(usage.unreported)
+        return respond_json(request, document)
 
     async def restore(self, saved: Mapping[str, str], credit: tuple[str, str], dry_run: bool) -> list[str]:
         """Merge a backup's grants and revocations into the ledger, in which a revocation always wins."""

@@ -52,6 +52,7 @@ PARAMETERS: Mapping[str, tuple[str, Part, str]] = {
     "ack": ("query", _ACK, "number of nodes that must acknowledge the write, including this one"),
     "timeout": ("query", _ACK_TIMEOUT, "seconds to wait for those nodes; then 504, but the write is committed"),
     "programs": ("query", {**FLAG, "default": False}, "also wait until programs have confirmed the value"),
+    "users": ("query", {**FLAG, "default": False}, "also query all nodes for the programs that use each token"),
     "within": (
         "query",
         number(0, SETTLE_TIME_MAX_S, "number", default=SETTLE_TIME_S),

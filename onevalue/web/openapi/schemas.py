@@ -328,7 +328,7 @@ def _cluster(feature_fields: Part) -> Part:
         "health": HEALTH,
     }
     if_any = {
-        "warnings": listed(record({"text": TEXT, "mend": TEXT}), description="these fail no health check"),
+        **warnings(),
         "expiries": listed(
             record({"kind": TEXT, "subject": TEXT, "expires": {**SECONDS, "description": "Unix time"}}),
             description="the first of this node's certificates to expire, and of its connected programs' tokens",
@@ -416,7 +416,11 @@ def _between_nodes() -> Part:
 
 
 def _fleet() -> Part:
-    return {"Fleet": record({**hosts(), "state": record(shown(), credit())})}
+    return {"Fleet": record({**hosts(), "state": record(shown(), credit())}, warnings())}
+
+
+def warnings() -> Part:
+    return {"warnings": listed(record({"text": TEXT, "mend": TEXT}), description="these fail no health check")}
 
 
 def shown() -> Part:

@@ -14,7 +14,7 @@ from onevalue.web.counters import LastChangingWrite, Traffic
 from onevalue.web.extension import Extension
 from onevalue.web.responses import respond_json, respond_text
 from onevalue.web.server.response_cache import ContactSample
-from onevalue.web.views.hosts import serialize_health
+from onevalue.web.views.hosts import serialize_health, serialize_warnings
 from onevalue.web.views.merges import serialize_conflicts
 from onevalue.web.views.overrides import serialize_overrides
 from onevalue.web.views.stale_switches import StaleSwitches
@@ -100,9 +100,7 @@ class StatusRoutes:
 
 
 def _warnings_and_expiries(health: HealthReport) -> dict[str, object]:
-    fields: dict[str, object] = {}
-    if advisories := health.advisories():
-        fields["warnings"] = [{"text": advisory.text, "mend": advisory.remedy} for advisory in advisories]
+    fields = serialize_warnings(health.advisories())
     if earliest := earliest_by_kind(health.expiries()).values():
         fields["expiries"] = [
             {"kind": expiry.kind, "subject": expiry.subject, "expires": expiry.expires} for expiry in earliest

@@ -12,6 +12,7 @@ from onevalue.common.members import (
     Member,
     reported_version,
 )
+from onevalue.common.problems import Problem
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, host_port
 from onevalue.health.checks import Health
 from onevalue.health.hosts import Hosts
@@ -57,6 +58,7 @@ async def serialize_hosts(context: Context) -> dict[str, object]:
         "version": context.version,
         "headline": {"level": health.level, "text": health.text, "more": health.more},
         "health": serialize_health(health),
+        **serialize_warnings(context.health.fleet_advisories()),
         "not_ready": context.writer.not_ready or context.journal.problem,
         "exposure": list(context.exposure()),
         "expected": hosts.count,
@@ -74,6 +76,12 @@ def serialize_health(health: Health) -> dict[str, object]:
         for problem in health.problems
     ]
     return {"level": health.level, "troubles": problems}
+
+
+def serialize_warnings(advisories: list[Problem]) -> dict[str, object]:
+    if not advisories:
+        return {}
+    return {"warnings": [{"text": advisory.text, "mend": advisory.remedy} for advisory in advisories]}
 
 
 def _problem(context: Context, hosts: Hosts, name: str) -> str | None:

@@ -112,7 +112,8 @@ class SyncTestCase(SynchronousTestCase):
         self.reactor.pump([0.001] * 3)
 
     def problems(self):
-        return [each.text for each in self.node.health.here().problems if "flagd" in each.text]
+        texts = [each.text for each in self.node.health.here().problems]
+        return [text for text in texts if "flagd" in text or "token" in text]
 
     def wait(self, time_s):
         self.reactor.pump([1.001] * int(time_s) + [0.001])

@@ -37,6 +37,7 @@ INTERNAL_ROUTES = (
     "/peer/audit",
     "/peer/heartbeats",
     "/peer/tokens",
+    "/peer/token-users",
     "/v1/backup",
     "/v1/ramp",
     "/page/{name}",

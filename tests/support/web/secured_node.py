@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 
 from twisted.internet.defer import Deferred
 
@@ -52,3 +53,12 @@ class SecuredNode(WebNode):
         response = self.call(ADMIN, "POST /v1/tokens", {"name": name, **fields})
         assert response.status == 200, response.body
         return response.json["token"]
+
+    def follow(self, token, name="api", process="p1"):
+        """Request the stream of a program on web-1, and confirm the value if the node accepts the token."""
+        headers = {"OneValue-Program": name, "OneValue-Process": process, "OneValue-Hostname": "web-1"}
+        if token:
+            headers["Authorization"] = f"Bearer {token}"
+        wire = self.start_request("GET", "/v1/watch", headers=headers)
+        if receipts := re.search(rb"event: receipts\ndata: (\S+)", wire.take_bytes()):
+            self.call(token, "POST /v1/heartbeat", {"id": receipts[1].decode(), "tag": self.context.store.current.tag})

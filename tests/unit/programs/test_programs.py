@@ -70,7 +70,8 @@ class ReceiptTests(WatchTestCase):
         assert "run `onevalue restore FILE`" in problem.remedy
         self.change(1)
         [problem] = self.node.health.here().problems
-        assert problem.remedy.startswith("resume or restart that program")
+        assert problem.remedy.startswith("resume that program")
+        assert "Restart it only once a new connection works" in problem.remedy
 
     def stall(self, stream):
         stream.channel.pauseProducing()

@@ -39,10 +39,38 @@ class TokenTestCase(CommandTestCase):
         return (node or self.node).call(token, "GET /v1/value").status == 200
 
     def rows(self):
-        return self.successResultOf(self.node.journal.read(read_feature_rows))
+        rows = self.successResultOf(self.node.journal.read(read_feature_rows))
+        return tuple(row for row in rows if row.feature == "tokens")
 
 
 class CommandTests(TokenTestCase):
+    def test_a_terminal_lists_the_programs_of_each_token_and_a_pipe_keeps_its_rows(self):
+        self.node.follow(self.create("shop"))
+        self.node.follow(READER, name="cart")
+        assert self.at_terminal("token", "list")[1].splitlines()[-3:] == [
+            "    root (write token in line 1 of the token file): none",
+            "    read token in line 2 of the token file: cart on web-1",
+            "    shop: api on web-1",
+        ]
+        assert len(self.run_("token", "list")[1].splitlines()) == 2
+
+    def test_a_revocation_names_the_programs_that_it_cuts_off(self):
+        self.node.follow(self.create("shop"))
+        self.node.follow(READER, name="cart")
+        status, _, err = self.run_("token", "revoke", "shop")
+        assert status == 0
+        assert err.endswith(": api on web-1\n")
+
+    def test_status_warns_of_tokens_that_expire_here_and_at_other_nodes(self):
+        token = self.create("shop", "--expires", "100d")
+        self.node.clock.advance(96 * 86400)
+        self.node.follow(token)
+        self.add_responding_members(n2={"advisory": "another expires"})
+        out = self.at_terminal("status", "--all")[1]
+        assert "the token of program api on web-1 expires in 4 days; create a new token" in out
+        assert "n2 reports: another expires" in out
+        assert self.run_("status", "--check")[0] == 0
+
     def test_token_lifecycle(self):
         token = self.create("support", "--write", ".shop.banner", "--write", ".pay", "--expires", "90d")
         self.create("ci", "--rollout", ".shop.release")

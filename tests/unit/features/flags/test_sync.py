@@ -24,7 +24,7 @@ from onevalue.features.flags.sync_protocol import (
 )
 from onevalue.features.flags.sync_server import HOST_CHECK_INTERVAL_S
 from onevalue.programs import registry
-from onevalue.programs.registry import REFUSAL_SHOWN_S
+from onevalue.programs.refusals import REFUSAL_SHOWN_S
 from onevalue.programs.tally import Tally
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.stage import Stage, staged
@@ -526,8 +526,19 @@ class TokenTests(SyncTestCase):
     def test_refused_clients_are_a_problem_until_they_stop(self):
         self.start_with(f"read {READER}")
         self.stream()
-        assert self.problems() == ["flagd clients without a valid token get no flags"]
+        [problem] = self.problems()
+        assert problem.startswith("n1 refuses an unknown program")
         self.wait(REFUSAL_SHOWN_S + 1)
+        assert self.problems() == []
+
+    def test_a_provider_that_is_cut_off_is_known_until_it_may_read_again(self):
+        self.start_with(f"write {READER}")
+        self.stream()
+        self.access.tokens = parse_tokens(f"read {READER}")
+        self.stream()
+        [problem] = self.problems()
+        assert problem.startswith("n1 refuses program")
+        self.access.tokens = parse_tokens(f"write {READER}")
         assert self.problems() == []
 
     def test_the_operator_can_opt_out(self):
