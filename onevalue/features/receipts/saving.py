@@ -29,7 +29,7 @@ from onevalue.programs.registry import Programs
 from onevalue.programs.stream_changes import ChangeLog
 from onevalue.programs.stream_copies import Copies
 from onevalue.programs.stream_table import StreamTable
-from onevalue.programs.streams import REMEMBERED_S, Ending, Stream
+from onevalue.programs.streams import REFUSED, REMEMBERED_S, Ending, Stream
 
 FILE_NAME: Final = "programs.jsonl"
 FILE_MODE: Final = 0o600
@@ -65,7 +65,11 @@ def load_streams(path: Path, member: str, now: float, wall_time: float) -> list[
     except (OSError, ValueError, LookupError, TypeError, OverflowError, RecursionError, RemoteProtocolError) as error:
         _log.warn("cannot read all of {path}, so some programs may be uncounted: {why}", path=path, why=repr(error))
     copies.lose(member, Ending.FAILED)
-    return table.with_placeholders()
+    streams = table.with_placeholders()
+    for stream in streams:
+        if stream.tag == REFUSED:  # its process stays known, and counts again if it is still refused
+            stream.ending = Ending.DISMISSED
+    return streams
 
 
 class Saving(RepeatingService):

@@ -1,6 +1,7 @@
 """The file of streams, written by the real thread and read by the next run."""
 
 import tempfile
+from dataclasses import replace
 from pathlib import Path
 
 from twisted.internet import reactor
@@ -10,7 +11,7 @@ from twisted.trial.unittest import TestCase
 from onevalue.features.receipts import saving
 from onevalue.features.receipts.saving import Saving
 from onevalue.programs import stream_changes
-from onevalue.programs.streams import REMEMBERED_S, Ending
+from onevalue.programs.streams import NO_TRAITS, REFUSED, REMEMBERED_S, Ending
 from tests.support.web.node import WebNode
 
 
@@ -79,6 +80,15 @@ class SavingTests(TestCase):
         assert not self.path.exists()
         await run.tick()
         assert len(Run(self, self.path, 1010).missing()) == count
+
+    async def test_a_refused_process_stays_known_but_leaves_the_count_until_it_retries(self):
+        run = Run(self, self.path)
+        placeholder = run.programs.new_stream("api", "", "p1", NO_TRAITS, b"")
+        run.programs.restore(replace(placeholder, ending=Ending.ENDED, ended_s=placeholder.began_s, tag=REFUSED))
+        await run.tick()
+        restarted = Run(self, self.path, 1010)
+        assert restarted.missing() == {}
+        assert restarted.programs.table.first_and_last_of("api", "p1")
 
     async def test_a_graceful_stop_is_recorded(self):
         await (await self.first_run()).saving.stopService()

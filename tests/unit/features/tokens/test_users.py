@@ -1,10 +1,13 @@
 """Which programs use a token, and when their tokens expire."""
 
+import json
 from unittest.mock import patch
 
+from twisted.internet.defer import succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.expiry import DAY_S
+from onevalue.common.tokens import digest_of, fingerprint_of
 from onevalue.features.tokens import users
 from onevalue.gossip.wire.encryption import Envelope
 from tests.support.web.secured_node import ADMIN, READER, SecuredNode
@@ -38,6 +41,20 @@ class UserTests(SynchronousTestCase):
             "programs": ["api on web-1"],
             "more_programs": True,
         }
+
+    def test_the_programs_of_other_nodes_are_added_and_bad_reports_are_named(self):
+        node = SecuredNode(hosts=4)
+        fingerprint = fingerprint_of(digest_of(READER.encode()))
+        reports = {
+            "n2": {"programs": {fingerprint: ["cart on web-2"]}, "abridged": []},
+            "n3": {"programs": {fingerprint: 1}, "abridged": []},
+            "n4": {},
+        }
+        node.call_member = lambda name, _: succeed(json.dumps(reports[name]).encode())
+        node.follow(READER)
+        listing = node.call(ADMIN, LIST).json
+        assert listing["file_tokens"][1]["programs"] == ["api on web-1", "cart on web-2"]
+        assert listing["unreported"] == ["n3", "n4"]
 
     def test_without_a_key_the_other_nodes_are_unreported(self):
         node = SecuredNode(hosts=2, envelope=Envelope())
