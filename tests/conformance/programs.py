@@ -18,7 +18,6 @@ import fcntl
 import hashlib
 import json
 import re
-import shutil
 import subprocess
 import sys
 import threading
@@ -50,7 +49,7 @@ _BUILDS = {
     "node": "npm ci --ignore-scripts --no-audit --no-fund",
     "go": "go build -mod=readonly -o driver .",
     "java": "mvn --batch-mode --quiet dependency:copy-dependencies -DexcludeTransitive -DoutputDirectory=lib"
-    " && javac -proc:none -cp 'lib/*' Driver.java",
+    " && javac -proc:none -cp 'lib/*' *.java",
 }
 _VERSIONS = {
     "python": ("requirements.txt", r"openfeature-provider-flagd==(\S+)"),
@@ -65,17 +64,24 @@ def version_of(provider):
     return re.search(pattern, (DRIVERS / provider / lock_file).read_text("utf-8"))[1]
 
 
+def _sources_of(provider):
+    """Return a driver's files by name. Those that send a token come from the guide."""
+    paths = sorted(path for path in (DRIVERS / provider).iterdir() if path.is_file())
+    in_guide = re.findall(rf"```{provider}\n// (\S+)\n(.*?)```", GUIDE.read_text("utf-8"), re.DOTALL)
+    return {path.name: path.read_text("utf-8") for path in paths} | dict(in_guide)
+
+
 def built(provider):
     """Return the directory of a provider's driver, next to the Python environment. The first call builds it."""
-    sources = sorted(path for path in (DRIVERS / provider).iterdir() if path.is_file())
-    digest = hashlib.sha256(b"".join(path.read_bytes() for path in sources)).hexdigest()[:8]
+    sources = _sources_of(provider)
+    digest = hashlib.sha256("".join(sources.values()).encode()).hexdigest()[:8]
     directory = Path(sys.prefix) / "conformance" / f"{provider}-{digest}"
     directory.mkdir(parents=True, exist_ok=True)
     with (directory / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (directory / "built").exists():
-            for path in sources:
-                shutil.copy(path, directory)
+            for name, code in sources.items():
+                (directory / name).write_text(code, "utf-8")
             subprocess.run(_BUILDS[provider], shell=True, cwd=directory, check=True, timeout=BUILD_TIME_MAX_S)
             (directory / "built").touch()
     return directory

@@ -13,6 +13,7 @@ from tests.conformance.programs import BUILD_TIME_MAX_S, built
 from tests.lab.nodes import NodeProcess, start_all
 from tests.lab.processes import Process, environment
 from tests.support.client.reported_checks import facts_by_name, record_of
+from tests.support.client.scripted_node import certified, raw_response, scripted_node
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import until
 from tools.loopback import reserve_address
@@ -102,7 +103,7 @@ def node(tmp_path_factory):
         yield process
 
 
-def start(node, name, *command):
+def start(node, name, *command, **variables):
     """Start a program, which ends with its input."""
     environ = environment(node.directory) | {
         "ONEVALUE_URL": node.url,
@@ -114,7 +115,7 @@ def start(node, name, *command):
         "FLAGD_PROVIDER_ID": name,
         "FLAGD_SOURCE_SELECTOR": "shop",
     }
-    return closing(Process(name, command, environ, node.directory))
+    return closing(Process(name, command, environ | variables, node.directory))
 
 
 @pytest.fixture(scope="module")
@@ -145,6 +146,18 @@ def test_no_user_or_value_is_reported(script_facts):
 @pytest.mark.usefixtures("script_facts")
 def test_the_stream_of_the_same_application_still_counts_as_not_reporting(node):
     assert set(record_of(node, "script")["ages_s"]) == {Mark.REPORT, Mark.SILENT}
+
+
+def test_the_hook_trusts_the_ca_file_and_logs_a_failure_once(node, executable, tmp_path):
+    context, ca_file = certified(tmp_path)
+    with scripted_node(lambda link, _: link.sendall(raw_response(401, {})), context) as refusing:
+        refusing.hides_reports = False
+        with start(node, "refused", executable, ONEVALUE_URL=refusing.url, ONEVALUE_CA_FILE=str(ca_file)) as program:
+            until(lambda: "cannot report" in program.output, TIME_MAX_S, "the hook logs the failure")
+            program.close_input()  # it sends its last report
+            program.wait(TIME_MAX_S)
+    assert refusing.requests
+    assert program.output.count("cannot report") == 1
 
 
 def test_a_running_program_with_too_many_facts_sends_a_partial_report(node, executable):

@@ -65,8 +65,15 @@ func follow(client *openfeature.Client, flags []string) {
 	}
 }
 
+func configuredProvider() (*flagd.Provider, error) {
+	if os.Getenv("ONEVALUE_TOKEN") != "" {
+		return newProvider() // from docs/guides/providers.md
+	}
+	return flagd.NewProvider()
+}
+
 func main() {
-	provider, err := flagd.NewProvider()
+	provider, err := configuredProvider()
 	if err != nil {
 		log.Fatal(err)
 	}

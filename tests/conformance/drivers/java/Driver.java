@@ -53,7 +53,9 @@ public class Driver {
 
     public static void main(String[] flags) throws Exception {
         try {
-            OpenFeatureAPI.getInstance().setProviderAndWait(new FlagdProvider());
+            // Providers.java is in docs/guides/providers.md.
+            var provider = System.getenv("ONEVALUE_TOKEN") == null ? new FlagdProvider() : Providers.withToken();
+            OpenFeatureAPI.getInstance().setProviderAndWait(provider);
         } catch (RuntimeException error) {
             System.err.println(error); // the provider retries
         }
