@@ -33,6 +33,9 @@ ATTEMPT_PAUSE_S = 0.25  # delay before also trying a host's next address (Happy 
 CA_BUNDLE_SIZE_MAX = 16 << 20
 """Maximum size of a client's CA file, in bytes. A system's whole bundle has about 200 KiB."""
 
+RECEIPT_PATHS = ("/v1/heartbeat", "/v1/applied")
+"""These requests go to the address of the stream, so that a program that gets a change can confirm it without DNS."""
+
 _CONNECTING = (errno.EINPROGRESS, errno.EWOULDBLOCK)
 TRUNCATED = "the connection was closed in the middle of the response"
 UNKNOWN_AUTHORITY = (18, 19, 20, 21)  # OpenSSL's X509_V_ERR codes for an untrusted certificate authority
@@ -57,16 +60,21 @@ class Link:
 
     Attributes:
         silence_max_s: the idle timeout for the next read.
+        is_resolving: whether it waits for DNS.
+        address: the IP address of its peer, once it is connected.
     """
 
     def __init__(self) -> None:
         self.silence_max_s = SILENCE_MAX_S
         self.is_interrupted = False
+        self.is_resolving = False
+        self.address: str | None = None
         self._pid = os.getpid()
         self._sock: socket.socket | None = None
 
     def attach(self, sock: socket.socket) -> None:
         self._sock = sock
+        self.address = sock.getpeername()[0]
         _LINKS.add(self)
         if self.is_interrupted:
             raise ConnectionAbortedError("the stream is not needed")
@@ -85,6 +93,9 @@ class Link:
 
 _LINKS: weakref.WeakSet[Link] = weakref.WeakSet()
 
+_STREAMING: weakref.WeakValueDictionary[str, Link] = weakref.WeakValueDictionary()
+"""For each URL, the stream that last had data."""
+
 
 def _shut_down(sock: Any) -> None:
     """Call the method of the base class, because that of an SSLSocket would discard its reader's state."""
@@ -102,9 +113,18 @@ def close_inherited_streams() -> None:
 
 def exchange(url: str, request: Request, timeout_s: float, ca_file: str | None = None) -> Outcome:
     """Send a request to the node at `url`. Return the response, or why there is none."""
+    link = _STREAMING.get(url)
+    if link is not None and request.path in RECEIPT_PATHS:
+        outcome = _exchange(url, request, timeout_s, ca_file, link.address)
+        if not isinstance(outcome, NotSent):  # a proxy that is being replaced keeps only its open connections
+            return outcome
+    return _exchange(url, request, timeout_s, ca_file)
+
+
+def _exchange(url: str, request: Request, timeout_s: float, ca_file: str | None, address: str | None = None) -> Outcome:
     deadline = Deadline(timeout_s)
     try:
-        sock = connect(url, deadline, ca_file)
+        sock = connect(url, deadline, ca_file, _resolve(url, address))
     except (OSError, ValueError) as error:  # ValueError: invalid host name
         return NotSent(reason_of(error))
     with sock:
@@ -130,32 +150,42 @@ def streaming(
         OSError, HTTPException: the connection failed, broke, or was idle for `link.silence_max_s`. The iterator raises
             these too.
     """
+    link.is_resolving = True
+    try:
+        addresses = _resolve(url)
+    finally:
+        link.is_resolving = False
     deadline = Deadline(timeout_s)
-    with connect(url, deadline, ca_file) as sock:
+    with connect(url, deadline, ca_file, addresses) as sock:
         link.attach(sock)
         response = send_request(sock, deadline, url, request)
         if response.status == 200:
-            yield _chunks(response, link)
+            yield _chunks(url, response, link)
         else:
             yield Response(response.status, None, response.read(CHUNK_SIZE))
 
 
-def _chunks(response: HTTPResponse, link: Link) -> Iterator[bytes]:
+def _chunks(url: str, response: HTTPResponse, link: Link) -> Iterator[bytes]:
     source: Any = response.fp.raw  # a _Source, see `send_request`
     while True:
         source.deadline = Deadline(link.silence_max_s)
         data = response.read1(CHUNK_SIZE)
         if not data:
             return
+        _STREAMING[url] = link
         yield data
 
 
-def connect(url: str, deadline: Deadline, ca_file: str | None) -> socket.socket:
+def _resolve(url: str, address: str | None = None) -> Sequence[Any]:
+    parts = urlsplit(url)
+    return socket.getaddrinfo(address or parts.hostname, parts.port or PORTS[parts.scheme], type=socket.SOCK_STREAM)
+
+
+def connect(url: str, deadline: Deadline, ca_file: str | None, addresses: Sequence[Any] = ()) -> socket.socket:
     """Connect to a node, using TLS for https. Raise OSError or ValueError if all its addresses fail."""
     parts = urlsplit(url)
-    addresses = socket.getaddrinfo(parts.hostname, parts.port or PORTS[parts.scheme], type=socket.SOCK_STREAM)
     refused = OSError("the host name has no address")
-    with closing(_attempts(addresses, deadline)) as attempts:
+    with closing(_attempts(addresses or _resolve(url), deadline)) as attempts:
         for sock, error in attempts:
             try:
                 if error:

@@ -115,8 +115,9 @@ class Subscription:
         for url in itertools.cycle(self._urls):
             if self._is_closed:
                 break
-            self._attempts.append(_Attempt(url, self._finished.put))
-            self._attempts[-1].start(self._nodes, requests)
+            if not self._is_resolving(url):  # under gevent, lookups would fill the application's thread pool
+                self._attempts.append(_Attempt(url, self._finished.put))
+                self._attempts[-1].start(self._nodes, requests)
             next_attempt_s = time.monotonic() + next(delays_s)
             while (attempt := self._next_finished(next_attempt_s - time.monotonic())) is not None:
                 if attempt.error is None:
@@ -130,6 +131,9 @@ class Subscription:
                     break
                 next_attempt_s = min(next_attempt_s, time.monotonic() + pause_s)
         return None
+
+    def _is_resolving(self, url: str) -> bool:
+        return any(attempt.url == url and attempt.link.is_resolving for attempt in self._attempts)
 
     def _next_finished(self, timeout_s: float) -> "_Attempt | None":
         """Return the next open attempt that has a result; None after the timeout, or after `close`."""

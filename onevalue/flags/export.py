@@ -24,7 +24,7 @@ from onevalue.flags.flagd.definitions import labels
 from onevalue.flags.flagd.parser_limits import LONG_KEY, is_long_key
 from onevalue.flags.flagd_document import FlagdDocument
 from onevalue.flags.key_tree import KeyTree, is_version_of, replaced_keys
-from onevalue.flags.selectors import Selection, listed_selections, selection_of, selections
+from onevalue.flags.selectors import Selection, listed_selections, selection_of, selections, words_of
 from onevalue.flags.shapes import VARIANT, is_entry, segment_path
 
 REMEMBERED_NAMES_MIN = 10  # a smaller export takes as long to make as to look up
@@ -223,7 +223,13 @@ class Export:
         """Return the items of a selector that match no name."""
         if self._names_in(selection_of(selector)):
             return []
-        return [item.text for item in listed_selections(selector) if item.root and not self._names_in(item)]
+        return [item.text for item in listed_selections(selector) if item.root and not self._has_match(item)]
+
+    def _has_match(self, item: Selection) -> bool:
+        if self._names_in(item):
+            return True
+        words = words_of(item.text)
+        return bool(words) and all(map(self._names_in, words))
 
     def flagd_document(self, selector: str = "") -> FlagdDocument:
         """Return the document for the providers that have this selector."""

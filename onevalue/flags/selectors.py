@@ -3,6 +3,7 @@
 Clients and nodes pass it on as it was written. It is part of a replica's id, on which all releases must agree.
 """
 
+import re
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -38,11 +39,17 @@ def listed_selections(selector: str) -> list[Selection]:
     return [selection_of(item) for item in items or [selector]]
 
 
+def words_of(text: str) -> list[Selection]:
+    """Return the items of a list with other separators, such as `shop billing`."""
+    words = map(selection_of, re.split(r"[\s,;]+", text, maxsplit=SELECTIONS_MAX - 1))
+    return [word for word in words if word.root]
+
+
 def selects_all(selector: str) -> bool:
     return any(not selection.root for selection in selections(selector))
 
 
 @lru_cache(PARSED_CACHED_MAX)
 def selections(selector: str) -> frozenset[Selection]:
-    """Return all that a selector may mean: its items, and the whole, because a key's name may contain a comma."""
-    return frozenset({selection_of(selector), *listed_selections(selector)})
+    """Return all that a selector may mean: its words, its items and the whole. A key may contain any separator."""
+    return frozenset({selection_of(selector), *listed_selections(selector), *words_of(selector)})

@@ -131,6 +131,7 @@ export class Follower {
   /** Reads a stream to its end. Returns why it had no flags, or an empty string if it had some. */
   async #follow({ url, response }: Opened): Promise<string> {
     const ended = new AbortController();
+    const { remoteAddress } = response.socket;
     let receipts: Receipts | undefined;
     let hasFlags = false;
     let failure = "the response has no flags";
@@ -138,7 +139,7 @@ export class Follower {
     try {
       addAbortSignal(this.#stopped.signal, response.setTimeout(SILENCE_MAX_MS));
       for await (const [kind, data] of eventsOf(response)) {
-        if (kind === "receipts") receipts = new Receipts(this.settings, url, data, ended.signal);
+        if (kind === "receipts") receipts = new Receipts(this.settings, url, remoteAddress, data, ended.signal);
         if (kind === "place") this.#place = JSON.parse(data) as Place;
         if (kind === "probe") receipts?.repeat();
         if (kind === "flags") {

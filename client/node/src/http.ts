@@ -1,8 +1,9 @@
 // Requests to nodes. No timer or open connection of this module keeps a process alive.
-import { readFileSync } from "node:fs";
 import * as http from "node:http";
 import * as https from "node:https";
 import { setTimeout as delay } from "node:timers/promises";
+import { trustedIn } from "./authorities";
+import { lookupOption } from "./lookups";
 import type { Settings } from "./options";
 
 const RESPONSE_TIME_MAX_MS = 10_000;
@@ -13,6 +14,8 @@ export interface Request {
   path: string;
   body: string;
   headers?: Record<string, string>;
+  /** Where to connect, instead of resolving the URL's host. */
+  address?: string | undefined;
 }
 
 export class StatusError extends Error {
@@ -33,16 +36,19 @@ export async function pause(ms: number, signal: AbortSignal): Promise<void> {
 export async function post(
   { token, caFile }: Settings,
   url: string,
-  { path, body, headers }: Request,
+  { path, body, headers, address }: Request,
   signal: AbortSignal,
 ): Promise<http.IncomingMessage> {
   const isSecure = url.startsWith("https:");
+  const protocol = isSecure ? https : http;
   const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
-    const request = (isSecure ? https : http).request(url + path, {
+    const request = protocol.request(url + path, {
       method: "POST",
       headers: { "Content-Type": "application/json", "User-Agent": "onevalue", ...headers },
-      agent: false, // neither the application's proxy, nor idle connections that would count against the node's limit
-      ca: isSecure && caFile ? readFileSync(caFile) : undefined,
+      // Neither the application's proxy, nor idle connections that would count against the node's limit.
+      agent: new protocol.Agent(),
+      lookup: lookupOption(address),
+      ca: isSecure && caFile ? trustedIn(caFile) : undefined, // read each time, since a new CA may be added
       timeout: RESPONSE_TIME_MAX_MS,
       signal,
     });

@@ -7,6 +7,15 @@ const DEFAULT_PORT = 8080;
 const DEFAULT_URL = `http://127.0.0.1:${DEFAULT_PORT}`;
 const SELECTOR_LENGTH_MAX = 256; // keeps the request's headers within the limits of proxies
 const NAME_LENGTH_MAX = 64;
+const QUOTES = "\"'`\u201c\u201d\u201e\u2018\u2019";
+const QUOTED = new RegExp(`^[${QUOTES}](.*)[${QUOTES}]$`, "s");
+const BETWEEN_URLS = new RegExp(`[\\s,;${QUOTES}]+`);
+
+/** The route at the end of a pasted API URL. Any other path is a proxy's prefix, even if it contains /v1/. */
+const ROUTE = new RegExp(
+  "(?<!/)/v1(/|/(value|watch|live|history|audit|undo|dismiss|rollout|ramp|applied|heartbeat|status|members|fleet|flags" +
+    "|targets|query|event|force-leave|keys|tokens|backup|tasks|openapi|page)(\\.json)?([/?#](?!.*\\bv1/).*)?)?$",
+);
 
 export interface OneValueOptions {
   /** The nodes, separated by commas. Default: `ONEVALUE_URL`, or the node on this host. */
@@ -19,7 +28,7 @@ export interface OneValueOptions {
   select?: string | undefined;
   /** Where to save the flags, for a start during an outage. Default: `ONEVALUE_CACHE_DIR`, or nowhere. */
   cacheDir?: string | undefined;
-  /** The certificates to trust, as a PEM file. Default: `ONEVALUE_CA_FILE`, or those of Node.js. */
+  /** The certificates to trust, as a PEM or DER file. Default: `ONEVALUE_CA_FILE`, or those of Node.js. */
   caFile?: string | undefined;
 }
 
@@ -58,7 +67,7 @@ export function settingsOf(options: OneValueOptions, environment = process.env):
   if (select.length > SELECTOR_LENGTH_MAX) {
     throw new TypeError(`select has ${select.length} characters (limit ${SELECTOR_LENGTH_MAX})`);
   }
-  const entryPoint = basename(process.argv[1] ?? "node");
+  const entryPoint = entryPointOf(environment);
   const name = given("name") || unquoted(environment.OTEL_SERVICE_NAME) || entryPoint;
   return {
     urls: urlsIn(given("url")),
@@ -72,8 +81,18 @@ export function settingsOf(options: OneValueOptions, environment = process.env):
   };
 }
 
+function entryPointOf(environment: NodeJS.ProcessEnv): string {
+  const script = basename(process.argv[1] ?? "node");
+  const isWrapperOfPm2 = script.startsWith("ProcessContainer"); // child processes inherit pm2's variable too
+  return isWrapperOfPm2 ? basename(environment.pm_exec_path ?? script) : script;
+}
+
+function trimmed(text: string): string {
+  return text.replace(/^[\s\u200b]+|[\s\u200b]+$/g, "");
+}
+
 function unquoted(text = ""): string {
-  return text.trim().replace(/^["'](.*)["']$/s, "$1");
+  return trimmed(trimmed(text).replace(QUOTED, "$1"));
 }
 
 function absolute(path: string): string {
@@ -81,13 +100,16 @@ function absolute(path: string): string {
 }
 
 function urlsIn(text: string): string[] {
-  if (/[@?#]/.test(text)) throw new TypeError("a node's URL cannot have a password or a query. Set ONEVALUE_TOKEN");
-  const nodes = text.split(/[\s,;"']+/).filter(Boolean);
+  const items = text.split(BETWEEN_URLS).filter(Boolean);
+  const nodes = items.map((item) => item.replace(ROUTE, ""));
+  if (nodes.some((node) => /[@?#]/.test(node))) {
+    throw new TypeError("a node's URL cannot have a password or a query. Set ONEVALUE_TOKEN");
+  }
   return nodes.length ? nodes.map(urlOf) : [DEFAULT_URL];
 }
 
 function urlOf(node: string): string {
-  let url = node.replace(/(?<!\/)\/(v1(\/(value|watch|status)?)?)?$/, "");
+  let url = node.replace(/(?<![:/])\/+$/, "").replace(/^https?:\/\//i, (scheme) => scheme.toLowerCase());
   if (!url.includes("/")) {
     const host = isIPv6(url) ? `[${url}]` : url;
     url = /:[^\]:]*$/.test(host) ? `http://${host}` : `http://${host}:${DEFAULT_PORT}`;

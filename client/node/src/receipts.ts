@@ -12,11 +12,16 @@ export class Receipts {
   #isDue = false;
   #isSending = false;
   #failures = 0;
+  #usesDns = false;
 
-  /** @param signal is aborted when the stream ends. */
+  /**
+   * @param address is the stream's peer, so that receipts need no DNS.
+   * @param signal is aborted when the stream ends.
+   */
   constructor(
     private readonly settings: Settings,
     private readonly url: string,
+    private readonly address: string | undefined,
     private readonly id: string,
     private readonly signal: AbortSignal,
   ) {}
@@ -46,14 +51,17 @@ export class Receipts {
 
   /** Returns how long to wait before the next receipt. */
   async #send(): Promise<number> {
+    const request = { path: "/v1/heartbeat", body: this.#body, address: this.#usesDns ? undefined : this.address };
     try {
-      const response = await post(this.settings, this.url, { path: "/v1/heartbeat", body: this.#body }, this.signal);
+      const response = await post(this.settings, this.url, request, this.signal);
       const seconds = await fieldOf(response, "pause_s");
       this.#failures = 0;
       return typeof seconds === "number" ? Math.min(1000 * seconds, RETRY_MS) : RETRY_MS;
     } catch (error) {
       this.#isDue = true;
       this.#failures++;
+      // A proxy that is being replaced keeps its streams, but accepts no new connections.
+      if (!(error instanceof StatusError)) this.#usesDns = !this.#usesDns;
       const status = error instanceof StatusError ? error.status : 503;
       if (status === 409 && this.#failures < MISDIRECTED_MAX) return MISDIRECTED_RETRY_MS;
       return status >= 500 || status === 409 || status === 429 ? RETRY_MS : REFUSED_RETRY_MS;

@@ -40,3 +40,13 @@ test("reports are on unless ONEVALUE_USAGE has anything but a yes", () => {
   for (const text of [undefined, "", "yes", '"True"', "ON\n", "1"]) assert.equal(isReporting(text), true, text);
   for (const text of ["no", "0", "nope", "yes please"]) assert.equal(isReporting(text), false, text);
 });
+
+test("under pm2, a program is named after its own script", (context) => {
+  const { argv } = process;
+  context.after(() => (process.argv = argv));
+  const environment = { pm_exec_path: "/srv/shop.js" };
+  process.argv = ["node", "/usr/lib/node_modules/pm2/lib/ProcessContainerFork.js"];
+  assert.equal(settingsOf({}, environment).name, "shop.js");
+  process.argv = ["node", "/srv/child.js"];
+  assert.equal(settingsOf({}, environment).name, "child.js");
+});

@@ -1,7 +1,7 @@
 // The provider against scripted nodes. OneValue's end-to-end tests run it against real ones.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { createServer } from "node:http";
+import http, { createServer } from "node:http";
 import { afterEach, beforeEach, mock, test } from "node:test";
 import { OpenFeature, ProviderEvents } from "@openfeature/server-sdk";
 import { OneValueProvider } from "onevalue-provider";
@@ -131,4 +131,18 @@ test("events may arrive in any pieces", async () => {
     ["a", "1"],
     ["heartbeat", ""],
   ]);
+});
+
+test("the application's proxy agent is not used", async (context) => {
+  class ProxyAgent extends http.Agent {
+    constructor(url) {
+      super();
+      this.proxy = new URL(url);
+    }
+  }
+  const { globalAgent } = http;
+  context.after(() => (http.globalAgent = globalAgent));
+  http.globalAgent = new ProxyAgent("http://127.0.0.1:1");
+  await start(await node((response) => send(response, 7)));
+  assert.equal(await client.getNumberValue("limit", 0), 7);
 });

@@ -11,7 +11,6 @@ Errors are subclasses of ClientError, and can be imported from `onevalue.client`
 
 import secrets
 from collections.abc import Coroutine, Mapping, Sequence
-from functools import partial
 from io import BytesIO
 from typing import Any, TypeVar
 
@@ -36,6 +35,7 @@ from onevalue.client import failover
 from onevalue.client.failover import Lost, NotSent, Outcome, Plan, Request
 from onevalue.client.nodes import PROGRAM_READ_HEADERS, is_reporting, program_name, program_selector
 from onevalue.client.responses import RESPONSE_SIZE_MAX, HostIdentity, Reading, Response, reading, refusal
+from onevalue.client.twisted.resolving import ResolvingReactor, SharedLookups
 from onevalue.client.twisted.tls import Endpoints
 from onevalue.client.twisted.watched_value import TwistedWatch
 from onevalue.client.write_request import plan_write
@@ -86,8 +86,10 @@ class Client:
         self._authorization = {} if token is None else {"Authorization": f"Bearer {token}"}
         self._timeout_s = timeout_s
         self._rng = rng or secrets.SystemRandom()
-        endpoints = Endpoints(reactor, tls or BrowserLikePolicyForHTTPS(), CONNECT_SHARE * timeout_s)
-        self._agent = Agent.usingEndpointFactory(reactor, endpoints, QuietPool(reactor, persistent=False))
+        lookups = SharedLookups(reactor)
+        policy = tls or BrowserLikePolicyForHTTPS()
+        self._agent = _agent(ResolvingReactor(reactor, lookups.resolve), policy, timeout_s)
+        self._agent_without_dns = _agent(ResolvingReactor(reactor, lookups.recall), policy, timeout_s)
         self._cooperator = Cooperator(scheduler=lambda call: reactor.callLater(0, call))  # not the global reactor
         self._in_flight = InFlight()
         self._watched: list[TwistedWatch] = []
@@ -146,7 +148,6 @@ class Client:
             raise UnreachableError("the client was stopped")
         name = name or program_name()
         select = program_selector(select)
-        send = partial(self._exchange, time_s=self._timeout_s)
         watched = TwistedWatch(
             self._reactor,
             self._urls,
@@ -154,7 +155,7 @@ class Client:
             self._rng,
             self._identity,
             name,
-            send,
+            self._exchange_for_stream,
             select,
             reports=is_reporting(),
         )
@@ -189,16 +190,23 @@ class Client:
         try:
             url = next(plan)
             while True:
-                url = plan.send(await self._exchange(url, request, time_s))
+                url = plan.send(await self._exchange(self._agent, url, request, time_s))
         except StopIteration as end:
             self._urls = self._urls[self._urls.index(url) :] + self._urls[: self._urls.index(url)]
             result: Response = end.value
             return result
 
-    async def _exchange(self, url: str, request: Request, time_s: float) -> Outcome:
+    async def _exchange_for_stream(self, url: str, request: Request) -> Outcome:
+        """Send a receipt or a report. It needs DNS only if the node's last addresses accept no connection."""
+        outcome = await self._exchange(self._agent_without_dns, url, request, self._timeout_s)
+        if isinstance(outcome, NotSent):
+            return await self._exchange(self._agent, url, request, self._timeout_s)
+        return outcome
+
+    async def _exchange(self, agent: Agent, url: str, request: Request, time_s: float) -> Outcome:
         deadline = self._reactor.seconds() + time_s
         try:
-            response = await self._send(url, request, time_s)
+            response = await self._send(agent, url, request, time_s)
             left_s = max(0.0, deadline - self._reactor.seconds())
             content = await read_body(response, RESPONSE_SIZE_MAX).addTimeout(left_s, self._reactor)
         except (ConnectError, DNSLookupError) as error:
@@ -208,13 +216,13 @@ class Client:
         etags = response.headers.getRawHeaders("ETag")
         return Response(response.code, etags[0] if etags else None, content)
 
-    def _send(self, url: str, request: Request, time_s: float) -> Deferred[IResponse]:
+    def _send(self, agent: Agent, url: str, request: Request, time_s: float) -> Deferred[IResponse]:
         """Send a request. The Deferred fires with the response headers, or fails with ConnectError if unsent."""
         headers = {"User-Agent": "onevalue", **self._authorization, **request.headers}
         body = None
         if request.body is not None:
             body = FileBodyProducer(BytesIO(request.body), self._cooperator)
-        sent: Deferred[Any] = HTTPClient(self._agent).request(  # a fresh client, so that cookies do not accumulate
+        sent: Deferred[Any] = HTTPClient(agent).request(  # a fresh client, so that cookies do not accumulate
             request.method,
             Url.from_text(url + request.path),
             headers=Headers({name: [value] for name, value in headers.items()}),
@@ -228,13 +236,19 @@ class Client:
     async def _open_stream(self, url: str, requests: Sequence[Request]) -> IResponse:
         """Return the response with status 200. `requests` are those of `StateFollower.requests`."""
         request, *fallbacks = requests
-        response = await self._send(url, request, self._timeout_s)
+        response = await self._send(self._agent, url, request, self._timeout_s)
         if response.code == 200:
             return response
         content = await read_body(response, RESPONSE_SIZE_MAX).addTimeout(self._timeout_s, self._reactor)
         if fallbacks and response.code < 500:
             return await self._open_stream(url, fallbacks)
         raise refusal(Response(response.code, None, content))
+
+
+def _agent(reactor: Any, policy: IPolicyForHTTPS, timeout_s: float) -> Agent:
+    endpoints = Endpoints(reactor, policy, CONNECT_SHARE * timeout_s)
+    agent: Agent = Agent.usingEndpointFactory(reactor, endpoints, QuietPool(reactor, persistent=False))
+    return agent
 
 
 def _cancellable(sent: Deferred[_T]) -> Deferred[_T]:

@@ -2,6 +2,8 @@
 
 import asyncio
 import os
+import socket
+import threading
 import time
 import traceback
 from unittest import mock
@@ -9,7 +11,7 @@ from unittest import mock
 import pytest
 
 from onevalue import Nodes, RefusedError, UnreachableError, aio
-from onevalue.client import nodes
+from onevalue.client import nodes, reconnection
 from onevalue.client.reconnection import HEDGE_AFTER_S
 from tests.lab.command_process import NOBODY
 from tests.support.client.blocking_client import FROZEN, PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
@@ -55,6 +57,43 @@ class WatchTests(BlockingClientTestCase):
         watched.stop()
         assert attempt.closed.wait(PATIENCE_S / 2)
         assert watched.value == "default"
+
+
+class DnsTests(BlockingClientTestCase):
+    hedge_after_s = 0.001
+
+    def setUp(self):
+        super().setUp()
+        self.lookups = []
+        self.is_dns_up = threading.Event()
+        self.addCleanup(self.is_dns_up.set)
+        resolve = socket.getaddrinfo
+
+        def lookup(host, *arguments, **keywords):
+            if host == "flags.test":
+                self.lookups.append(host)
+                self.is_dns_up.wait()
+            return resolve("127.0.0.1", *arguments, **keywords)
+
+        self.patch(socket, "getaddrinfo", lookup)
+
+    def test_no_attempt_begins_while_an_earlier_one_waits_for_the_same_name(self):
+        self.patch(reconnection, "HEDGE_AFTER_MAX_S", 0.02)
+        frozen = self.member(FROZEN)
+        self.watch(NOBODY.replace("127.0.0.1", "flags.test"), frozen.url).observe(lambda _: None)
+        wait_until(lambda: self.lookups)
+        frozen.connection(len(frozen.connections) + 10)
+        assert len(self.lookups) < 5  # the thread of an attempt may start late
+
+    def test_a_receipt_needs_no_lookup(self):
+        self.patch(reconnection, "HEDGE_AFTER_S", PATIENCE_S)
+        member = self.member(stream_of(1, "first"))
+        self.is_dns_up.set()
+        watched = self.watch(member.url.replace("127.0.0.1", "flags.test"))
+        assert watched.value == "first"
+        self.is_dns_up.clear()
+        member.send(b"event: receipts\ndata: s1\n\n" + event(2, "second"))
+        assert b"POST /v1/heartbeat" in member.connection(1).request
 
 
 class GetTests(BlockingClientTestCase):

@@ -74,9 +74,30 @@ class WatchedTests(SynchronousTestCase):
         lookups = []
         self.net.nameResolver.resolveHostName = lambda receiver, *_, **__: lookups.append(receiver)
         stream.stream(b"event: receipts\ndata: s1\n\n", event(5, 1))
+        self.net.refuse()  # at the stream's address
         self.watched.stop()
-        self.net.pump([1] * 30)
+        self.net.pump([10] * 30)
         assert len(lookups) == 1
+
+    def test_a_receipt_needs_no_lookup(self) -> None:
+        stream = self.net.accept()
+        self.net.nameResolver.resolveHostName = lambda *_, **__: None
+        stream.stream(b"event: receipts\ndata: s1\n\n", event(5, 1))
+        assert b"POST /v1/heartbeat" in self.net.accept().request
+
+    def test_attempts_share_a_slow_lookup_and_connect_when_it_ends(self) -> None:
+        stream = self.net.accept()
+        resolve = self.net.nameResolver.resolveHostName
+        lookups = []
+        self.net.nameResolver.resolveHostName = lambda receiver, _, portNumber: lookups.append((receiver, portNumber))
+        stream.lose()
+        self.net.pump([1] * 60)
+        ports = [port for _, port in lookups]
+        assert len(ports) == len(set(ports))
+        for receiver, port in lookups:
+            resolve(receiver, "", port)
+        self.net.accept().stream(event(5, 1))
+        assert self.watched.value == 1
 
     def test_receipts_are_sent_only_if_the_node_requests_them(self) -> None:
         self.net.accept().stream(event(5, 1))
