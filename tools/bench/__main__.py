@@ -25,6 +25,7 @@ from tools.bench import (
     flag_delivery,
     footprint,
     latency,
+    main_job,
     node_provider,
     overhead,
     page,
@@ -34,6 +35,7 @@ from tools.bench import (
     switches,
     sync_peer,
     throughput,
+    writers,
 )
 from tools.bench.day.run import day
 from tools.bench.day.scenes import SCENES
@@ -42,6 +44,8 @@ from tools.bench.tables import with_tables
 PAGE = Path(__file__).parents[2] / "docs/reference/benchmarks.md"
 
 BENCHMARKS: dict[str, Callable[..., str]] = {
+    "watch": main_job.main_job,
+    "writers": writers.writers,
     "day": day,
     "reads": throughput.reads,
     "flags": throughput.flags,

@@ -1,4 +1,4 @@
-"""The servers that a node is compared with. Those that are not installed yield None."""
+"""The servers that a node is compared with. Those that are not installed yield None, or no servers."""
 
 import json
 import re
@@ -86,9 +86,15 @@ def go(directory: Path) -> Iterator[Server | None]:
 
 @contextmanager
 def consul(directory: Path, count: int = 1) -> Iterator[Server | None]:
-    """Run a cluster of Consul servers with their data on disk, and yield the leader."""
+    with consul_servers(directory, count) as servers:
+        yield next(iter(servers), None)
+
+
+@contextmanager
+def consul_servers(directory: Path, count: int) -> Iterator[list[Server]]:
+    """Run a cluster of Consul servers with their data on disk. The first is the leader."""
     if not shutil.which("consul"):
-        yield None
+        yield []
         return
     hosts = addresses(count)
     with ExitStack() as stack:
@@ -101,14 +107,21 @@ def consul(directory: Path, count: int = 1) -> Iterator[Server | None]:
             servers[host] = stack.enter_context(running(command, host, directory))
         first = servers[hosts[0]]
         until(lambda: first.request("PUT", "/v1/kv/ready", b"1"), TIMEOUT_S, "Consul to elect a leader")
-        yield servers[json.loads(first.request("GET", "/v1/status/leader")).partition(":")[0]]
+        leader = servers.pop(json.loads(first.request("GET", "/v1/status/leader")).partition(":")[0])
+        yield [leader, *servers.values()]
 
 
 @contextmanager
 def etcd(directory: Path, count: int = 1) -> Iterator[Server | None]:
-    """Run an etcd cluster, and yield the leader."""
+    with etcd_servers(directory, count) as servers:
+        yield next(iter(servers), None)
+
+
+@contextmanager
+def etcd_servers(directory: Path, count: int) -> Iterator[list[Server]]:
+    """Run an etcd cluster. The first server is the leader."""
     if not shutil.which("etcd"):
-        yield None
+        yield []
         return
     peer_urls = {host: f"http://{host}:2380" for host in addresses(count)}
     members = ",".join(f"{host}={url}" for host, url in peer_urls.items())
@@ -122,7 +135,7 @@ def etcd(directory: Path, count: int = 1) -> Iterator[Server | None]:
             servers.append(stack.enter_context(running(command, host, directory)))
         for server in servers:
             server.wait_for("/health", b"true")
-        yield next(filter(_is_etcd_leader, servers))
+        yield sorted(servers, key=_is_etcd_leader, reverse=True)
 
 
 def _is_etcd_leader(server: Server) -> bool:
