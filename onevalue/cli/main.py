@@ -297,11 +297,20 @@ def _hint_for(error: ClientError, options: argparse.Namespace) -> str:
         if any(url.startswith("https:") for url in named) and TIMED_OUT in error.failures:
             return ". If the node has no certificate, use http://"
         if CLOSED in error.failures or os.strerror(errno.ECONNRESET) in error.failures:
-            advice = ". The node may have just stopped. Try again, or specify another node with --url"
-            if not any(url.startswith("https:") for url in named):
-                advice += ". If the node has a certificate, use https://"
-            return advice
+            return _closed_connection_hint(uses_tls=any(url.startswith("https:") for url in named))
     return ""
+
+
+def _closed_connection_hint(*, uses_tls: bool) -> str:
+    if uses_tls:
+        return (
+            ". If this is a proxy, it has no usable node: the nodes are down, or their certificate has expired, or the"
+            " proxy does not trust it. To find out, or to write anyway, specify a node with --url and --ca-file"
+        )
+    return (
+        ". The node may have just stopped, or this is a proxy without a usable node. Try again, or specify another"
+        " node with --url. If the node has a certificate, use https://"
+    )
 
 
 def _exit_status(error: ClientError) -> Exit:

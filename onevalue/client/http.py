@@ -39,6 +39,7 @@ RECEIPT_PATHS = ("/v1/heartbeat", "/v1/applied")
 _CONNECTING = (errno.EINPROGRESS, errno.EWOULDBLOCK)
 TRUNCATED = "the connection was closed in the middle of the response"
 UNKNOWN_AUTHORITY = (18, 19, 20, 21)  # OpenSSL's X509_V_ERR codes for an untrusted certificate authority
+CERTIFICATE_EXPIRED = 10
 
 
 class Deadline:
@@ -243,8 +244,8 @@ def trusted_in(ca_file: str) -> str:
 
 def _tls(ca_file: str | None) -> ssl.SSLContext:
     context = ssl.create_default_context(cadata=None if ca_file is None else trusted_in(ca_file))
-    # From Python 3.13, this flag rejects a CA without the keyUsage extension. The OpenSSL commands in
-    # docs/operations/security.md create such CAs, and nodes accept them.
+    # From Python 3.13, this flag rejects a CA without the keyUsage extension. `openssl req -x509` creates such
+    # CAs by default, and nodes accept them.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # allow trusting an intermediate CA
     return context
@@ -279,6 +280,8 @@ def reason_of(error: Exception) -> str:
             reason = f"its certificate is not trusted: {error.verify_message}"
             if error.verify_code in UNKNOWN_AUTHORITY:
                 reason += ". Set ONEVALUE_CA_FILE to the certificate of its CA"
+            elif error.verify_code == CERTIFICATE_EXPIRED:
+                reason += ". See docs/operations/rotation.md#an-expired-certificate"
             return reason
     text = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
     if isinstance(error, OSError) and error.filename:  # a request opens no other file

@@ -5,12 +5,9 @@ is missing from docs/reference/options.md.
 """
 # ruff: noqa: RUF009  # `option` returns a field, like `dataclasses.field`
 
-from collections.abc import Sequence
 from dataclasses import dataclass, fields
 from functools import partial
 from pathlib import Path
-
-from twisted.internet.ssl import Certificate
 
 from onevalue.common.addresses import LOOPBACK, HttpAddress, advertised_address, own_address, split_host_port
 from onevalue.common.data_directory import Owner
@@ -45,7 +42,7 @@ from onevalue.node.option import (
     yes_or_no,
 )
 from onevalue.node.value_paths import check_appended_path, check_directory, check_path
-from onevalue.replication.certificates import read_authorities
+from onevalue.replication.certificates import CaFile
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, HISTORY_MAX_LIMIT
 from onevalue.store.state import INITIAL_DEFAULT
 
@@ -204,9 +201,10 @@ class NodeConfig:
         may_be_none=True,
         words="none: anyone can read and write",
     )
-    authorities: Sequence[Certificate] | None = option(
-        "--ca-file FILE: the CA that signs the nodes' certificates, in PEM. No other CA is then trusted",
-        lambda text: read_authorities(Path(text)),
+    ca_file: CaFile | None = option(
+        "--ca-file FILE: the CA that signs the nodes' certificates, in PEM. No other CA is then trusted."
+        " Reloaded on SIGHUP",
+        lambda text: CaFile.read(Path(text)),
         None,
         words="the system's CAs",
     )

@@ -18,6 +18,7 @@ from onevalue.gossip.queries import Save
 from onevalue.gossip.transport import Sockets
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.node.assembly import Parts, join_targets
+from onevalue.node.certificate_monitor import certificate_monitors
 from onevalue.node.config import NodeConfig
 from onevalue.node.copied_directory import identity_of
 from onevalue.node.http_endpoint import endpoint_of
@@ -26,6 +27,7 @@ from onevalue.node.log_messages import ChangeLogger, DebugLogger, log_start, nam
 from onevalue.node.own_address import own_address
 from onevalue.node.reloading import make_reloader
 from onevalue.node.world import World
+from onevalue.replication.certificates import Authorities
 from onevalue.replication.exchange_deadline import EXCHANGE_TIME_MAX_S
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S, call_member
 from onevalue.replication.http_exchange import exchange_states, quiet_client
@@ -57,10 +59,11 @@ def open_world(config: NodeConfig, reactor: Reactor = None) -> World:
     envelope, save_keys = _read_keys(config)
     access = Access(None if config.token_file is None else config.token_file.read())
     signer = Signer(envelope, secrets.token_bytes)
-    sync_client = quiet_client(reactor, EXCHANGE_TIME_MAX_S, config.authorities)
-    call_client = quiet_client(reactor, CALL_TIME_MAX_S, config.authorities)
+    authorities = Authorities(config.ca_file)
+    sync_client = quiet_client(reactor, EXCHANGE_TIME_MAX_S, authorities)
+    call_client = quiet_client(reactor, CALL_TIME_MAX_S, authorities)
     pool = QuietPool(reactor)
-    persistent_client = quiet_client(reactor, CALL_TIME_MAX_S, config.authorities, pool=pool)
+    persistent_client = quiet_client(reactor, CALL_TIME_MAX_S, authorities, pool=pool)
     return World(
         reactor=reactor,
         rng=random.Random(),  # noqa: S311  # never used for keys or nonces
@@ -82,6 +85,7 @@ def open_world(config: NodeConfig, reactor: Reactor = None) -> World:
         save_keys=save_keys,
         signer=signer,
         access=access,
+        authorities=authorities,
         host_names=names_of_this_host(),
         lag=LagProbe(reactor),
         connections_max=connections_admitted(open_files_max()),
@@ -91,7 +95,7 @@ def open_world(config: NodeConfig, reactor: Reactor = None) -> World:
 
 def make_web(config: NodeConfig, world: World, parts: Parts) -> WebService:
     """Return the HTTP service. It also serves the calls that other nodes make to the gossip port."""
-    endpoint = endpoint_of(EarlyPorts(world.reactor), config.http.description)
+    endpoint = endpoint_of(EarlyPorts(world.reactor), config.http.description, world.certificates)
     connections_max = world.connections_max - sum(feature.connections_max for feature in parts.features)
     web = WebService(world.reactor, endpoint, parts, parts.features, connections_max)
     assert isinstance(world.transport, Sockets)
@@ -115,8 +119,10 @@ def host_services(config: NodeConfig, world: World, parts: Parts, web: WebServic
     if config.schema is not None:
         parts.writer.schema = config.schema.read()
         warn(parts.writer.schema.warnings)
+    reloader = make_reloader(config, world, parts)
     return [
-        make_reloader(config, world, parts),
+        reloader,
+        *certificate_monitors(config, world, parts.health, reloader),
         DebugLogger(
             reactor=reactor, store=parts.store, membership=parts.membership, interval_s=config.debug_interval_s
         ),

@@ -11,20 +11,23 @@ from contextlib import suppress
 from ipaddress import ip_address
 from typing import Any
 
-from cryptography.x509 import load_pem_x509_certificates
 from OpenSSL import SSL, crypto
-from twisted.internet.endpoints import AdoptedStreamServerEndpoint, SSL4ServerEndpoint, serverFromString
-from twisted.internet.interfaces import IOpenSSLContextFactory, IStreamServerEndpoint
-from twisted.internet.ssl import CertificateOptions, DiffieHellmanParameters
-from twisted.python.filepath import FilePath
-from zope.interface import implementer
+from twisted.internet.endpoints import (
+    AdoptedStreamServerEndpoint,
+    SSL4ServerEndpoint,
+    quoteStringArgument,
+    serverFromString,
+)
+from twisted.internet.interfaces import IStreamServerEndpoint
 
 from onevalue.common.addresses import EVERYWHERE, LOOPBACK, HttpAddress, http_at, split_host_port
 from onevalue.common.types import HTTP_PORT_DEFAULT, port_number
+from onevalue.node.served_certificates import ServedCertificate, ServedCertificates, TlsFiles
 
 _SCHEMES = {"tcp": "http", "tcp6": "http", "ssl": "https"}
 _INHERITED = "systemd:"
 _NAME = re.compile(r"(?<=:)name=([^:]*)")
+_BRACKETED_INTERFACE = re.compile(r"(?<=:interface=)\[([^]\\]+)\]")
 _FAMILIES = {socket.AF_INET: "INET", socket.AF_INET6: "INET6", socket.AF_UNIX: "UNIX"}
 
 
@@ -49,6 +52,7 @@ def read_http(text: str, default_port: int = HTTP_PORT_DEFAULT) -> HttpAddress:
         host, port = split_host_port(everywhere(text), default_port)
         return http_at(str(ip_address(LOOPBACK if host == "localhost" else host)), port)
     _check_name(text)
+    text = _BRACKETED_INTERFACE.sub(lambda match: quoteStringArgument(match[1]), text)
     try:
         endpoint = endpoint_of(None, text)  # only to validate it
     except OSError as error:
@@ -81,40 +85,28 @@ def everywhere(text: str) -> str:
     return re.sub(r"^\*?(?=:[0-9]+$)", EVERYWHERE, text)
 
 
-def endpoint_of(reactor: Any, description: str) -> IStreamServerEndpoint:
+def endpoint_of(reactor: Any, description: str, served: ServedCertificates | None = None) -> IStreamServerEndpoint:
     """Return the endpoint for a strports description. A TLS endpoint sends the whole certificate chain.
 
     `serverFromString` sends only the first certificate, unless `extraCertChain=` names a file with the others.
+
+    Args:
+        served: the certificates that the node monitors and reloads. The endpoint's is added.
     """
     endpoint: IStreamServerEndpoint = serverFromString(reactor, description)
     arguments = _arguments(description)
     if not isinstance(endpoint, SSL4ServerEndpoint):
         return endpoint
+    certificate = ServedCertificate(tls_files_of(description))
+    if served is not None:
+        certificate = served.setdefault(certificate.files, certificate)
     port = int(arguments["port"])
     backlog = int(arguments.get("backlog", 50))
-    return SSL4ServerEndpoint(reactor, port, _ServerContext(arguments), backlog, arguments.get("interface", ""))
+    return SSL4ServerEndpoint(reactor, port, certificate, backlog, arguments.get("interface", ""))
 
 
-@implementer(IOpenSSLContextFactory)
-class _ServerContext:
-    """Twisted's TLS settings, with files that OpenSSL loads itself, since pyOpenSSL deprecates X509 and PKey."""
-
-    def __init__(self, arguments: dict[str, str]) -> None:
-        method = arguments.get("sslmethod")
-        parameters = arguments.get("dhParameters")
-        self._context: SSL.Context = CertificateOptions(
-            method=None if method is None else getattr(SSL, method),
-            dhParameters=None if parameters is None else DiffieHellmanParameters.fromFile(FilePath(parameters)),
-        ).getContext()
-        key_file = arguments.get("privateKey", "server.pem")  # the defaults are Twisted's
-        self._context.use_certificate_chain_file(arguments.get("certKey", key_file))
-        self._context.use_privatekey_file(key_file)
-        if "extraCertChain" in arguments:
-            for certificate in load_pem_x509_certificates(FilePath(arguments["extraCertChain"]).getContent()):
-                self._context.add_extra_chain_cert(certificate)
-
-    def getContext(self) -> SSL.Context:
-        return self._context
+def tls_files_of(description: str) -> TlsFiles:
+    return TlsFiles.from_arguments(_arguments(description))
 
 
 _POSITIONS = ("port", "privateKey", "certKey", "sslmethod", "interface", "backlog", "extraCertChain", "dhParameters")

@@ -1,4 +1,4 @@
-"""Reload tokens, the schema, keys and the files of features while the node runs. SIGHUP triggers this."""
+"""Reload tokens, the schema, keys, certificates and the files of features while the node runs. SIGHUP triggers this."""
 
 import secrets
 from collections.abc import Callable
@@ -69,6 +69,8 @@ def make_reloader(config: NodeConfig, world: World, parts: Parts) -> Reloader:
         reloader.add(partial(_reload_schema, config.schema, parts), "keeping the old schema")
     if config.agent is not None and config.key_file is not None:
         reloader.add(partial(_reload_keys, config.key_file, world.envelope), "keeping the old keys")
+    if config.ca_file is not None:
+        reloader.add(world.authorities.reload, "keeping the old CAs")
     return reloader
 
 

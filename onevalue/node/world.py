@@ -8,7 +8,9 @@ from onevalue.gossip.queries import Save
 from onevalue.gossip.transport import Transport
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.node.lag import LagProbe
+from onevalue.node.served_certificates import ServedCertificates
 from onevalue.replication.broadcaster import ExchangeStates
+from onevalue.replication.certificates import Authorities
 from onevalue.replication.feature_calls import CallMember
 from onevalue.replication.signing import Signer
 from onevalue.store.journal.identity import DirectoryIdentity
@@ -44,6 +46,8 @@ class World:
     save_keys: Save | None = None
     signer: Signer
     access: Access = field(default_factory=Access)
+    certificates: ServedCertificates = field(default_factory=dict)
+    authorities: Authorities = field(default_factory=Authorities)
     lag: LagProbe
     host_names: Sequence[str] = ()
     connections_max: int = 0

@@ -4,10 +4,11 @@ Twisted's own check accepts a certificate that contains no name at all (seen wit
 24.1). This module rejects any certificate that it cannot verify.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
+from dataclasses import dataclass
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import load_pem_x509_certificates
@@ -18,6 +19,7 @@ from twisted.internet.ssl import Certificate, CertificateOptions, platformTrust,
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from onevalue.common.certificate_chains import Chain
 from onevalue.common.errors import OptionError, UndecipherableError
 from onevalue.common.logs import reason
 from onevalue.common.text_files import certificates_in
@@ -31,7 +33,7 @@ _WHY = {
 _UNTRUSTED = "it is not signed by a trusted CA (--ca-file)"
 
 
-def read_authorities(path: Path) -> Sequence[Certificate]:
+def read_authorities(path: Path) -> Chain:
     """Return the certificates in the PEM file that `--ca-file` names.
 
     Raises:
@@ -47,8 +49,7 @@ def read_authorities(path: Path) -> Sequence[Certificate]:
             "--ca-file", f"{path} is larger than {CA_FILE_SIZE_MAX} bytes. It should hold only certificates"
         )
     try:
-        found = load_pem_x509_certificates(certificates_in(data).encode())
-        return [Certificate.loadPEM(certificate.public_bytes(Encoding.PEM)) for certificate in found]
+        return load_pem_x509_certificates(certificates_in(data).encode())
     except ValueError:
         raise OptionError(
             "--ca-file",
@@ -57,17 +58,37 @@ def read_authorities(path: Path) -> Sequence[Certificate]:
         ) from None
 
 
-class Authorities:
-    """Creates TLS connections that verify the peer's address against these CAs, or by default the platform's."""
+@dataclass(frozen=True, slots=True)
+class CaFile:
+    path: Path
+    certificates: Chain
 
-    def __init__(self, authorities: Sequence[Certificate] | None = None) -> None:
-        self._authorities = authorities
+    @classmethod
+    def read(cls, path: Path) -> Self:
+        return cls(path.absolute(), read_authorities(path))
+
+
+class Authorities:
+    """Creates TLS connections that verify the peer's address against a file's CAs, or by default the platform's."""
+
+    def __init__(self, file: CaFile | None = None) -> None:
+        self._file = file
         self._context: SSL.Context | None = None
+
+    @property
+    def certificates(self) -> Chain:
+        return () if self._file is None else self._file.certificates
+
+    def reload(self) -> None:
+        """Raise ConfigError, and change nothing, if the file is unusable."""
+        assert self._file is not None
+        self._file = CaFile.read(self._file.path)
+        self._context = None
 
     def connection_to(self, address: str) -> "Verified":
         if self._context is None:  # lazily: loading the platform's CAs is slow, and few nodes need them
-            known = self._authorities
-            trusted = platformTrust() if known is None else trustRootFromCertificates(known)
+            known = [Certificate.loadPEM(certificate.public_bytes(Encoding.PEM)) for certificate in self.certificates]
+            trusted = platformTrust() if self._file is None else trustRootFromCertificates(known)
             self._context = CertificateOptions(trustRoot=trusted).getContext()
             # Accept a listed intermediate CA as a trust anchor, as the client and curl do.
             store: Any = self._context.get_cert_store()

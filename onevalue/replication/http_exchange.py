@@ -4,7 +4,7 @@
 simulator can use them. `call` carries all requests between nodes, including those of consensus.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple, NoReturn
 from urllib.parse import quote
@@ -15,7 +15,6 @@ from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.endpoints import TCP4ClientEndpoint, TCP6ClientEndpoint, wrapClientTLS
 from twisted.internet.error import ConnectingCancelledError
 from twisted.internet.interfaces import IStreamClientEndpoint
-from twisted.internet.ssl import Certificate
 from twisted.python.failure import Failure
 from twisted.web.client import URI, Agent, RequestGenerationFailed, RequestTransmissionFailed, ResponseFailed
 from twisted.web.http_headers import Headers
@@ -50,7 +49,7 @@ from onevalue.store.write_search import WINDOW_LENGTH, states_with_overrides, wr
 def quiet_client(
     reactor: Any,
     connect_time_max_s: float,
-    authorities: Sequence[Certificate] | None = None,
+    authorities: Authorities | None = None,
     *,
     pool: QuietPool | None = None,
 ) -> HTTPClient:
@@ -66,12 +65,10 @@ def quiet_client(
 class NumericEndpoints:
     """Connects to IP addresses directly, without the resolver thread that Twisted's own factory uses."""
 
-    def __init__(
-        self, reactor: Any, connect_time_max_s: float, authorities: Sequence[Certificate] | None = None
-    ) -> None:
+    def __init__(self, reactor: Any, connect_time_max_s: float, authorities: Authorities | None = None) -> None:
         self._reactor = reactor
         self._connect_time_max_s = connect_time_max_s
-        self._authorities = Authorities(authorities)
+        self._authorities = authorities or Authorities()
 
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
         host = uri.host.decode("ascii")

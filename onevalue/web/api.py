@@ -23,7 +23,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
     fleet = FleetRoutes(context)
     value = ValueRoutes(context, contact, http.watchers, http.writes, http.extensions)
     undo = UndoRoutes(context.undo, context.store, context.writer, context.countdown, http.writes)
-    cluster = ClusterRoutes(context.clock, context.membership)
+    cluster = ClusterRoutes(context.clock, context.membership, context.fleet)
     status = StatusRoutes(context, http.extensions, contact, http.traffic, http.last_change, http.stale_switches)
     refused, late = (
         response(why, ref("KeysProblem"), "application/problem+json")

@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509 import (
+    AuthorityKeyIdentifier,
     BasicConstraints,
     Certificate,
     CertificateBuilder,
@@ -18,6 +19,7 @@ from cryptography.x509 import (
     Name,
     NameAttribute,
     SubjectAlternativeName,
+    SubjectKeyIdentifier,
     random_serial_number,
 )
 from cryptography.x509.oid import NameOID
@@ -90,6 +92,8 @@ def _sign(
         .not_valid_before(now - timedelta(days=10))
         .not_valid_after(now + timedelta(days=days))
         .add_extension(BasicConstraints(ca=authority, path_length=None), critical=True)
+        .add_extension(SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .add_extension(AuthorityKeyIdentifier.from_issuer_public_key((issuer_key or key).public_key()), critical=False)
     )
     if addresses:
         builder = builder.add_extension(SubjectAlternativeName([_name(each) for each in addresses]), critical=False)

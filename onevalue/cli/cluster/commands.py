@@ -222,7 +222,7 @@ List or change the encryption keys of the cluster. Run this on the host of a nod
         "--key-file", type=path_in, metavar="FILE", help="file with the key (default: read the key from standard input)"
     )
     parser.add_argument(
-        "--force", action="store_true", help="remove the key even if some nodes are down and will miss the change"
+        "--force", action="store_true", help="remove the key even if some nodes are absent and will miss the change"
     )
     add_node_options(parser)
 

@@ -6,6 +6,7 @@ import re
 import secrets
 import socket
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
@@ -36,6 +37,16 @@ Steps = dict[str, list[str]]
 
 _PLAIN_NAME = re.compile(r"\w[\w. -]{0,63}")  # needs no escaping in /etc/default/onevalue
 _HOST_NAME = re.compile(r"[\w-]+(\.[\w-]+)*", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True)
+class Family:
+    everywhere: str
+    loopback: str
+
+
+IPV4 = Family("0.0.0.0", "127.0.0.1")  # noqa: S104  # other hosts connect to these ports
+IPV6 = Family("[::]", "[::1]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,14 +126,15 @@ def init(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
             f"--cluster-name: invalid name {name!r}: use up to 64 letters, digits, spaces, '.', '-' or '_'"
         )
     hosts = [host for text in options.join for host in items(text)]
-    node_options = _proxy_options(options.proxy, hosts)
     addresses = [_host_of(host) for host in hosts]
+    family = _family_of(addresses)
+    node_options = _proxy_options(options.proxy, hosts, family)
     is_root = hasattr(os, "geteuid") and os.geteuid() == 0  # Windows has no root
     files = Files.inside((options.dir or (SERVICE_DIRECTORY if is_root else Path.home())).absolute())
     made: dict[Path, bool] = {}
     if options.certificate:
         made |= _create_certificate(files, addresses, options.proxy, err)
-        node_options = _with_tls(node_options, files)
+        node_options = _with_tls(node_options, files, family)
     made[files.key] = _create(files.key, encode_key(secrets.token_bytes(KEY_SIZE)) + "\n")
     made |= _create_tokens(files, options)
     keys = key_file(files.key).read()  # validates a file that already existed
@@ -144,7 +156,7 @@ def init(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     out.writelines(f"{'made' if new else 'kept'}  {path}\n" for path, new in made.items())
     steps = _copy_step(files, own, addresses, options)
     steps |= _start_steps(files, name, hosts, node_options, options)
-    steps |= _token_steps(files, own, options)
+    steps |= _token_steps(files, own, family, options)
     out.writelines("\n    ".join([f"\n{what}\n", *lines]) + "\n" for what, lines in steps.items() if lines)
     return Exit.DONE
 
@@ -190,21 +202,23 @@ def _create_certificate(files: Files, addresses: list[str], proxy: str | None, e
     return made
 
 
-def _with_tls(proxy_options: Mapping[str, str], files: Files) -> dict[str, str]:
+def _with_tls(proxy_options: Mapping[str, str], files: Files, family: Family) -> dict[str, str]:
     """Return the options of a node that serves only TLS. deploy/haproxy.cfg then does not use --flagd-proxied."""
     from twisted.internet.endpoints import quoteStringArgument  # noqa: PLC0415  # slow to load
 
     certificate = quoteStringArgument(str(files.certificate))
     pair = f"certKey={certificate}:privateKey={quoteStringArgument(str(files.tls_key))}"
     options = {"http": f"ssl:8080:{pair}", "ca-file": str(files.certificate)}
+    if family is IPV6:
+        options["http"] += f":interface={family.everywhere}"
     if proxy_options:
         options["host-names"] = proxy_options["host-names"]
-        options["flagd"] = f"ssl:8015:{pair}:interface=0.0.0.0"
-        options["ofrep-public"] = f"ssl:8017:{pair}:interface=0.0.0.0"
+        options["flagd"] = f"ssl:8015:{pair}:interface={family.everywhere}"
+        options["ofrep-public"] = f"ssl:8017:{pair}:interface={family.everywhere}"
     return options
 
 
-def _proxy_options(proxy: str | None, hosts: list[str]) -> dict[str, str]:
+def _proxy_options(proxy: str | None, hosts: list[str], family: Family) -> dict[str, str]:
     """Return the options, without their dashes, that a node needs behind deploy/haproxy.cfg."""
     if proxy is None:
         return {}
@@ -214,9 +228,9 @@ def _proxy_options(proxy: str | None, hosts: list[str]) -> dict[str, str]:
         raise UsageError("--proxy needs --join, with the hosts behind the proxy")
     return {
         "host-names": proxy,
-        "flagd": "0.0.0.0:8015",
-        "flagd-proxied": "0.0.0.0:8016",
-        "ofrep-public": "0.0.0.0:8017",
+        "flagd": f"{family.everywhere}:8015",
+        "flagd-proxied": f"{family.everywhere}:8016",
+        "ofrep-public": f"{family.everywhere}:8017",
     }
 
 
@@ -279,7 +293,7 @@ def _start_steps(
     service.append(f"echo {quote(f'ONEVALUE_CLUSTER_NAME={name}')} >> /etc/default/onevalue")
     for option, text in node_options.items():
         run += [f"--{option}", text]
-        service.append(f"echo ONEVALUE_{option.upper().replace('-', '_')}={text} >> /etc/default/onevalue")
+        service.append(f"echo ONEVALUE_{option.upper().replace('-', '_')}={quote(text)} >> /etc/default/onevalue")
     service.append("systemctl restart onevalue")
     start = "Start the node on every host with this command. First stop any nodes that run without the key:"
     if options.certificate:  # the service's user cannot read the private key without a drop-in file
@@ -292,11 +306,12 @@ def _start_steps(
     return steps
 
 
-def _token_steps(files: Files, own: Path, options: argparse.Namespace) -> Steps:
+def _token_steps(files: Files, own: Path, family: Family, options: argparse.Namespace) -> Steps:
     steps = {}
     if options.certificate:
+        url = f"https://{family.loopback}:8080"
         steps["Commands and programs must use HTTPS, and trust the certificate:"] = [
-            f"export ONEVALUE_URL=https://127.0.0.1:8080 ONEVALUE_CA_FILE={quote(str(files.certificate))}"
+            f"export ONEVALUE_URL={quote(url)} ONEVALUE_CA_FILE={quote(str(files.certificate))}"
         ]
     write = f"onevalue set .example=1 --token-file {quote(str(own))}"
     if options.read_token:
@@ -322,6 +337,16 @@ def _host_of(text: str) -> str:
     except ValueError as error:
         raise UsageError(f"--join: {text!r} {error}") from None
     return f"[{host}]" if ":" in host else host
+
+
+def _family_of(hosts: list[str]) -> Family:
+    """Return IPV6 if a node has only such addresses. A port on `::` also accepts IPv4."""
+    for host in hosts:
+        with suppress(OSError, UnicodeError):  # the name may not exist yet
+            addresses = socket.getaddrinfo(host.strip("[]"), 0, type=socket.SOCK_DGRAM)
+            if all(family == socket.AF_INET6 for family, *_ in addresses):
+                return IPV6
+    return IPV4
 
 
 def _is_local(host: str) -> bool:

@@ -48,7 +48,7 @@ class PublicPort(ListeningService):
 
     def __init__(self, address: HttpAddress, world: World, context: Context, freshness: Freshness) -> None:
         reactor = world.reactor
-        super().__init__(endpoint_of(EarlyPorts(reactor), address.description))
+        super().__init__(endpoint_of(EarlyPorts(reactor), address.description, world.certificates))
         self.connections_max = share_of(world.connections_max)
         self._store = context.store
         self._address = ""

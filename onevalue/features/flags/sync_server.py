@@ -54,7 +54,7 @@ class SyncService(ClientsService):
 
     def __init__(self, config: NodeConfig, world: World, parts: Parts, health: FlagHealth, gate: Freshness) -> None:
         assert config.flagd is not None, "the option is set"
-        endpoint = endpoint_of(EarlyPorts(world.reactor), config.flagd.description)
+        endpoint = endpoint_of(EarlyPorts(world.reactor), config.flagd.description, world.certificates)
         super().__init__(world.reactor, endpoint, share_of(world.connections_max) + world.spare_files, EVENTS)
         self.programs = parts.programs
         self.requests = dict.fromkeys(METHODS, 0)

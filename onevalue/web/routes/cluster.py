@@ -17,6 +17,8 @@ from onevalue.common.key_text import decode_key
 from onevalue.common.limits import QUERY_TIME_MAX_S
 from onevalue.common.members import EVENT_NAME, KeyResult, Member, QueryRequest, Status
 from onevalue.common.membership import IMembership
+from onevalue.common.wording import first_few
+from onevalue.health.fleet import Fleet
 from onevalue.replication.peers import http_url
 from onevalue.web.requests import Body, text
 from onevalue.web.responses import ProblemError, respond_json, respond_json_bytes
@@ -33,8 +35,9 @@ class ClusterRoutes:
     show fingerprints, never keys.
     """
 
-    def __init__(self, clock: IReactorTime, membership: IMembership) -> None:
+    def __init__(self, clock: IReactorTime, membership: IMembership, fleet: Fleet) -> None:
         self._clock = clock
+        self._fleet = fleet
         self._membership = membership
 
     async def members(self, request: IRequest) -> bytes:
@@ -133,9 +136,23 @@ class ClusterRoutes:
         relay_factor = body.optional("relay_factor", (int,), 0)
         if action == "remove" and not force:
             self._require_no_failed_members()
+            self._require_all_expected_nodes()
         with _membership_errors():
             result = await self._membership.change_keys(action, key, relay_factor)
         return _respond_keys(request, result)
+
+    def _require_all_expected_nodes(self) -> None:
+        """Raise ProblemError (409) if `status` reports an absent node, such as one that was stopped cleanly."""
+        hosts = self._fleet.hosts()
+        if hosts.up >= hosts.count:
+            return
+        absences = [f"{name} {why}" for name, why in hosts.absent.items()]
+        which = first_few(absences, MISSING_SHOWN_MAX) or "see --cluster-size"
+        raise ProblemError(
+            409,
+            f"{hosts.up} of {hosts.count} expected nodes are up ({which}). A node that returns with only this key"
+            ' cannot rejoin, and serves stale values. Start all nodes and repeat the rotation, or send "force": true',
+        )
 
     def _require_no_failed_members(self) -> None:
         """Raise ProblemError (409) if a member has failed, since that member might need the key to rejoin."""

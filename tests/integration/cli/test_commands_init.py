@@ -2,6 +2,7 @@
 
 import contextlib
 import re
+import shlex
 import ssl
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -13,6 +14,7 @@ import pytest
 from onevalue.cli.cluster import init
 from onevalue.common.secret_files import key_file
 from onevalue.common.tokens import Right, token_file
+from onevalue.node.http_endpoint import read_http
 from tests.lab.every_option import variables as variables_of_options
 from tests.support.cli.command_in_memory import CommandTestCase
 from tests.support.manual.blocks import blocks_of
@@ -105,6 +107,14 @@ class InitTests(CommandTestCase):
             shake_hands(self.directory, host)
         with pytest.raises(ssl.SSLCertVerificationError):
             shake_hands(self.directory, "192.0.2.78")
+
+    def test_the_printed_ports_follow_the_address_family(self):
+        for host, everywhere in [("192.0.2.77", "0.0.0.0"), ("2001:db8::7", "::")]:
+            for tls in ([], ["--certificate"]):
+                out = self.run_("init", *tls, "--join", host, "--proxy", "p", "--dir", str(self.directory))[1]
+                [command] = [shlex.split(line) for line in out.splitlines() if "onevalue run" in line]
+                for option in {"--http", "--flagd", "--flagd-proxied", "--ofrep-public"} & set(command):
+                    assert read_http(command[command.index(option) + 1]).host == everywhere
 
     def test_only_the_certificate_is_readable_by_others(self):
         self.init("--digests", "--read-token", "--certificate")

@@ -18,7 +18,7 @@ from onevalue.common.errors import ConfigError, RemoteProtocolError, Undeciphera
 from onevalue.common.types import Generation
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.node.http_endpoint import endpoint_of
-from onevalue.replication.certificates import CA_FILE_SIZE_MAX, read_authorities
+from onevalue.replication.certificates import CA_FILE_SIZE_MAX, Authorities, CaFile, read_authorities
 from onevalue.replication.http_exchange import exchange_states, quiet_client
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import Signer
@@ -69,7 +69,9 @@ class ExchangeTests(TestCase):
 
     async def exchange_at(self, host: str, port: int) -> SyncMessage | None:
         contact = Contact("it", host, port, "https", original=False)
-        client = quiet_client(reactor, 30.0, None if self.trusted is None else read_authorities(self.trusted.file))
+        client = quiet_client(
+            reactor, 30.0, None if self.trusted is None else Authorities(CaFile.read(self.trusted.file))
+        )
         asked = exchange_states(client, Signer(Envelope(), bytes), Exchange(contact, Source.ANTI_ENTROPY), OURS)
         return await asked.addTimeout(30, reactor)
 

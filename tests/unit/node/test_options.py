@@ -123,7 +123,7 @@ class HttpAccessTests(SynchronousTestCase):
 
     def test_by_default_access_is_open_and_system_cas_are_trusted(self) -> None:
         config = parse()
-        assert (config.token_file, config.authorities, config.host_names) == (None, None, ())
+        assert (config.token_file, config.ca_file, config.host_names) == (None, None, ())
 
     def test_each_option_has_an_environment_variable(self) -> None:
         self.addCleanup(os.chdir, Path.cwd())
@@ -133,7 +133,7 @@ class HttpAccessTests(SynchronousTestCase):
             parse(ONEVALUE_TOKEN_FILE="tokens", ONEVALUE_CA_FILE="authority.pem", ONEVALUE_HOST_NAMES="a, B.c"),
         ):
             assert config.token_file == token_file(self.tokens)
-            assert len(config.authorities or ()) == 1
+            assert len(config.ca_file.certificates) == 1
             assert config.host_names == ("a", "B.c")
 
     def test_a_token_file_may_be_a_systemd_credential(self) -> None:

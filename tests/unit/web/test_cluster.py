@@ -217,6 +217,12 @@ class KeyTests(ClusterTestCase):
         response = self.post("/v1/keys/remove", {"key": encode_key(KEY), "force": True}, THIS_HOST)
         assert response.status == 200
 
+    def test_no_key_is_removed_while_an_expected_node_is_stopped(self) -> None:
+        self.node.membership.absent_hosts = {"n3": "has left"}
+        self.refused("/v1/keys/remove", {"key": encode_key(KEY)}, 409, "(n3 has left)")
+        self.node.membership.key_result.callback(self.result())
+        assert self.post("/v1/keys/remove", {"key": encode_key(KEY), "force": True}, THIS_HOST).status == 200
+
     def test_a_busy_node_reports_an_error(self) -> None:
         for path, fields in [("query", {"name": "a"}), ("keys/use", {"key": encode_key(KEY)})]:
             waiting: Deferred[Any] = fail(BusyError("wait"))

@@ -1,0 +1,192 @@
+"""Reload a node's certificates, and report their expiry and other problems.
+
+A renewal by the same CA is loaded by itself. Any other certificate waits for SIGHUP: a proxy that does not trust it yet
+would drop all nodes as soon as the files are distributed.
+"""
+
+from collections.abc import Iterator, Sequence
+from functools import partial
+
+from twisted.internet.defer import Deferred, succeed
+from twisted.logger import Logger
+
+from onevalue.common.addresses import is_numeric, split_host_port
+from onevalue.common.certificate_chains import Chain, certification_path, has_same_issuer, is_valid_at, is_valid_for
+from onevalue.common.disk_threads import WriterThread
+from onevalue.common.errors import ConfigError
+from onevalue.common.expiry import Expiry
+from onevalue.common.members import UNREACHABLE
+from onevalue.common.problems import NAMED_MAX, Problem
+from onevalue.common.services import RepeatingService
+from onevalue.common.wording import first_few, plural
+from onevalue.health.report import HealthReport
+from onevalue.health.tls_rejections import TlsRejections
+from onevalue.node.config import NodeConfig
+from onevalue.node.http_endpoint import tls_files_of
+from onevalue.node.reloading import Reloader
+from onevalue.node.served_certificates import KeyPair, ServedCertificate, TlsFiles
+from onevalue.node.world import World
+
+POLL_INTERVAL_S = 5.0
+MANUAL = "docs/operations/rotation.md"
+
+
+class CertificateMonitor(RepeatingService):
+    """Monitors one certificate and its files.
+
+    Args:
+        own_hosts: the certificate should list one of these, if there are any.
+    """
+
+    _log = Logger(namespace="onevalue")
+
+    def __init__(self, node: str, served: ServedCertificate, world: World, own_hosts: Sequence[str]) -> None:
+        super().__init__(world.reactor, POLL_INTERVAL_S)
+        self._node = node
+        self._served = served
+        self._path = served.files.certificate
+        self._world = world
+        self._own_hosts = own_hosts
+        self._thread = WriterThread(world.reactor, "certificates")
+        self._waiting: Problem | None = None
+        self._rejections = TlsRejections(world.reactor.seconds)
+        served.on_rejection = self._rejections.add
+        self._inspect()
+
+    def stopService(self) -> None:
+        super().stopService()
+        self._thread.stop()
+
+    def expiries(self) -> Sequence[Expiry]:
+        return self._expiries
+
+    def problems(self) -> Iterator[Problem]:
+        now = self._world.wall_clock()
+        for expiry in self._expiries:
+            if expiry.is_imminent(now):
+                yield Problem(expiry.text(now), expiry.remedy, here=True)
+
+    def advisories(self) -> Iterator[Problem]:
+        yield from self._flaws
+        if self._waiting is not None:
+            yield self._waiting
+        if addresses := self._rejections.persistent():
+            who = f"{first_few(addresses, NAMED_MAX)} {plural(len(addresses), 'keeps', 'keep')}"
+            remedy = f"make a proxy or program there trust {self._path} before you change another node ({MANUAL})"
+            yield Problem(f"{who} rejecting the certificate of {self._node}", remedy)
+
+    def reload(self) -> None:
+        self._consider(_read_if_changed(self._served.files, self._served.pair), is_requested=True)
+        self._inspect()  # `--ca-file` may have changed too
+
+    def poll(self) -> Deferred[None]:
+        """Read the files in a thread, because their disk may hang."""
+        if self._thread.is_busy:
+            return succeed(None)
+        current = self._served.pair
+        results: list[KeyPair | ConfigError | None] = []
+
+        def read() -> None:
+            results.append(_read_if_changed(self._served.files, current))
+
+        def finish(_: None) -> None:
+            if not self.running:
+                self._thread.stop()
+            elif results and self._served.pair is current:  # SIGHUP may have overtaken this poll
+                self._consider(results[0], is_requested=False)
+
+        return self._thread.run(read, partial(self._log.failure, "cannot check a certificate")).addCallback(finish)
+
+    def _tick(self) -> None:
+        self.poll()
+
+    def _consider(self, found: KeyPair | ConfigError | None, *, is_requested: bool) -> None:
+        waiting = None
+        if isinstance(found, ConfigError):
+            remedy = "correct the files before the next start. If the key comes from LoadCredential=, restart the node"
+            waiting = self._not_loaded(str(found), remedy)
+        elif found is not None:
+            waiting = self._objection(found.chain, is_requested=is_requested)
+            if waiting is None:
+                self._use(found)
+        if waiting is not None and (is_requested or waiting != self._waiting):
+            self._log.warn("{text}; {remedy}", text=waiting.text, remedy=waiting.remedy)
+        self._waiting = waiting
+
+    def _objection(self, new: Chain, *, is_requested: bool) -> Problem | None:
+        old = self._served.pair.chain
+        if new and certification_path(new) == certification_path(old):
+            return None
+        if not is_valid_at(new, self._world.wall_clock()):
+            return self._not_loaded("it has expired, or is not valid yet", "check its dates and this host's clock")
+        if is_requested or has_same_issuer(old, new, self._world.authorities.certificates):
+            return None
+        remedy = f"once the proxy and all other clients trust it, reload the node ({MANUAL})"
+        return self._not_loaded("its CA or its chain may be new to clients", remedy)
+
+    def _not_loaded(self, why: str, remedy: str) -> Problem:
+        return Problem(f"{self._node} still serves its old certificate, and {self._path} is waiting: {why}", remedy)
+
+    def _use(self, pair: KeyPair) -> None:
+        self._served.use(pair)
+        self._rejections.clear()
+        self._inspect()
+        self._log.info("reloaded the certificate {path}", path=str(self._path))
+
+    def _inspect(self) -> None:
+        """Verify signatures and names once, since health checks must be cheap."""
+        path = certification_path(self._served.pair.chain, self._world.authorities.certificates)
+        self._expiries = list(self._expiries_of(path))
+        self._flaws = list(self._flaws_of(path))
+
+    def _expiries_of(self, path: Chain) -> Iterator[Expiry]:
+        for certificate in path:
+            subject = f"the certificate of {self._node}"
+            remedy = f"replace {self._path} ({MANUAL})"
+            if certificate is not path[0]:
+                subject = f"the CA of {subject}"
+                remedy = f"replace the CA that signed {self._path} ({MANUAL})"
+            begins = certificate.not_valid_before_utc.timestamp()
+            expires = certificate.not_valid_after_utc.timestamp()
+            yield Expiry(kind="certificate", subject=subject, begins=begins, expires=expires, remedy=remedy)
+
+    def _flaws_of(self, path: Chain) -> Iterator[Problem]:
+        if not path:
+            yield Problem(f"{self._node} cannot tell when {self._path} expires: it is malformed", "issue it again")
+        elif self._own_hosts and not any(is_valid_for(path[0], host) for host in self._own_hosts):
+            text = f"the certificate of {self._node} does not list its address {self._own_hosts[0]}"
+            yield Problem(text, f"if a client or Prometheus connects by that address, replace {self._path} ({MANUAL})")
+
+
+def _read_if_changed(files: TlsFiles, current: KeyPair) -> KeyPair | ConfigError | None:
+    if not files.differ_from(current):
+        return None
+    try:
+        return files.read()
+    except ConfigError as error:
+        return error
+
+
+def certificate_monitors(
+    config: NodeConfig, world: World, health: HealthReport, reloader: Reloader
+) -> Iterator[CertificateMonitor]:
+    for number, served in enumerate(world.certificates.values(), 1):
+        monitor = CertificateMonitor(config.name, served, world, _own_hosts(config, world, served.files))
+        monitor.setName(f"monitor of certificate {number}")
+        health.checks.append(monitor.problems)
+        health.advisory_checks.append(monitor.advisories)
+        health.expiry_sources.append(monitor.expiries)
+        reloader.add(monitor.reload)
+        yield monitor
+
+
+def _own_hosts(config: NodeConfig, world: World, files: TlsFiles) -> list[str]:
+    """Return the ways to address this node's HTTP port. Its other ports may well have only a public name."""
+    address, _ = config.advertise
+    http = config.http
+    if http.scheme != "https" or files != tls_files_of(http.description) or http.tag(address) == UNREACHABLE:
+        return []
+    if not world.envelope.encrypts:  # then nodes call each other by HTTPS, and by address
+        return [address]
+    joined = [split_host_port(entry, 0)[0] for entry in config.join]
+    return [address, config.name, *(host for host in joined if not is_numeric(host))]

@@ -1,0 +1,197 @@
+"""Reloading and monitoring a certificate, with real files and TLS connections."""
+
+import shutil
+import ssl
+import tempfile
+import time
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from cryptography.hazmat.primitives import serialization
+from twisted.internet import reactor
+from twisted.internet.protocol import Factory
+from twisted.internet.task import Clock
+from twisted.internet.threads import deferToThread
+from twisted.protocols.wire import Echo
+from twisted.trial.unittest import TestCase
+
+from onevalue.client.http import Deadline, connect
+from onevalue.common.expiry import DAY_S
+from onevalue.common.self_signed import new_certificate
+from onevalue.node.certificate_monitor import CertificateMonitor
+from onevalue.node.http_endpoint import endpoint_of
+from onevalue.replication.certificates import Authorities, CaFile
+from tests.lab.certificates import Authority, Pair
+from tests.support.waiting import eventually
+
+HOST = "127.0.0.1"
+
+
+class CertificateMonitorTests(TestCase):
+    def setUp(self) -> None:
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.directory)
+        self.authority = Authority.new(self.directory)
+        self.namesake = Authority.new(self.directory / "other")
+        self.files = Pair(self.directory / "served.crt", self.directory / "served.key")
+        self.clock = Clock()
+        self.clock.callFromThread = reactor.callFromThread
+        self.now = time.time()
+
+    def install(self, pair: Pair) -> None:
+        pair.certificate.replace(self.files.certificate)
+        pair.key.replace(self.files.key)
+
+    def self_signed(self) -> Pair:
+        pair = Pair(self.directory / "self.crt", self.directory / "self.key")
+        certificate, key = new_certificate([])
+        pair.certificate.write_text(certificate)
+        pair.key.write_text(key)
+        return pair
+
+    async def start(self, pair: Pair | None = None, *, knows_ca: bool = True) -> None:
+        self.install(pair or self.authority.pair("old", HOST))
+        certificates = {}
+        port = await endpoint_of(reactor, self.files.endpoint(HOST, 0), certificates).listen(Factory.forProtocol(Echo))
+        self.addCleanup(port.stopListening)
+
+        async def is_idle() -> bool:
+            return not port.factory.protocols
+
+        self.connections_closed = lambda: eventually(is_idle, 30, "all connections are closed")
+        self.addCleanup(self.connections_closed)
+        self.url = f"https://{HOST}:{port.getHost().port}"
+        [self.served] = certificates.values()
+        self.old = self.served.pair.chain
+        self.authorities = Authorities(CaFile.read(self.authority.file) if knows_ca else None)
+        world = SimpleNamespace(reactor=self.clock, wall_clock=lambda: self.now, authorities=self.authorities)
+        self.monitor = CertificateMonitor("n1", self.served, world, [HOST])
+        self.monitor.startService()
+        self.addCleanup(self.monitor.stopService)
+
+    async def connect(self, ca_file: Path) -> ssl.SSLSocket:
+        connection = await deferToThread(connect, self.url, Deadline(30), str(ca_file))
+        self.addCleanup(connection.close)
+        return connection
+
+    def assert_replaced(self) -> None:
+        assert self.served.pair.chain != self.old
+        assert list(self.monitor.advisories()) == []
+
+    def assert_warns(self, words: str) -> None:
+        assert self.served.pair.chain == self.old
+        [warning] = self.monitor.advisories()
+        assert words in warning.text
+        assert list(self.monitor.problems()) == []
+
+    async def test_a_renewal_loads_by_itself_and_connections_stay_open(self) -> None:
+        await self.start()
+        before = await self.connect(self.authority.file)
+        self.install(self.authority.pair("new", HOST))
+        await self.monitor.poll()
+        after = await self.connect(self.authority.file)
+        assert after.getpeercert()["subject"] == ((("commonName", "new"),),)
+        before.sendall(b"x")
+        assert await deferToThread(before.recv, 1) == b"x"
+
+    async def test_another_ca_of_the_same_name_waits_for_sighup(self) -> None:
+        await self.start()
+        self.install(self.namesake.pair("new", HOST))
+        await self.monitor.poll()
+        self.assert_warns("its CA")
+        self.monitor.reload()
+        self.assert_replaced()
+
+    async def test_without_a_ca_file_the_key_identifier_decides(self) -> None:
+        await self.start(knows_ca=False)
+        self.install(self.namesake.pair("new", HOST))
+        await self.monitor.poll()
+        self.assert_warns("its CA")
+        self.install(self.authority.pair("new", HOST))
+        await self.monitor.poll()
+        self.assert_replaced()
+
+    async def test_a_self_signed_certificate_never_loads_by_itself(self) -> None:
+        await self.start(self.self_signed())
+        self.install(self.self_signed())
+        await self.monitor.poll()
+        self.assert_warns("its CA")
+
+    async def test_rewriting_the_same_certificate_gets_no_warning(self) -> None:
+        await self.start(self.self_signed())
+        self.files.certificate.write_text(self.files.certificate.read_text() + self.authority.file.read_text())
+        await self.monitor.poll()
+        assert list(self.monitor.advisories()) == []
+
+    async def test_a_renewal_without_its_intermediate_waits(self) -> None:
+        intermediate = Authority(self.directory, "intermediate", self.authority)
+        await self.start(intermediate.pair("old", HOST))
+        intermediate.chain = b""
+        self.install(intermediate.pair("new", HOST))
+        await self.monitor.poll()
+        self.assert_warns("its chain")
+
+    async def test_a_renewal_waits_until_it_is_valid(self) -> None:
+        await self.start()
+        self.install(self.authority.pair("new", HOST))
+        self.now -= 11 * DAY_S
+        await self.monitor.poll()
+        self.assert_warns("not valid yet")
+        self.now = time.time()
+        await self.monitor.poll()
+        self.assert_replaced()
+
+    async def test_sighup_does_not_load_an_expired_certificate(self) -> None:
+        await self.start()
+        self.install(self.authority.pair("new", HOST, days=-1))
+        self.monitor.reload()
+        self.assert_warns("expired")
+
+    async def test_an_unusable_key_leaves_the_old_pair(self) -> None:
+        await self.start()
+        encrypted = serialization.load_pem_private_key(self.files.key.read_bytes(), None).private_bytes(
+            serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.BestAvailableEncryption(b"x")
+        )
+        other = self.authority.pair("other").key.read_bytes()
+        for content, words in [(b"", "not valid PEM"), (other, "does not match"), (encrypted, "passphrase")]:
+            self.files.key.write_bytes(content)
+            self.monitor.reload()
+            self.assert_warns(words)
+        self.files.key.unlink()
+        await self.monitor.poll()
+        self.assert_warns("cannot read")
+        await self.connect(self.authority.file)
+
+    async def test_an_expired_certificate_starts_and_fails_the_check_until_it_is_renewed(self) -> None:
+        await self.start(self.authority.pair("old", HOST, days=-1))
+        [problem] = self.monitor.problems()
+        assert problem.here
+        self.install(self.authority.pair("new", HOST))
+        await self.monitor.poll()
+        assert list(self.monitor.problems()) == []
+
+    async def test_only_the_ca_that_signed_it_counts_for_the_expiry(self) -> None:
+        await self.start(self.authority.pair("old", HOST, days=365))
+        self.now += 0.95 * DAY_S
+        [problem] = self.monitor.problems()
+        assert problem.text.startswith("the CA of")
+        self.namesake.file.replace(self.authority.file)
+        self.authorities.reload()
+        self.monitor.reload()
+        assert list(self.monitor.problems()) == []
+
+    async def test_a_certificate_without_the_address_gets_a_warning(self) -> None:
+        await self.start(self.authority.pair("old", "127.0.0.2"))
+        self.assert_warns(f"does not list its address {HOST}")
+
+    async def test_a_rejecting_client_is_reported_and_recovers_with_a_new_ca_file(self) -> None:
+        await self.start()
+        for _ in range(3):
+            self.clock.advance(3)
+            with pytest.raises(ssl.SSLCertVerificationError):
+                await self.connect(self.namesake.file)
+            await self.connections_closed()
+        self.assert_warns(f"{HOST} keeps rejecting")
+        self.authority.file.replace(self.namesake.file)
+        await self.connect(self.namesake.file)
