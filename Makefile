@@ -80,6 +80,7 @@ test-all: $(VENV)/installed-test $(VENV)/installed-workers ## the slow tests: si
 simulate: $(VENV)/installed-test ## a campaign of SEEDS fresh seeds, then injected bugs that must be detected
 	$(BIN)/python -m tests.simulation --seeds $(SEEDS) $(ARGS)
 	$(BIN)/python -m tests.simulation.injected_bugs
+	$(BIN)/python -m tests.simulation.delivery --seeds $(SEEDS)
 	$(BIN)/python -m tests.simulation.strict --seeds $(SEEDS)
 	$(BIN)/python -m tests.simulation.tokens --seeds $(SEEDS)
 	$(BIN)/python -m tests.simulation.undo --seeds $(SEEDS)
