@@ -38,6 +38,8 @@ SMALL_SIZE_MAX = 128 * 1024
 TEXT_SIZE_MAX = 4 * VALUE_SIZE_MAX
 """Maximum size of a client's JSON input, in bytes. It leaves room for indentation and six-byte escapes."""
 
+TAG_LENGTH = 16
+
 VALUE_DEPTH_MAX = 64
 
 ITEMS_MAX = 100_000
@@ -94,7 +96,7 @@ def object_text(fields: Mapping[str, bytes]) -> bytes:
 
 def tag_of(text: bytes) -> str:
     """Return the hash that identifies a value: the first 16 hex digits of the SHA-256 of its canonical JSON."""
-    return hashlib.sha256(text).hexdigest()[:16]
+    return hashlib.sha256(text).hexdigest()[:TAG_LENGTH]
 
 
 def is_dense(text: bytes, containers: int = DENSE_CONTAINERS) -> bool:
