@@ -54,7 +54,7 @@ GIVE_UP_S = 30.0
 During anti-entropy, a member that has the state will notice that this node is behind, and push the state.
 """
 
-WANTED_MAX = 8  # The most states that wait to be fetched. Those of lower generations are left to anti-entropy.
+WANTED_MAX = 32  # The most states that wait to be fetched. Those of lower generations are left to anti-entropy.
 HOLDERS_MAX = 8  # The maximum number of members remembered as having a wanted state. They are queried first.
 
 

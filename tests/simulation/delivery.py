@@ -36,9 +36,9 @@ SETTINGS = Settings(replication=ReplicationSettings(members_to_notify=0))
 
 
 class Run:
-    def __init__(self, seed):
+    def __init__(self, seed, size=None):
         self.rng = Random(seed)
-        self.cluster = Cluster(seed, self.rng.randint(2, NODES_MAX), LINK, SETTINGS)
+        self.cluster = Cluster(seed, size or self.rng.randint(2, NODES_MAX), LINK, SETTINGS)
         self.padding_size = self.rng.choice((0, self.rng.randrange(OWN_EVENT_SIZE_MAX), 2000, PATCHED_SIZE_MIN))
         self.large_share = self.rng.choice((0, 0, 0.1, 1))  # of writes that do not fit in an event
         self.bursts = 0
@@ -73,8 +73,8 @@ class Run:
             self.wait(STEP_S)
         return results
 
-    def await_delivery(self, writes):
-        deadline = self.cluster.clock.now + DELIVERY_MAX_S
+    def await_delivery(self, writes, within_s=DELIVERY_MAX_S):
+        deadline = self.cluster.clock.now + within_s
         expected = reduce(merge, writes).value
         while behind := [node.name for node in self.cluster.nodes if node.current.value != expected]:
             assert self.cluster.clock.now < deadline, f"{behind} lack a write of burst {self.bursts}"

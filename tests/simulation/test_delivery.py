@@ -5,7 +5,7 @@ from unittest.mock import patch
 import pytest
 
 from onevalue.replication.dissemination import Dissemination
-from tests.simulation.delivery import simulate
+from tests.simulation.delivery import DELIVERY_MAX_S, PAUSE_S, Run, simulate
 
 SEEDS_WITH_VANISHED_TAGS = (111, 202, 214)  # a holder merges the state before it is fetched
 SEED_WITH_AN_EVICTED_BASE = 131601718
@@ -14,6 +14,19 @@ SEED_WITH_AN_EVICTED_BASE = 131601718
 @pytest.mark.parametrize("seed", [*range(15), *SEEDS_WITH_VANISHED_TAGS, SEED_WITH_AN_EVICTED_BASE])
 def test_concurrent_writes_arrive_without_anti_entropy(seed):
     assert simulate(seed)[1] is None
+
+
+def test_twenty_writes_that_must_all_be_fetched_arrive_too():
+    run = Run(0, size=20)
+    run.large_share = 1
+    run.start()
+    run.wait(PAUSE_S)
+    writes = []
+    for node in run.cluster.nodes:
+        run.write(node, node.name, writes)
+    run.wait(DELIVERY_MAX_S)
+    assert len(writes) == 20
+    run.await_delivery(writes, 3 * DELIVERY_MAX_S)
 
 
 def test_the_checker_detects_a_dropped_state_that_sorts_lower():
