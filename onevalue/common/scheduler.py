@@ -1,6 +1,7 @@
 """Cooperative scheduling: split long work across reactor turns, so that it cannot delay gossip or timers.
 
 - `FanOut` calls a function for many items, for example to send a change to thousands of watchers.
+- `AfterDelivery` lets the beginning of that fan-out go ahead of other work.
 - `Scheduler` interleaves the steps of long tasks, such as large HTTP requests and RPC commands.
 - `TimeSlices` lets a coroutine pause within a long loop.
 - `RequestTime` divides a time budget per turn among connections.
@@ -106,6 +107,32 @@ class FanOut(Generic[T]):
             if not self._left:
                 return  # the function has called `stop`
             self._call_item(self._left.pop())
+
+
+class AfterDelivery:
+    """Calls a function once a change has left for the first programs, which should not wait for it.
+
+    That is two reactor turns later: in the next one a `FanOut` fills their buffers, and the reactor then sends them.
+    """
+
+    def __init__(self, reactor: IReactorTime, call: Callable[[], object]) -> None:
+        self._reactor = reactor
+        self._call = call
+        self._next: IDelayedCall | None = None
+
+    @property
+    def is_scheduled(self) -> bool:
+        return self._next is not None and self._next.active()
+
+    def schedule(self) -> None:
+        if not self.is_scheduled:
+            self._next = self._reactor.callLater(0, self._skip_turn)
+
+    def cancel(self) -> None:
+        cancel(self._next)
+
+    def _skip_turn(self) -> None:
+        self._next = self._reactor.callLater(0, self._call)
 
 
 Step = Callable[[], bool]  # a function that does a few milliseconds of a task's work, and returns whether more remains

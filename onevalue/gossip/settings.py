@@ -268,7 +268,7 @@ class ReplicationSettings:
     """
 
     events_per_s: float = 5.0
-    """Value events per second that this node originates, on average.
+    """Value events per second that this node originates, on average. Small clusters allow more (event_rate.py).
 
     A higher rate spreads frequent changes faster; a lower rate keeps gossip free for other updates.
     """

@@ -63,7 +63,7 @@ class Snapshotter(RepeatingService):
 
     def _state_changed(self, change: Change) -> None:
         if change.source is not Source.SET:
-            self._journal.learn(change.new, change.source)
+            self._journal.learn(change.new, change.source, after_delivery=change.source is Source.EVENT)
         elif change.is_merge:  # a local write is already durable, but what was merged into it is not
             self._journal.learn(change.new, Source.EVENT)
 

@@ -4,7 +4,7 @@
 When woken, it performs the exchanges, events and writes that `Replicator` has decided on.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from twisted.application.service import Service
@@ -17,8 +17,9 @@ from twisted.python.failure import Failure
 from onevalue.common.deferreds import InFlight
 from onevalue.common.errors import ConflictError, UndecipherableError, WriteRefusedError
 from onevalue.common.logs import LimitedLog, shown
+from onevalue.common.members import UserEvent
 from onevalue.common.membership import IMembership
-from onevalue.common.scheduler import cancel
+from onevalue.common.scheduler import AfterDelivery, cancel
 from onevalue.replication import Replicator, Rumour
 from onevalue.replication.exchange_deadline import ExchangeDeadline
 from onevalue.replication.peers import Contact
@@ -67,6 +68,7 @@ class Broadcaster(Service):
         self._rounds = LoopingCall(self._round)
         self._rounds.clock = reactor
         self._pumping: IDelayedCall | None = None
+        self._pump_later = AfterDelivery(reactor, self._pump)
         self._timer: IDelayedCall | None = None
         self._stop_waking: Callable[[], None] = lambda: None
         self._in_flight = InFlight()
@@ -79,7 +81,8 @@ class Broadcaster(Service):
         self._replicator.refusals.connect(self._log_refused)
         self._replicator.whole_merges.connect(self._log_whole)
         self._membership.observe_members(self._members_changed)
-        self._membership.observe_events(lambda events: self._replicator.receive_events(events, self._reactor.seconds()))
+        self._membership.observe_events(self._receive_events)
+        self._writer.committed.connect(self._pump_now)  # the event leaves before the responses are built
         self._membership.observe_addresses_tried(self._addresses_tried)
         self._membership.compare_digests(lambda: self._replicator.ack_digest, self._replicator.compare)
         if self._has_peers:
@@ -95,6 +98,7 @@ class Broadcaster(Service):
         self._replicator.cancel_confirmations()
         if self._rounds.running:
             self._rounds.stop()
+        self._pump_later.cancel()
         for call in (self._pumping, self._timer):
             cancel(call)
         return DeferredList(self._in_flight.cancel(), consumeErrors=True).addCallback(lambda _: None)
@@ -128,9 +132,21 @@ class Broadcaster(Service):
     def _addresses_tried(self, no_peers: bool) -> None:
         self._replicator.addresses_tried(self._reactor.seconds(), no_peers=no_peers)
 
+    def _receive_events(self, events: Sequence[UserEvent]) -> None:
+        """Send direct copies to other nodes before this node's programs get the state, and gossip it afterwards."""
+        if self.running:
+            self._pump_later.schedule()
+        self._replicator.receive_events(events, self._reactor.seconds())
+        if self._replicator.has_direct_copies:
+            self._pump_now()
+
+    def _pump_now(self) -> None:
+        if self.running:
+            self._pump()
+
     def _wake(self) -> None:
         """Schedule `_pump` for the next reactor turn. Several calls in one turn schedule it only once."""
-        if self._pumping is None and self.running:
+        if self._pumping is None and self.running and not self._pump_later.is_scheduled:
             self._pumping = self._reactor.callLater(0, self._pump)
 
     def _round(self) -> None:
@@ -142,6 +158,7 @@ class Broadcaster(Service):
 
     def _pump(self) -> None:
         """Carry out the actions that `Replicator` has decided on, and set the timer for its next deadline."""
+        self._pump_later.cancel()
         cancel(self._pumping)
         self._pumping = None
         now = self._reactor.seconds()

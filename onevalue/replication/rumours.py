@@ -7,8 +7,8 @@ the origin also sends it directly by UDP:
 - otherwise along a two-level tree: the sorted member list is split into about sqrt(N) slices, and the origin sends the
   event to the first member of each, its *head*, which forwards it to the rest of the slice.
 
-Two token buckets limit the rates of new events and of direct copies. A burst of writes is coalesced, because only the
-newest state is sent.
+Two token buckets limit the rates of new events (event_rate.py) and of direct copies. A burst of writes is coalesced,
+because only the newest state is sent.
 
 An event carries the value if that fits, else a patch (patches.py), else only the tag (fetching.py).
 """
@@ -28,6 +28,7 @@ from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, is_deepe
 from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.cluster_name import ClusterName
 from onevalue.replication.delta_bases import DeltaBase, KnownBases, basis_fields, basis_from_json
+from onevalue.replication.event_rate import events_per_s
 from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched
 from onevalue.replication.sync_messages import load_json
 from onevalue.store.state import ORIGIN_LENGTH_MAX, State, generation_of, is_text, state_from_json
@@ -103,6 +104,10 @@ class OutgoingRumour:
         return self._own is not None
 
     @property
+    def has_direct_copies(self) -> bool:
+        return bool(self._patches or (self._newest and self._newest.direct))
+
+    @property
     def deadline(self) -> float | None:
         """When to call `to_send` next; None if nothing is pending."""
         return earliest(self._event_wait, self._copies_wait)
@@ -135,6 +140,7 @@ class OutgoingRumour:
         if self._own != current and (self._own.context is None or not self._bases.has_led_to(current, self._own)):
             self._own = None  # another node's state replaced it entirely, and that node announces its own
         elif self._events.take(1, now):
+            self._events.rate = events_per_s(self._settings.events_per_s, members, current)
             targets = targets_of_origin(members, self._name, self._settings.direct_members_max)
             # A newer event cancels the pending copies, so start at a random member, or the end of the list could
             # starve.
@@ -348,7 +354,7 @@ class TokenBucket:
     """A rate limiter that starts with `burst` tokens, and refills at `rate` per second up to `burst`."""
 
     def __init__(self, rate: float, burst: float) -> None:
-        self._rate = rate
+        self.rate = rate
         self._burst = burst
         self._tokens = burst
         self._at: float | None = None
@@ -356,7 +362,7 @@ class TokenBucket:
     def take(self, most: int, now: float) -> int:
         """Take up to `most` tokens, and return their number."""
         if self._at is not None and now > self._at:
-            self._tokens = min(self._burst, self._tokens + (now - self._at) * self._rate)
+            self._tokens = min(self._burst, self._tokens + (now - self._at) * self.rate)
         self._at = now  # even if the clock jumped back, so that later tokens arrive on time
         taken = min(most, int(self._tokens))
         self._tokens -= taken
@@ -365,4 +371,4 @@ class TokenBucket:
     def next_token(self) -> float:
         """Return when the next token is available: at least TOKEN_PAUSE_MIN_S after the last `take`."""
         missing = max(0.0, 1.0 - self._tokens)
-        return (self._at or 0.0) + max(TOKEN_PAUSE_MIN_S, missing / self._rate + CLOCK_GRAIN_S)
+        return (self._at or 0.0) + max(TOKEN_PAUSE_MIN_S, missing / self.rate + CLOCK_GRAIN_S)

@@ -54,7 +54,10 @@ PURE = (
     *(f"store.{name}" for name in ("state", "drafts", "store", "stage", "validation")),
     *(f"store.{name}" for name in ("countdown", "transition", "schema", "schema_files", "capacity", "write_options")),
     *(f"replication.{name}" for name in ("core", "pending_exchanges", "admission", "bootstrap", "peers", "rumours")),
-    *(f"replication.{name}" for name in ("delta_bases", "fetching", "acknowledgements", "original_program")),
+    *(
+        f"replication.{name}"
+        for name in ("delta_bases", "event_rate", "fetching", "acknowledgements", "original_program")
+    ),
     *(f"replication.{name}" for name in ("sync_messages", "signing", "digest_comparison", "patches", "cluster_name")),
     "replication.catching_up",
     "replication.dissemination",

@@ -23,7 +23,7 @@ WATCHERS = 5000
 WRITES_PER_ROUND = 10
 POLL_INTERVAL_S = 0.004
 WRITE_INTERVAL_S = 0.22
-"""A node broadcasts at most 5 values a second. Faster writes would measure that limit."""
+"""A node may broadcast as few as 5 values a second. Faster writes would measure that limit."""
 
 COUNTER_PATH = "/v1/value.json?pointer=/counter"
 

@@ -55,7 +55,9 @@ def _burst_ms(nodes: Sequence[Server], streams: Sequence[HTTPResponse], burst: i
         connections = [stack.enter_context(closing(node.connect())) for node in nodes]
         start_s = time.monotonic()
         for number, connection in enumerate(connections):
-            connection.request("PATCH", "/v1/value", json.dumps({f"key{number}": f"burst {burst} of {number}"}).encode())
+            connection.request(
+                "PATCH", "/v1/value", json.dumps({f"key{number}": f"burst {burst} of {number}"}).encode()
+            )
         for stream in streams:
             arrived = set()
             while len(arrived) < len(nodes):

@@ -21,7 +21,7 @@ from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import JournalError
 from onevalue.common.logs import reason
 from onevalue.common.metrics import Histogram
-from onevalue.common.scheduler import cancel
+from onevalue.common.scheduler import AfterDelivery, cancel
 from onevalue.common.signals import Signal
 from onevalue.common.types import Reactor
 from onevalue.store.journal import sqlite_file
@@ -117,6 +117,7 @@ class Journal:
         self._busy = False  # transactions are in progress
         self._is_due = False  # write the backlog, or probe whether the disk has recovered
         self._timer: IDelayedCall | None = None  # sets `_is_due`
+        self._flush_later = AfterDelivery(reactor, self._flush)
         self._stalled = self._closed = False
         self._closing = False
         self._closers: Waiters[None] = Waiters()
@@ -169,11 +170,11 @@ class Journal:
         self._flush()
         return saved
 
-    def learn(self, state: State, source: Source) -> None:
+    def learn(self, state: State, source: Source, *, after_delivery: bool = False) -> None:
         """Schedule saving a state received from another node. If several are pending, only the greatest is saved."""
         known = [self._written, self._decided, None if self._backlog.received is None else self._backlog.received.state]
         if all(other is None or other < state for other in known):
-            self._add(Backlog(received=HistoryEntry(state, source)))
+            self._add(Backlog(received=HistoryEntry(state, source)), after_delivery=after_delivery)
 
     def learn_decided(self, writes: Sequence[OwnWrite]) -> None:
         """Schedule saving local writes that consensus has decided. All enter the history, not just the greatest."""
@@ -249,6 +250,8 @@ class Journal:
 
     def read(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
         """Run a function on the SQLite connection in the journal's thread. The Deferred can fail as `history` does."""
+        if self._flush_later.is_scheduled:
+            self._flush()  # the reader expects the current state
         return self._reads.begin(reading) if self.refusal is None else fail(JournalError(self.refusal))
 
     def check_permissions(self) -> None:
@@ -289,15 +292,19 @@ class Journal:
 
     # Transactions ---------------------------------------------------------------------------------------------------
 
-    def _add(self, newer: Backlog) -> None:
+    def _add(self, newer: Backlog, *, after_delivery: bool = False) -> None:
         # A state that waits behind a local write lacks that write, and would replace it on the disk. So their merge
         # must take its place, even if the write ends after `close`.
         replaces_waiting_state = newer.received is not None and self._backlog.received is not None
         if replaces_waiting_state or not self._closing:
             self._backlog = newer.over(self._backlog)
-            self._flush()
+            if after_delivery and not self._busy:
+                self._flush_later.schedule()
+            else:
+                self._flush()
 
     def _flush(self) -> None:
+        self._flush_later.cancel()
         if not self._busy:
             Deferred.fromCoroutine(self._write_all()).addErrback(self._log_bug)
 

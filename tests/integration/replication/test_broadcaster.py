@@ -200,8 +200,9 @@ class BroadcasterTests(SynchronousTestCase):
     def test_a_burst_of_writes_is_one_rumour(self) -> None:
         self.set_peers("n2")
         turns = self.replicator.turns
+        self.writer._local.queue._soon = partial(self.clock.callLater, 0)  # as in a real node
         for value in range(100):
-            self.successResultOf(self.writer.write(value))
+            self.writer.write(value)
         assert not self.membership.sent_values
         self.clock.advance(0)
         assert self.replicator.turns == turns + 1

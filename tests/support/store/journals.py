@@ -42,7 +42,7 @@ class SlowJournal(MemoryJournal):
         self.commits.append(Deferred())
         return self.commits[-1]
 
-    def learn(self, state: State, source: Source) -> None:
+    def learn(self, state: State, source: Source, **_: bool) -> None:
         """Do nothing."""
 
     def when_durable(self, state: State) -> Deferred[None]:

@@ -23,7 +23,7 @@ class RecordingJournal(MemoryJournal):
         self.places: dict[str, str] = {}
         self.clocks: list[LamportClocks] = []
 
-    def learn(self, state: State, source: Source) -> None:
+    def learn(self, state: State, source: Source, **_: bool) -> None:
         self.learned.append((state.generation, source))
 
     def save_peers(self, peers: Sequence[Peer]) -> None:
