@@ -106,6 +106,15 @@ def find(value: Value, path: Path, default: Any = ABSENT) -> Any:
     return value
 
 
+def leaves(value: Any, path: Path = ()) -> Iterator[tuple[Path, Any]]:
+    """Yield the path and value of each leaf (anything but a non-empty object), e.g. the keys a merge patch names."""
+    if isinstance(value, dict) and value:
+        for name, child in value.items():
+            yield from leaves(child, (*path, name))
+    else:
+        yield path, value
+
+
 def value_at_path(value: Value, path: Path) -> Value:
     """Return the value at `path`. If there is none, raise PathError naming the first missing key."""
     found: Value = find(value, path)

@@ -6,9 +6,10 @@ Example: `programs cannot use flag sale: state must be ENABLED or DISABLED`.
 from collections.abc import Iterator, Mapping
 from difflib import get_close_matches
 from itertools import chain
+from typing import Any
 
 from onevalue.document.diffs import differing_names
-from onevalue.document.paths import Path, find, path_text, with_key
+from onevalue.document.paths import ABSENT, Path, find, path_text, with_key
 from onevalue.document.values import Value
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.export import Export, export
@@ -43,13 +44,16 @@ FLAG_FIELDS: Mapping[str, tuple[type, ...]] = {
 CHARACTERS_DIFFERENT_MAX = 3  # a name and its misspelling differ by at most this many distinct characters
 
 
-def flag_findings(value: Value, exported: Export | None = None, before: Value = None) -> list[Finding]:
+def flag_findings(
+    value: Value, exported: Export | None = None, before: Value = None, base: Any = ABSENT
+) -> list[Finding]:
     """Return a finding for each mistake: up to WARNINGS_MAX warnings, and then as many notes.
 
     Args:
         exported: the document's export, if there is one.
         before: the document that this one replaces. Mistakes that it already had are omitted. If they make a flag
             invalid that has changed, they are notes.
+        base: the previous version of the file from which the change comes.
     """
     exported = exported or export(value)
     old_flags = export(before)
@@ -58,7 +62,7 @@ def flag_findings(value: Value, exported: Export | None = None, before: Value = 
     notes: list[Finding] = []
     for finding in chain(
         _new_faults(value, exported, before, old_flags, changed),
-        _new_slips(value, exported, before, old_flags, changed),
+        _new_slips(value, exported, before, old_flags, changed, base),
         new_slips_in_settings(old_flags, exported, changed),
     ):
         if not finding.is_warning:
@@ -121,7 +125,7 @@ def _is_flagd_entry(_name: str, flag: ExportedFlag) -> bool:
 
 
 def _new_slips(
-    value: Value, exported: Export, before: Value, old_flags: Export, changed: list[ExportedFlag]
+    value: Value, exported: Export, before: Value, old_flags: Export, changed: list[ExportedFlag], base: Any
 ) -> Iterator[Finding]:
     if _is_kubernetes_resource(value) and not _is_kubernetes_resource(before):
         yield Finding(f"the value is {_kubernetes_advice('')}")
@@ -134,14 +138,18 @@ def _new_slips(
         if flag.kind is GROUP:
             yield from (Finding(text, path=flag.path) for text in _of_changed_group(flag, old))
         else:
-            yield from _of_changed_flag(flag, exported, old_flags)
+            # A file that fills an empty cluster may hold finished launches. A flag's first commit does not.
+            is_first_commit = old is None and base is not ABSENT and find(base, flag.path) is ABSENT
+            yield from _of_changed_flag(flag, exported, old_flags, is_first_commit=is_first_commit)
     for path, segment in exported.listed_segments.items():
         yield from _of_segment(path, segment.entries, before)
     for path in sorted(exported.unused_user_lists):  # they affect no program yet
         yield from (slip.as_note() for slip in _of_segment(path, find(value, path), before))
 
 
-def _of_changed_flag(flag: ExportedFlag, exported: Export, old_flags: Export) -> list[Finding]:
+def _of_changed_flag(
+    flag: ExportedFlag, exported: Export, old_flags: Export, *, is_first_commit: bool
+) -> list[Finding]:
     slips = [*slips_in_flag(exported, flag)]
     if slips and flag.kind is FLAGD and _misspelt(flag.source):  # `_mistakes` has better advice
         return []
@@ -153,7 +161,8 @@ def _of_changed_flag(flag: ExportedFlag, exported: Export, old_flags: Export) ->
         was = Audience(find(old_flags.document, (*flag.path, ENABLED_FOR), {}), "")
         if old is not None and old.source is True:
             was = Audience({"percent": PERCENT}, "")
-        slips += (slip.within(f"in {ENABLED_FOR},") for slip in percent_beside_rules(was, flag.audience.included))
+        for slip in percent_beside_rules(was, flag.audience.included, is_first_commit=is_first_commit):
+            slips.append(slip.within(f"in {ENABLED_FOR},"))
     return [slip.within(f"flag {shown_name(flag.name)}:", flag.path) for slip in slips]
 
 

@@ -6,19 +6,30 @@ from itertools import islice
 
 from onevalue.common.wording import first_few
 from onevalue.document.diffs import differences
-from onevalue.document.paths import ABSENT, Path, find, path_text
+from onevalue.document.paths import ABSENT, Path, command_for, find, path_text
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.flags.browser_flags import changed_listings, is_listed, is_served, why_not_served
-from onevalue.flags.changes import changed_keys
+from onevalue.flags.changes import changed_exceptions, changed_keys
 from onevalue.flags.controls import EXCEPTIONS_SHOWN_MAX, describe, is_on
 from onevalue.flags.edits import Edit
 from onevalue.flags.effects import EFFECTS_SHOWN_MAX, Effect, flag_effects, is_on_for_anyone
+from onevalue.flags.exceptions import exceptions_in, written_exceptions
 from onevalue.flags.expiries import Expiry, by_deadline, expired, outlasting, turning_on
 from onevalue.flags.export import export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.findings import WARNINGS_MAX, Code, Finding, note
 from onevalue.flags.flagd.rules import shown, shown_name
-from onevalue.flags.shapes import AUDIENCE, BROWSER_FLAGS, DISABLED_FOR, ENABLED_FOR, FLAGD, name_of, rule_around
+from onevalue.flags.shapes import (
+    AUDIENCE,
+    BROWSER_FLAGS,
+    DISABLED_FOR,
+    ENABLED_FOR,
+    EXCEPTIONS,
+    FLAGD,
+    keys_in,
+    name_of,
+    rule_around,
+)
 
 Expiries = Callable[[], Sequence[Expiry]]
 """Returns the expiries that follow a write. A command must query a node for them, and most writes need none."""
@@ -72,6 +83,17 @@ def publications(old: Value, new: Value) -> list[Finding]:
     if rest := found[EFFECTS_SHOWN_MAX:]:
         found[EFFECTS_SHOWN_MAX:] = [rest[0]._replace(text=f"{len(rest)} more keys change for browsers", path=())]
     return found
+
+
+def exposed_exceptions(old: Value, new: Value) -> Iterator[Finding]:
+    """A table in which no entry counts any more is an ordinary key, and its entries may describe customers."""
+    ended, _ = changed_exceptions(old, new)
+    for path in dict.fromkeys(entry.group for entry in ended):
+        group = keys_in(find(new, path), path)
+        if any(written_exceptions(group, path)) and not exceptions_in(group, path):
+            table = (*path, EXCEPTIONS)
+            text = f"no entry of {path_text(table)} applies, so a node with --ofrep sends that table to every browser"
+            yield note(f"{text}. To remove it: {command_for({table: 'null'})}", Code.EXPOSED_EXCEPTIONS, table)
 
 
 def remaining_exceptions(effect: Effect) -> Iterator[Finding]:

@@ -9,10 +9,10 @@ from collections.abc import Callable, Collection, Mapping
 from math import inf
 from typing import NamedTuple
 
-from onevalue.document.paths import Path, find
+from onevalue.document.paths import Path, find, leaves
 from onevalue.document.values import Value
 from onevalue.flags.shapes import is_browser_entry
-from onevalue.store.crdt.registers import is_within, leaves, register_of, value_at
+from onevalue.store.crdt.registers import is_within, register_of, value_at
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.journal.sqlite_rows import from_blob, has_table, skipping_damage
 from onevalue.store.journal.stored_history import HistoryValues

@@ -51,7 +51,9 @@ class Reviews:
             mistakes = [mistake for mistake in mistakes if not mistake.is_acceptable]
             findings = mistakes + own
         else:
-            findings = review.findings + own
+            # Clients that were written for 0.8 fail on any warning, and did not get these.
+            findings = [found.as_note() if found in review.key_findings else found for found in review.findings]
+            findings += own
         return {"findings": [finding.to_json() for finding in findings], "warnings": _warnings(mistakes + own)}
 
     def _mistakes(self, review: Review) -> list[Finding]:

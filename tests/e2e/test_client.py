@@ -64,8 +64,9 @@ async def test_any_stored_value_round_trips_through_get_and_set(sandbox: Sandbox
     for value in ({"notice": "Обслуживание " * 2200}, flags):
         for text in (json.dumps(value, indent=4), json.dumps(value, ensure_ascii=False)):
             assert (await run(node, sandbox, "set", "-", "--yes", stdin=text.encode()))[::2] == (0, "")
-            similar = ". The similar key .host00000.percent is still 0" if value is flags else ""
-            warning = f"onevalue: written, and .percent is new{similar}\n"
+            warning = "onevalue: written, and .percent is new\n"
+            if value is flags:
+                warning = "onevalue: written, but .percent is new. The similar key .host00000.percent is still 0\n"
             assert (await run(node, sandbox, "set", ".percent=5"))[::2] == (0, warning)
             status, _, err = await run(node, sandbox, "set", "5", "--yes")
             assert status == 0

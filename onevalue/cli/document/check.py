@@ -31,15 +31,16 @@ Check that a node would accept the document in a file, for example in CI. No nod
 
 
 def check(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    err = warnings = Warnings(err)
+    warnings = Warnings(err)
     schema = None if options.schema is None else _schema(options.schema)
-    err.writelines(f"onevalue: {printable(warning)}\n" for warning in (schema.warnings if schema else ()))
-    value = _value(options.file, err)
+    warnings.writelines(f"onevalue: {printable(warning)}\n" for warning in (schema.warnings if schema else ()))
+    value = _value(options.file, warnings)
     refusal = None if schema is None else schema.refusal(value)
     if refusal is not None:
         raise CommandError(SchemaError(refusal))  # as the node would say
-    print_findings(Review(None, value).remarks, "valid", err)
-    if options.warnings_as_errors and warnings.getvalue():
+    remarks = Review(None, value).remarks
+    print_findings(remarks, "valid", err)
+    if options.warnings_as_errors and warnings.fails(remarks):
         raise CommandError(Warnings.FAILURE)
     out.write(f"{options.file}: a node would take this value\n")
     return Exit.DONE

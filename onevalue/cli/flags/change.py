@@ -17,7 +17,7 @@ from onevalue.cli.subcommand import CommandError, json_text, printable
 from onevalue.cli.writes.reviews import (
     print_findings,
 )
-from onevalue.cli.writes.write_warnings import Warnings, confirm_write, key_warnings
+from onevalue.cli.writes.write_warnings import Warnings, confirm_write
 from onevalue.cli.writes.writing import ATTEMPTS_MAX, Write, confirm_rollout_end, send_and_report, warn_of_rollout
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of
@@ -89,6 +89,7 @@ def _write(planned: PlannedChange, options: argparse.Namespace, nodes: Nodes, ou
         path = planned.asked.path
         # The review includes a creation, but not what others have written meanwhile.
         old = with_key(before.value, path, find(old, path)) if planned.patches.creation else before.value
+    write = replace(write, assigned=planned.new_keys)
     return send_and_report(write, before, nodes, out, err, as_json=options.json, old=old, asked=planned.asked)
 
 
@@ -109,10 +110,9 @@ def _review(
 ) -> list[Finding]:
     """Raise CommandError unless the change may be written. Return the surprises that nobody was asked about."""
     _protect_overrides(request, planned, nodes)
-    warnings = Warnings(err)
     if planned.patches.creation and not (options.yes or options.force):
-        _confirm_creation(planned, options, out, warnings)
-    check_in_advance(planned, options, nodes, out, warnings)
+        _confirm_creation(planned, options, out, err)
+    check_in_advance(planned, options, nodes, out, err, Warnings(err))
     if options.dry_run:
         print_findings(map(note, _missed_entries(request, planned.before.value)), "planned", err)
         warn_of_rollout(planned.write, planned.before, err)
@@ -149,19 +149,16 @@ def _alternative(request: FlagRequest, planned: PlannedChange, surprise: Finding
     return f"To start with none of them: {request.command('0%', *words)}"
 
 
-def _confirm_creation(planned: PlannedChange, options: argparse.Namespace, out: TextIO, warnings: Warnings) -> None:
+def _confirm_creation(planned: PlannedChange, options: argparse.Namespace, out: TextIO, err: TextIO) -> None:
     path = planned.asked.path
     old = planned.before.value
     if isinstance(find(old, path), bool):
         risk = f"{key_name(path)} would become an object, which programs that read raw JSON always take for true"
         if options.dry_run or not sys.stdin.isatty():
             raise CommandError(f"{risk}. If all of them evaluate it as a flag, pass --yes")
-        confirm(f"{risk}.\nWrite?", warnings.target)
-    elif options.dry_run or options.warnings_as_errors:
-        for warning in key_warnings({path: True}, old, new_keys=False):
-            warnings.write(f"onevalue: planned, and {warning}\n")
-    else:
-        confirm_write({path: True}, old, planned.write.makes, out, warnings.target)
+        confirm(f"{risk}.\nWrite?", err)
+    elif not (options.dry_run or options.warnings_as_errors):
+        confirm_write({path: True}, old, planned.write.makes, out, err)
 
 
 def _protect_overrides(request: FlagRequest, planned: PlannedChange, nodes: Nodes) -> None:
@@ -217,8 +214,7 @@ def _report(request: FlagRequest, old: Value, new: Value, out: TextIO, err: Text
     state = controls.describe(found, on="on for" if found.audience else "on:")
     if is_shown:
         out.write(f"{key_name(path)} is {printable(state)}\n")
-    notes = [*key_warnings({path: True}, old, new_keys=not is_shown)]
-    notes += controls.defects_of(flags, found)
+    notes = [*controls.defects_of(flags, found)]
     if found.audience is None and found.definition["state"] != "ENABLED" and not is_shown:
         notes.append(f"{key_name(path)} is {state}")
     notes += _missed_entries(request, old)

@@ -20,6 +20,7 @@ from onevalue.flags.controls import flag_at
 from onevalue.flags.edits import EditPlan, plan_edit
 from onevalue.flags.export import export
 from onevalue.flags.findings import Finding
+from onevalue.flags.key_checks import Submission
 from onevalue.flags.review import Asked, Review
 from onevalue.flags.surroundings import around_key
 
@@ -36,8 +37,16 @@ class PlannedChange:
         """Whether it is an override, of which a part is first written permanently."""
         return bool(self.write.for_s and (self.patches.creation or self.patches.conversion))
 
-    def review(self, nodes: Nodes) -> Review:
-        return reviews.review_of(self.before.value, self.write.makes, nodes, self.asked)
+    @property
+    def new_keys(self) -> dict[Path, Value]:
+        """The flag, if it does not exist yet."""
+        path = self.asked.path
+        if find(self.before.value, path) is not ABSENT:
+            return {}
+        return {path: find(self.write.makes, path)}
+
+    def review(self, nodes: Nodes, submission: Submission | None = None) -> Review:
+        return reviews.review_of(self.before.value, self.write.makes, nodes, self.asked, submission=submission)
 
     def validate(self, nodes: Nodes, review: Review | None = None) -> list[Finding]:
         """Raise if the node would refuse the change. Return what it adds to the review."""
@@ -89,21 +98,23 @@ def flag_write(before: Reading, path: Path, patch: Value, *, is_new: bool = Fals
 
 
 def check_in_advance(
-    planned: PlannedChange, options: argparse.Namespace, nodes: Nodes, out: TextIO, warnings: Warnings
+    planned: PlannedChange, options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO, warnings: Warnings
 ) -> None:
     """Carry out `--dry-run` and `--warnings-as-errors`. Raise CommandError if the latter fails."""
     if not (options.dry_run or options.warnings_as_errors):
         return
-    review = planned.review(nodes)
+    is_name_accepted = options.yes or options.force
+    review = planned.review(nodes, None if is_name_accepted else Submission(planned.new_keys))
     of_node = planned.validate(nodes, review)
     if options.dry_run:
-        reviews.print_plan(review, warnings, yes=options.yes)
-        reviews.print_findings(of_node, "planned", warnings)
+        reviews.print_plan(review, err, yes=options.yes)
+        reviews.print_findings(of_node, "planned", err)
+        findings = [*reviews.accepted(review.remarks, yes=options.yes), *of_node]
     else:
-        reviews.print_objections(review.remarks + of_node, warnings, yes=options.yes)
+        findings = reviews.print_objections(review.remarks + of_node, err, yes=options.yes)
     if options.dry_run and options.json:
         write_json({"findings": [finding.to_json() for finding in review.findings + of_node]}, out)
-    if options.warnings_as_errors and warnings.getvalue():
+    if options.warnings_as_errors and warnings.fails(findings):
         raise CommandError(f"nothing was written: {Warnings.FAILURE}")
     if options.dry_run and not options.json:
         out.write(f"Would write {key_name(planned.asked.path)}\n")

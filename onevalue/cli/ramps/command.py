@@ -69,7 +69,7 @@ def ramp(request: FlagRequest, options: argparse.Namespace, out: TextIO, err: Te
     if percents:
         outcome = plan_change(request, before)
         running = _prepare(nodes, target, outcome.write.makes, percents, writes, checks, run_options, err)
-        check_in_advance(outcome, options, nodes, out, warnings)
+        check_in_advance(outcome, options, nodes, out, err, warnings)
         if options.dry_run:
             return Exit.DONE
         review = outcome.review(nodes)

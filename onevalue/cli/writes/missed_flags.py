@@ -4,21 +4,18 @@ from collections.abc import Mapping
 from typing import NamedTuple, TextIO
 
 from onevalue.cli.subcommand import json_text, printable
-from onevalue.document.paths import Path, command_for, path_text
+from onevalue.document.paths import Path, command_for, leaves, path_text
 from onevalue.document.values import Value
 from onevalue.flags.shapes import Kind, is_audience_flag, resembles_flagd_flag
-from onevalue.store.crdt.registers import leaves
 
 
 def warn_about_missed_flags(
     keys: Mapping[Path, Value], before: Value, err: TextIO, for_s: float = 0.0, *, done: str = "written to"
-) -> set[Path]:
-    """Warn about keys such as `.sale` that were set although the flag is `.flags.sale`, and return their paths."""
-    missed = missed_flags(keys, before)
-    for miss in missed:
+) -> None:
+    """Warn about keys such as `.sale` that were set although the flag is `.flags.sale`."""
+    for miss in missed_flags(keys, before):
         advice = f"{miss.text} To change it: {command_for(miss.right_values, for_s)}"
         err.write(f"onevalue: {done} {printable(advice)}\n")
-    return {miss.path for miss in missed}
 
 
 class MissedFlag(NamedTuple):

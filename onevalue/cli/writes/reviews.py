@@ -4,21 +4,22 @@ Example: `onevalue: written, but programs cannot use flag sale: state must be EN
 """
 # ruff: noqa: PLC0415  # importing the flags is slow, and the write of a number does not need them
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cache, partial
 from typing import TYPE_CHECKING, TextIO
 
 from onevalue.cli.subcommand import printable
-from onevalue.cli.writes.write_warnings import Warnings
+from onevalue.cli.writes.missed_flags import missed_flags
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.escaping import ellipsized
-from onevalue.document.paths import path_text
+from onevalue.document.paths import ABSENT, Path, find, path_text
 from onevalue.document.values import Value
 from onevalue.flags.findings import Code, Finding, Level, note
-from onevalue.flags.surroundings import around_changes
+from onevalue.flags.key_checks import Submission
+from onevalue.flags.shapes import is_flag
 
 if TYPE_CHECKING:
     from onevalue.flags.expiries import Expiry
@@ -28,7 +29,13 @@ WARNING_LENGTH_MAX = 500
 
 
 def review_of(
-    old: Value, new: Value, nodes: Nodes, asked: "Asked | None" = None, *, is_written: bool = False
+    old: Value,
+    new: Value,
+    nodes: Nodes,
+    asked: "Asked | None" = None,
+    *,
+    submission: Submission | None = None,
+    is_written: bool = False,
 ) -> "Review":
     from onevalue.cli.usage.fetching import notes_on_change
     from onevalue.flags.expiries import expiries_in, outlasting
@@ -42,7 +49,11 @@ def review_of(
         return pending if is_written else outlasting(pending, old, new)
 
     annotate = partial(notes_on_change, nodes=nodes, is_written=is_written)
-    return Review(*around_changes(old, new, asked.path if asked else None), asked, expiries, [annotate])
+    return Review(old, new, asked, expiries, [annotate], submission=submission, reduces=True)
+
+
+def submission_of(keys: Mapping[Path, Value], old: Value) -> Submission:
+    return Submission(keys, explained=[miss.path for miss in missed_flags(keys, old)])
 
 
 def print_plan(review: "Review", err: TextIO, *, yes: bool = False) -> None:
@@ -52,10 +63,11 @@ def print_plan(review: "Review", err: TextIO, *, yes: bool = False) -> None:
     print_findings(review.annotations, "planned", err)
 
 
-def print_objections(findings: Iterable[Finding], err: TextIO, *, yes: bool) -> None:
-    """Print what fails `--warnings-as-errors`. The write itself prints the notes."""
-    objections = [finding for finding in accepted(findings, yes=yes) if finding.level is not Level.NOTE]
+def print_objections(findings: Iterable[Finding], err: TextIO, *, yes: bool) -> list[Finding]:
+    """Print and return what fails `--warnings-as-errors`. The write itself prints the notes."""
+    objections = [finding for finding in accepted(findings, yes=yes) if finding.is_objection]
     print_findings(objections, "planned", err)
+    return objections
 
 
 def print_outcome(review: "Review", err: TextIO, *, is_interactive: bool) -> None:
@@ -67,15 +79,33 @@ def print_outcome(review: "Review", err: TextIO, *, is_interactive: bool) -> Non
     elif review.has_earlier_flags and not review.is_kill_switch:
         side_effects = [effect for effect in review.effects if effect.is_side_effect]
         print_findings(map(note, effect_lines(side_effects)), "written", err)
-    print_findings([remark for remark in review.remarks if remark.level is not Level.SURPRISE], "written", err)
+    print_findings([remark for remark in review.remarks if not _precedes_write(remark, review)], "written", err)
     print_findings(review.annotations, "written", err)
+    if not is_interactive:
+        _print_new_keys(review, err)
+
+
+def _precedes_write(remark: Finding, review: "Review") -> bool:
+    """Return whether commands raise a remark before they write, unless `--yes` accepts it."""
+    if remark.code is Code.BECOMES_OBJECT:
+        return review.asked_flag is not None
+    if remark.code is Code.MASS_REMOVAL:  # afterwards, a flag's lost fields are better described by its effect
+        return not remark.path or is_flag(find(review.old_document, remark.path), remark.path)
+    return remark.level is Level.SURPRISE
+
+
+def _print_new_keys(review: "Review", err: TextIO) -> None:
+    """Name the assigned keys that are new, for a script, which gets no list of changes."""
+    mentioned = {*review.submission.explained, *(finding.path for finding in review.key_findings)}
+    for path in review.submission.assigned:
+        if find(review.old_document, path) is ABSENT and path not in mentioned:
+            err.write(f"onevalue: written, and {printable(path_text(path))} is new\n")
 
 
 def print_effects(review: "Review", err: TextIO) -> None:
     from onevalue.flags.effects import effect_lines
 
     if not review.is_kill_switch and (lines := effect_lines(review.effects)):
-        err = Warnings.uncounted(err)
         err.write("Effects on flags:\n")
         err.writelines(f"    {printable(line)}\n" for line in lines)
 
@@ -85,7 +115,7 @@ def print_findings(findings: Iterable[Finding], done: str, err: TextIO) -> None:
     for finding in findings:
         text = ellipsized(printable(finding.text), WARNING_LENGTH_MAX)
         if finding.level is Level.NOTE:
-            Warnings.uncounted(err).write(f"onevalue: note: {text}\n")
+            err.write(f"onevalue: note: {text}\n")
         else:
             err.write(f"onevalue: {done}, but {text}\n")
 

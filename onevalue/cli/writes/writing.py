@@ -7,9 +7,9 @@ import re
 import socket
 import sys
 from argparse import ArgumentTypeError
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, TextIO
 
 from onevalue.cli.inputs.prompts import ask
@@ -23,6 +23,7 @@ from onevalue.cli.writes.reviews import (
     print_findings,
     print_outcome,
     review_of,
+    submission_of,
 )
 from onevalue.cli.writes.ttl import timer_lines
 from onevalue.client.failover import Request, proposed_state
@@ -33,12 +34,12 @@ from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProt
 from onevalue.common.limits import ACK_TIMEOUT_S
 from onevalue.document.diffs import differences
 from onevalue.document.key_tags import key_tags
-from onevalue.document.paths import ABSENT, Path, find, patched, with_key, with_keys
+from onevalue.document.paths import ABSENT, Path, find, leaves, patched, with_key, with_keys
 from onevalue.document.sharing import shared
 from onevalue.document.values import Value, canonical, is_same
+from onevalue.flags.key_checks import Submission
 from onevalue.flags.shapes import is_audience_flag, rule_around
 from onevalue.store.crdt.rebasing import ends_rollout
-from onevalue.store.crdt.registers import leaves
 from onevalue.store.state import MESSAGE_SIZE_MAX, author_named
 
 if TYPE_CHECKING:
@@ -86,6 +87,7 @@ class Write:
     Attributes:
         makes: the value that results from applying the write to the state that `if_match` names.
         method: the HTTP method: PUT, or PATCH for a merge patch. A path follows, unless the route is /v1/value.
+        assigned: the keys that the command names, for the review.
     """
 
     sent: Value
@@ -99,6 +101,7 @@ class Write:
     force: bool = False
     for_s: float | None = None
     if_keys: tuple[str, ...] = ()
+    assigned: Mapping[Path, Value] = field(default_factory=dict)
 
     @property
     def named(self) -> list[Path]:
@@ -232,14 +235,18 @@ def send_and_report(
 
 
 def _review(old: Value, write: Write, written: Reading, nodes: Nodes, asked: "Asked | None") -> "Review | None":
-    if not (isinstance(old, dict) or isinstance(written.value, dict)):
+    if not (isinstance(old, dict | list) or isinstance(written.value, dict)):
         return None
     if old is None and "warnings" in written.document:  # only the node knows which mistakes are new
         return None
     new = write.makes
-    if asked is not None:  # someone may have turned the flag off meanwhile
+    if asked is None:
+        submission = submission_of(write.assigned, old)
+    else:
+        submission = Submission(write.assigned)
+        # Someone may have turned the flag off meanwhile.
         new = with_key(new, asked.path, find(written.value, asked.path))
-    return review_of(old, new, nodes, asked, is_written=True)
+    return review_of(old, new, nodes, asked, submission=submission, is_written=True)
 
 
 def _sharing_with(parsed: Reading, old: Value) -> Reading:

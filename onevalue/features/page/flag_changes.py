@@ -8,7 +8,7 @@ from typing import Any
 
 from onevalue.common.errors import InputError
 from onevalue.common.wording import first_few
-from onevalue.document.paths import ABSENT, Path, patch_at, patched, path_text
+from onevalue.document.paths import ABSENT, Path, leaves, patch_at, patched, path_text
 from onevalue.document.values import Value
 from onevalue.features.page.exception_rows import describe_setting
 from onevalue.features.page.forms import parse_form
@@ -27,7 +27,7 @@ from onevalue.flags.review import included_at
 from onevalue.flags.rule_edits import RuleEdit
 from onevalue.flags.shapes import ENABLED_FOR, Kind, is_segment, is_switch
 from onevalue.flags.surprises import likely_edit, negated_entries
-from onevalue.store.crdt.registers import is_within, leaves, value_at
+from onevalue.store.crdt.registers import is_within, value_at
 from onevalue.store.state import State, context_of
 
 FLAG_ACTIONS = (
@@ -45,10 +45,6 @@ FLAG_ACTIONS = (
 )
 """`include` and `exclude` add and remove a name in `enabled_for`; `keep_out` and `let_in` do so in `disabled_for`."""
 
-BECOMES_OBJECT = (
-    "this plain switch becomes an object, which programs that read raw JSON always take for true. "
-    "Continue only if all programs evaluate it as a flag"
-)
 _NAME = re.compile(r"[\w-]+")
 
 

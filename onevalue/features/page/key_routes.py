@@ -12,11 +12,11 @@ from onevalue.common.errors import InputError, NoJsonError, SchemaError
 from onevalue.common.scheduler import TimeSlices
 from onevalue.document.diffs import Difference, differences, within_lists
 from onevalue.document.key_tags import key_tags
-from onevalue.document.paths import ABSENT, Path, PathError, patched, path_of, path_text
+from onevalue.document.paths import ABSENT, Path, PathError, leaves, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
 from onevalue.features.page.annotations import Annotations
 from onevalue.features.page.exception_changes import EXCEPTION_ACTIONS, plan_exception, plan_removal
-from onevalue.features.page.flag_changes import BECOMES_OBJECT, FLAG_ACTIONS, alternative_to, comparison, plan_for
+from onevalue.features.page.flag_changes import FLAG_ACTIONS, alternative_to, comparison, plan_for
 from onevalue.features.page.flag_effects import serialize_review
 from onevalue.features.page.flag_trials import evaluation
 from onevalue.features.page.key_changes import rebased, rewriting_override, setting, switching
@@ -33,7 +33,7 @@ from onevalue.flags.review import Asked
 from onevalue.flags.rule_edits import require_existing_rules
 from onevalue.flags.shapes import Kind
 from onevalue.store.crdt.rebasing import ends_rollout
-from onevalue.store.crdt.registers import leaves, value_at
+from onevalue.store.crdt.registers import value_at
 from onevalue.store.schema import Schema
 from onevalue.store.state import State
 from onevalue.store.write_options import WriteOptions
@@ -238,9 +238,7 @@ def _in_words(old: Value, new: Value, path: Path, named: list[Path], action: str
 def _plan(state: State, path: Path, action: str, text: str, base: str | None) -> tuple[Plan, list[str]]:
     """Return the patches for an action, and warnings about them."""
     if action in FLAG_ACTIONS:
-        plan = plan_for(state, path, action, text)
-        is_converted = plan.base and isinstance(value_at(state.value, path), bool)
-        return plan, [BECOMES_OBJECT] if is_converted else []
+        return plan_for(state, path, action, text), []
     if action in EXCEPTION_ACTIONS:
         return plan_exception(state, path, action, text), []
     if action in PUBLISHING_ACTIONS:

@@ -13,7 +13,7 @@ from onevalue.common.durations import duration_in_words
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.escaping import ellipsized
 from onevalue.common.limits import FOR_MAX_S
-from onevalue.document.paths import ABSENT, Path, PathError, find, patch_at, patched, path_of, path_text
+from onevalue.document.paths import ABSENT, Path, PathError, find, leaves, patch_at, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, parse_value
 from onevalue.features.page.rule_narration import have_words, rule_phrases, rule_title
 from onevalue.features.page.segments import prefixes
@@ -35,7 +35,6 @@ from onevalue.flags.shapes import (
     is_flag,
     is_switch,
 )
-from onevalue.store.crdt.registers import leaves
 
 CHANGES_MAX = 2000  # in one request
 NAMES_SHOWN_MAX = 8

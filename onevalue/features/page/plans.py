@@ -2,11 +2,11 @@
 
 from typing import NamedTuple
 
-from onevalue.document.paths import ABSENT, Path, patch_at, patched
+from onevalue.document.paths import ABSENT, Path, leaves, patch_at, patched
 from onevalue.document.values import Value
 from onevalue.flags.edits import Edit
 from onevalue.flags.shapes import is_rule_path, rule_around
-from onevalue.store.crdt.registers import leaves, value_at
+from onevalue.store.crdt.registers import value_at
 from onevalue.store.state import State
 
 

@@ -50,7 +50,7 @@ def _bare_domains(condition: EndsWith) -> Iterator[Finding]:
             yield note(f"{shown(condition.key)} also matches ann@other{domain}. For that domain only, write @{domain}")
 
 
-def percent_beside_rules(old: Audience, new: Audience) -> Iterator[Finding]:
+def percent_beside_rules(old: Audience, new: Audience, *, is_first_commit: bool = False) -> Iterator[Finding]:
     """Say that rules do not limit the percentage beside them, if a change raises that or adds a rule."""
     if not new.percent or (new.percent <= old.percent and new.rules.keys() <= old.rules.keys()):
         return
@@ -63,7 +63,7 @@ def percent_beside_rules(old: Audience, new: Audience) -> Iterator[Finding]:
     finding = Finding(f"{text}. {remedy}", code=Code.PERCENT_BESIDE_RULES)
     # A launch ends at 100% beside its rules. But a first rule beside an earlier 100% was meant to restrict the flag.
     is_failed_restriction = old.percent == PERCENT and not old.rules
-    yield finding if is_failed_restriction else finding.as_note()
+    yield finding if is_failed_restriction or is_first_commit else finding.as_note()
 
 
 def slips_beside_rules(audience: Audience) -> Iterator[Finding]:

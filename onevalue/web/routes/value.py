@@ -12,9 +12,8 @@ from onevalue.common.limits import STALE_MAX_S, WAIT_MAX_S
 from onevalue.common.members import Status
 from onevalue.common.voters import NO_CONSISTENT_READS
 from onevalue.document.json_patch import NO_JSON_PATCH, is_json_patch
-from onevalue.document.paths import PathError, patched, path_of_pointer, path_text, value_at_path
+from onevalue.document.paths import PathError, leaves, patched, path_of_pointer, path_text, value_at_path
 from onevalue.document.values import Value
-from onevalue.store.crdt.registers import leaves
 from onevalue.store.operations import Operations
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.write_ids import WriteId

@@ -10,10 +10,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from onevalue.document.paths import patched
+from onevalue.document.paths import leaves, patched
 from onevalue.replication.catching_up import PATCHED_SIZE_MIN
 from onevalue.store.crdt.causal import RULES
-from onevalue.store.crdt.registers import leaves
 from tests.lab.releases import commit_of, module_of
 
 VALUES = (None, None, 0, 1, 1.0, True, [1], {"x": 1}, {"x": None}, {"y": {"z": 2}})

@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
-from onevalue.document.paths import patched
-from onevalue.store.crdt.registers import leaves, value_at
+from onevalue.document.paths import leaves, patched
+from onevalue.store.crdt.registers import value_at
 from onevalue.store.state import context_of, state_from_json, with_context
 from tests.lab.releases import PREVIOUS, commit_of, module_of
 from tests.support.store.writes import EMPTY, write

@@ -4,9 +4,8 @@ import json
 from typing import Any
 
 from onevalue.common.types import Generation
-from onevalue.document.paths import patched
+from onevalue.document.paths import leaves, patched
 from onevalue.store.crdt.local_writes import Intent
-from onevalue.store.crdt.registers import leaves
 from onevalue.store.state import State, state_from_json, with_context
 from onevalue.store.validation import with_checked_context
 

@@ -144,7 +144,7 @@ class ValueTests(InputTestCase):
             status, err = self.set_(words, {"rps": 5})
             assert status == 0
             assert self.holds({"rps": 0.5})
-            assert "written, and .rps is not a whole number" in err
+            assert "note: .rps is not a whole number" in err
 
     def test_numbers_that_programs_can_still_read_get_no_note(self) -> None:
         stored: Value = {"rps": 5, "ratio": 0.1, "nav": {"enabled": True, "enabled_for": {"percent": 5}}}

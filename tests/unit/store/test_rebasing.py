@@ -8,12 +8,11 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
-from onevalue.document.paths import patched
+from onevalue.document.paths import leaves, patched
 from onevalue.document.values import SMALL_SIZE_MAX, VALUE_SIZE_MAX
 from onevalue.store.crdt.local_writes import SETS_STAGE, Intent, after_expiry, apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.rebasing import carry_over
-from onevalue.store.crdt.registers import leaves
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State, context_of

@@ -4,7 +4,6 @@ import json
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.features.page.flag_changes import BECOMES_OBJECT
 from tests.support.features.page_node import ON_OFF, RULES, PageNode
 from tests.support.flags.prepared import DOUBLING
 
@@ -188,8 +187,8 @@ class FormTests(SynchronousTestCase):
     def test_a_plain_switch_keeps_its_position_when_it_is_converted(self):
         for is_on, audience in ((True, {"percent": 100, "users": {"a": True}}), (False, {"users": {"a": True}})):
             node = PageNode({"f": is_on})
-            conversion, *stays_off = node.preview("include", ".f", "users=a").json["warnings"]
-            assert conversion == BECOMES_OBJECT
+            *stays_off, conversion = node.preview("include", ".f", "users=a").json["warnings"]
+            assert "becomes an object" in conversion
             assert len(stays_off) == (not is_on)
             node.change("include", ".f", "users=a")
             assert node.value == {"f": {"enabled": is_on, "enabled_for": audience}}
