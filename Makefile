@@ -16,7 +16,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # Sets iterate in the same order in every run. `make test-extended` tries other orders.
 test test-all unit: export PYTHONHASHSEED = 0
 
-.PHONY: help run demo shop drills soak test test-all test-extended conformance rollouts unit lint format reference promises bench deadlines figures picture pictures simulate fuzz package provider deb packages lock release release-check docs clean
+.PHONY: help run demo shop drills soak test test-all test-extended conformance faults rollouts unit lint format reference promises bench deadlines figures picture pictures simulate fuzz package provider deb packages lock release release-check docs clean
 
 ## Daily
 
@@ -95,6 +95,9 @@ drills: $(VENV)/installed ## failure drills (docs/internals/testing.md); ARGS="k
 conformance: $(VENV)/installed-test ## the conformance table of docs/internals/testing.md; needs root, nftables, haproxy, npm, go and mvn
 	$(BIN)/python -m tests.conformance $(ARGS)
 
+faults: $(VENV)/installed-test ## after each fault, a kill switch arrives or is reported; needs what conformance needs, and promtool
+	$(BIN)/python -m tests.faults $(ARGS)
+
 rollouts: $(VENV)/installed-test $(VENV)/installed-workers ## good and bad values, rolled out to real programs; needs what conformance needs, and jq
 	$(BIN)/python -m tests.rollouts $(ARGS)
 
@@ -109,6 +112,7 @@ test-extended: $(VENV)/installed-lint $(VENV)/installed-test $(VENV)/installed-w
 	$(BIN)/python tools/check_package.py --all
 	$(BIN)/python tools/check_client.py --all
 	$(BIN)/python tools/check_provider.py --all
+	$(BIN)/python -m tests.faults
 
 soak: $(VENV)/installed ## a large cluster under writes and faults (docs/internals/testing.md); ARGS="--nodes 30 --minutes 30"; needs root and npm
 	$(BIN)/python -m tests.drills.soak $(ARGS)

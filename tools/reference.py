@@ -1,4 +1,4 @@
-"""Regenerate the manual's tables of commands, options, routes, metrics and bounds: `make reference`.
+"""Regenerate the manual's tables of commands, options, routes, metrics, bounds and blind spots: `make reference`.
 
 A table is found by its header, and the text around it is kept. In a table of bounds, only the values are generated.
 """
@@ -14,6 +14,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from onevalue.cli.main import CONNECTION_OPTIONS, RUN, SUBCOMMANDS
 from onevalue.node.config import OPTIONS
 from onevalue.web.router import Level
+from tests.faults.table import blind_spot_rows
 from tests.support.features.metrics_node import full_node
 from tests.support.web.node import WebNode
 from tools.bench.tables import table
@@ -133,7 +134,12 @@ def _with_bounds(page: str) -> str:
     return re.sub(rf"\| `({CONSTANT})` \|[^|\n]*\|", lambda row: f"| `{row[1]}` | {_bound_text(row[1])} |", page)
 
 
+def _with_blind_spots(page: str) -> str:
+    return _replace_tables(page, ("Nodes cannot see", "For example, if", "What to do"), blind_spot_rows())
+
+
 GENERATORS = {
+    "reference/programs.md": _with_blind_spots,
     "reference/commands.md": _with_commands,
     "reference/options.md": _with_options,
     "reference/http.md": _with_routes,

@@ -9,7 +9,7 @@ from onevalue.flags.flagd.rules import shown
 from onevalue.programs.registry import Programs
 from onevalue.store.state import State
 
-_REMEDY = "correct its select= or ONEVALUE_SELECT, or create the flags"
+_REMEDY = "correct its select= or ONEVALUE_SELECT, or create the flags. Until then, Node.js reads its defaults"
 
 
 def selector_problems(programs: Programs, state: State) -> Iterator[Problem]:

@@ -17,7 +17,7 @@ def set_nat(router, members, *, is_staggered=False):
     Each pod has its own rule, and so its own turn. All begin at the first member, unless the turns are staggered.
     """
     addresses = [member.host for member in members]
-    service = f"ip daddr {ROUTER} tcp dport {{ 8015, 8080 }}"
+    service = f"ip daddr {ROUTER} tcp dport {{ 8015, 8017, 8080 }}"
     rules = []
     for pod in POD_ADDRESSES:
         turns = ", ".join(f"{turn} : {address}" for turn, address in enumerate(addresses))

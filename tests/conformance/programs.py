@@ -27,7 +27,9 @@ from pathlib import Path
 
 from tests.lab.namespaces import LOCAL
 from tests.lab.node_provider import provider_command
+from tests.lab.npm import node_modules
 from tests.lab.programs import Program
+from tests.lab.provider_scripts import script_command
 
 DRIVERS = Path(__file__).parent / "drivers"
 GUIDE = Path(__file__).parents[2] / "docs/guides/providers.md"
@@ -37,6 +39,7 @@ RESULTS_TIME_MAX_S = 120
 OUR_CLIENTS = ("watch", "twisted", "exec", "openfeature", "typescript")
 PROVIDERS = ("python", "node", "go", "java")
 PROGRAMS = OUR_CLIENTS + PROVIDERS
+TAB = "tab"  # it takes no questions, so only tests/faults runs it
 
 _OUR_DRIVERS = {
     "watch": "watch.py",
@@ -103,6 +106,8 @@ def example_of(provider):
 
 
 def command_of(name):
+    if name == TAB:
+        return script_command(DRIVERS / "node/tab.mjs", project=node_modules().parent)
     if name == "typescript":
         return provider_command(DRIVERS / "node/our_provider.mjs", DRIVERS / "node/protocol.mjs")
     if name in OUR_CLIENTS:

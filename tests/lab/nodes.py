@@ -6,7 +6,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
-from http.client import HTTPException
+from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from subprocess import PIPE
 from typing import Any
@@ -119,6 +119,9 @@ class NodeProcess:
         if self.process is not None:
             self.process.close()
 
+    def connect(self, timeout_s: float) -> HTTPConnection:
+        return connect(self.host, self.machine, timeout_s, self.http_port)
+
     def request(
         self,
         method: str,
@@ -134,7 +137,7 @@ class NodeProcess:
         if not isinstance(body, bytes | None):
             body = json.dumps(body).encode()
             headers.setdefault("Content-Type", "application/json")
-        with closing(connect(self.host, self.machine, timeout_s or self.timeout_s, self.http_port)) as connection:
+        with closing(self.connect(timeout_s or self.timeout_s)) as connection:
             return request_on(connection, method, path, body, headers)
 
     def state(self) -> dict[str, Any]:

@@ -7,9 +7,12 @@ from onevalue.common.atomic_files import replacing, unique_temporary
 from tools.build_provider import compiled
 
 
-def script_command(script: Path, *imported: Path) -> list[str]:
-    """Return the command for a copy of the script, which can import `onevalue-provider`, the SDK and `imported`."""
-    directory = compiled() / "scripts"
+def script_command(script: Path, *imported: Path, project: Path | None = None) -> list[str]:
+    """Return the command for a copy of the script, which can import `imported` and the packages of `project`.
+
+    By default, those are `onevalue-provider` and the SDK.
+    """
+    directory = (project or compiled()) / "scripts"
     directory.mkdir(exist_ok=True)
     for source in (script, *imported):
         copy = directory / source.name

@@ -42,6 +42,9 @@ class SeveralGroupsTests(SynchronousTestCase):
         assert not Dismissal("api", ["shop"]).apply(alarms).has_cleared
         assert Dismissal("api", ["shop", "billing"]).apply(alarms).has_cleared
 
+    def test_spaces_select_the_same_as_commas(self):
+        assert export(DOCUMENT).selected("shop billing") == export(DOCUMENT).selected("shop,billing")
+
     def test_a_key_with_a_comma_can_be_selected(self):
         assert export(DOCUMENT).selected("a,b") == ["a,b"]
 
@@ -60,6 +63,11 @@ class UnmatchedTests(WatchTestCase):
     def test_a_group_that_matches_nothing_is_reported_once(self):
         self.connect("shpo", "shpo", "billing,shpo")
         assert self.problems() == ["program api selects shpo, which matches no flag, so rollouts may not watch it"]
+
+    def test_groups_may_be_separated_by_spaces(self):
+        self.connect("shop billing", "shop shpo")
+        (problem,) = self.problems()
+        assert "shpo" in problem
 
     def test_selectors_that_match_are_not_reported(self):
         self.connect(None, ".", "a,b", "shop.hosts", *SPELLINGS)

@@ -26,6 +26,7 @@ class LastValue(onevalue.FixedFlags):
 def receive():
     for line in watcher.stdout:
         flags.value = json.loads(line)
+    os._exit(watcher.wait())
 
 
 def stop(*_):

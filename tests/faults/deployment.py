@@ -1,0 +1,202 @@
+"""The set-up of docs/guides/production.md: three nodes with a key, tokens and TLS, behind one DNS name."""
+
+import json
+import re
+import ssl
+from contextlib import closing
+from dataclasses import dataclass
+from subprocess import PIPE
+
+from tests.conformance.balancers import POD_ADDRESSES, Haproxy, Nat, start_haproxy
+from tests.conformance.document import CHECKOUT, document
+from tests.conformance.programs import Driver
+from tests.conformance.world import MEMBERS, SETUP_TIME_MAX_S, TOKEN, require, settings_of
+from tests.lab.certificates import Authority
+from tests.lab.dns import DnsServer
+from tests.lab.every_option import KEY
+from tests.lab.network import Network
+from tests.lab.nodes import ONEVALUE, ONEVALUE_RUN, NodeProcess, start_all
+from tests.lab.processes import Process, environment
+from tests.support.project.manifests import DEPLOY
+
+NAME = "flags.test"
+READ_TOKEN = "read-token-of-tests"
+VALID_DAYS = 365
+RESTART_PAUSE_S = 2
+PORTS = {"--http": 8080, "--flagd": 8015, "--ofrep-public": 8017}
+
+
+def program_name(reader):
+    return f"{reader}-app"
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """What `onevalue status` says. Each problem and warning is one string."""
+
+    passes: bool
+    problems: tuple[str, ...]
+    warnings: tuple[str, ...] = ()
+
+
+class TlsNode(NodeProcess):
+    def connect(self, timeout_s):
+        """Accept any certificate, so that a test can write and read metrics whatever the fault is."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+        connection = super().connect(timeout_s)
+        connection.sock = context.wrap_socket(connection.sock)
+        return connection
+
+    def certificate(self):
+        with closing(self.connect(self.timeout_s)) as connection:
+            return connection.sock.getpeercert(binary_form=True)
+
+
+class Proxy(Haproxy):
+    """HAProxy with TLS on both sides. The shipped file changes only in the path of the CA file."""
+
+    def _start(self, directory):
+        configuration = directory / "haproxy.cfg"
+        shipped = (DEPLOY / "haproxy.cfg").read_text("utf-8")
+        configuration.write_text(shipped.replace("/etc/onevalue.crt", "authority.pem"), "utf-8")
+        return start_haproxy(self._router, configuration, directory, ONEVALUE_PROXY_PEM="proxy.pem")
+
+    def has_no_member(self):
+        log = self._process.output
+        return all(f"'{section}' has no server available" in log for section in ("flagd", "http", "browsers"))
+
+    def kill(self):
+        self._process.close()
+
+    def restart(self, directory):
+        self.kill()
+        self._process = self._start(directory)
+
+
+class Deployment:
+    """All programs connect to n1 at first. The operator uses n3, without the balancer.
+
+    Attributes:
+        variables: those of the readers that have not started yet.
+        operator_ca_file: what the operator's commands trust.
+    """
+
+    def __init__(self, directory, cleanup):
+        self.directory = directory
+        self._cleanup = cleanup
+        self.network = cleanup.enter_context(closing(Network()))
+        self.dns = cleanup.enter_context(closing(DnsServer(self.network.router, directory)))
+        self.authority = Authority.new(directory)
+        self.operator_ca_file = self.authority.file
+        self.balancer = None
+        self.readers = []
+        self.variables = {
+            "ONEVALUE_URL": f"https://{NAME}:8080",
+            "ONEVALUE_TOKEN": READ_TOKEN,
+            "ONEVALUE_SELECT": "shop",
+            "ONEVALUE_CA_FILE": str(self.authority.file),
+            "FLAGD_HOST": NAME,
+            "FLAGD_TLS": "true",
+            "FLAGD_SERVER_CERT_PATH": str(self.authority.file),
+            "TAB_URL": f"https://{NAME}:8017",
+            "TAB_COOKIE": "session=1",
+            "NODE_EXTRA_CA_CERTS": str(self.authority.file),
+        }
+        self.set_read_token(READ_TOKEN)
+        self.certify_proxy()
+        pair = self.certify_nodes(self.authority)
+        self.nodes = [self._node(name, address, pair) for name, address in MEMBERS.items()]
+
+    def _node(self, name, address, pair):
+        self.write_secret(f"{name}.gossip-key", KEY)
+        options = ["--key-file", f"{name}.gossip-key", "--token-file", "tokens", "--host-names", NAME]
+        options += ["--ca-file", str(self.authority.file)]
+        for option, port in PORTS.items():
+            options += [option, pair.endpoint(address, port)]
+        keywords = {"machine": self.network.host(address), "launcher": ONEVALUE_RUN, "token": TOKEN, "timeout_s": 60}
+        return TlsNode(name, address, self.directory, list(MEMBERS.values()), options, **keywords)
+
+    def write_secret(self, name, text):
+        (self.directory / name).touch(0o600)
+        (self.directory / name).write_text(text, "ascii")
+
+    def set_read_token(self, token):
+        self.write_secret("tokens", f"write {TOKEN}\nread {token}\n")
+
+    def certify_nodes(self, authority, days=VALID_DAYS):
+        return authority.pair("nodes", NAME, *MEMBERS.values(), days=days)
+
+    def certify_proxy(self, days=VALID_DAYS):
+        pair = self.authority.pair("proxy", NAME, days=days)
+        self.write_secret("proxy.pem", pair.certificate.read_text("ascii") + pair.key.read_text("ascii"))
+
+    def reload_nodes(self):
+        for node in self.nodes:
+            node.process.signal("HUP")
+
+    def start_nodes(self, *, has_proxy):
+        start_all(self.nodes, SETUP_TIME_MAX_S)
+        self.balancer = (Proxy if has_proxy else Nat)(self.network.router, self.nodes)
+        value = document()
+        value["shop"]["browser_flags"] = ["checkout"]
+        self.write("PUT", value)
+        require(lambda: all(node.state()["value"] == value for node in self.nodes), "the nodes are in sync")
+        require(self.balancer.is_on_first_member, "the balancer uses only n1")
+
+    def start_readers(self, names):
+        for name, address in zip(names, POD_ADDRESSES, strict=False):
+            environ = settings_of(name) | self.variables
+            environ["ONEVALUE_PROGRAM"] = program_name(name)
+            environ["FLAGD_PROVIDER_ID"] = environ["FLAGD_SOURCE_PROVIDER_ID"] = f"{program_name(name)}@{name}-host"
+            host = self.network.host(address, f"{name}-host")
+            reader = Driver(name, [CHECKOUT], environ, self.directory, host)
+            reader.command = [*self.dns.prefix, *reader.command]
+            if name == "exec":  # it exits when it is refused
+                reader.pauses_s = (RESTART_PAUSE_S,)
+                self._cleanup.callback(reader.stop)
+            reader.start()
+            self.readers.append(reader)
+
+    def write(self, method, value):
+        response = self.nodes[-1].request(method, "/v1/value", value)
+        assert response.status == 200, response.text
+
+    def command(self, *words, node=None):
+        """Run `onevalue` as the operator, and return the finished process."""
+        node = node or self.nodes[-1]
+        environ = environment(self.directory) | {
+            "ONEVALUE_URL": f"https://{node.host}:8080",
+            "ONEVALUE_TOKEN": TOKEN,
+            "ONEVALUE_CA_FILE": str(self.operator_ca_file),
+        }
+        process = Process("onevalue", [*ONEVALUE, *words], environ, self.directory, machine=node.machine, stderr=PIPE)
+        with closing(process):
+            process.wait(SETUP_TIME_MAX_S)
+        with (self.directory / "operator.log").open("a", encoding="utf-8") as log:
+            log.write(f"$ onevalue {' '.join(words)}\n{process.output}{process.errors}\n")
+        return process
+
+    def status(self):
+        """Run the check, and get the details from each node to which it refers."""
+        check = self.command("status", "--check", "--json")
+        problems = _problems_in(check)
+        for node in self.nodes:
+            if f"run on {node.name}" in check.output:
+                problems += _problems_in(self.command("status", "--json", node=node))
+        details = self.command("status", "--all").output
+        return Status(check.status == 0, tuple(problems), _rows(details, "warnings") + _rows(details, "programs"))
+
+
+def _problems_in(process):
+    if not process.output:
+        return [process.errors]
+    problems = json.loads(process.output)["health"]["troubles"]
+    return [f"{problem['text']}; {problem['mend']}" for problem in problems]
+
+
+def _rows(details, label):
+    """Return the lines that `status --all` prints for a label."""
+    found = re.search(rf"^{label} (.*\n(?: .*\n)*)", details, re.MULTILINE)
+    return tuple(map(str.strip, found[1].splitlines())) if found else ()

@@ -1,0 +1,82 @@
+"""Inject one fault, write a kill switch, and compare what happens with the fault's row."""
+
+import threading
+import time
+
+from tests.conformance.document import CHECKOUT
+from tests.conformance.world import require
+from tests.faults.alerts import would_fire
+from tests.faults.deployment import program_name
+from tests.faults.outcomes import Alarm, Observation
+
+OUTCOME_TIME_MAX_S = 60
+SETTLED_S = 10  # the last part of that time, in which a full run requires the outcomes
+STEADY_S = 4
+POLL_S = 2
+
+QUICK_WATCH_S = 7
+"""The least time for which CI watches. A missing receipt raises the alarm after 5 s."""
+
+STARTING = threading.Semaphore(3)
+
+
+def run(fault, site, readers, *, is_quick):
+    """Return what differs from the row. A full run also requires that the outcomes last until the minute is over."""
+    with STARTING:
+        _prepare(fault, site, readers)
+    if fault.inject:
+        fault.inject(site)
+    site.write("PATCH", {"shop": {"checkout": False}})
+    written_s = time.monotonic()
+    time.sleep(QUICK_WATCH_S if is_quick else OUTCOME_TIME_MAX_S - SETTLED_S)
+    while True:
+        is_over = time.monotonic() - written_s >= OUTCOME_TIME_MAX_S
+        status = site.status()
+        mismatches = list(_mismatches(fault, site, status))
+        if mismatches and (is_over or not is_quick):
+            return [*mismatches, *(f"`status` says: {line}" for line in status.problems + status.warnings)]
+        if not mismatches and (is_over or is_quick):
+            return list(_silent_alerts(fault, site))
+        time.sleep(POLL_S)
+
+
+def _prepare(fault, site, readers):
+    site.start_nodes(has_proxy=fault.has_proxy)
+    if fault.before:
+        fault.before(site)
+    site.start_readers(readers)
+    if fault.inject:
+        for reader in site.readers:
+            require(reader.has_flags, f"{reader} has its flags")
+    site.balancer.admit_all()
+    if fault.inject:
+        require(site.balancer.has_admitted_all, "the balancer uses all nodes")
+
+
+def _mismatches(fault, site, status):
+    for reader in site.readers:
+        outcome = fault.outcome_of(reader.name)
+        seen = Observation(program_name(reader.name), _has_switch(reader), status)
+        if mismatch := outcome.mismatch(seen):
+            yield f"{reader.name}: expected {outcome.word!r}, but {mismatch}"
+    if not (status.passes or fault.may_fail_check or _alerts_of(fault, site)):
+        yield "the check fails, although no outcome is an alarm"
+
+
+def _has_switch(reader):
+    """Return whether it has read the switch as off for some time. A tab that polls a stale node alternates."""
+    if not reader.reads({CHECKOUT: "0"}):
+        return False
+    changed_s, _ = reader.history[-1]
+    return time.monotonic() - changed_s >= STEADY_S
+
+
+def _alerts_of(fault, site):
+    outcomes = [fault.outcome_of(reader.name) for reader in site.readers]
+    return {outcome.alert for outcome in outcomes if isinstance(outcome, Alarm)}
+
+
+def _silent_alerts(fault, site):
+    for alert in _alerts_of(fault, site):
+        if not would_fire(alert, site.nodes, site.directory):
+            yield f"{alert} does not fire"

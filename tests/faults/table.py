@@ -1,0 +1,171 @@
+"""Each fault between a writer and a reader, and its outcome for each kind of reader."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from tests.conformance.programs import OUR_CLIENTS, TAB
+from tests.faults import injections as do
+from tests.faults.blind_spots import CUT_OFF_TAB, NEVER_CONNECTED, UNSELECTED, WITHOUT_FAULT
+from tests.faults.outcomes import Alarm, Arrives, Blind, Warns
+
+READERS = (*OUR_CLIENTS, "go", "java", TAB)
+
+Outcome = Arrives | Alarm | Warns | Blind
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """One row. The switch is written once the fault is in effect.
+
+    Attributes:
+        programs: the outcome for all readers but the tab and the `exceptions`.
+        before: runs before the readers start.
+        inject: runs once they all have their flags. Without it, they need not get any.
+        has_proxy: False puts the nodes behind NAT, which closes no connection.
+        may_fail_check: whether the check may fail although no outcome is an alarm, as when a node is down.
+        runs_apart: whether each reader gets its own deployment, because `status` would name only one.
+        is_sampled: whether CI runs it.
+    """
+
+    name: str
+    programs: Outcome
+    tab: Outcome
+    exceptions: Mapping[str, Outcome] = field(default_factory=dict)
+    before: Callable | None = None
+    inject: Callable | None = None
+    has_proxy: bool = True
+    may_fail_check: bool = False
+    runs_apart: bool = False
+    is_sampled: bool = False
+
+    def outcome_of(self, reader):
+        if reader == TAB:
+            return self.tab
+        return self.exceptions.get(reader, self.programs)
+
+
+ARRIVES = Arrives()
+UNKNOWN = Alarm("refuses an unknown program", "redeploy", "OneValueUnknownProgramRefused")
+NAMELESS_JAVA = {"java": replace(UNKNOWN, names_program=False)}  # its first call, GetMetadata, has no id
+BEHIND = Alarm("behind (frozen)", "resume", "OneValueProgramBehind")
+EXPIRED = Alarm("certificate has expired", "rotation.md", "OneValueHostUnhealthy", names_program=False)
+PARTITIONED = Alarm("has not been seen since n1 went down", "reach a node", "OneValueProgramMissing")
+SILENT_WATCHER = {"exec": Alarm("is frozen or was killed", "restart", "OneValueHostUnhealthy")}
+UNMATCHED = Alarm("selects shpo", "correct", "OneValueHostUnhealthy")
+UNMATCHED_AT_FLAGD = Alarm("flagd selector shpo", "correct", "OneValueHostUnhealthy", names_program=False)
+MISSING = Warns("disconnected together")
+DISCONNECTED = Warns("disconnected without the last write")
+REJECTED = Warns("rejecting the certificate", names_program=False)
+
+
+def refused(cause):
+    return Alarm(cause, "redeploy", "OneValueProgramRefused")
+
+
+FAULTS = (
+    Fault("nothing fails", ARRIVES, ARRIVES),
+    Fault(
+        "the read token is replaced",
+        refused("removed from the token file"),
+        ARRIVES,
+        inject=do.replace_read_token,
+        is_sampled=True,
+    ),
+    Fault("a scoped token is revoked", refused("revoked"), ARRIVES, before=do.issue_token, inject=do.revoke_token),
+    Fault("a token expires", refused("expired"), ARRIVES, before=do.issue_short_lived_token, inject=do.await_expiry),
+    Fault(
+        "the token is wrong",
+        UNKNOWN,
+        ARRIVES,
+        NAMELESS_JAVA,
+        before=partial(do.set_variables, ONEVALUE_TOKEN="mistyped-token"),
+        runs_apart=True,
+    ),
+    Fault(
+        "the token is missing",
+        UNKNOWN,
+        ARRIVES,
+        NAMELESS_JAVA,
+        before=partial(do.set_variables, ONEVALUE_TOKEN=""),
+        runs_apart=True,
+    ),
+    Fault("the nodes' certificate is renewed", ARRIVES, ARRIVES, inject=do.renew_certificate),
+    Fault("the nodes' certificate expires", EXPIRED, EXPIRED, inject=do.expire_certificate),
+    Fault("the proxy lacks the nodes' new CA", REJECTED, REJECTED, SILENT_WATCHER, inject=do.change_authority),
+    Fault(
+        "the proxy's certificate expires under open connections",
+        Arrives(may_be_named=True),  # each receipt needs a new connection
+        ARRIVES,
+        exceptions={"go": ARRIVES, "java": ARRIVES},
+        before=do.give_proxy_short_lived_certificate,
+        inject=do.await_expiry,
+        may_fail_check=True,
+    ),
+    Fault(
+        "the proxy's certificate is invalid from the start",
+        NEVER_CONNECTED,
+        CUT_OFF_TAB,
+        before=do.give_proxy_expired_certificate,
+    ),
+    Fault("the proxy restarts", ARRIVES, ARRIVES, inject=do.restart_proxy),
+    Fault("the proxy dies", MISSING, CUT_OFF_TAB, SILENT_WATCHER, inject=do.kill_proxy),
+    Fault("DNS goes silent under open connections", ARRIVES, ARRIVES, inject=do.silence_dns, is_sampled=True),
+    Fault("DNS is silent from the start", NEVER_CONNECTED, CUT_OFF_TAB, before=do.silence_dns),
+    Fault("DNS takes 9 s", ARRIVES, ARRIVES, before=do.slow_down_dns),
+    Fault(
+        "a node behind NAT loses power",
+        ARRIVES,
+        ARRIVES,
+        inject=do.power_off_node,
+        has_proxy=False,
+        may_fail_check=True,
+        is_sampled=True,
+    ),
+    Fault("a node freezes", ARRIVES, ARRIVES, inject=do.freeze_node, may_fail_check=True),
+    Fault("a node is partitioned", PARTITIONED, ARRIVES, inject=do.partition_node),
+    Fault("a node returns without its disk", ARRIVES, ARRIVES, inject=do.replace_disk),
+    Fault(
+        "a node returns with another key",
+        ARRIVES,
+        ARRIVES,
+        inject=do.restart_node_with_another_key,
+        may_fail_check=True,
+    ),
+    Fault("the process freezes", BEHIND, CUT_OFF_TAB, inject=do.freeze_readers),
+    Fault(
+        "a host loses its network behind the proxy", DISCONNECTED, CUT_OFF_TAB, SILENT_WATCHER, inject=do.unplug_readers
+    ),
+    Fault(
+        "the selector is misspelt",
+        Arrives(may_be_named=True),  # Python receives all flags
+        ARRIVES,
+        exceptions={"typescript": UNMATCHED, "go": UNMATCHED_AT_FLAGD, "java": UNMATCHED_AT_FLAGD},
+        before=partial(do.set_variables, ONEVALUE_SELECT="shpo", FLAGD_SOURCE_SELECTOR="shpo"),
+    ),
+    Fault(
+        "the selector names another team",
+        ARRIVES,
+        ARRIVES,
+        exceptions=dict.fromkeys(("typescript", "go", "java"), UNSELECTED),
+        before=partial(do.set_variables, ONEVALUE_SELECT="ads", FLAGD_SOURCE_SELECTOR="ads"),
+    ),
+    Fault(
+        "a visitor has 9 KB of cookies",
+        ARRIVES,
+        ARRIVES,
+        before=partial(do.set_variables, TAB_COOKIE="a=" + "b" * 9000),
+        has_proxy=False,
+    ),
+)
+
+
+def blind_spot_rows():
+    """Return the manual's rows: each blind spot, the faults that lead to it, and the advice."""
+    faults_by_spot = {}
+    for fault in FAULTS:
+        for outcome in dict.fromkeys(map(fault.outcome_of, READERS)):
+            if isinstance(outcome, Blind):
+                faults_by_spot.setdefault(outcome, []).append(fault.name)
+    faults_by_spot |= dict.fromkeys(WITHOUT_FAULT, ())
+    return [(spot.case, "; ".join(names), spot.advice) for spot, names in faults_by_spot.items()]
