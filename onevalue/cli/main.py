@@ -304,8 +304,8 @@ def _hint_for(error: ClientError, options: argparse.Namespace) -> str:
 def _closed_connection_hint(*, uses_tls: bool) -> str:
     if uses_tls:
         return (
-            ". If this is a proxy, it has no usable node: the nodes are down, or their certificate has expired, or the"
-            " proxy does not trust it. To find out, or to write anyway, specify a node with --url and --ca-file"
+            ". If this is a proxy, it may have no usable node: the nodes are down, or their certificate has expired,"
+            " or the proxy does not trust it. To find out, specify a node with --url and --ca-file"
         )
     return (
         ". The node may have just stopped, or this is a proxy without a usable node. Try again, or specify another"

@@ -23,7 +23,11 @@ from onevalue.node.certificate_monitor import CertificateMonitor
 from onevalue.node.http_endpoint import endpoint_of
 from onevalue.replication.certificates import Authorities, CaFile
 from tests.lab.certificates import Authority, Pair
+from tests.lab.secured_processes import new_key
+from tests.support.node.setup import parse
+from tests.support.node.whole_node import WholeNodeTestCase, build_node
 from tests.support.waiting import eventually
+from tools.loopback import reserve_port
 
 HOST = "127.0.0.1"
 
@@ -112,6 +116,14 @@ class CertificateMonitorTests(TestCase):
         await self.monitor.poll()
         self.assert_replaced()
 
+    async def test_a_renewal_that_was_saved_on_windows_loads(self) -> None:
+        await self.start()
+        self.install(self.authority.pair("new", HOST))
+        for path in (self.files.certificate, self.files.key):
+            path.write_text(path.read_text(), "utf-8-sig", newline="\r\n")
+        await self.monitor.poll()
+        self.assert_replaced()
+
     async def test_a_self_signed_certificate_never_loads_by_itself(self) -> None:
         await self.start(self.self_signed())
         self.install(self.self_signed())
@@ -195,3 +207,31 @@ class CertificateMonitorTests(TestCase):
         self.assert_warns(f"{HOST} keeps rejecting")
         self.authority.file.replace(self.namesake.file)
         await self.connect(self.namesake.file)
+
+
+class WholeNodeTests(WholeNodeTestCase):
+    def start_with(self, pair: Pair, *arguments: str):
+        ports = [f"--{name}={pair.endpoint(HOST, reserve_port())}" for name in ("http", "flagd", "ofrep-public")]
+        node = build_node(parse("--name=n1", "--no-journal", f"--bind={HOST}:{reserve_port()}", *ports, *arguments))
+        self.addCleanup(node.stopService)
+        node.privilegedStartService()
+        node.startService()
+        return node
+
+    def test_one_reload_replaces_the_certificate_of_all_ports_and_the_cas(self) -> None:
+        authority = Authority.new(self.directory)
+        node = self.start_with(authority.pair("n1", "n1"), f"--ca-file={authority.file}")
+        [warning] = node.parts.health.advisories()
+        assert "does not list its address" in warning.text
+        Authority.new(self.directory).pair("n1", HOST)
+        node.getServiceNamed("reloader").reload()
+        assert node.parts.health.advisories() == []
+        subjects = [expiry.subject for expiry in node.parts.health.expiries()]
+        assert subjects == ["the certificate of n1", "the CA of the certificate of n1"]
+
+    def test_with_a_cluster_key_the_name_of_the_node_is_enough(self) -> None:
+        key = self.directory / "cluster.key"
+        key.touch(0o600)
+        key.write_text(new_key())
+        node = self.start_with(Authority.new(self.directory).pair("n1", "n1"), f"--key-file={key}")
+        assert node.parts.health.advisories() == []

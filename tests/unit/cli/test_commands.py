@@ -14,7 +14,7 @@ from onevalue.cli import main as cli
 from onevalue.cli.main import EPILOG, EXITS
 from onevalue.cli.nodes import token_in
 from onevalue.cli.subcommand import cell, json_text, table, utc
-from onevalue.client.failover import NotSent
+from onevalue.client.failover import CLOSED, Lost, NotSent
 from onevalue.client.responses import Response
 from onevalue.document.values import Value
 from tests.lab.certificates import Authority
@@ -106,6 +106,11 @@ class ConnectionOptionTests(CommandTestCase):
         assert "port 80" not in self.run_("get", "--url", "http://a:81")[2]
         self.script = {"GET /v1/value": [NotSent("timed out")]}
         check_wording(self.run_("get", "--url", "https://a:8080")[2])
+
+    def test_a_proxy_that_hangs_up_gets_a_hint(self) -> None:
+        for url in ("https://a:8080", "http://a:8080"):
+            self.script = {"GET /v1/value": [Lost(CLOSED)] * 2}
+            check_wording(self.run_("get", "--url", url)[2])
 
     def test_an_invalid_url_is_a_usage_error(self) -> None:
         for url in [
