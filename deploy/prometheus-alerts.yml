@@ -14,9 +14,15 @@ groups:
 
       - alert: OneValueNodesSeeDifferentMembers
         # The second clause catches an even split, in which all nodes count the same number of members.
+        # Counts also differ throughout a rolling restart, but then nodes leave, and none fails.
         expr: |
-          max by (job) (onevalue_members{status="alive"}) > min by (job) (onevalue_members{status="alive"})
-          or min by (job) (onevalue_members{status="alive"}) < count by (job) (onevalue_info)
+          (
+            max by (job) (onevalue_members{status="alive"}) > min by (job) (onevalue_members{status="alive"})
+            or min by (job) (onevalue_members{status="alive"}) < count by (job) (onevalue_info)
+          ) unless (
+            max by (job) (changes(process_start_time_seconds[2m])) > 0
+            and max by (job) (onevalue_members{status="failed"} + on (job, instance) onevalue_members_lost) == 0
+          )
         for: 2m
         labels: {severity: page}
         annotations:

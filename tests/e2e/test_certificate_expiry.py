@@ -1,17 +1,11 @@
 """From a real node's certificate to `status`, its metrics, and the alerts that promtool derives from them."""
 
-import json
-import shutil
-import subprocess
-from pathlib import Path
-
 import pytest
 
+from tests.lab.alert_rules import check_alerts
 from tests.lab.certificates import Authority
 from tests.lab.sandbox import Sandbox
 from tests.lab.secured_processes import tls_node
-from tests.support.manual.blocks import ROOT
-from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
 
 pytestmark = pytest.mark.clients
@@ -20,27 +14,18 @@ TICKET = '{alertname="OneValueExpiresSoon", severity="ticket"}'
 PAGE = '{alertname="OneValueHostUnhealthy", severity="page"}'
 
 
-def check_alerts(directory: Path, metrics: str, expected: list[str]) -> None:
-    """Assert that exactly these alerts fire once the metrics have stayed the same for six minutes."""
-    series = []
+def steady(metrics: str) -> dict[str, str]:
+    """Return series in which a scrape's values about health stay the same."""
+    series = {}
     for line in metrics.splitlines():
         if line.startswith(("onevalue_expiry", "onevalue_troubles")):
             name, value = line.rsplit(" ", 1)
-            series.append({"series": name, "values": f"{float(value):f}x6"})
-    query = {
-        "expr": 'count by (alertname, severity) (ALERTS{alertstate="firing"})',
-        "eval_time": "6m",
-        "exp_samples": [{"labels": labels, "value": 1} for labels in expected],
-    }
-    test = {"interval": "1m", "input_series": series, "promql_expr_test": [query]}
-    file = directory / "alerts-test.yml"
-    file.write_text(json.dumps({"rule_files": [str(ROOT / "deploy/prometheus-alerts.yml")], "tests": [test]}))
-    subprocess.run(["promtool", "test", "rules", str(file)], timeout=60, check=True)
+            series[name] = f"{float(value):f}x6"
+    return series
 
 
 @ensure_deferred
 async def test_an_expiry_opens_a_ticket_and_then_pages_until_the_renewal(sandbox: Sandbox) -> None:
-    skip_if_missing(None if shutil.which("promtool") else "no promtool: install Debian's package prometheus")
     authority = Authority.new(sandbox.directory)
     node = await tls_node(sandbox, authority, "n1").start()
 
@@ -60,4 +45,4 @@ async def test_an_expiry_opens_a_ticket_and_then_pages_until_the_renewal(sandbox
         assert ("warnings" in status) == (TICKET in alerts)
         assert ("certificate of n1 expires" in str(status["health"])) == (PAGE in alerts)
         assert (await node.call("GET", "/readyz")).status == 200
-        check_alerts(sandbox.directory, (await node.call("GET", "/metrics")).body.decode(), alerts)
+        check_alerts(sandbox.directory, steady((await node.call("GET", "/metrics")).body.decode()), alerts)
