@@ -247,11 +247,11 @@ def _default_value(flag: ExportedFlag) -> Any:
     return find(flag.definition, ("variants",)).get(flag.definition["defaultVariant"])
 
 
-def describe(flag: ExportedFlag, on: str = "on:") -> str:
+def describe(flag: ExportedFlag, on: str = "on:", *, is_brief: bool = False) -> str:
     """Say what programs get, as in `off; when on: 25% of users`. `on` precedes who gets a flag that is on."""
     source = flag.source
     if flag.audience is not None:
-        when_on = flag.audience.describe()
+        when_on = flag.audience.describe(is_brief=is_brief)
         if flag.split is not None:
             when_on += f"; variants: {flag.split.describe()}"
     elif flag.exceptions:

@@ -29,8 +29,10 @@ from onevalue.flags.flagd.rules import shown, shown_name
 from onevalue.flags.shapes import (
     AUDIENCE,
     DISABLED_FOR,
+    ENABLED_FOR,
     FLAGD,
     GROUP,
+    SPLIT,
     is_browser_entry,
     is_segment,
     is_switch,
@@ -52,12 +54,14 @@ class Effect:
     Attributes:
         old: the flag that programs got under this name, if any. Likewise `new`.
         clauses: who gains and who loses, such as `keeps out "acme"`.
+        is_removal: whether the key is gone. An invalid flag has no `new` either.
     """
 
     name: str
     old: ExportedFlag | None
     new: ExportedFlag | None
     clauses: tuple[str, ...]
+    is_removal: bool
 
     @property
     def text(self) -> str:
@@ -119,6 +123,16 @@ class Effect:
         has_rules = any(flag.kind in {AUDIENCE, FLAGD} or flag.exceptions for flag in (self.old, self.new) if flag)
         return not (has_rules or self.is_side_effect)
 
+    def explains(self, key: Path) -> bool:
+        """Return whether its line makes the diff of a key unnecessary."""
+        if self.is_obvious or key[: len(self.path)] != self.path:
+            return False
+        if self.new is None:
+            return self.is_removal
+        if self.new.kind is FLAGD:
+            return False
+        return key == self.path or key[len(self.path)] in {"enabled", ENABLED_FOR, DISABLED_FOR, SPLIT}
+
 
 def flag_effects(old: Value, new: Value) -> list[Effect]:
     """Return an effect for each flag whose meaning differs, the new flags last. Groups and segments have none."""
@@ -135,13 +149,21 @@ def flag_effects(old: Value, new: Value) -> list[Effect]:
     for name in sorted(names):
         clauses = tuple(_clauses(name, before, after))
         if clauses:
-            effects.append(Effect(name, before.get(name), after.get(name), clauses))
+            is_removal = name not in after.exported.named
+            effects.append(Effect(name, before.get(name), after.get(name), clauses, is_removal))
     return sorted(effects, key=lambda effect: effect.old is None)
 
 
-def effect_lines(effects: list[Effect]) -> list[str]:
-    """Return a line for each effect that is not obvious, up to EFFECTS_SHOWN_MAX."""
-    lines = [effect.text for effect in effects if not effect.is_obvious]
+def effect_lines(effects: list[Effect], *, is_brief: bool = False) -> list[str]:
+    """Return a line for each effect that is not obvious, up to EFFECTS_SHOWN_MAX. If brief, removals share one."""
+    listed = [effect for effect in effects if not effect.is_obvious]
+    removed = [shown_name(effect.name) for effect in listed if effect.is_removal]
+    lines = []
+    if is_brief and len(removed) > 1:
+        names = first_few(removed, EFFECTS_SHOWN_MAX)
+        lines.append(f"{len(removed)} flags are removed, so the defaults in the code apply: {names}")
+        listed = [effect for effect in listed if not effect.is_removal]
+    lines += [effect.text for effect in listed]
     if len(lines) == EFFECTS_SHOWN_MAX + 1:  # a count would save no line
         return lines
     return abridged(lines, EFFECTS_SHOWN_MAX, "{} more flags change")
@@ -237,6 +259,8 @@ class _Flags(NamedTuple):
         if audience.is_blocked:
             return audience.describe()
         included = self.members(flag, audience.included).describe() or "nobody"
+        if audience.included.is_everyone:
+            included = "everyone"
         if excluded := self.members(flag, audience.excluded).describe():
             return f"{included}, except {excluded}"
         return included

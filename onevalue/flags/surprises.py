@@ -30,7 +30,7 @@ def surprises(old: Audience, new: Audience, name: str, path: Path) -> Iterator[F
             text = f"the rule {shown(name)} loses the condition {clauses}, so it lets in {_users_of(rule)}"
             yield Finding(text, Level.SURPRISE, Code.UNLISTED_VALUES, path)
     elif rule.share is None:
-        text = f"the new rule {shown(name)} has no percentage, so it lets in {_users_of(rule)}"
+        text = f"the new rule {shown(name)} lets in {_users_of(rule)}"
         if old.rules:
             text += f". The existing rules stay: {first_few([*map(shown, old.rules)], RULES_SHOWN_MAX)}"
         yield Finding(text, Level.SURPRISE, Code.UNLIMITED_RULE, path)

@@ -12,6 +12,7 @@ from twisted.internet.threads import deferToThread
 from tests.lab.nodes import ONEVALUE
 from tests.lab.processes import environment
 from tests.lab.releases import ROOT, code_of, commit_of
+from tests.support.flags.edit_table import DOCUMENT, EDITS
 from tests.support.flags.examples import on_for, with_rule
 from tests.support.waiting import ensure_deferred
 
@@ -33,6 +34,19 @@ flag .shop.nav --rule germany --where 'country!=FR'
 set .shop.nav.enabled_for.rules.large=null
 flag .shop.colours --split light=50,dark=25,blue=25
 flag .shop.nav off -m INC-412
+""".splitlines()
+
+COMMANDS_OF_0_8 = """\
+flag .shop.wallet 10%
+flag .shop.wallet --restrict --rule germany --where country=DE
+flag .shop.wallet --rule germany --where country=DE,AT,FR --dry-run
+flag .shop.wallet --rule austria --where country=AT --warnings-as-errors
+set .shop.wallet.enabled_for.percent=100 --warnings-as-errors
+flag .shop.wallet
+flag .shop.wallet --json
+set .shop.chekout=false
+set .shop.wallet=null
+set {}
 """.splitlines()
 
 
@@ -60,21 +74,81 @@ async def shell(sandbox, node, code, script, *, has_terminal=False, typed=b""):
     return ended.returncode, ended.stderr
 
 
-@pytest.mark.parametrize("has_terminal", [True, pytest.param(False, marks=pytest.mark.extended)])
+async def start_beside(sandbox, release):
+    """Return a node of a release and one of today, by their code."""
+    nodes = {}
+    for name, code in (("old", code_of(commit_of(release))), ("new", str(ROOT))):
+        nodes[code] = await sandbox.node(name, options=["--ofrep"], environ={"PYTHONPATH": code}).start()
+    return nodes
+
+
+async def same_status(sandbox, nodes, command, *, has_terminal=False):
+    """Run a command of both releases. Assert that they give the same status, document and piped output."""
+    piped = sandbox.directory / "piped"
+    piped.write_text("")
+    script = f"$ONEVALUE {command} {'' if has_terminal else '> piped'}; exit $?"
+    results = []
+    for code, node in nodes.items():
+        status, _ = await shell(sandbox, node, code, script, has_terminal=has_terminal, typed=b"n\n")
+        state = await node.value()
+        results.append((status, state["value"], piped.read_text().replace(state["tag"], "TAG")))
+    old, new = results
+    assert new == old, command
+    return status
+
+
 @ensure_deferred
-async def test_a_script_of_0_7_gets_the_same_documents_and_statuses(sandbox, has_terminal):
-    codes = {"old": code_of(commit_of("0.7")), "new": str(ROOT)}
-    nodes = {name: await sandbox.node(name, environ={"PYTHONPATH": code}).start() for name, code in codes.items()}
-    statuses = []
-    for command in COMMANDS_OF_0_7:
-        results = {}
-        for name, node in nodes.items():
-            script = f"$ONEVALUE {command}; exit $?"
-            status, _ = await shell(sandbox, node, codes[name], script, has_terminal=has_terminal, typed=b"n\n")
-            results[name] = status, (await node.value())["value"]
-        assert results["new"] == results["old"], command
-        statuses.append(status)
+async def test_a_script_of_0_7_gets_the_same_documents_and_statuses(sandbox):
+    nodes = await start_beside(sandbox, "0.7")
+    commands = [*COMMANDS_OF_0_7, """set '.shop.checkout="off"'"""]
+    statuses = [await same_status(sandbox, nodes, command, has_terminal=True) for command in commands]
     assert sum(statuses) == 2  # the ramp and the bare percentage
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("has_terminal", [True, False])
+@ensure_deferred
+async def test_a_script_of_0_8_gets_the_same_documents_statuses_and_output(sandbox, has_terminal):
+    nodes = await start_beside(sandbox, "0.8")
+    commands = COMMANDS_OF_0_7 + COMMANDS_OF_0_8
+    statuses = [await same_status(sandbox, nodes, command, has_terminal=has_terminal) for command in commands]
+    assert sum(statuses) == (5 if has_terminal else 3)  # a terminal asks about the typo and the mass removal
+
+
+@pytest.mark.extended
+@ensure_deferred
+async def test_the_table_of_edits_has_the_statuses_of_0_8_whose_command_keeps_them_with_a_new_node(sandbox):
+    node = await sandbox.node("n1", options=["--ofrep"]).start()
+    for edit in EDITS:
+        for name, arguments in edit.commands(sandbox.directory).items():
+            await node.call("PUT", "/v1/value", data=json.dumps(DOCUMENT).encode())
+            if name == "apply":  # a write would make its base stale for the next edit
+                arguments.append("--dry-run")
+            script = f"$ONEVALUE {shlex.join(arguments)} --warnings-as-errors"
+            status, errors = await shell(sandbox, node, code_of(commit_of("0.8")), script)
+            assert status == (name in edit.fails), (script, errors)
+
+
+@ensure_deferred
+async def test_the_pipeline_of_0_8_does_not_fail_on_the_findings_of_a_new_node(sandbox):
+    code = code_of(commit_of("0.8"))
+    node = await sandbox.node("n1", options=["--ofrep"]).start()
+    script = f"""\
+set -e
+onevalue() {{ $ONEVALUE "$@"; }}
+commit() {{ echo "$1" > prod.yaml; git add prod.yaml; git -c user.name=ann -c user.email=a@invalid commit -qm edit; }}
+git -C {shlex.quote(str(ROOT))} show {commit_of("0.8")}:deploy/deploy.sh > deploy.sh
+git init -q && git remote add origin .
+commit '{{rps: 10, checkout: true}}'
+onevalue apply prod.yaml && git push -q origin HEAD:refs/onevalue/applied
+commit '{{rps: 0.5, checkout: true, checkouts: 1}}'
+(. ./deploy.sh)
+commit '{{rps: many, checkout: true}}'
+(. ./deploy.sh --yes)
+"""
+    status, errors = await shell(sandbox, node, code, script)
+    assert status == 0, errors
+    assert (await node.value())["value"] == {"rps": "many", "checkout": True}
 
 
 @ensure_deferred

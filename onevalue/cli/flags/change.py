@@ -30,7 +30,7 @@ from onevalue.flags.expiries import expired, expiries_in
 from onevalue.flags.export import export
 from onevalue.flags.findings import Code, Finding, note
 from onevalue.flags.review import included_at
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, FLAGD
 from onevalue.flags.surprises import likely_edit, negated_entries
 from onevalue.flags.surroundings import around_key
 
@@ -125,7 +125,7 @@ def _review(
         return surprises
     for surprise in surprises:
         err.write(f"onevalue: {printable(surprise.text)}.\n  {_alternative(request, planned, surprise)}\n")
-        confirm("Write it as typed?", err)
+        confirm("Launch to all of them?" if surprise.code is Code.UNLIMITED_RULE else "Write it as typed?", err)
     return []
 
 
@@ -205,14 +205,15 @@ def _protect_copied_keys(nodes: Nodes, path: Path, patch: Value) -> None:
 
 
 def _report(request: FlagRequest, old: Value, new: Value, out: TextIO, err: TextIO, *, is_shown: bool) -> None:
-    """Say what programs get after the write, and which arguments have missed their key."""
+    """Say what programs get, unless the list of changes has shown it, and which arguments have missed their key."""
     path = request.path
     flags = export(around_key(new, path))
     found = flags.at(path)
     if found is None:
         return
-    state = controls.describe(found, on="on for" if found.audience else "on:")
-    if is_shown:
+    state = controls.describe(found, on="on for" if found.audience else "on:", is_brief=True)
+    has_stated_result = isinstance(old, dict) and found.kind is not FLAGD and find(old, path) != found.source
+    if is_shown and not has_stated_result:
         out.write(f"{key_name(path)} is {printable(state)}\n")
     notes = [*controls.defects_of(flags, found)]
     if found.audience is None and found.definition["state"] != "ENABLED" and not is_shown:

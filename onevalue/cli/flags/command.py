@@ -181,7 +181,7 @@ def _read(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO, *
             lines.append(f"variant: {check.variant}")
         notes += check.notes
     else:
-        lines = [controls.describe(found)]
+        lines = [controls.describe(found, is_brief=out.isatty() and not options.json)]
         fields = {"on": controls.is_on(found), "description": lines[0], "value": found.source}
         if out.isatty():
             labels = zip(("description", "owner"), controls.labels_of(found), strict=True)

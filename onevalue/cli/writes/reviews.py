@@ -9,23 +9,27 @@ from contextlib import suppress
 from functools import cache, partial
 from typing import TYPE_CHECKING, TextIO
 
+from onevalue.cli.output.changes import brief, change_lines
+from onevalue.cli.output.terminal import Style, styled
 from onevalue.cli.subcommand import printable
 from onevalue.cli.writes.missed_flags import missed_flags
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.escaping import ellipsized
+from onevalue.document.diffs import Difference
 from onevalue.document.paths import ABSENT, Path, find, path_text
 from onevalue.document.values import Value
-from onevalue.flags.findings import Code, Finding, Level, note
+from onevalue.flags.findings import Code, Emphasis, Finding, Level, note
 from onevalue.flags.key_checks import Submission
-from onevalue.flags.shapes import is_flag
+from onevalue.flags.shapes import is_audience_flag, is_flag
 
 if TYPE_CHECKING:
     from onevalue.flags.expiries import Expiry
     from onevalue.flags.review import Asked, Review
 
 WARNING_LENGTH_MAX = 500
+REPEATS_SHOWN_MAX = 3
 
 
 def review_of(
@@ -59,8 +63,7 @@ def submission_of(keys: Mapping[Path, Value], old: Value) -> Submission:
 def print_plan(review: "Review", err: TextIO, *, yes: bool = False) -> None:
     """Print the whole review of a write that is yet to be made."""
     print_effects(review, err)
-    print_findings(accepted(review.remarks, yes=yes), "planned", err)
-    print_findings(review.annotations, "planned", err)
+    print_findings([*accepted(review.remarks, yes=yes), *review.annotations], "planned", err)
 
 
 def print_objections(findings: Iterable[Finding], err: TextIO, *, yes: bool) -> list[Finding]:
@@ -71,18 +74,34 @@ def print_objections(findings: Iterable[Finding], err: TextIO, *, yes: bool) -> 
 
 
 def print_outcome(review: "Review", err: TextIO, *, is_interactive: bool) -> None:
-    """Print the review of a completed write that had no plan. Of the effects, a script gets only the side effects."""
+    """Print the review of a completed write that had no plan.
+
+    Of the effects, a script gets only the side effects. A terminal has had them all from `outcome_lines`.
+    """
     from onevalue.flags.effects import effect_lines
 
-    if review.has_earlier_flags and is_interactive:
-        print_effects(review, err)
-    elif review.has_earlier_flags and not review.is_kill_switch:
+    if review.has_earlier_flags and not (is_interactive or review.is_kill_switch):
         side_effects = [effect for effect in review.effects if effect.is_side_effect]
         print_findings(map(note, effect_lines(side_effects)), "written", err)
-    print_findings([remark for remark in review.remarks if not _precedes_write(remark, review)], "written", err)
-    print_findings(review.annotations, "written", err)
+    remarks = [remark for remark in review.remarks if not _precedes_write(remark, review)]
+    print_findings(remarks + review.annotations, "written", err)
     if not is_interactive:
         _print_new_keys(review, err)
+
+
+def outcome_lines(changes: list[Difference], review: "Review | None") -> list[str]:
+    """Describe each change of a completed write once: by its effect on a flag, or else by its values."""
+    if review is None or review.is_kill_switch or not review.has_earlier_flags:
+        return change_lines(changes, describe=_in_words)
+    from onevalue.flags.effects import EFFECTS_SHOWN_MAX, effect_lines
+
+    shown = review.effects[:EFFECTS_SHOWN_MAX]
+    others = [change for change in changes if not any(effect.explains(change.path) for effect in shown)]
+    return [*change_lines(others, describe=_in_words), *map(printable, effect_lines(review.effects, is_brief=True))]
+
+
+def _in_words(value: Value) -> str:
+    return "a flag" if is_audience_flag(value) else brief(value)
 
 
 def _precedes_write(remark: Finding, review: "Review") -> bool:
@@ -105,19 +124,56 @@ def _print_new_keys(review: "Review", err: TextIO) -> None:
 def print_effects(review: "Review", err: TextIO) -> None:
     from onevalue.flags.effects import effect_lines
 
-    if not review.is_kill_switch and (lines := effect_lines(review.effects)):
+    if not review.is_kill_switch and (lines := effect_lines(review.effects, is_brief=err.isatty())):
         err.write("Effects on flags:\n")
         err.writelines(f"    {printable(line)}\n" for line in lines)
 
 
 def print_findings(findings: Iterable[Finding], done: str, err: TextIO) -> None:
     """`done` is the word for what has succeeded despite the warnings, such as "written"."""
+    if not err.isatty():
+        err.writelines(f"{_prefix(finding, done)}{_text(finding)}\n" for finding in findings)
+        return
+    for finding in sorted(_summed_up(findings), key=_emphasis):  # the eye rests on the last line
+        line = _text(finding)
+        if finding.emphasis is Emphasis.NORMAL:
+            line = _prefix(finding, done) + line
+        elif finding.emphasis is Emphasis.DANGER:
+            line = f"onevalue: {done}, but {line}"
+        if _emphasis(finding) is Emphasis.DANGER:
+            line = styled(line, Style.WARNING, err)
+        err.write(f"{line}\n")
+
+
+def _text(finding: Finding) -> str:
+    return ellipsized(printable(finding.text), WARNING_LENGTH_MAX)
+
+
+def _prefix(finding: Finding, done: str) -> str:
+    if finding.level is Level.NOTE:
+        return "onevalue: note: "
+    if finding.code is Code.UNLIMITED_RULE:  # it needs consent, but is how one launches to a country
+        return f"onevalue: {done}, and "
+    return f"onevalue: {done}, but "
+
+
+def _emphasis(finding: Finding) -> Emphasis:
+    return Emphasis.DANGER if finding.is_warning else finding.emphasis
+
+
+def _summed_up(findings: Iterable[Finding]) -> Iterator[Finding]:
+    """Omit what the effects have said, and give one line to each note that a cleanup repeats for every flag."""
+    repeated: dict[str, list[Finding]] = {}
     for finding in findings:
-        text = ellipsized(printable(finding.text), WARNING_LENGTH_MAX)
-        if finding.level is Level.NOTE:
-            err.write(f"onevalue: note: {text}\n")
+        if finding.code in {Code.STILL_CHECKED, Code.BECOMES_PRIVATE} and finding.emphasis is not Emphasis.DANGER:
+            repeated.setdefault(finding.code, []).append(finding)
+        elif finding.emphasis is not Emphasis.REDUNDANT:
+            yield finding
+    for first, *others in repeated.values():
+        if len(others) < REPEATS_SHOWN_MAX:
+            yield from (first, *others)
         else:
-            err.write(f"onevalue: {done}, but {text}\n")
+            yield first._replace(text=f"{first.text} (and more like this)")
 
 
 def accepted(findings: Iterable[Finding], *, yes: bool) -> Iterator[Finding]:

@@ -13,13 +13,14 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, TextIO
 
 from onevalue.cli.inputs.prompts import ask
-from onevalue.cli.output.changes import VALUE_SHOWN_MAX, brief, change_lines
+from onevalue.cli.output.changes import VALUE_SHOWN_MAX, brief
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.status.fleet import QUICK_SETTLE_TIME_S, FleetReport, fleet_of, print_problems
 from onevalue.cli.subcommand import CommandError, json_text, printable
 from onevalue.cli.writes.conflicts import check_overwritten
 from onevalue.cli.writes.reviews import (
     node_findings,
+    outcome_lines,
     print_findings,
     print_outcome,
     review_of,
@@ -38,7 +39,7 @@ from onevalue.document.paths import ABSENT, Path, find, leaves, patched, with_ke
 from onevalue.document.sharing import shared
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.flags.key_checks import Submission
-from onevalue.flags.shapes import is_audience_flag, rule_around
+from onevalue.flags.shapes import rule_around
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.state import MESSAGE_SIZE_MAX, author_named
 
@@ -213,10 +214,12 @@ def send_and_report(
     notice = ""
     if is_interactive or depends_on_state or _may_be_partitioned(written):
         fleet, notice = _wait_for_fleet(write, written, before, nodes, programs=is_interactive)
+    review = _review(old, write, written, nodes, asked)
     if as_json:
         write_json(written.document, out)
     elif is_interactive:
-        _print_summary(written, before, fleet, out)
+        out.write(_summary(written, before, fleet, None if is_reviewed else review))
+        _print_delivery(fleet, out)
     else:
         out.write(written.tag + "\n")
     err.writelines(f"onevalue: {line}\n" for line in _ttl_notices(write, written, before))
@@ -227,7 +230,6 @@ def send_and_report(
         err.write(f"onevalue: written, and superseded by {newer}\n")
     if notice:
         err.write(f"onevalue: {notice}\n")
-    review = _review(old, write, written, nodes, asked)
     if review is not None and not is_reviewed:
         print_outcome(review, err, is_interactive=is_interactive)
     print_findings(node_findings(written.document, review), "written", err)
@@ -255,8 +257,7 @@ def _sharing_with(parsed: Reading, old: Value) -> Reading:
     return replace(parsed, state=state.with_value(shared(state.whole, old), state.text))
 
 
-def _print_summary(written: Reading, before: Reading | None, fleet: FleetReport | None, out: TextIO) -> None:
-    out.write(_summary(written, before, fleet))
+def _print_delivery(fleet: FleetReport | None, out: TextIO) -> None:
     if fleet is None:
         return
     if fleet.programs:
@@ -343,23 +344,22 @@ def _problems_suffix(nodes: Nodes) -> str:
     return ""
 
 
-def _summary(written: Reading, before: Reading | None, fleet: FleetReport | None) -> str:
+def _summary(written: Reading, before: Reading | None, fleet: FleetReport | None, review: "Review | None") -> str:
     """Summarize a write: `25, on 3 of 3 nodes (was 50)`. For an object, the changed keys follow."""
     where = f", on {fleet.count()}" if fleet is not None and fleet.count() else ""
     where += f" in cluster {fleet.cluster}" if fleet is not None and fleet.cluster else ""
     if before is None or before.generation + 1 != written.generation:  # another write came in between
         what = "written" if isinstance(written.value, dict) else brief(written.value)
-        return f"{what}{where}\n"
+        return f"{what}{where}\n" + _indented(outcome_lines([], review))
     if isinstance(written.value, dict) and isinstance(before.value, dict):
-        lines = change_lines(differences(before.value, written.value), describe=_in_words)
+        lines = outcome_lines(differences(before.value, written.value), review)
         if not lines and not written.document.get("timers"):
             lines = ["no change"]
-        return f"written{where}\n" + "".join(f"    {line}\n" for line in lines)
+        return f"written{where}\n" + _indented(lines)
     if isinstance(written.value, dict) and len(json_text(written.value)) > VALUE_SHOWN_MAX:
         return f"written{where} (was {brief(before.value)})\n"
-    return f"{brief(written.value)}{where} (was {brief(before.value)})\n"
+    return f"{brief(written.value)}{where} (was {brief(before.value)})\n" + _indented(outcome_lines([], review))
 
 
-def _in_words(value: Value) -> str:
-    """Name a flag instead of showing the start of its JSON. The effects of the write say who gets it."""
-    return "a flag" if is_audience_flag(value) else brief(value)
+def _indented(lines: list[str]) -> str:
+    return "".join(f"    {line}\n" for line in lines)

@@ -195,4 +195,4 @@ def _facts(document: Value, path: Path) -> dict[str, str]:
     if flag.exceptions:
         return {"Who gets it": describe_setting(flags, flag)}
     description, owner = controls.labels_of(flag)
-    return {"Who gets it": controls.describe(flag), "Description": description, "Owner": owner}
+    return {"Who gets it": controls.describe(flag, is_brief=True), "Description": description, "Owner": owner}

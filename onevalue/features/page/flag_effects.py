@@ -3,6 +3,7 @@
 from onevalue.document.paths import Path
 from onevalue.features.page.exception_changes import EXCEPTION_ACTIONS
 from onevalue.flags.effects import Effect, effect_lines
+from onevalue.flags.findings import Emphasis
 from onevalue.flags.review import Review
 
 _SELF_EXPLANATORY = ("create", "percent", "on", "off")  # their confirmations show the whole change of their own flag
@@ -13,8 +14,8 @@ def serialize_review(review: Review, path: Path = (), action: str = "set") -> di
     effects = [effect for effect in review.effects if _needs_line(effect, path, action)]
     return {
         "findings": [finding.to_json() for finding in review.findings],
-        "effects": [*effect_lines(effects)],
-        "warnings": [remark.text for remark in review.remarks],
+        "effects": [*effect_lines(effects, is_brief=True)],
+        "warnings": [remark.text for remark in review.remarks if remark.emphasis is not Emphasis.REDUNDANT],
         "notes": [annotation.text for annotation in review.annotations],
     }
 

@@ -67,7 +67,7 @@ def _variants_of(split: Split) -> list[Row]:
 
 def _who(audience: FlagAudience, split: Split | None) -> str:
     """Name who gets a flag if that is short, as in "the segment staff", and otherwise count them."""
-    who = "everyone" if audience.is_everyone else audience.describe()
+    who = audience.describe(is_brief=True)
     has_rules = audience.included.rules or audience.excluded.rules
     if len(who) > (WHO_WITH_RULES_LENGTH_MAX if has_rules else WHO_LENGTH_MAX):
         who = audience.summary()

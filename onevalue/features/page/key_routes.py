@@ -232,7 +232,7 @@ def _in_words(old: Value, new: Value, path: Path, named: list[Path], action: str
     flag = export(new).at(path)
     if flag is None or flag.kind is Kind.GROUP:
         return {}
-    return {**fields, "outcome": describe(flag), "hides_json": action in {"on", "off"}}
+    return {**fields, "outcome": describe(flag, is_brief=True), "hides_json": action in {"on", "off"}}
 
 
 def _plan(state: State, path: Path, action: str, text: str, base: str | None) -> tuple[Plan, list[str]]:

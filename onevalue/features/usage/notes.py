@@ -21,7 +21,7 @@ from onevalue.flags.controls import conditions_of
 from onevalue.flags.effects import Effect
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
-from onevalue.flags.findings import Code, Finding, note
+from onevalue.flags.findings import Code, Emphasis, Finding, note
 from onevalue.flags.review import Review
 from onevalue.flags.shapes import FLAGD, GROUP, PLAIN, VARIANT, VARIANT_SUFFIX, is_switch
 
@@ -139,7 +139,7 @@ def _abridged(findings: Iterable[Finding]) -> list[Finding]:
         if further := listed[NOTES_PER_CODE_MAX:]:
             keys = list(dict.fromkeys(_shown(path_text(finding.path)) for finding in further))
             text = f"{counted(len(further), 'more such note')}, about {first_few(keys, NAMES_SHOWN_MAX)}"
-            shown.append(note(text, Code(code)))
+            shown.append(note(text, Code(code), emphasis=further[0].emphasis))
     return shown
 
 
@@ -196,8 +196,8 @@ class _Notes:
         return any(subject.names.is_selected(subject.flag, application) for application in self._usage.reporting)
 
     def findings(self) -> Iterator[Finding]:
-        for subject in self._still_checked:
-            yield from self._removal(subject)
+        removals = [finding for subject in self._still_checked for finding in self._removal(subject)]
+        yield from sorted(removals, key=lambda finding: -finding.emphasis)  # only the first few are shown
         if self._unchecked:
             yield self._absence()
         elif self._still_checked and (readers := self._not_reporting(self._still_checked)):
@@ -233,7 +233,10 @@ class _Notes:
         clauses = []
         for programs, keys in keys_by_programs.items():
             clauses.append(f"{first_few(keys, NAMES_SHOWN_MAX)} {plural(len(keys), 'is', 'are')} checked by {programs}")
-        return note(first_few(clauses, NAMES_SHOWN_MAX, "; "), Code.CHECKED, _path_of(self._checked))
+        text = first_few(clauses, NAMES_SHOWN_MAX, "; ")
+        if not (self._unchecked or self._still_checked) and (readers := self._not_reporting(self._checked)):
+            text += f". {readers}"
+        return note(text, Code.CHECKED, _path_of(self._checked), Emphasis.FACT)
 
     def _programs_of(self, checks: Iterable[Check | UnknownName]) -> str:
         """List programs, with the age of any check that no running process has repeated."""
@@ -246,11 +249,12 @@ class _Notes:
         for check in sorted(self._checks[subject], key=lambda check: (-check.time_s, check.application.name)):
             program = check.application.name
             text = f"{program} last checked {subject.text} {self._usage.ago(check.time_s)}"
+            emphasis = Emphasis.DANGER if self._is_live(check) else Emphasis.FACT
             if self._is_just_replaced(check):
                 text = f"{program} has not checked {subject.text} since it restarted, {self._restart_of(check)}"
             elif self._is_current(check):
                 text = f"{program} still checks {subject.text}"
-            yield note(text + self._fallback(check), Code.STILL_CHECKED, subject.flag.path)
+            yield note(text + self._fallback(check), Code.STILL_CHECKED, subject.flag.path, emphasis)
 
     def _fallback(self, check: Check) -> str:
         """Return the end of a sentence about a removal."""

@@ -112,13 +112,16 @@ class FlagAudience:
         """How many bytes longer the full rule is than the short one."""
         return 0 if self.included.is_everyone else self.included.extra_size
 
-    def describe(self) -> str:
-        """Return a phrase such as "25% of users, except the user acme"."""
+    def describe(self, *, is_brief: bool = False) -> str:
+        """Return a phrase such as "25% of users, except the user acme". If brief, omit what 100% includes."""
         if self.is_blocked:
             return f"nobody, because {DISABLED_FOR} is invalid"
+        included = self.included.describe()
+        if is_brief and self.included.is_everyone:
+            included = "everyone"
         if self.has_exclusions:
-            return f"{self.included.describe()}, except {self.excluded.describe()}"
-        return self.included.describe()
+            return f"{included}, except {self.excluded.describe()}"
+        return included
 
     def summary(self) -> str:
         """Return a label such as "25% + 2 users, except 1 user"."""

@@ -7,7 +7,7 @@ from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.comparisons import EndsWith, NumberBound
 from onevalue.flags.audiences.numbers import names_version, resembles_version
 from onevalue.flags.audiences.rules import Rule
-from onevalue.flags.findings import Code, Finding, note
+from onevalue.flags.findings import Code, Emphasis, Finding, note
 from onevalue.flags.flagd.rules import PERCENT, SHOWN_LENGTH_MAX, shown
 from onevalue.flags.shapes import PERCENT_BY, RULES
 from onevalue.flags.slips.words import is_misspelling
@@ -52,18 +52,23 @@ def _bare_domains(condition: EndsWith) -> Iterator[Finding]:
 
 def percent_beside_rules(old: Audience, new: Audience, *, is_first_commit: bool = False) -> Iterator[Finding]:
     """Say that rules do not limit the percentage beside them, if a change raises that or adds a rule."""
-    if not new.percent or (new.percent <= old.percent and new.rules.keys() <= old.rules.keys()):
+    adds_rule = not new.rules.keys() <= old.rules.keys()
+    if not new.percent or not (adds_rule or new.percent > old.percent):
         return
-    remedy = "For only the rules, set it to 0"
-    if new.percent < PERCENT:
-        text = f"the percent beside the rules includes {new.percent:g}% of all users, even if they match no rule"
-        yield note(f"{text}. {remedy}", Code.PERCENT_BESIDE_RULES)
+    is_everyone = new.percent == PERCENT
+    text = f"the percent beside the rules includes {new.percent:g}% of all users, even if they match no rule"
+    if is_everyone:
+        text = f"percent is {PERCENT}, so everyone matches, whatever the rules say"
+    if not adds_rule:  # a launch outgrows its rules, which needs saying only at its first step
+        emphasis = Emphasis.REDUNDANT if old.percent or is_everyone else Emphasis.NORMAL
+        yield note(text, Code.PERCENT_BESIDE_RULES, emphasis=emphasis)
         return
-    text = f"percent is {PERCENT}, so everyone matches, whatever the rules say"
-    finding = Finding(f"{text}. {remedy}", code=Code.PERCENT_BESIDE_RULES)
-    # A launch ends at 100% beside its rules. But a first rule beside an earlier 100% was meant to restrict the flag.
+    finding = Finding(f"{text}. For only the rules, set it to 0", code=Code.PERCENT_BESIDE_RULES)
     is_failed_restriction = old.percent == PERCENT and not old.rules
-    yield finding if is_failed_restriction or is_first_commit else finding.as_note()
+    if is_everyone and (is_failed_restriction or is_first_commit):
+        yield finding
+    else:
+        yield finding.as_note()
 
 
 def slips_beside_rules(audience: Audience) -> Iterator[Finding]:

@@ -128,9 +128,11 @@ class CommandTestCase(SynchronousTestCase):
         finally:
             wire_.lose()
 
-    def run_(self, *arguments: str, stdin: bytes = b"", out: io.StringIO | None = None) -> tuple[int, str, str]:
+    def run_(
+        self, *arguments: str, stdin: bytes = b"", out: io.StringIO | None = None, err: io.StringIO | None = None
+    ) -> tuple[int, str, str]:
         """Run the command. Return exit status, standard output and standard error."""
-        out, err = out or io.StringIO(), io.StringIO()
+        out, err = out or io.StringIO(), err or io.StringIO()
         given = (TypedInput if isinstance(out, Terminal) else io.TextIOWrapper)(io.BytesIO(stdin))
         with (
             patch.object(sys, "stdout", out),

@@ -129,7 +129,7 @@ class SummaryTests(KeysTestCase):
     def test_a_terminal_names_a_new_flag_instead_of_truncating_its_json(self) -> None:
         self.run_("set", '{"percent": 1}')
         out = self.at_terminal("set", '.nav={"enabled": true, "enabled_for": {"percent": 10}}')[1]
-        assert "    .nav: a flag (new)\n" in out
+        assert out == "written\n    nav: is new, and on for 10% of users\n"
 
     def test_a_terminal_shows_no_truncated_json_when_flags_replace_a_plain_value(self) -> None:
         self.node.put(b"42")

@@ -77,8 +77,8 @@ class EffectTests(CommandTestCase):
         assert self.at_terminal("flag", ".shop.nav", "off")[2] == ""
 
     def test_setting_an_exclusion_to_false_is_not_taken_for_a_kill_switch(self):
-        err = self.at_terminal("set", ".shop.nav.disabled_for.segments.blocked=false")[2]
-        assert 'no longer keeps out "initech"' in err
+        out = self.at_terminal("set", ".shop.nav.disabled_for.segments.blocked=false")[1]
+        assert 'no longer keeps out "initech"' in out
 
     def test_a_new_flag_is_one_line_of_a_plan_on_a_terminal(self):
         file = self.file({"shop": {"sale": NAV}})

@@ -89,7 +89,7 @@ class SurpriseTests(EditTestCase):
             self.is_in_script = is_in_script
             status, _, err = run("flag", *MISTYPED.split(), *more)
             assert status == 0
-            assert err.count("written, but the new rule Germany") == 1
+            assert err.count("written, and the new rule Germany") == 1
 
     def test_it_fails_only_a_strict_flag_command(self):
         self.hold(GERMANY)
@@ -298,9 +298,9 @@ class ReportTests(EditTestCase):
     def test_a_trial_says_that_it_has_created_its_flag(self):
         self.hold(True)
         self.before_the_write({"nav": on_for(percent=5)})
-        err = self.at_terminal("flag", ".shop.beta", "--add", "users=ann", "--for", "1h")[2]
-        assert "shop.beta: is new" in err
-        assert "shop.nav" not in err
+        out = self.at_terminal("flag", ".shop.beta", "--add", "users=ann", "--for", "1h")[1]
+        assert "shop.beta: is new" in out
+        assert "shop.nav" not in out
 
     def test_a_trial_says_that_its_new_flag_is_public(self):
         self.hold(True, browser_flags=["beta"])

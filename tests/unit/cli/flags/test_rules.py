@@ -29,7 +29,7 @@ class RuleTests(FlagTestCase):
         self.hold(None)
         line = "flag .shop.nav 10% --rule r --where plan=pro --where country=DE"
         _, out, _ = self.run_(*line.split(), out=Terminal())
-        assert out.endswith(".shop.nav is on for 10% of users with plan pro and country DE\n")
+        assert out.count("10% of users with plan pro and country DE") == 1
         assert self.nav == with_rule(plan="pro", country="DE", percent=10)
 
     def test_a_percentage_beside_a_new_rule_gets_a_note(self):
