@@ -4,7 +4,7 @@ import argparse
 import errno
 import os
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -84,7 +84,7 @@ def nodes_of(options: argparse.Namespace, *, writes: bool = False) -> Nodes:
     if not urls:
         raise UsageError("--url is empty")
     ca_file: str | None = options.ca_file
-    if ca_file is None and any(url.startswith("https:") for url in urls):
+    if ca_file is None and has_https(urls):
         ca_file = variable("ONEVALUE_CA_FILE")
     if ca_file is not None:
         ca_file = str(path_in(ca_file))
@@ -100,6 +100,10 @@ def nodes_of(options: argparse.Namespace, *, writes: bool = False) -> Nodes:
         return _CommandNodes(urls, token, options.timeout, ca_file)
     except ValueError as error:
         raise UsageError(str(error)) from None
+
+
+def has_https(urls: Iterable[str]) -> bool:
+    return any(url.lower().startswith("https:") for url in urls)
 
 
 def token_in(text: str, *, writes: bool) -> str | None:

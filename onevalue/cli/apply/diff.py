@@ -7,10 +7,10 @@ from onevalue.cli.apply.arguments import FILE_HELP, add_at_option, read_file, re
 from onevalue.cli.apply.cluster import last_writes, read_live, require_contact
 from onevalue.cli.apply.plan import Policy, plan
 from onevalue.cli.apply.report import Report
-from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.nodes import add_node_options, has_https, nodes_of
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, path_in, printable
-from onevalue.client.nodes import Nodes
+from onevalue.client.nodes import Nodes, split, url_of
 from onevalue.document.paths import ABSENT, path_text
 from onevalue.store.crdt.registers import value_at
 
@@ -52,6 +52,8 @@ def diff(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     else:
         connection = {"url": [options.against], "token_file": options.against_token_file or options.token_file}
         others = nodes_of(argparse.Namespace(**vars(options) | connection))
+        if others.token is not None and has_https(nodes.urls):
+            _require_schemes(options.against)
         _warn_if_out_of_contact(others, f"{printable(options.against)}: ", err)
         there = read_live(others)
         other = {} if there.is_blank else there.reading.value
@@ -69,6 +71,16 @@ def diff(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     else:
         report.print(out)
     return Exit.DIFFERENT if steps else Exit.DONE
+
+
+def _require_schemes(against: str) -> None:
+    for node in split(against):
+        if "://" not in node:
+            address = url_of(node).removeprefix("http://")
+            raise UsageError(
+                f"--against {node} would get your token unencrypted, although this cluster uses HTTPS."
+                f" Use https://{address}, or http://{address} if it has no TLS"
+            )
 
 
 def _warn_if_out_of_contact(nodes: Nodes, prefix: str, err: TextIO) -> None:
