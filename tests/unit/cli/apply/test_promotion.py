@@ -1,0 +1,121 @@
+"""Public flags in git and on the page, and the promotion of one flag from staging."""
+
+import json
+import shlex
+from itertools import combinations, product
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.cli.apply.browser_lists import with_merged_lists
+from onevalue.cli.apply.plan import Action, Policy, plan, result_of
+from onevalue.flags.browser_flags import is_listed
+from tests.support.cli.applying import ApplyTestCase
+from tests.support.golden import check_wording
+
+SUBSETS = [list(names) for count in range(4) for names in combinations("abc", count)]
+STAGING = {
+    "segments": {"staff": {"users": ["ann"]}},
+    "shop": {
+        "wallet": {"enabled": True, "enabled_for": {"segments": ["staff"]}},
+        "limit": 10,
+        "exceptions": {"limit": {"wallet": 500}},
+        "unreleased": True,
+        "browser_flags": ["wallet", "limit", "unreleased"],
+    },
+}
+
+
+def shop(names):
+    return {"shop": {"a": True, "b": True, "c": True, "browser_flags": names}}
+
+
+class MergeTests(SynchronousTestCase):
+    def test_a_name_is_public_if_a_side_added_it_or_neither_removed_it(self):
+        for base, live, file in product(SUBSETS, repeat=3):
+            for stored in (shop(live), shop(dict.fromkeys(live, True)), shop(live) if live else {"shop": {}}):
+                steps = with_merged_lists(plan(stored, shop(file), shop(base), Policy()), Policy())
+                assert Action.CONFLICT not in {step.action for step in steps}
+                for name in "abc":
+                    sides = (name in live, name in file)
+                    expected = all(sides) if name in base else any(sides)
+                    assert is_listed(result_of(stored, steps), ("shop", name)) == expected
+
+
+class PipelineTests(ApplyTestCase):
+    def setUp(self):
+        super().setUp()
+        self.base = self.file(shop(["a"]), "base.json")
+        assert self.run_("apply", self.base)[0] == 0
+
+    def deploy(self, names):
+        return self.run_("apply", self.file(shop(names)), "--base", self.base)[0]
+
+    def test_a_flag_that_was_made_public_by_hand_stays_so(self):
+        self.by_hand('.shop.browser_flags=["a","b"]')
+        assert self.deploy(["a", "c"]) == 0
+        assert self.value["shop"]["browser_flags"] == ["a", "b", "c"]
+
+    def test_the_name_of_an_override_does_not_become_permanent(self):
+        self.by_hand('.shop.browser_flags=["a","b"]', "--for", "1h")
+        assert self.deploy(["a", "c"]) == 3
+
+    def test_the_name_of_a_cancelled_job_does_not_stay_silently(self):
+        assert self.deploy(["a", "b"]) == 0
+        assert self.deploy(["a", "c"]) == 3
+
+    def test_without_a_base_the_lists_conflict(self):
+        assert self.run_("apply", self.file(shop(["c"])))[0] == 3
+
+
+class LeftBehindTests(ApplyTestCase):
+    def commands(self, at):
+        status, _, self.err = self.run_("apply", self.file(STAGING), "--at", at)
+        assert status == 0, self.err
+        return [shlex.split(line, comments=True)[1:] for line in self.err.splitlines() if line.startswith("  onevalue")]
+
+    def promote(self, at):
+        for command in self.commands(at):
+            assert self.run_(*command)[0] == 0
+        assert self.commands(at) == []
+        assert self.value["segments"] == STAGING["segments"]
+        assert self.value["shop"]["exceptions"] == STAGING["shop"]["exceptions"]
+        assert self.value["shop"]["wallet"] == STAGING["shop"]["wallet"]
+
+    def test_the_note(self):
+        self.commands(".shop.wallet")
+        check_wording(self.err.replace(f"{self.directory}/", ""))
+
+    def test_its_commands_bring_all_of_the_flag_and_nothing_else(self):
+        self.promote(".shop.wallet")
+        assert self.value["shop"]["browser_flags"] == {"wallet": True, "limit": True}
+        assert "unreleased" not in json.dumps(self.value)
+
+    def test_a_setting_brings_its_exceptions_and_keeps_other_public_names(self):
+        self.by_hand(".shop.a=true", '.shop.browser_flags=["a"]')
+        self.promote(".shop.limit")
+        assert self.value["shop"]["browser_flags"] == ["a", "limit"]
+
+    def test_a_group_lacks_only_the_segments_outside_it(self):
+        assert [command[-1] for command in self.commands(".shop")] == [".segments.staff"]
+
+
+class PlainHttpTests(ApplyTestCase):
+    def diff(self, url, against):
+        self.urls = []
+        exchange = self.exchange
+        self.exchange = lambda url, *rest: self.urls.append(url) or exchange(url, *rest)
+        return self.run_("diff", "--url", url, "--against", against)
+
+    def test_a_bare_name_gets_no_token_if_the_cluster_has_https(self):
+        self.environ["ONEVALUE_TOKEN"] = "s" * 32
+        for url in ("https://production:8080", "HTTPS://production:8080"):
+            status, _, err = self.diff(url, "https://staging-1:8080,staging-2")
+            assert status == 2
+            assert self.urls == []
+        check_wording(err)
+
+    def test_http_works_if_it_is_requested_or_exposes_no_more(self):
+        assert self.diff("https://production:8080", "staging-1")[0] == 0
+        self.environ["ONEVALUE_TOKEN"] = "s" * 32
+        assert self.diff("https://production:8080", "http://staging-1:8080")[0] == 0
+        assert self.diff("production", "staging-1")[0] == 0
