@@ -62,6 +62,7 @@ setup(
         # The next three are imported only with their options.
         "openfeature-flagd-core>=2,<3",  # --ofrep; another major version may assign users to different variants
         "h2>=4.3",  # --flagd
+        "hpack>=4.1",  # --flagd
         "jsonschema-rs>=0.60",  # --schema
     ],
     extras_require={

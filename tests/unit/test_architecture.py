@@ -122,7 +122,7 @@ LIBRARIES = {
     "gossip.wire": ("cryptography", "msgpack"),
     "gossip.serf": ("re2",),
     "flags.audiences.buckets": ("mmh3",),  # optional
-    "features.flags.sync_protocol": ("h2",),
+    "features.flags.sync_protocol": ("h2", "hpack"),
     "document.formats": ("decimal", "ruamel", "tomllib", "types", "yaml"),
     "store.schema_files": ("urllib",),  # only to parse URIs
     "store.schema": ("jsonschema_rs",),

@@ -7,6 +7,7 @@ A PING follows each document. Clients process frames in order, so its acknowledg
 While pacing holds a newer document back, nothing confirms it.
 """
 
+import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from enum import IntEnum
@@ -19,6 +20,7 @@ from h2.connection import H2Connection
 from h2.errors import ErrorCodes
 from h2.exceptions import ProtocolError
 from h2.settings import SettingCodes, Settings
+from hpack import Decoder, HeaderTuple
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.features.flags.grpc_messages import EMPTY_METADATA
@@ -56,6 +58,7 @@ READ_TIME_MAX_S: Final = 30.0
 _PATHS: Final = {f"/flagd.sync.v1.FlagSyncService/{method}".encode(): method for method in (*METHODS, "GetMetadata")}
 _RESPONSE_HEADERS: Final = ((":status", "200"), ("content-type", "application/grpc"))
 _IN_MINORITY: Final = "this node cannot reach most of the others, so one of them may have newer flags"
+_QUOTED_BYTES: Final = re.compile(r""":? b['"].*""")  # h2 quotes an invalid header, which may have a token
 _TOKEN_REQUIRED: Final = "a valid read token is required. For providers that cannot send one, use --flagd-anonymous"  # noqa: S105  # a message
 
 
@@ -97,6 +100,16 @@ class _H2Connection(H2Connection):
     MAX_CLOSED_STREAMS = OPEN_STREAMS_MAX  # h2 would remember 65,536
 
 
+class _TrimmingDecoder(Decoder):
+    """Trims header values, as HTTP/1.1 does. h2 would close the connection, and the program would raise no alarm.
+
+    A program with an empty token sends "Bearer ".
+    """
+
+    def decode(self, data: bytes, raw: bool = False) -> list[HeaderTuple]:
+        return [HeaderTuple(name, value.strip()) for name, value in super().decode(data, raw)]
+
+
 class SyncConnection:
     """The caller passes in data and the time, and calls `data_to_send` only while the socket accepts more.
 
@@ -120,7 +133,7 @@ class SyncConnection:
         self._h2 = _H2Connection(H2Configuration(client_side=False))
         limits = {SettingCodes.MAX_CONCURRENT_STREAMS: CALLS_MAX, SettingCodes.MAX_HEADER_LIST_SIZE: HEADERS_SIZE_MAX}
         self._h2.local_settings = Settings(client=False, initial_values=limits)
-        self._h2.decoder.max_header_list_size = HEADERS_SIZE_MAX
+        self._h2.decoder = _TrimmingDecoder(HEADERS_SIZE_MAX)
         self._h2.initiate_connection()
         # At its limit, h2 closes the connection. RFC 9113 asks for a stream error, which `_begin_call` sends.
         limits[SettingCodes.MAX_CONCURRENT_STREAMS] = OPEN_STREAMS_MAX
@@ -140,7 +153,8 @@ class SyncConnection:
         try:
             self._handle_events(self._h2.receive_data(data), now)
         except ProtocolError as error:
-            self._server.report("malformed", self._peer, f"invalid HTTP/2: {error}")
+            reason = _QUOTED_BYTES.sub("", str(error))
+            self._server.report("malformed", self._peer, f"invalid HTTP/2: {reason}")
             self._go_away(error.error_code, now)
 
     def data_to_send(self, now: float) -> bytes:

@@ -523,6 +523,28 @@ class TokenTests(SyncTestCase):
             assert (client.documents(), client.status()) == ([], Status.UNAUTHENTICATED)
         assert self.stream(authorization=f"Bearer {READER}").documents() == [FLAGS]
 
+    def send_verbatim(self, authorization):
+        self.start_with(f"read {READER}")
+        self.reasons = []
+        self.service.report = lambda _event, _peer, why, *_: self.reasons.append(why)
+        client = Client(self.service)
+        client.h2.config.normalize_outbound_headers = False
+        client.h2.config.validate_outbound_headers = False
+        client.call(authorization=authorization)
+        return client
+
+    def test_an_empty_token_is_a_problem(self):
+        assert self.send_verbatim("Bearer ").status() == Status.UNAUTHENTICATED
+        assert len(self.problems()) == 1
+
+    def test_a_token_may_end_in_whitespace(self):
+        assert self.send_verbatim(f"Bearer {READER} ").documents() == [FLAGS]
+
+    def test_a_token_in_an_invalid_header_is_not_logged(self):
+        self.send_verbatim(f"Bearer {READER}\nshop")
+        [reason] = self.reasons
+        assert READER not in reason
+
     def test_refused_clients_are_a_problem_until_they_stop(self):
         self.start_with(f"read {READER}")
         self.stream()
