@@ -176,15 +176,18 @@ def _creation(state: State, path: Path, form: Mapping[str, Any], *, is_flag: boo
 
 def comparison(old: Value, new: Value, path: Path) -> list[dict[str, str]]:
     """Return what a change of the document does to a flag or segment, in words. Empty for other keys."""
-    before = _facts(old, path)
-    after = _facts(new, path)
+    before = _facts(old, path, is_brief=True)
+    after = _facts(new, path, is_brief=True)
+    if before == after:  # "everyone" hides a change of the entries beside 100%
+        before = _facts(old, path, is_brief=False)
+        after = _facts(new, path, is_brief=False)
     if value_at(new, path) is ABSENT:
         after = dict.fromkeys(islice(before, 1), "removed")
     changed = [name for name, text in after.items() if text != before.get(name, "")]
     return [{"name": name, "old": before.get(name, ""), "new": after[name]} for name in changed]
 
 
-def _facts(document: Value, path: Path) -> dict[str, str]:
+def _facts(document: Value, path: Path, *, is_brief: bool) -> dict[str, str]:
     flags = export(document)
     used = flags_by_segment(document, flags)
     if is_segment(document, path, used):
@@ -195,4 +198,4 @@ def _facts(document: Value, path: Path) -> dict[str, str]:
     if flag.exceptions:
         return {"Who gets it": describe_setting(flags, flag)}
     description, owner = controls.labels_of(flag)
-    return {"Who gets it": controls.describe(flag, is_brief=True), "Description": description, "Owner": owner}
+    return {"Who gets it": controls.describe(flag, is_brief=is_brief), "Description": description, "Owner": owner}

@@ -39,7 +39,7 @@ def flag_fields(path: Path, flags: Export) -> Row:
         "control": "switch",
         "on": is_on(flag),
         "status": state_of(flag).value,
-        "state": describe(flag),
+        "state": describe(flag, is_brief=True),
         "labels": {"description": description, "owner": owner},
     }
     if problems := problems_of(flags, flag):
