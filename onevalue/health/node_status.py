@@ -135,7 +135,7 @@ def encode_host_status(  # noqa: PLR0913  # the fields of the response
         response["programs"] = _counts(programs)
     for name, text in (("trouble", problem), ("worry", warning)):
         if text:
-            response[name] = shortened(text, PROBLEM_SIZE_MAX)
+            response[name] = _abridged(text)
     optional = _optional_fields(state, programs or Tally(), losses, watchers, advisory)
     for more in (*optional, *_lists(unshared or Unshared())):
         if len(canonical({**response, **more})) <= RESPONSE_SIZE_MAX:
@@ -274,6 +274,14 @@ def _watchers(rows: object) -> tuple[WatcherStatus, ...]:
 
 def _is_count(obj: object) -> bool:
     return type(obj) is int and 0 <= obj < 2**53
+
+
+def _abridged(problem: str) -> str:
+    """Shorten a problem's text so that its reader sees the cut."""
+    text = shortened(problem, PROBLEM_SIZE_MAX)
+    if len(text) == len(problem):
+        return text
+    return shortened(text, PROBLEM_SIZE_MAX - len("...")) + "..."
 
 
 def _clause(obj: object) -> str:
