@@ -88,6 +88,7 @@ setup(
             "httpx>=0.27",  # FastAPI's test client
             "redis>=8.2",  # clients of --redis
             "txredisapi>=1.6",  # likewise
+            "unleashclient>=6.9",  # the reference for examples/unleash
         ],
         "lint": ["build", "mypy>=1.11", "mypy-zope>=1.0.7", "ruff>=0.6", "types-pyyaml", "types-setuptools", "uv"],
         # only for the slow tests

@@ -92,7 +92,7 @@ def run_page(directory: Path, page: str) -> subprocess.CompletedProcess[str]:
 
 def clone(directory: Path) -> None:
     """Link in what a clone has after `make run`, so that pages do not write into this checkout."""
-    for name in ("Makefile", "setup.py", "tools", "deploy"):
+    for name in ("Makefile", "setup.py", "tools", "deploy", "examples"):
         (directory / name).symlink_to(ROOT / name)
     (directory / ".venv").mkdir()
     for name in ("bin", "lib", "pyvenv.cfg"):
