@@ -24,7 +24,7 @@ ROWS = (
     ("https://NODE/v1/value.json", "utf-16", f"read {READ} shop", "shop;billing"),
     ("https://NODE/v1/watch?files=true", "utf-16-be", f'" {READ} "', "flagSetId=shop, .billing"),
     ("\u201chttps://NODE//\u201d", "utf-32", f"\ufeff{READ}\u200b", "`shop,billing`"),
-    ("'https://NODE/v1/flags'; https://NODE/v1\r", '"utf-8-sig"\r', f"{READ}\r\n", ""),
+    ("'https://NODE/v1/watch'; https://NODE/v1\r", '"utf-8-sig"\r', f"{READ}\r\n", ""),
 )
 """Each CA file is named after its encoding."""
 

@@ -13,7 +13,7 @@ const BETWEEN_URLS = new RegExp(`[\\s,;${QUOTES}]+`);
 
 /** The route at the end of a pasted API URL. Any other path is a proxy's prefix, even if it contains /v1/. */
 const ROUTE = new RegExp(
-  "(?<!/)/v1(/|/(value|watch|live|history|audit|undo|dismiss|rollout|ramp|applied|heartbeat|status|members|fleet|flags" +
+  "(?<!/)/v1(/|/(value|watch|live|history|audit|undo|dismiss|rollout|ramp|applied|heartbeat|status|members|fleet" +
     "|targets|query|event|force-leave|keys|tokens|backup|tasks|openapi|page)(\\.json)?([/?#](?!.*\\bv1/).*)?)?$",
 );
 

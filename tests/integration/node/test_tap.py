@@ -4,7 +4,6 @@ import socket
 import stat
 import threading
 from dataclasses import replace
-from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
@@ -30,7 +29,6 @@ from onevalue.replication.sync_messages import Exchange
 from onevalue.store.journal.records import Peer
 from onevalue.store.store import Source
 from onevalue.tap import makeService
-from onevalue.web.service import WebService
 from tests.support.fakes import make_member
 from tests.support.node.whole_node import POLL_S, WholeNodeTestCase, build_node, configured, reactor
 from tests.support.store.open_journal import Steps
@@ -156,11 +154,7 @@ class WholeNodeTests(WholeNodeTestCase):
         path.write_text("write token-of-sixteen\nread token-of-seventeen\n")
         path.chmod(0o600)
         node = self.start("n", f"--token-file={path}", host="127.0.0.1")
-        [access] = [
-            each.func.__self__
-            for each in self.part(node, WebService)._site.resource._checks
-            if isinstance(each, partial)
-        ]
+        access = node.parts.access
         before = access.tokens
         assert str(before) == "1 write and 1 read"
         path.write_text("write token-of-sixteen\nnonsense")
