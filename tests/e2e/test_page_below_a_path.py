@@ -9,8 +9,9 @@ from selenium.webdriver.common.keys import Keys
 from tests.lab.processes import Process
 from tests.lab.proxies import KINDS_OF_UPSTREAMS, NGINX
 from tests.lab.sandbox import Node, Sandbox, free_address, request
-from tests.support.browser.actions import NEEDS_BROWSER, enter_value, hosts_are, write
+from tests.support.browser.actions import NEEDS_BROWSER, enter_value, hosts_are, shop, write
 from tests.support.browser.chromium import Browser
+from tests.support.browser.switchboard import Switchboard, switch
 from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
@@ -99,3 +100,17 @@ async def test_the_page_explains_a_missing_slash_and_an_expired_session(sandbox:
         browser.open(url.removesuffix("/"))  # the documented location adds the slash
         await browser.wait_for_text("more", "reload the page to sign in")
         assert not browser.script(shows_advice)
+
+
+@ensure_deferred
+async def test_a_confirmation_links_to_no_private_address(sandbox: Sandbox, browser: Browser) -> None:
+    skip_if_missing(None if NGINX else "install Debian's package nginx")
+    node, _ = await shop(sandbox, 2)
+    page = Switchboard(browser)
+    async with proxied(sandbox, node) as url:
+        browser.open(url)
+        await page.shows("#headline", "2 of 2 nodes", within_s=20)
+        await page.click(switch(".shop.checkout"))
+        await node.kill()
+        await page.shows("#change-silence", "wait a few seconds", 10)
+        await page.lacks("#change-silence a")

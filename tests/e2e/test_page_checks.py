@@ -134,6 +134,7 @@ async def test_a_key_shows_its_notes_and_suggests_the_attributes_that_programs_p
     node = await checked_shop(sandbox)
     browser.open(f"{node.url}/?key=.shop.ads", dark=True)
     await page.shows("#key-notes", ".shop.ads is checked by orders")
+    assert "Note: .shop.ads is checked" not in browser.text("key-notes")
     await page.shows("#check-passed", "country_code, plan")
     await page.press("#rules-add")
     assert page.each(".rule-fields > datalist option[label*=programs]", "value") == ["country_code", "plan"]

@@ -4,8 +4,10 @@ import pytest
 from selenium.webdriver.common.keys import Keys
 
 import onevalue
-from tests.support.browser.actions import NEEDS_BROWSER, SMALL_TARGETS, violations
+from tests.support.browser.actions import NEEDS_BROWSER, SMALL_TARGETS, value_of, violations
+from tests.support.browser.rules_page import RulesPage, node_with
 from tests.support.browser.switchboard import Switchboard, row, switch
+from tests.support.flags.examples import with_rule
 from tests.support.flags.old_flags import receive_old_flags
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -149,4 +151,45 @@ async def test_a_feature_is_launched_without_json(sandbox, browser):
         await find_the_old_flags(page)
     finally:
         program.stop()
+    assert browser.console_errors() == []
+
+
+async def confirm_without_warning(page, outcome, button):
+    await page.shows("#change-diff", outcome)
+    await page.shows("#change-go:not([aria-disabled])")
+    assert page.get("#change-go", "textContent") == button
+    assert not any(page.each("#change :is(.news, #change-problem)", "textContent"))
+    assert page.get("#change-diff", "textContent").count(outcome) == 1
+    await page.confirm()
+
+
+@ensure_deferred
+async def test_no_step_of_a_correct_launch_looks_like_a_mistake(sandbox, browser):
+    countries = {"wallet": "DE", "invoices": "DE", "misspelt": "de"}
+    shop = {name: with_rule(country=country) for name, country in countries.items()}
+    shop["segments"] = {"staff": {"users": ["ann"]}}
+    node = await node_with(sandbox, {"shop": shop})
+    page = RulesPage(browser)
+    browser.open(node.url, 390, touch=True, calm=True)
+    await page.shows(row(".shop.wallet"))
+    await page.press("#add-flag")
+    page.fill("#new-name", "new menu")
+    await page.press("#new-who [value=segments]")
+    await page.press("#new-segments [value=staff]")
+    await confirm_without_warning(page, "The segment staff", "Create")
+
+    await page.press("#rules-add")
+    await page.enter_rule(("country", "is", "de"))
+    await page.shows("#change .spelling", "“DE”")
+    await page.enter_rule(("country", "is", "DE"))
+    await confirm_without_warning(page, "users with country DE", "Include them all")
+
+    await page.press("#percent-more")
+    await page.press("#percent-steps :last-child")
+    await confirm_without_warning(page, "On: everyone.", "Save")
+
+    await page.shows("#flag-state", "On: everyone.")
+    await page.press("#key-remove")
+    await confirm_without_warning(page, "Removed", "Remove")
+    assert await value_of(node) == {"shop": shop}
     assert browser.console_errors() == []

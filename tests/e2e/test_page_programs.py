@@ -3,8 +3,12 @@
 import sys
 from itertools import count
 
+import pytest
+
 from tests.lab.processes import Process
+from tests.lab.secured_processes import ADMIN, AS_ADMIN, READER, issue, secured
 from tests.support.browser.actions import NEEDS_BROWSER, patch, shop
+from tests.support.browser.rules_page import RulesPage
 from tests.support.browser.switchboard import Switchboard, row, switch
 from tests.support.waiting import ensure_deferred, eventually, pause
 
@@ -13,9 +17,9 @@ pytestmark = NEEDS_BROWSER
 WRITE_INTERVAL_S = 1.0
 
 
-def watch(sandbox, node, name="program"):
+def watch(sandbox, node, name="program", **environ):
     command = [sys.executable, "-c", f"import onevalue\nfor _ in onevalue.watch(name={name!r}): pass"]
-    return Process("program", command, {"ONEVALUE_URL": node.url}, sandbox.directory)
+    return Process("program", command, {"ONEVALUE_URL": node.url, **environ}, sandbox.directory)
 
 
 @ensure_deferred
@@ -63,9 +67,12 @@ async def test_the_programs_of_a_failed_member_are_listed(sandbox, browser):
         browser.open(nodes[0].url)
         await page.click(switch(".shop.checkout"))
         await page.confirm()
-        await page.shows("#programs-lacking", f"<b>api</b> on {nodes[2].name} (node {nodes[2].name}) has not been", 30)
+        await page.shows("#programs-lacking", "has not been", 30)
+        await page.shows("#programs-lacking b", "<b>api</b>")
+        await page.shows("#programs-lacking", f"node {nodes[2].name}")
         await page.shows("#programs", "0 of 1 have the value")
-        await page.shows("#applications", "<b>api</b> (all keys): 1 replica, 0 of 1 programs have the value")
+        await page.shows("#applications b", "<b>api</b>")
+        await page.shows("#applications .lagging", "0 of 1")
         assert browser.console_errors() == []
     finally:
         await program.kill()
@@ -103,3 +110,30 @@ async def test_under_steady_writes_the_last_full_count_is_shown(sandbox, browser
     page.record("#hosts-lag")
     await eventually(is_labelled_after_a_write, 20, "the count is labelled as older than the value")
     await page.until("document.getElementById('hosts-lag').textContent === ''", within_s=10)
+
+
+@pytest.mark.extended
+@ensure_deferred
+async def test_a_program_with_a_revoked_token_is_named_at_the_top_and_listed_first(sandbox, browser):
+    node = await secured(sandbox, f"write {ADMIN} ann\nread {READER}\n")
+    page = RulesPage(browser)
+    name = "shop<img/src=x>"
+    token = await issue(node, "storefront", write=[".shop"])
+    programs = [watch(sandbox, node, "api", ONEVALUE_TOKEN=ADMIN), watch(sandbox, node, name, ONEVALUE_TOKEN=token)]
+    try:
+        browser.open(node.url)
+        await page.sign_in(ADMIN)
+        await page.shows("#programs", "2 of 2", 20)
+        await node.call("DELETE", "/v1/tokens/storefront", headers=AS_ADMIN)
+        await page.click(switch(".shop.checkout"))
+        await page.confirm()
+        await page.shows("#now", name, 30)
+        await page.shows("#now", "revoked", 30)
+        await page.shows("#hosts-card table:not([hidden]) b", name)
+        assert page.each("img[src=x]", "id") == []
+        for width in (1280, 390):
+            browser.set_viewport(width, dark=False)
+            page.check_accessibility("programs")
+    finally:
+        for program in programs:
+            await program.kill()

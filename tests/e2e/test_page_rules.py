@@ -28,7 +28,8 @@ async def a_tenth_of_pro_customers_in_germany(page):
     await page.lacks("#percent-form")
     page.fill("#check [name=plan]", "pro")
     page.fill("#check [name=country]", "FR")
-    await page.shows("#check-result", "Does not get it: the rule pro_de needs country DE")
+    await page.shows("#check-result", "Does not get it: the rule pro_de_")
+    await page.shows("#check-result", "needs country DE")
 
 
 async def recent_apps(page):
@@ -126,7 +127,11 @@ async def test_six_audiences_need_no_json(sandbox, browser, screen):
     await everyone_except_the_free_plan(page)
     await a_higher_limit_for_two_weeks(page)
     await page.press("#crumbs a")
-    await page.lists(*(f".shop.{name}" for name in (*unreleased, "nav", "upload_mb", "upload_mb_custom_999")))
+    [holder] = (await value_of(node))["shop"]["exceptions"]["upload_mb"]
+    await page.lists(*(f".shop.{name}" for name in (*unreleased, "nav", "upload_mb", holder)))
+    for place in ("#switches", "#temporary", "#history"):
+        await page.shows(place, "shop.upload_mb = 500 for the user acme")
+        assert holder not in page.get(place, "innerText")
     page.check_accessibility("list")
     flags = onevalue.Nodes([node.url]).watch()
     try:
@@ -138,7 +143,7 @@ async def test_six_audiences_need_no_json(sandbox, browser, screen):
     if page.is_phone:
         await patch(node, {"shop": {"export": on_for(percent=10)}})
         await a_warning_is_in_view_with_the_button(page)
-    await page.press(row(".shop.upload_mb_custom_999", ".name"))
+    await page.press(row(f".shop.{holder}", ".name"))
     await page.shows("#flag-settings", "shop.upload_mb is 500")
     await page.shows("#included .badge", "trial")
     assert browser.console_errors() == []
@@ -172,7 +177,7 @@ async def test_rules_are_edited_overridden_and_removed_as_a_whole(sandbox, brows
     await page.enter_rule(("seats", "is below", "5"), ("os", "is", "ios"))
     page.choose("#change-for", "1 day")
     await page.confirm("os ios and seats below 5")
-    await page.shows("#temporary", "the keep-out rule ios ends")
+    await page.shows("#temporary", "the keep-out rule ios_")
     assert len(page.each("#temporary li", "id")) == 1
     await page.shows("#audit-entries", "keep-out rule")
     page.check_accessibility("temporary-rule")
@@ -182,6 +187,7 @@ async def test_rules_are_edited_overridden_and_removed_as_a_whole(sandbox, brows
 
     await page.press("#rules-add")
     await page.enter_rule(("org", "is", "acme"))
+    page.fill("[name=rule-name]", "acme")
     page.choose("#change-for", "1 day")
     await page.confirm("org acme")
     await page.shows("#temporary", "the rule acme returns to 0%")
@@ -190,7 +196,7 @@ async def test_rules_are_edited_overridden_and_removed_as_a_whole(sandbox, brows
 
     await page.press("#percent-more")
     await page.press("#percent-steps :last-child")
-    await page.shows("#change-diff", "everyone matches, whatever the rules say")
+    await page.shows("#change-diff", "On: everyone")
     await page.click("#change-cancel")
     await page.press("[aria-label='Remove the rule r']")
     await page.confirm("nobody")
@@ -209,16 +215,16 @@ async def test_an_exception_for_a_flag_is_made_permanent_edited_and_removed(sand
     await page.press("#exception-who [value=flag]")
     page.choose("#change-for", "1 day")
     await page.confirm("dark")
-    await page.shows("#temporary", "the temporary exception for beta ends")
+    await page.shows("#temporary", "the temporary value of the exception for beta ends")
     await page.press("#temporary button:nth-child(2)")
     await page.confirm()
     await page.lacks("#temporary")
-    await page.press("[aria-label='Edit the exception for beta']")
+    await page.press("[aria-label='Edit the exception for the user ann']")
     page.fill("#exception-value", "blue")
     await page.confirm("blue")
     await page.shows("#exceptions", '"blue" for the user ann')
-    await page.press("[aria-label='Remove the exception for beta']")
-    await page.confirm("The flag beta stays")
+    await page.press("[aria-label='Remove the exception for the user ann']")
+    await page.confirm("stay in the flag beta")
     await page.shows("#exceptions", 'Everyone gets "light"')
     assert browser.console_errors() == []
 

@@ -1,6 +1,6 @@
 """Turn the page's form for a setting's exception into merge patches."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -8,7 +8,8 @@ from onevalue.common.errors import InputError, RemoteProtocolError
 from onevalue.document.paths import ABSENT, Path, find, patch_at, patched, path_text
 from onevalue.document.values import Value, parse_json
 from onevalue.features.page.flag_changes import first_edit, require_unused_name
-from onevalue.features.page.forms import as_name, parse_form
+from onevalue.features.page.forms import parse_form
+from onevalue.features.page.generated_names import exception_names, suffix_of
 from onevalue.features.page.key_changes import setting
 from onevalue.features.page.plans import Plan, combined
 from onevalue.flags.changes import changed_exceptions
@@ -27,8 +28,6 @@ from onevalue.store.crdt.registers import value_at
 from onevalue.store.state import State
 
 EXCEPTION_ACTIONS = ("exception", "remove_exception")
-
-_NUMBERS = range(999, 99, -1)  # of equal length, so that they sort as strings too
 
 
 def plan_exception(state: State, path: Path, action: str, text: str) -> Plan:
@@ -58,7 +57,8 @@ def _value_like(usual: Value, text: str) -> Value:
 def _with_new_flag(state: State, entry: ExceptionEntry, form: Mapping[str, Any]) -> Plan:
     """Only the flag's users are temporary, so a duration gives them a trial like any other."""
     edit = first_edit(form)
-    entry = entry._replace(flag=form.get("name") or _new_flag_name(state, entry, is_rule=edit.rule is not None))
+    name = form.get("name") or _new_flag_name(state, entry, suffix_of(form), is_rule=edit.rule is not None)
+    entry = entry._replace(flag=name)
     path = entry.flag_path
     require_unused_name(state, path)
     plan = plan_edit(state.value, path, edit)
@@ -67,14 +67,14 @@ def _with_new_flag(state: State, entry: ExceptionEntry, form: Mapping[str, Any])
     return Plan(patch_at(path, plan.temporary), base, read=(path,))
 
 
-def _new_flag_name(state: State, entry: ExceptionEntry, *, is_rule: bool) -> str:
+def _new_flag_name(state: State, entry: ExceptionEntry, suffix: str, *, is_rule: bool) -> str:
     """Return a name that says nothing about the flag's users, because browsers get the names of all flags.
 
     The first exception by name wins, so the name must sort before the others. Only a rule need not precede lists of
     users, who keep their own value when their plan gets one.
     """
     taken = _taken_names(state, entry.group)
-    names = [name for name in _descending_names(entry.setting, is_rule=is_rule) if name not in taken]
+    names = list(exception_names(entry.setting, suffix, taken, is_rule=is_rule))
     if not names:
         raise InputError("this setting has too many exceptions to number them. Enter a name for the new flag")
     exported = export(state.value).at(entry.setting_path)
@@ -82,13 +82,6 @@ def _new_flag_name(state: State, entry: ExceptionEntry, *, is_rule: bool) -> str
         if not (is_rule and rival.audience.included.has_only_users):
             return next((name for name in names if name < rival.flag.path[-1]), names[0])
     return names[0]
-
-
-def _descending_names(setting_name: str, *, is_rule: bool) -> Iterator[str]:
-    # "custom" sorts before "exception", and both before the `mb_for_acme` of release 0.7.
-    stem = as_name(setting_name) + ("_exception" if is_rule else "_custom")
-    yield from (f"{stem}_{number}" for number in _NUMBERS)
-    yield from (f"{number}_{stem}" for number in _NUMBERS)  # to precede a name such as `big_uploads`
 
 
 def _taken_names(state: State, path: Path) -> set[str]:

@@ -3,14 +3,19 @@
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from onevalue.document.paths import Path, find, path_text
+from onevalue.common.escaping import ellipsized
+from onevalue.document.paths import Path, find, path_of, path_text
 from onevalue.document.values import Value, canonical
 from onevalue.features.page.flag_rows import Row, context_fields
+from onevalue.features.page.generated_names import is_exception_name
 from onevalue.flags.exceptions import ExceptionEntry, can_have_exceptions
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.flagd.rules import shown
 from onevalue.flags.listing import summary_of
 from onevalue.flags.shapes import EXCEPTIONS
+
+TITLE_PART_LENGTH_MAX = 60  # of the value, and of the users
 
 
 class ExceptionTables:
@@ -49,12 +54,22 @@ class ExceptionTables:
     def fields(self, path: Path) -> Row:
         """Return what the row of a setting or a flag says about exceptions."""
         if path in self.settings_by_flag:
-            return {"settings": self.settings_by_flag[path]}
+            return self._flag_fields(path)
         setting = self._flags.at(path)
         if setting is None or not setting.exceptions:
             return {}
         exceptions = [self._serialize(flag, value) for flag, value in setting.exceptions]
         return {"exceptions": exceptions, **context_fields(setting)}
+
+    def _flag_fields(self, path: Path) -> Row:
+        """A `title` replaces a generated name, unless the flag has come to serve several settings."""
+        settings = self.settings_by_flag[path]
+        fields: Row = {"settings": settings}
+        setting, text = settings[0]
+        if len(settings) == 1 and is_exception_name(path[-1], path_of(setting)[-1]):
+            value = ellipsized(text, TITLE_PART_LENGTH_MAX)
+            fields["title"] = f"{setting[1:]} = {value} for {brief_users(self._flags, path)}"
+        return fields
 
     def _serialize(self, flag: ExportedFlag, value: Value) -> Row:
         return {
@@ -82,6 +97,21 @@ def describe_setting(flags: Export, setting: ExportedFlag) -> str:
     """Return a phrase such as "25, but 500 for the user acme"."""
     phrases = [f"{canonical(value).decode()} for {_users_of(flags, flag)}" for flag, value in setting.exceptions]
     return f"{canonical(setting.value).decode()}, but {'; otherwise '.join(phrases)}"
+
+
+def exception_subject(flags: Export, entry: Path) -> str:
+    """Name the exception at `entry`, which may be gone, by its flag or else by its present users."""
+    *group, _, setting, flag = entry
+    if is_exception_name(flag, setting):
+        return f"the exception (now for {brief_users(flags, (*group, flag))})"
+    return f"the exception for {shown(flag)}"
+
+
+def brief_users(flags: Export, path: Path) -> str:
+    flag = flags.at(path)
+    if flag is None or flag.audience is None:
+        return "nobody"
+    return ellipsized(flag.audience.describe(), TITLE_PART_LENGTH_MAX)
 
 
 def _users_of(flags: Export, flag: ExportedFlag) -> str:

@@ -3,7 +3,7 @@
 from onevalue.document.paths import Path
 from onevalue.features.page.exception_changes import EXCEPTION_ACTIONS
 from onevalue.flags.effects import Effect, effect_lines
-from onevalue.flags.findings import Emphasis
+from onevalue.flags.findings import Code, Emphasis
 from onevalue.flags.review import Review
 
 _SELF_EXPLANATORY = ("create", "percent", "on", "off")  # their confirmations show the whole change of their own flag
@@ -12,10 +12,15 @@ _SELF_EXPLANATORY = ("create", "percent", "on", "off")  # their confirmations sh
 def serialize_review(review: Review, path: Path = (), action: str = "set") -> dict[str, list[object]]:
     """`action` is what was done to the key at `path`."""
     effects = [effect for effect in review.effects if _needs_line(effect, path, action)]
+    remarks = [remark for remark in review.remarks if remark.emphasis is not Emphasis.REDUNDANT]
+    if any(remark.code == Code.UNLIMITED_RULE for remark in remarks):
+        # The confirmation shows who gets the flag before and after, and its button says that all of them do.
+        effects = [effect for effect in effects if effect.path != path]
+        remarks = [remark for remark in remarks if remark.code != Code.UNLIMITED_RULE]
     return {
         "findings": [finding.to_json() for finding in review.findings],
         "effects": [*effect_lines(effects, is_brief=True)],
-        "warnings": [remark.text for remark in review.remarks if remark.emphasis is not Emphasis.REDUNDANT],
+        "warnings": [remark.text for remark in remarks],
         "notes": [annotation.text for annotation in review.annotations],
     }
 

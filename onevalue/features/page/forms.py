@@ -1,24 +1,19 @@
 """Parse what the page's forms send."""
 
-import re
-from collections.abc import Container
-from itertools import count
 from typing import Any
 
 from onevalue.common.errors import InputError
 from onevalue.document.values import VALUE_SIZE_MAX, parse_value
 
-SUGGESTED_NAME_LENGTH_MAX = 40
-
 _CONDITION = {"attribute": str, "operator": str, "values": [str]}
 _RULE = {
-    **dict.fromkeys(("name", "field", "seen", "percent", "percent_by"), str),
+    **dict.fromkeys(("name", "suffix", "field", "seen", "percent", "percent_by"), str),
     "conditions": [_CONDITION],
     "restricts": bool,
     "takes_alternative": bool,
 }
 _FORM = {
-    **dict.fromkeys(("description", "owner", "percent", "weights", "value", "flag", "name"), str),
+    **dict.fromkeys(("description", "owner", "percent", "weights", "value", "flag", "name", "suffix"), str),
     "entries": [str],
     "rule": _RULE,
 }
@@ -38,15 +33,3 @@ def _has_shape(item: Any, shape: Any) -> bool:
     if isinstance(shape, dict):
         return isinstance(item, dict) and all(name in shape and _has_shape(item[name], shape[name]) for name in item)
     return isinstance(item, shape)
-
-
-def as_name(phrase: str) -> str:
-    return "_".join(re.findall(r"\w+", phrase.lower()))[:SUGGESTED_NAME_LENGTH_MAX] or "unnamed"
-
-
-def unused_name(phrase: str, taken: Container[str]) -> str:
-    """Return a name such as `pro_de` or `pro_de_2` for what the user has not named."""
-    stem = as_name(phrase)
-    if stem not in taken:
-        return stem
-    return next(name for number in count(2) if (name := f"{stem}_{number}") not in taken)

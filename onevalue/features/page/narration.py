@@ -15,6 +15,7 @@ from onevalue.common.escaping import ellipsized
 from onevalue.common.limits import FOR_MAX_S
 from onevalue.document.paths import ABSENT, Path, PathError, find, leaves, patch_at, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, parse_value
+from onevalue.features.page.exception_rows import exception_subject
 from onevalue.features.page.rule_narration import have_words, rule_phrases, rule_title
 from onevalue.features.page.segments import prefixes
 from onevalue.flags.audiences.conditions import NameList, describe_names
@@ -22,6 +23,7 @@ from onevalue.flags.audiences.rules import AnyRule
 from onevalue.flags.controls import written_audience
 from onevalue.flags.edits import as_object
 from onevalue.flags.exceptions import can_have_exceptions
+from onevalue.flags.export import export
 from onevalue.flags.flagd.limits import unwrapped_rules
 from onevalue.flags.flagd.rules import shown
 from onevalue.flags.shapes import (
@@ -125,7 +127,7 @@ def _exception_lines(document: Value, change: Change) -> list[dict[str, str]]:
         setting = (*key[:-3], *key[-2:-1])
         if key[-3:-2] != (EXCEPTIONS,) or not can_have_exceptions(find(document, setting)):
             return []
-        text = _of_exception(f"the exception for {shown(key[-1])}", new.get(key), change)
+        text = _of_exception(exception_subject(export(document), key), new.get(key), change)
         lines.append({"path": path_text(setting), "text": text})
     return lines
 

@@ -9,7 +9,7 @@ from typing import Any
 from onevalue.common.errors import InputError
 from onevalue.document.paths import replacing_patch
 from onevalue.document.values import Value, canonical
-from onevalue.features.page.forms import unused_name
+from onevalue.features.page.generated_names import rule_name, suffix_of
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.comparisons import COMPARISONS, Comparison, NumberBound, version_of
 from onevalue.flags.audiences.conditions import Condition, NameList, PercentBy
@@ -67,7 +67,7 @@ def rule_edit(flag: Value, form: Form) -> RuleEdit:
         return RuleEdit(old.name, _patch(old.given, _form_of(old), form), field)
     rules = written_audience(flag, field).rules
     patch = _patch({}, {}, form)
-    name = form.get("name") or unused_name(_gist(form), rules)
+    name = form.get("name") or rule_name(_gist(form), suffix_of(form))
     if name in rules:
         raise InputError(f"the rule {shown(name)} exists already. Choose another name")
     return RuleEdit(name, patch, field, takes_percent=form.get("restricts", False))

@@ -205,7 +205,7 @@ class WebNode:
             connections_max=100,
         )
         # Unlike a real node's store, this one starts from any state, and an observer's exception fails the test.
-        self.store = Store(state or State(Generation(0), config.initial), "n1")
+        self.store = Store(state or State(Generation(0), config.initial), config.name)
         self.store.observe(lambda change: self.journal.learn(change.new, change.source))
         parts = assemble(config, world, SimpleNamespace(store=self.store, copied=None), self.membership)
         parts.writer._local.queue._soon = at_once  # so that a test need not turn the reactor for each write

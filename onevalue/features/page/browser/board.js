@@ -2,11 +2,12 @@
 
 import { showNotes } from "./check_notes.js";
 import { Checks, loadAttributes } from "./checks.js";
-import { arrange, byId, element, enable, enabled, refresh, setIfChanged, setText } from "./dom.js";
+import { arrange, byId, element, enable, enabled, refresh, retitleKeyLinks, setIfChanged, setText } from "./dom.js";
 import { ExceptionsView } from "./exceptions.js";
 import { withExpiries } from "./expiries.js";
 import { FlagView } from "./flag.js";
 import { JsonForm } from "./json_form.js";
+import { rememberTitles } from "./generated_names.js";
 import { KeyList } from "./key_list.js";
 import { ListTools, headingOf, isByName, isPlainSwitch, isRemovable, matcher, sorted } from "./listing.js";
 import { NewFlagForm } from "./new_flag.js";
@@ -146,6 +147,8 @@ export class Board {
         if (keys.has_more && this.keys !== null) continue;
         this.keys = keys;
         this.allRows = keys.rows;
+        rememberTitles(keys.rows);
+        retitleKeyLinks();
         this.actions.redraw();
       } while (this.list.hasMore);
       this.problem = "";
@@ -323,6 +326,8 @@ export class Board {
     this.userCheck.suggest(this.checks.attributes);
     byId("board").classList.toggle("single", (this.single ?? around) !== undefined);
     byId("board").classList.toggle("many", visible.length > MANY_ROWS);
+    const hasOwners = this.allRows.some(({ control, owner }) => control === "switch" && owner !== undefined);
+    byId("board").classList.toggle("without-owners", !hasOwners);
     this.isMissing = visible.length === 0;
     this.tools.render({
       isShown: (this.single ?? around) === undefined && this.allRows.length > 0,

@@ -1,10 +1,11 @@
 // The confirmation for a change of one key: before and after, a reason and a duration. The node turns the change into
 // a merge patch of that key, so the write never touches another.
 
-import { showNotes } from "./check_notes.js";
+import { notesOf, showNotes } from "./check_notes.js";
 import { button, byId, element, enable, enabled, setText } from "./dom.js";
 import { DurationField, FOR_MAX_S } from "./durations.js";
 import { limitAttribution } from "./fields.js";
+import { titleOf } from "./generated_names.js";
 import { previewLines } from "./preview_lines.js";
 import { isSamePreview, previewOf, writeReviewed } from "./previews.js";
 import { Refusal } from "./requests.js";
@@ -15,7 +16,7 @@ import { clock, sentence } from "./words.js";
 const CONFIRM_DELAY_MS = 350; // so that a double tap on a switch cannot confirm it
 const TYPING_PAUSE_MS = 250;
 const RETRY_MS = 1000;
-const RETRY_HINT = " Retrying. The page of any other node can make the same change.";
+const RETRY_HINT = " Retrying.";
 
 /** The heading and the button for each kind of change. A request may have its own `heading`. */
 const WORDS = {
@@ -55,6 +56,9 @@ const ALWAYS_PERMANENT = [
   "publish",
   "unpublish",
 ];
+
+/** A new rule without a percentage is no mistake, so its button only says what it does. */
+const isLaunch = ({ code }) => code === "unlimited_rule";
 
 export class Change {
   /** `onWritten(path, state)` is called after each write, and `overrides()` returns the temporary overrides. */
@@ -107,7 +111,7 @@ export class Change {
     this.requestId += 1;
     clearTimeout(this.typing);
     const heading = request.heading ?? WORDS[action][0];
-    const fill = (word) => (word === "KEY" ? path.slice(1) : request.name);
+    const fill = (word) => (word === "KEY" ? titleOf(path) : request.name);
     setText("change-heading", heading.replace(/KEY|NAME/g, fill));
     for (const part of this.dialog.querySelectorAll("[data-part]")) part.hidden = !form?.partIds?.includes(part.id);
     byId("change-fields").replaceChildren(...(form?.nodes ?? []));
@@ -177,7 +181,7 @@ export class Change {
       this.shownAt = performance.now();
       setTimeout(() => this.ready(), CONFIRM_DELAY_MS + 10);
     }
-    showNotes("change-notes", this.preview?.notes);
+    showNotes("change-notes", notesOf(this.preview));
     this.ready();
   }
 
@@ -199,8 +203,9 @@ export class Change {
     const canSend = !busy && page.live && !Number.isNaN(this.duration.seconds);
     enable(byId("change-go"), hasEffect && waited && allowed && canSend);
     let label = WORDS[request.action][1];
-    const isSurprise = preview?.findings?.some(({ level }) => level === "surprise");
-    if ((forces && allowed) || isSurprise) label += " anyway";
+    const surprises = preview?.findings?.filter(({ level }) => level === "surprise") ?? [];
+    if ((forces && allowed) || !surprises.every(isLaunch)) label += " anyway";
+    else if (surprises.length > 0) label = "Include them all";
     setText("change-go", busy ? "Saving" : label);
     setText("change-override", this.effectOnOverride());
   }

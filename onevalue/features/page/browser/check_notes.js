@@ -2,15 +2,27 @@
 
 import { byId, element, refresh } from "./dom.js";
 
+/** @typedef {{code: string, text: string}} Finding */
+
+/** @param {{findings?: Finding[], notes?: string[]} | null} review */
+export function notesOf(review) {
+  return review?.findings?.filter(({ text }) => review.notes?.includes(text));
+}
+
+/** @param {Finding} finding */
+function itemFor({ code, text }) {
+  if (code === "checked") return element("li", { class: "muted", text });
+  return element("li", {}, element("b", { text: "Note:" }), ` ${text}`);
+}
+
 /**
  * Show these notes in a list, or hide it if there are none. A note may begin with a name, so it is not capitalized.
  * @param {string} id
- * @param {string[]} [notes]
+ * @param {Finding[]} [notes]
  */
 export function showNotes(id, notes = []) {
   const list = /** @type {HTMLElement} */ (byId(id));
-  const items = notes.map((text) => element("li", {}, element("b", { text: "Note:" }), ` ${text}`));
-  refresh(list, items);
+  refresh(list, notes.map(itemFor));
   list.hidden = notes.length === 0;
   list.tabIndex = !list.hidden && list.scrollHeight > list.clientHeight ? 0 : -1; // so that a keyboard can scroll it
 }

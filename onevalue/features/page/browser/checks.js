@@ -6,7 +6,7 @@ import { ago } from "./words.js";
 
 /**
  * @typedef {{name: string, path: string | null, programs: string[], age_s: number}} UnknownName
- * @typedef {{findings: {text: string}[], attributes: string[]}} KeyChecks
+ * @typedef {{findings: import("./check_notes.js").Finding[], attributes: string[]}} KeyChecks
  * @typedef {object} Overview
  * @property {boolean} has_reports
  * @property {Record<string, number>} last_checks ages in seconds, by path
@@ -87,7 +87,7 @@ export class Checks {
 
   /** The notes about the key that the page shows. */
   get notes() {
-    return (this.ofKey?.findings ?? []).map(({ text }) => text);
+    return this.ofKey?.findings ?? [];
   }
 
   /** The attributes that programs pass to that key, or else to any flag. */

@@ -1,5 +1,6 @@
 // DOM helpers that never turn text into markup, because names, tags and values are untrusted.
 
+import { titleOf } from "./generated_names.js";
 import { linkTo } from "./route.js";
 import { escaped } from "./words.js";
 
@@ -28,7 +29,12 @@ export function button(text, press, attributes = {}) {
 /** A link to a key's own view. The whole value, and a subject such as a token, have none. */
 export function keyLink(path) {
   if (path === "." || !path.startsWith(".")) return element("b", { text: path === "." ? "The document" : path });
-  return element("a", { class: "path", href: linkTo({ key: path }), text: path.slice(1) });
+  return element("a", { class: "path", href: linkTo({ key: path }), "data-key": path, text: titleOf(path) });
+}
+
+/** Update the links that were drawn before the titles of their keys arrived or changed. */
+export function retitleKeyLinks() {
+  for (const link of document.querySelectorAll("a[data-key]")) setIfChanged(link, "text", titleOf(link.dataset.key));
 }
 
 /** Set an attribute, or with "text" the text, unless it has that value already. `undefined` removes an attribute. */

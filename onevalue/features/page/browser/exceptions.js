@@ -1,9 +1,10 @@
 // A setting's exceptions, which give the users of a flag another value, and the form that adds or edits one.
 
-import { button, element, enable, enabled, keyLink, refresh, setIfChanged } from "./dom.js";
+import { button, element, enable, enabled, refresh, setIfChanged } from "./dom.js";
 import { asKeyName, withDecimalPoint } from "./fields.js";
+import { hasTitle, randomSuffix } from "./generated_names.js";
 import { acceptPastedCells, namesIn } from "./names.js";
-import { overlap } from "./route.js";
+import { linkTo, overlap } from "./route.js";
 import { RuleFields, plainInput } from "./rule_fields.js";
 import { whyLocked } from "./session.js";
 import { brief, clock } from "./words.js";
@@ -61,23 +62,24 @@ export class ExceptionsView {
   /** @param {Exception} exception */
   card(exception) {
     const { flag, name, text, who } = exception;
-    const removal = { action: "remove_exception", name, text: JSON.stringify({ flag: name }) };
-    const note = `The flag ${flag.slice(1)} stays. If nothing else needs it, remove it on its own page.`;
+    const removal = { action: "remove_exception", name: brief(who), text: JSON.stringify({ flag: name }) };
+    const note = `Its users stay in the flag ${flag.slice(1)}. If nothing else needs that, remove it on its own page.`;
     /** @type {HTMLElement[]} */
     const actions = [
       button("Edit", () => this.edit(actions[0], exception)),
       button("Remove", () => this.act(actions[1], { ...removal, note })),
     ];
     for (const control of actions) {
-      control.ariaLabel = `${control.textContent} the exception for ${name}`;
+      control.ariaLabel = `${control.textContent} the exception for ${brief(who)}`;
       enable(control, this.mayChange);
     }
     const line = element("p", {}, element("strong", { text: brief(text) }), ` for ${who}`);
+    const usersLabel = hasTitle(flag) ? "Choose its users" : `Choose its users in ${flag.slice(1)}`;
     const card = element(
       "div",
       { class: "rule" },
       element("div", { class: "meaning" }, line, ...this.expiries(flag)),
-      element("p", { class: "rule-name" }, "Choose its users in ", keyLink(flag)),
+      element("p", { class: "rule-name" }, element("a", { href: linkTo({ key: flag }), text: usersLabel })),
       element("div", { class: "row" }, ...actions),
     );
     return element("li", { "data-text": text }, element("p", { class: "or", text: "otherwise" }), card);
@@ -98,9 +100,9 @@ export class ExceptionsView {
    * @param {Exception} [exception] none for a new one
    */
   edit(control, exception) {
-    const heading = exception === undefined ? "Add an exception to KEY" : "Change KEY for the users of NAME";
+    const heading = exception === undefined ? "Add an exception to KEY" : "Change KEY for NAME";
     const form = new ExceptionForm(this.setting, this.board, exception);
-    this.act(control, { action: "exception", heading, name: exception?.name, form });
+    this.act(control, { action: "exception", heading, name: brief(exception?.who ?? ""), form });
   }
 
   /**
@@ -122,6 +124,7 @@ class ExceptionForm {
   constructor(setting, board, exception) {
     this.path = setting.path;
     this.exception = exception;
+    this.suffix = randomSuffix();
     this.isString = setting.text.startsWith('"');
     let value = exception?.text ?? "";
     if (exception !== undefined && this.isString) value = JSON.parse(value);
@@ -132,7 +135,9 @@ class ExceptionForm {
     /** @type {any[]} */
     const rows = board.allRows;
     const flags = rows.filter((row) => row.group === setting.group && row.control === "switch" && row.audience);
-    const options = flags.map(({ names }) => element("option", { value: names.at(-1), text: names.at(-1) }));
+    const options = flags.map(({ names, title }) =>
+      element("option", { value: names.at(-1), text: title ?? names.at(-1) }),
+    );
     this.flag = element("select", { id: "exception-flag" }, ...options);
     this.name = plainInput({ id: "exception-name", placeholder: "optional; visitors may see it" });
     this.naming = field("Name of the new flag that holds these users", this.name);
@@ -167,7 +172,7 @@ class ExceptionForm {
     return {
       missing,
       path: this.path,
-      text: JSON.stringify({ value, name: asKeyName(this.name.value), ...audience }),
+      text: JSON.stringify({ value, name: asKeyName(this.name.value), suffix: this.suffix, ...audience }),
     };
   }
 

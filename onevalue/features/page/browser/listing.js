@@ -80,7 +80,7 @@ export function matcher({ access }, now, overrideOf, checks) {
   return (data) => {
     if (!inView(data.path) || !tests.every((test) => test(data))) return false;
     const exceptions = (data.exceptions ?? []).flatMap(({ name, text, who }) => [name, text, who]);
-    return matchesSearch([data.path, data.text, data.description, data.owner, ...exceptions]);
+    return matchesSearch([data.path, data.title, data.text, data.description, data.owner, ...exceptions]);
   };
 }
 

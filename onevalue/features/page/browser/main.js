@@ -137,7 +137,7 @@ function frame() {
   const words = { live: isSilent ? "not responding" : "live", lost: "disconnected", denied: "no token" };
   setText("connection", words[connection] ?? connection);
   document.body.classList.toggle("silent", isSilent);
-  showSilence(isSilent);
+  showSilence(isSilent || (connection === "lost" && hosts !== null));
   const { level, text, more } = sentence();
   const remedies = connection === "live" ? (hosts?.health?.troubles ?? []).map(({ mend }) => mend) : [];
   const items = [...new Set(remedies)].filter(Boolean).map((text) => element("li", { text }));
@@ -165,18 +165,28 @@ function hasNewsOfHosts() {
   return page.state?.rollout !== undefined || !byId("programs-lacking").hidden;
 }
 
-/** In an open confirmation, say that the node is silent, and link to the same view on other hosts. */
+/** In an open confirmation, say that the node is silent, and what to do. */
 function showSilence(isSilent) {
   byId("change-silence").hidden = !isSilent;
   if (!isSilent) return;
-  const { members, name } = page.hosts;
+  const silence = element("span", { text: `${page.hosts.name} is not responding.` });
+  refresh(byId("change-silence"), [silence, ...failoverAdvice(page.hosts)]);
+}
+
+/** Link to the same view on other nodes, but only if the browser has reached this one at its own address. */
+function failoverAdvice({ members, name }) {
   const others = members.filter((host) => host.name !== name && host.http && host.condition !== "down");
+  if (others.length === 0) return [];
+  const address = members.find((host) => host.name === name)?.http;
+  if (!address || element("a", { href: address }).origin !== location.origin) {
+    const text = " Behind a load balancer, wait a few seconds for another node. Otherwise open another node's page.";
+    return [element("span", { text })];
+  }
   const links = others.slice(0, HOSTS_OFFERED_MAX).map((host) => {
     const link = element("a", { href: `${host.http}/${location.search}`, text: host.name });
     return element("span", {}, " ", link);
   });
-  const text = `${name} is not responding.${links.length > 0 ? " Use another node:" : ""}`;
-  refresh(byId("change-silence"), [element("span", { text }), ...links]);
+  return [element("span", { text: " Use another node:" }), ...links];
 }
 
 /** The headline. Problems of the page itself take precedence over the node's. */

@@ -15,20 +15,25 @@ export function renderPrograms(programs, members, faulty = []) {
   setText("programs", isShown ? summaryOf(programs, isPending) : "");
   byId("programs").classList.toggle("fault", isShown && hasLateProgram(programs));
 
-  const applications = isShown ? applicationItems(programs, isPending) : [];
-  refresh(byId("applications"), applications);
-  byId("applications").hidden = applications.length === 0;
+  fillTable("applications", isShown ? applicationRows(programs, isPending) : []);
 
   let lacking = isShown ? programs.lacking : [];
   if (isPending) lacking = hasLateProgram(programs) ? lacking.filter((_, index) => faulty.includes(index)) : [];
-  refresh(byId("programs-lacking"), lacking.map(itemFor));
-  byId("programs-lacking").hidden = lacking.length === 0;
+  fillTable("programs-lacking", lacking.map(problemRow));
+}
+
+function fillTable(id, rows) {
+  refresh(byId(id).tBodies[0], rows);
+  byId(id).hidden = rows.length === 0;
 }
 
 function summaryOf(programs, isPending) {
   if (isPending) return pendingSummaryOf(programs);
   const { text, disconnected, incomplete } = programs;
-  const isEmpty = totalsOf(programs).total === 0;
+  const { total, have } = totalsOf(programs);
+  const isEmpty = total === 0;
+  const isExplainedByTable = !isEmpty && programs.lacking.length > 0 && incomplete.length === 0;
+  if (isExplainedByTable) return `Programs: ${have} of ${total} have the value`;
   const clauses = [isEmpty ? "No programs are connected" : `Programs: ${text}`];
   if (isEmpty && disconnected > 0) clauses.push(`${disconnected} recently disconnected`);
   if (isEmpty && incomplete.length > 0) clauses.push(`some may be uncounted, because ${incomplete.join(" and ")}`);
@@ -51,22 +56,36 @@ function awaitsReceipts(programs, members) {
   return programs.have + programs.overdue < programs.connected && areHostsInSync;
 }
 
-function applicationItems(programs, isPending) {
-  const items = [];
+/** The applications with a program that lacks the value come first. */
+function applicationRows(programs, isPending) {
+  const lagging = [];
+  const others = [];
   let unlisted = totalsOf(programs).total;
   for (const { name, selector, replicas, programs: count, have } of programs.applications ?? []) {
-    const selection = selector ? `selects ${selector}` : "all keys";
-    const receipts = isPending ? counted(count, "program") : `${have} of ${count} programs have the value`;
-    const details = ` (${selection}): ${counted(replicas, "replica")}, ${receipts}`;
-    items.push(element("li", {}, element("strong", { text: name }), details));
+    const isLagging = !isPending && have < count;
+    const row = element(
+      "tr",
+      {},
+      nameCell(name, selector ? `selects ${selector}` : ""),
+      element("td", { text: replicas }),
+      element("td", { class: isLagging && "lagging", text: `${isPending ? "…" : have} of ${count}` }),
+    );
+    (isLagging ? lagging : others).push(row);
     unlisted -= count;
   }
-  if (unlisted > 0) items.push(element("li", { text: `${counted(unlisted, "program")} not listed here` }));
-  return items;
+  if (unlisted > 0) {
+    const text = `${counted(unlisted, "program")} not listed here`;
+    others.push(element("tr", {}, element("td", { colspan: 3, text })));
+  }
+  return [...lagging, ...others];
 }
 
-function itemFor({ name, address, host = address, pid, member, why }) {
-  if (name === "") return element("li", { text: `programs of ${member}: ${why}` });
-  const process = pid ? ` (pid ${pid})` : "";
-  return element("li", {}, element("strong", { text: name }), ` on ${host} (node ${member}) ${why}${process}`);
+function problemRow({ name, address, host, pid, member, why }) {
+  const place = [`on ${host || address}`, pid && `pid ${pid}`, `node ${member}`].filter(Boolean).join(", ");
+  const who = name === "" ? nameCell(`programs of ${member}`, "") : nameCell(name, place);
+  return element("tr", {}, who, element("td", { text: why }));
+}
+
+function nameCell(name, detail) {
+  return element("th", { scope: "row" }, element("b", { text: name }), element("p", { class: "muted", text: detail }));
 }

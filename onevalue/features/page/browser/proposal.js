@@ -1,6 +1,6 @@
 // One use of the dialog in writing.js: what would be written, compared with which state, and how to send it.
 
-import { showNotes } from "./check_notes.js";
+import { notesOf, showNotes } from "./check_notes.js";
 import { diffLines } from "./diff.js";
 import { byId, element, setText } from "./dom.js";
 import { indented, member, parsed, plain } from "./json.js";
@@ -85,7 +85,7 @@ export class Proposal {
     if (!this.isCurrent || base !== this.base || wanted !== this.wanted) return;
     const warnings = review.warnings.map((text) => element("p", { class: "news", text: sentence(text) }));
     byId("writing-effects").replaceChildren(...effectLines(review), ...warnings);
-    showNotes("writing-notes", review.notes);
+    showNotes("writing-notes", notesOf(review));
   }
 
   timerNotes() {

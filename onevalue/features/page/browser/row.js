@@ -67,7 +67,8 @@ export class Row {
     } else if (this.shown === undefined || isNew) this.showValue(isDirty);
     this.locked = locked;
     if (data.control !== "segment") this.lock(controlLocked, access);
-    setIfChanged(this.name, "text", isFullyNamed ? data.path.slice(1) : quoted(data.names.at(-1)));
+    const name = isFullyNamed ? data.path.slice(1) : quoted(data.names.at(-1));
+    setIfChanged(this.name, "text", data.title ?? name);
     const isOwnerNamed = this.owner === undefined && data.owner !== undefined && data.owner !== owner;
     const uses = data.used_by && `used by ${counted(data.used_by.length, "flag")}`;
     const about = [data.description, uses, ...exceptionsOf(data), isOwnerNamed && `owner: ${data.owner}`];
@@ -82,6 +83,7 @@ export class Row {
 
   showFlag() {
     const { on, off_by: offBy, owner, status } = this.data;
+    setIfChanged(this.control, "aria-label", this.data.title ?? this.data.path.slice(1));
     setIfChanged(this.control, "aria-checked", String(on));
     setIfChanged(this.node, "data-on", String(on));
     setIfChanged(this.node, "data-status", status);
@@ -229,7 +231,8 @@ function reachOf({ on, status, who = "everyone", is_disabled: isDisabled, who_be
 }
 
 /** What a setting's row says about its exceptions, and a flag's row about the settings that it changes. */
-function exceptionsOf({ exceptions = [], settings = [] }) {
+function exceptionsOf({ exceptions = [], settings = [], title }) {
+  if (title !== undefined) return ["exception"];
   if (exceptions.length > EXCEPTIONS_NAMED_MAX) return [counted(exceptions.length, "exception")];
   if (settings.length > EXCEPTIONS_NAMED_MAX) return [`changes ${counted(settings.length, "setting")}`];
   return [

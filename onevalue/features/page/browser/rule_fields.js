@@ -3,12 +3,13 @@
 
 import { button, element, refresh, setIfChanged } from "./dom.js";
 import { percentage } from "./fields.js";
+import { randomSuffix } from "./generated_names.js";
 import { acceptPastedCells, asOneName, namesIn } from "./names.js";
 import { attributeOptions, spellingHint } from "./suggestions.js";
 
 /**
  * @typedef {{attribute: string, operator: string, values: string[]}} Condition
- * @typedef {{conditions: Condition[], percent?: string, percent_by?: string}} Rule
+ * @typedef {{conditions: Condition[], percent?: string, percent_by?: string, suffix?: string}} Rule
  * @typedef {import("./suggestions.js").Suggestions} Suggestions
  */
 
@@ -73,7 +74,7 @@ class ConditionFields {
   suggest() {
     const { attribute, operator, values: typed } = this.read();
     setIfChanged(this.spelling, "text", spellingHint(this.suggestions, attribute, typed));
-    const values = [...(this.suggestions.used.get(attribute) ?? [])].slice(0, VALUES_SUGGESTED_MAX);
+    const values = [...(this.suggestions.used.get(attribute)?.keys() ?? [])].slice(0, VALUES_SUGGESTED_MAX);
     const options = values.map((value) => element("option", { value: asOneName(value) }));
     refresh(this.known, options);
     setIfChanged(this.values, "placeholder", `e.g. ${OPERATORS[operator].example}`);
@@ -95,6 +96,7 @@ export class RuleFields {
   constructor(suggestions, { rule = { conditions: [EMPTY] }, keepsOut = false, hasShare = !keepsOut } = {}) {
     this.suggestions = suggestions;
     this.keepsOut = keepsOut;
+    this.suffix = randomSuffix();
     this.attributes = element("datalist", { id: `attributes-${++ids}` }, ...attributeOptions(suggestions));
     /** @type {ConditionFields[]} */
     this.conditions = rule.conditions.map((condition) => new ConditionFields(condition, this));
@@ -163,7 +165,7 @@ export class RuleFields {
       if (values.length === 0) return { missing: `Enter a value for ${attribute}.` };
     }
     /** @type {Rule} */
-    const rule = { conditions };
+    const rule = { conditions, suffix: this.suffix };
     if (this.percent.value.trim() !== "") rule.percent = percentage(this.percent.value);
     if (this.by.value.trim() !== "") rule.percent_by = this.by.value.trim();
     if (rule.percent_by && !rule.percent) return { missing: "Enter a percentage." };

@@ -5,7 +5,7 @@ import { isWithin } from "./route.js";
 
 /**
  * @typedef {object} Suggestions
- * @property {Map<string, Set<string>>} used the values of each attribute in flags and segments
+ * @property {Map<string, Map<string, number>>} used how often flags and segments have each value of each attribute
  * @property {string[]} passed the attributes that programs pass
  */
 
@@ -25,8 +25,8 @@ export function suggestionsFor(rows, path, passed = []) {
   const found = new Map();
   /** @type {(attribute: string, values: string[]) => void} */
   const add = (attribute, values) => {
-    const known = found.get(attribute) ?? new Set();
-    for (const value of values) known.add(value);
+    const known = found.get(attribute) ?? new Map();
+    for (const value of values) known.set(value, (known.get(value) ?? 0) + 1);
     found.set(attribute, known);
   };
   for (const { audience = {} } of rows) {
@@ -38,8 +38,8 @@ export function suggestionsFor(rows, path, passed = []) {
     }
   }
   const segments = rows.filter(({ control, scope }) => control === "segment" && isWithin(path, scope));
-  found.set("segments", new Set(segments.map(({ names }) => names.at(-1))));
-  found.set("users", new Set());
+  found.set("segments", new Map(segments.map(({ names }) => [names.at(-1), 1])));
+  found.set("users", new Map());
   return { used: found, passed };
 }
 
@@ -57,15 +57,20 @@ export function attributeOptions({ used, passed }) {
 }
 
 /**
- * Point out `de`, where other flags have only `DE`.
+ * Point out `de`, where more flags have `DE`. A mistake that was saved once must not silence the hint.
  * @param {Suggestions} suggestions
  * @param {string} attribute
  * @param {string[]} values
  */
 export function spellingHint(suggestions, attribute, values) {
-  const known = suggestions.used.get(attribute) ?? new Set();
-  const byLowerCase = new Map([...known].map((value) => [value.toLowerCase(), value]));
-  const typed = values.find((value) => !known.has(value) && byLowerCase.has(value.toLowerCase()));
-  if (typed === undefined) return "";
-  return `Other flags have “${byLowerCase.get(typed.toLowerCase())}”, which “${typed}” does not match.`;
+  const counts = suggestions.used.get(attribute) ?? new Map();
+  const rarestFirst = [...counts.keys()].sort((one, other) => counts.get(one) - counts.get(other));
+  const commonest = new Map(rarestFirst.map((value) => [value.toLowerCase(), value]));
+  for (const typed of values) {
+    const usual = commonest.get(typed.toLowerCase());
+    if (usual === undefined || values.includes(usual)) continue;
+    if (counts.get(usual) > (counts.get(typed) ?? 0))
+      return `Other flags have “${usual}”, which “${typed}” does not match.`;
+  }
+  return "";
 }

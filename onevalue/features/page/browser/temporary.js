@@ -1,6 +1,7 @@
 // Temporary overrides, each with its countdown, the value that it reverts to, and the buttons that change it.
 
 import { button, byId, element, enable, enabled, keyLink, setIfChanged, setText } from "./dom.js";
+import { titleOf } from "./generated_names.js";
 import { matchesSearch } from "./listing.js";
 import { inView, isWithin, route } from "./route.js";
 import { whyLocked } from "./session.js";
@@ -83,7 +84,7 @@ function summaryOf(overrides, isRest, now) {
 /** What the confirmation says about an override inside a flag. */
 function wordsFor(action, expiry) {
   if (expiry === undefined) return {};
-  const flag = expiry.flag.slice(1);
+  const flag = titleOf(expiry.flag);
   const headings = { extend: "Extend NAME?", keep: "Make NAME permanent?", end: "End NAME?" };
   const summary = `${flag}: ${expiry.outcome} now.`;
   return { heading: headings[action], name: `${expiry.subject} in ${flag}`, summary };

@@ -12,9 +12,9 @@ class ExceptionTests(SynchronousTestCase):
         self.node = PageNode({"mb": 25, "theme": "light", "sale": True, "big": on_for(plan="pro")})
 
     def test_one_form_creates_the_flag_and_only_its_user_expires(self):
-        self.node.submit("exception", ".mb", for_s=60, value="500", entries=["users=acme"])
+        self.node.submit("exception", ".mb", for_s=60, value="500", entries=["users=acme"], suffix="3fa9c2")
         assert self.node.preview("evaluate", ".mb", user="acme").json["text"] == "500"
-        assert self.node.overrides() == [(".mb_custom_999.enabled_for.users", 60)]
+        assert self.node.overrides() == [(".mb_custom_999_3fa9c2.enabled_for.users", 60)]
 
     def test_the_setting_and_the_flag_show_it_instead_of_the_table(self):
         paths = self.node.rows().keys()
@@ -29,6 +29,23 @@ class ExceptionTests(SynchronousTestCase):
         self.node.submit("remove_exception", ".theme", flag="big")
         assert self.node.rows().keys() == paths
         assert "settings" not in self.node.rows()[".big"]
+
+    def test_only_a_generated_name_is_replaced_by_a_title(self):
+        for value, name in enumerate(("", "mb_custom_500", "vip")):
+            self.node.submit("exception", ".mb", value=str(value), entries=["users=acme"], name=name)
+        titles = {row["title"] for row in self.node.rows().values() if "title" in row}
+        assert titles == {"mb = 0 for the user acme", "mb = 1 for the user acme"}
+
+    def test_a_temporary_value_is_named_by_its_users(self):
+        self.node.submit("exception", ".mb", value="500", entries=["users=acme"], suffix="3fa9c2")
+        self.node.submit("exception", ".mb", for_s=60, value="700", flag="mb_custom_999_3fa9c2")
+        [expiry] = self.node.rows()[".mb"]["expiring"]
+        assert "the user acme" in expiry["subject"]
+
+    def test_the_check_of_a_user_shows_no_generated_name(self):
+        self.node.submit("exception", ".mb", value="500", entries=["users=acme"])
+        for user, expected in (("acme", "for the user acme applies"), ("globex", "no exception applies (not 500")):
+            assert expected in self.node.preview("evaluate", ".mb", user=user).json["reason"]
 
     def test_whoever_changes_an_exception_has_last_changed_the_setting(self):
         for author, patch in (
@@ -78,8 +95,8 @@ class ExceptionTests(SynchronousTestCase):
             assert node.value["exceptions"] == {"mb": {}}
 
     def test_a_new_flag_does_not_revive_the_entry_of_a_removed_one(self):
-        self.node.write("PATCH", {"exceptions": {"theme": {"mb_custom_999": "dark"}}})
-        self.node.submit("exception", ".mb", value="500", entries=["users=acme"])
+        self.node.write("PATCH", {"exceptions": {"theme": {"mb_custom_999_3fa9c2": "dark"}}})
+        self.node.submit("exception", ".mb", value="500", entries=["users=acme"], suffix="3fa9c2")
         assert FixedFlags(self.node.value).get("theme", user="acme") == "light"
 
 
@@ -98,7 +115,7 @@ class OrderTests(SynchronousTestCase):
         return FixedFlags(self.node.value).get("mb", user=user, plan="pro")
 
     def test_a_new_value_reaches_its_users_whatever_the_plans_flag_is_called(self):
-        for name in ("", "mb_for_pro", "Big"):
+        for name in ("", "mb_for_pro", "mb_custom_999", "Big"):
             self.setUp()
             self.give_plan(100, name=name)
             for user, value in (("acme", 500), ("umbrella", 500), ("acme", 700)):

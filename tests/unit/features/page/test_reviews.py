@@ -41,6 +41,12 @@ class AlternativeTests(SynchronousTestCase):
         alternative = node.preview_form("rule", ".nav", rule=form).json["alternative"]
         assert b"has an override" in node.preview("rule", ".nav", alternative["text"]).body
 
+    def test_a_launch_is_stated_once(self):
+        preview = self.preview(on_for(), "r", IN_GERMANY)
+        assert "country DE" in preview["comparison"][0]["new"]
+        assert preview["warnings"] == []
+        assert preview["effects"] == []
+
     def test_a_removed_condition_has_none(self):
         assert "alternative" not in self.preview(with_rule(plan="pro", country="DE"), "r", IN_GERMANY)
         assert self.node.preview_form("rule", ".nav", rule={**self.form, "takes_alternative": True}).status == 400

@@ -72,18 +72,29 @@ class FormTests(SynchronousTestCase):
             [7],
         ):
             assert node.preview_form("rule", ".nav", rule={"conditions": conditions}).status == 400, conditions
-        for more in ({"name": "r"}, {"name": "a b"}, {"field": "split"}, {"field": "disabled_for", "percent": "5%"}):
+        for more in (
+            {"suffix": "x"},
+            {"name": "r"},
+            {"name": "a b"},
+            {"field": "split"},
+            {"field": "disabled_for", "percent": "5%"},
+        ):
             assert node.preview_form("rule", ".nav", rule=PRO | more).status == 400, more
 
     def test_rules_without_a_name_get_distinct_ones(self):
         node = PageNode({"nav": on_for()})
         for rule in (PRO, PRO, {"percent": "5%", "percent_by": "org"}):
             node.submit("rule", ".nav", rule=rule)
-        assert sorted(rules_of(node)) == ["by_org", "pro", "pro_2"]
+        assert sorted(name.rpartition("_")[0] for name in rules_of(node)) == ["by_org", "pro", "pro"]
+
+    def test_a_form_that_is_sent_twice_adds_one_rule(self):
+        node = PageNode({"nav": on_for()})
+        node.submit("rule", ".nav", rule=PRO | {"suffix": "3fa9c2"})
+        assert node.preview_form("rule", ".nav", rule=PRO | {"suffix": "3fa9c2"}).status == 400
 
     def test_a_new_segment_has_users_and_serves_a_new_flag(self):
         node = PageNode({"a": 1})
-        node.submit("create_segment", ".segments.paid", rule=PRO)
+        node.submit("create_segment", ".segments.paid", rule=PRO | {"name": "pro"})
         assert node.value["segments"]["paid"] == {"users": {}, "rules": {"pro": {"plan": "pro"}}}
         node.submit("create", ".nav", rule={"conditions": [where("segments", "", "paid")]})
         assert node.rows()[".nav"]["reads"] == ["plan"]

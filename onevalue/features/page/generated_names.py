@@ -1,0 +1,52 @@
+"""Name the rules and exceptions that the user has not named.
+
+Keys of the same name merge, so a name that is merely unused here is not enough: another cluster, or the other side of
+a partition, could choose it for something else. Each name therefore ends with a random suffix.
+"""
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from secrets import token_hex
+from typing import Any
+
+from onevalue.common.errors import InputError
+
+SUGGESTED_NAME_LENGTH_MAX = 40
+
+_SUFFIX_LENGTH = 6
+_SUFFIX = f"[0-9a-f]{{{_SUFFIX_LENGTH}}}"
+_NUMBERS = range(999, 99, -1)  # of equal length, so that they sort as strings too
+
+
+def suffix_of(form: Mapping[str, Any]) -> str:
+    """The browser draws the suffix when it opens a form, so that all previews of that form agree, on any node."""
+    suffix: str = form.get("suffix") or token_hex(_SUFFIX_LENGTH // 2)
+    if not re.fullmatch(_SUFFIX, suffix):
+        raise InputError(f"suffix must be {_SUFFIX_LENGTH} hexadecimal digits")
+    return suffix
+
+
+def rule_name(phrase: str, suffix: str) -> str:
+    return f"{_as_name(phrase)}_{suffix}"
+
+
+def exception_names(setting: str, suffix: str, taken: Collection[str], *, is_rule: bool) -> Iterator[str]:
+    """Yield names such as `mb_custom_999_3fa9c2`, counting down. Skip the numbers that are taken, with any suffix."""
+    used = {*taken, *(name.rpartition("_")[0] for name in taken)}
+    # "custom" sorts before "exception", and both before the `mb_for_acme` of release 0.7.
+    stem = _as_name(setting) + ("_exception" if is_rule else "_custom")
+    for pattern in ("{stem}_{number}", "{number}_{stem}"):  # the second precedes a name such as `big_uploads`
+        for number in _NUMBERS:
+            numbered = pattern.format(stem=stem, number=number)
+            if numbered not in used:
+                yield f"{numbered}_{suffix}"
+
+
+def is_exception_name(name: str, setting: str) -> bool:
+    """Return whether a flag's name looks generated for this setting. Those of release 0.8 have no suffix."""
+    stem = f"{_as_name(setting)}_(custom|exception)"
+    return re.fullmatch(rf"({stem}_\d{{3}}|\d{{3}}_{stem})(_{_SUFFIX})?", name) is not None
+
+
+def _as_name(phrase: str) -> str:
+    return "_".join(re.findall(r"\w+", phrase.lower()))[:SUGGESTED_NAME_LENGTH_MAX] or "unnamed"
