@@ -178,6 +178,8 @@ class Converter:
                 self.notes.append(f"{name}: strategy {number}: left out: cannot express {error}")
             else:
                 self.notes += [f"{name}: strategy {number}: {note}" for note in rule.notes]
+        if not audience:
+            self.notes.append(f"{name}: on for nobody: no strategy remains")
         if audience.get("percent") == EVERYONE:
             return {"percent": EVERYONE}
         return audience

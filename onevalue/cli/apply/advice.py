@@ -7,9 +7,9 @@ from onevalue.cli.apply.cluster import Live
 from onevalue.cli.apply.plan import Policy, Step, replaces_group
 from onevalue.cli.rollouts.runner import BACK
 from onevalue.cli.subcommand import printable
-from onevalue.document.paths import ABSENT, path_text
+from onevalue.document.paths import ABSENT, Path, find, path_text
 from onevalue.document.values import type_name
-from onevalue.flags.shapes import is_rule_path
+from onevalue.flags.shapes import is_audience_flag, is_rule_path
 from onevalue.store.crdt.rebasing import overlaps
 
 
@@ -48,8 +48,15 @@ def conflict_advice(conflicts: Sequence[Step], live: Live, policy: Policy, *, ha
             "without --base, every key that differs is a conflict."
             " To keep changes made by hand, such as a kill switch, pass the last applied file as --base"
         )
+        if is_audience_flag(find(live.reading.value, policy.at)):
+            # Here the flag is off at 100%, and in the file it is on for staff. `enabled` alone would let in everyone.
+            overwrite = f"--prune {_overwrite_option(policy.at)}"
     return f"{why}. To write the file's values anyway, add {overwrite}"
 
 
 def overwriting(steps: Sequence[Step]) -> str:
-    return " ".join(f"--overwrite {shlex.quote(printable(path_text(step.path)))}" for step in steps)
+    return " ".join(_overwrite_option(step.path) for step in steps)
+
+
+def _overwrite_option(path: Path) -> str:
+    return f"--overwrite {shlex.quote(printable(path_text(path)))}"

@@ -1,6 +1,7 @@
 """The `get` subcommand. Scripts call it often, so it avoids importing code that only writes need."""
 
 import argparse
+import shlex
 from typing import TextIO
 from urllib.parse import urlencode
 
@@ -91,7 +92,7 @@ def key_in(value: Value, path: Path) -> Value:
         return value_at_path(value, path)
     except PathError as error:
         similar = similar_path(value, path)
-        hint = "" if similar is None else f". A similar key is {path_text(similar)}"
+        hint = "" if similar is None else f". A similar key is {shlex.quote(path_text(similar))}"
         raise CommandError(printable(f"{error}{hint}")) from None
 
 

@@ -1,6 +1,7 @@
 """Plan the write for a `FlagRequest`, and review it before anything is written. Ramps do the same."""
 
 import argparse
+import shlex
 from dataclasses import dataclass, replace
 from typing import TextIO
 
@@ -66,7 +67,9 @@ def plan_change(request: FlagRequest, before: Reading) -> PlannedChange:
     edit = request.edit_of(old)
     if find(before.value, path) is ABSENT and (request.restrict or not edit.selects_users):
         similar = similar_path(before.value, path)
-        hint = f"A similar key is {key_name(similar)}" if similar else "A percentage, such as 0%, creates it"
+        hint = "A percentage, such as 0%, creates it"
+        if similar:
+            hint = f"A similar key is {shlex.quote(key_name(similar))}"
         raise CommandError(f"there is no flag {key_name(path)}, so nothing was written. {hint}")
     patches = plan_edit(around_key(before.value, path), path, edit, pending)
     write = _whole_write(before, path, patches)

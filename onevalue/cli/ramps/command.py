@@ -144,7 +144,7 @@ def _require_flag(value: Value, path: Path) -> None:
     command = f"onevalue flag {shlex.quote(name)}"
     if find(value, path) is ABSENT:
         similar = similar_path(value, path)
-        hint = f"A similar key is {key_name(similar)}" if similar else f"To create it: {command} 0%"
+        hint = f"A similar key is {shlex.quote(key_name(similar))}" if similar else f"To create it: {command} 0%"
         raise CommandError(f"there is no flag {name}, so nothing was written. {hint}")
     found = controls.flag_at(export(value), path)
     if found.kind is not Kind.AUDIENCE:

@@ -95,6 +95,19 @@ class LeftBehindTests(ApplyTestCase):
         self.promote(".shop.limit")
         assert self.value["shop"]["browser_flags"] == ["a", "limit"]
 
+    def test_the_remedy_for_a_flag_that_exists_keeps_none_of_its_old_audience(self):
+        self.by_hand('.shop.wallet={"enabled": false, "enabled_for": {"percent": 100}}', '.segments.staff.users=["bo"]')
+        command = ("apply", self.file(STAGING), "--at", ".shop.wallet")
+        status, _, err = self.run_(*command)
+        assert status == 3
+        assert self.run_(*command, *shlex.split(err.rpartition(" add ")[2]))[0] == 0
+        assert self.value["shop"]["wallet"] == STAGING["shop"]["wallet"]
+
+    def test_a_hint_at_a_name_with_a_dot_can_be_pasted(self):
+        self.by_hand('.shop."login.beta"=true')
+        hint = self.run_("flag", ".shop.login.beta", "off")[2]
+        assert self.run_("flag", *shlex.split(hint.rpartition(" is ")[2]), "off")[0] == 0
+
     def test_a_group_lacks_only_the_segments_outside_it(self):
         assert [command[-1] for command in self.commands(".shop")] == [".segments.staff"]
 
