@@ -202,9 +202,9 @@ def _of_current_node(response: Document, own: list[Finding]) -> Iterator[Finding
 
 def _of_older_node(response: Document, own: list[Finding]) -> Iterator[Finding]:
     """Up to 0.7, a node sends only texts."""
-    known = {finding.text for finding in own}
+    known = tuple(finding.text for finding in own)
     for text in map(str, _listed(response, "warnings")):
-        if text not in known:
+        if not text.startswith(known):  # it may add advice
             yield Finding(text, code=Code.INVALID)
     for text in map(str, _listed(response, "notes")):
         yield note(text, Code.NO_ROOM)
