@@ -23,7 +23,7 @@ class RateTests(SynchronousTestCase):
             assert MINIMUM <= rate <= max(MINIMUM, RECEIVED_PER_S_MAX / (count - 1))
 
     def test_a_large_document_lowers_it(self):
-        assert 20 < events_per_s(MINIMUM, nodes(3), state(1, "x" * 3 * DOUBLE_COST_SIZE)) <= 25
+        assert 9 < events_per_s(MINIMUM, nodes(6), state(1, "x" * 3 * DOUBLE_COST_SIZE)) <= 10
 
     def test_failed_members_do_not_count(self):
         assert events_per_s(MINIMUM, nodes(3) + nodes(50, status=Status.FAILED), state(1)) == EVENTS_PER_S_MAX
