@@ -1,5 +1,6 @@
 """Parsing of option values: common spellings are accepted, and anything else gets a clear error."""
 
+import shlex
 from argparse import ArgumentTypeError
 from collections.abc import Callable
 
@@ -100,5 +101,5 @@ class KeyTests(CommandTestCase):
         value = {"percent": 10, "ratio": {"a": 1}, "checkout.v2": True}
         self.node = WebNode(state=State(Generation(4), value))
         for typed, meant in PARTS.items():
-            assert self.run_("get", typed)[2].endswith(f". A similar key is {meant}\n"), typed
+            assert self.run_("get", typed)[2].endswith(f". A similar key is {shlex.quote(meant)}\n"), typed
         assert self.run_("get", ".flags")[2] == "onevalue: the document has no .flags\n"
