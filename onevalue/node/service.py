@@ -48,7 +48,7 @@ class StartError(SystemExit, Exception):
 class Node(MultiService):
     """A MultiService that stops its children one at a time, each within a deadline. It runs only once.
 
-    `get`, `set` and `observe` are promised to applications that embed a node (docs/extras/twisted.md).
+    `get`, `set` and `observe` are promised to applications that embed a node (docs/guides/twisted.md).
 
     Attributes:
         stop_order: the children to stop first, and functions to call between them. The other children stop after

@@ -55,7 +55,7 @@ reactor.callWhenRunning(lambda: defer.ensureDeferred(shop()).addErrback(old_log.
 
 
 def example() -> str:
-    page = (ROOT / "docs/extras/twisted.md").read_text("utf-8")
+    page = (ROOT / "docs/guides/twisted.md").read_text("utf-8")
     return page.partition("```python\n")[2].partition("```")[0]
 
 
