@@ -29,7 +29,10 @@ class Reviews:
         self.checks: list[Callable[[Value, Value], Sequence[Finding]]] = []
 
     def of_write(self, base: State, state: State) -> dict[str, object]:
-        """Omit the effects. For a segment that many flags use, they would delay other writes."""
+        """Return the findings for the response to a write.
+
+        They omit who gains and loses. For a segment that many flags use, computing that would delay other writes.
+        """
         review = Review(base.newest, state.newest)
         own = review.ranked(self._own_findings(base, state))
         for check in self.checks:
