@@ -251,7 +251,7 @@ class NodeConfig:
         only_with="--flagd",
     )
     flagd_anonymous: bool = option(
-        "--flagd-anonymous: let `--flagd` clients read the whole document without a token, since most cannot send one",
+        "--flagd-anonymous: let `--flagd` clients read the whole document without a token, since some cannot send one",
         yes_or_no,
         False,
         only_with="--flagd",

@@ -101,7 +101,7 @@ class Oversight:
         return True
 
     def sizes(self) -> Collection[int]:
-        """Return the `sizes` of `stages_of`."""
+        """Return the number of replicas of each application that has remote programs."""
         return self._judge.sizes()
 
     def require_witnesses(self, first: Selection, reporting: frozenset[str]) -> None:
