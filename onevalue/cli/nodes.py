@@ -4,10 +4,11 @@ import argparse
 import errno
 import os
 import ssl
+import time
 from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from onevalue.cli.output.progress import activity
 from onevalue.cli.subcommand import UsageError, path_in, seconds
@@ -17,17 +18,33 @@ from onevalue.client.nodes import DEFAULT_URL, TIMEOUT_S, Nodes, split, url_of, 
 from onevalue.client.responses import Response
 from onevalue.common.errors import UnreachableError
 
+REFUSED_WRITE_PAUSE_S = 0.25
+
 _INTERRUPTIONS = frozenset((CLOSED, TRUNCATED, os.strerror(errno.ECONNRESET)))
 _T = TypeVar("_T")
 
 
 class _CommandNodes(Nodes):
-    """Names the awaited node in the progress line, and repeats a read that was interrupted."""
+    """Names the awaited node in the progress line, and repeats an interrupted read or a write that got 503."""
 
     def read(
         self, path: str, more_s: float = 0.0, known: str | None = None, *, is_for_program: bool = False
     ) -> Response:
         return retrying_once(partial(super().read, path, more_s, known, is_for_program=is_for_program))
+
+    def write(self, *arguments: Any, **options: Any) -> Response:
+        """Keep trying for `timeout_s` after a 503. A proxy takes seconds to notice that a node is restarting."""
+        until_s = time.monotonic() + self.timeout_s
+        may_be_restarting = False
+        while True:
+            try:
+                return super().write(*arguments, **options)
+            except UnreachableError as error:  # nothing was written
+                may_be_restarting |= 503 in error.failures
+                if not may_be_restarting or time.monotonic() >= until_s:
+                    raise
+                with activity(f"retrying: {error}"):
+                    time.sleep(REFUSED_WRITE_PAUSE_S)
 
     def send(self, url: str, request: Request, more_s: float = 0.0) -> Outcome:
         with activity(f"waiting for {url}"):
