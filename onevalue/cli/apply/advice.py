@@ -4,16 +4,17 @@ import shlex
 from collections.abc import Sequence
 
 from onevalue.cli.apply.cluster import Live
-from onevalue.cli.apply.plan import Policy, Step, replaces_group
+from onevalue.cli.apply.plan import Action, Policy, Step, replaces_group
 from onevalue.cli.rollouts.runner import BACK
 from onevalue.cli.subcommand import printable
 from onevalue.document.paths import ABSENT, Path, find, path_text
 from onevalue.document.values import type_name
-from onevalue.flags.shapes import is_audience_flag, is_rule_path
+from onevalue.flags.shapes import ENABLED_FOR, is_audience_flag, is_rule_path
 from onevalue.store.crdt.rebasing import overlaps
 
 
-def conflict_advice(conflicts: Sequence[Step], live: Live, policy: Policy, *, has_base: bool) -> str:
+def conflict_advice(steps: Sequence[Step], live: Live, policy: Policy, *, has_base: bool) -> str:
+    conflicts = [step for step in steps if step.action is Action.CONFLICT]
     for step in conflicts:
         if step.path == policy.at and isinstance(step.live, dict) and not isinstance(step.file, dict):
             return (
@@ -26,6 +27,18 @@ def conflict_advice(conflicts: Sequence[Step], live: Live, policy: Policy, *, ha
             "a rollout is changing keys marked !. Apply the file again after it has ended."
             f" If its job was cancelled, end it with: {BACK}"
         )
+    why, overwrite = _cause_and_options(conflicts, live, policy, has_base=has_base)
+    if not has_base:
+        # Here a flag is off at 100%, and in the file it is on for staff. `enabled` alone would let in everyone.
+        if is_audience_flag(find(live.reading.value, policy.at)):
+            overwrite = f"--prune {_overwrite_option(policy.at)}"
+        elif flags := _flags_with_kept_audience(steps, paths, live, policy.at):
+            return f"{why}. {_replacing_first(flags)}"
+    return f"{why}. To write the file's values anyway, add {overwrite}"
+
+
+def _cause_and_options(conflicts: Sequence[Step], live: Live, policy: Policy, *, has_base: bool) -> tuple[str, str]:
+    paths = [step.path for step in conflicts]
     overwrite = overwriting(conflicts)
     why = "the file and the cluster have both changed the keys marked !"
     if not policy.prune and any(replaces_group(step.path, step.live, step.file) for step in conflicts):
@@ -48,10 +61,28 @@ def conflict_advice(conflicts: Sequence[Step], live: Live, policy: Policy, *, ha
             "without --base, every key that differs is a conflict."
             " To keep changes made by hand, such as a kill switch, pass the last applied file as --base"
         )
-        if is_audience_flag(find(live.reading.value, policy.at)):
-            # Here the flag is off at 100%, and in the file it is on for staff. `enabled` alone would let in everyone.
-            overwrite = f"--prune {_overwrite_option(policy.at)}"
-    return f"{why}. To write the file's values anyway, add {overwrite}"
+    return why, overwrite
+
+
+def _flags_with_kept_audience(steps: Sequence[Step], conflicts: Sequence[Path], live: Live, at: Path) -> list[Path]:
+    """Return the flags below `at` that have a conflict, and entries in their audience that the file lacks."""
+    flags = set()
+    for step in steps:
+        if step.action is Action.KEEP and ENABLED_FOR in step.path[len(at) :]:
+            flag = step.path[: step.path.index(ENABLED_FOR, len(at))]
+            if is_audience_flag(find(live.reading.value, flag)):
+                flags.add(flag)
+    return sorted(flag for flag in flags if overlaps(conflicts, [flag]))
+
+
+def _replacing_first(flags: Sequence[Path]) -> str:
+    """Each flag needs a run of its own, because a wider --prune would also cover other teams' keys."""
+    advice = (
+        "Overwriting only the keys marked ! would keep audiences that the file does not have."
+        " To write the file's values anyway, first replace each of these flags. In one run for each line, add:"
+    )
+    lines = [f"  --at {_argument(flag)} --prune {_overwrite_option(flag)}" for flag in flags]
+    return "\n".join([advice, *lines])
 
 
 def overwriting(steps: Sequence[Step]) -> str:
@@ -59,4 +90,8 @@ def overwriting(steps: Sequence[Step]) -> str:
 
 
 def _overwrite_option(path: Path) -> str:
-    return f"--overwrite {shlex.quote(printable(path_text(path)))}"
+    return f"--overwrite {_argument(path)}"
+
+
+def _argument(path: Path) -> str:
+    return shlex.quote(printable(path_text(path)))

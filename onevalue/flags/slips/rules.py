@@ -63,9 +63,12 @@ def percent_beside_rules(old: Audience, new: Audience, *, is_first_commit: bool 
         emphasis = Emphasis.REDUNDANT if old.percent or is_everyone else Emphasis.NORMAL
         yield note(text, Code.PERCENT_BESIDE_RULES, emphasis=emphasis)
         return
+    if not is_everyone:  # "staff, or 10% of all users" is an ordinary audience
+        yield note(text, Code.PERCENT_BESIDE_RULES)
+        return
     finding = Finding(f"{text}. For only the rules, set it to 0", code=Code.PERCENT_BESIDE_RULES)
     is_failed_restriction = old.percent == PERCENT and not old.rules
-    if is_everyone and (is_failed_restriction or is_first_commit):
+    if is_failed_restriction or is_first_commit:
         yield finding
     else:
         yield finding.as_note()

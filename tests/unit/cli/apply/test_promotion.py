@@ -103,6 +103,33 @@ class LeftBehindTests(ApplyTestCase):
         assert self.run_(*command, *shlex.split(err.rpartition(" add ")[2]))[0] == 0
         assert self.value["shop"]["wallet"] == STAGING["shop"]["wallet"]
 
+    def check_remedy_for_a_wider_path(self, *at):
+        self.by_hand('.segments.staff.users=["ann"]')
+        command = ("apply", self.file(STAGING), *at)
+        status, _, err = self.run_(*command)
+        assert status == 3
+        remedy = shlex.split(err.rpartition(" add")[2].lstrip(":"))
+        assert self.run_(*command, *remedy)[0] == 0
+        assert self.run_(*command)[0] == 0
+        assert self.value["shop"]["wallet"] == STAGING["shop"]["wallet"]
+        assert self.value["shop"]["other"] == 1
+
+    def test_the_remedy_for_a_group_keeps_no_old_audience_and_all_other_keys(self):
+        self.by_hand('.shop={"other": 1, "wallet": {"enabled": false, "enabled_for": {"percent": 100}}}', "--yes")
+        self.check_remedy_for_a_wider_path("--at", ".shop")
+
+    def test_the_remedy_for_an_overridden_switch_keeps_no_old_audience(self):
+        self.by_hand('.shop={"other": 1, "wallet": {"enabled": true, "enabled_for": {"percent": 100}}}', "--yes")
+        self.by_hand(".shop.wallet.enabled=false", "--for", "1h")
+        self.check_remedy_for_a_wider_path()
+
+    def test_a_flag_for_a_segment_or_a_percentage_is_not_advised_to_drop_the_percentage(self):
+        audience = {"percent": 10, "rules": {"staff": {"segments": ["staff"]}}}
+        file = {"segments": STAGING["segments"], "nav": {"enabled": True, "enabled_for": audience}}
+        err = self.run_("apply", self.file(file))[2]
+        assert "includes 10% of all users" in err
+        assert "set it to 0" not in err
+
     def test_a_hint_at_a_name_with_a_dot_can_be_pasted(self):
         self.by_hand('.shop."login.beta"=true')
         hint = self.run_("flag", ".shop.login.beta", "off")[2]
