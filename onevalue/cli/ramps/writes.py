@@ -54,6 +54,8 @@ class RampWrites:
         self._renewal_s = inf
         self._message = ""
         self._zeroings = self.known.zeroings
+        self._write_id: str | None = None  # of the last acknowledged write; a node of 0.8 sends none
+        self._earlier_versions: set[str] = set()  # about one for each step
 
     def await_rule(self) -> None:
         """Read the position again, after the write that has created the rule. A balancer's next node may be behind."""
@@ -88,7 +90,7 @@ class RampWrites:
         The next call retries a failure. Once the trial must have expired, this raises CommandError instead.
         """
         try:
-            self._observe(self._read())
+            self._observe(self._read_after_write())
             if time.monotonic() >= self._renewal_s:
                 with suppress(ConditionFailedError):  # the next call finds out why
                     self._send(_Step(self.known.trials[self._trial], is_trial=True), self._message)
@@ -117,6 +119,18 @@ class RampWrites:
     def _read(self) -> Position:
         return _position_in(self._nodes.read(self._path))
 
+    def _read_after_write(self) -> Position:
+        """Read the position. Raise UnreachableError if it is an earlier one, and no node has the ramp's last write."""
+        now = self._read()
+        known = self.known
+        is_unchanged = now.version == known.version and now.trials == known.trials
+        is_rewritten = now.version not in self._earlier_versions or self.is_zeroed(now)
+        if self._write_id is None or is_unchanged or is_rewritten or now.generation < known.generation:
+            return now
+        # Either the step has expired, or this node never had it, and other writes have raised its generation.
+        self._nodes.read(f"/v1/value?{urlencode({'after_write': self._write_id})}")
+        return self._read()
+
     def _request(self, method: str, body: bytes, message: str, for_s: float | None = None) -> Request:
         request = write_request(method, body, author=author(), message=message, for_s=for_s)
         return replace(request, path=f"{self._path}&{request.path.partition('?')[2]}")
@@ -131,7 +145,7 @@ class RampWrites:
             else:
                 return
             with suppress(UnreachableError):
-                if self._observe(self._read()) == step:
+                if self._observe(self._read_after_write()) == step:
                     return
             if time.monotonic() >= until_s:
                 raise CommandError(str(failure))
@@ -145,7 +159,8 @@ class RampWrites:
         self._uncertain.add(step)  # first, because a signal can interrupt the request
         self.needs_rollback = True
         try:
-            written = _position_in(self._nodes.write(request, _ANY_STATE))
+            response = self._nodes.write(request, _ANY_STATE)
+            written = _position_in(response)
         except OutcomeOpenError:
             raise
         except ClientError as error:  # nothing was written
@@ -154,6 +169,7 @@ class RampWrites:
                 raise ConditionFailedError(str(error), 412, {}) from None
             raise
         self._adopt(written, next(iter(written.trials), ""))
+        self._write_id = document_of(response).get("write_id")
 
     def _observe(self, now: Position) -> _Step | None:
         """Compare a node's position with the ramp's. Return the write of unknown outcome that it shows, if any."""
@@ -183,6 +199,7 @@ class RampWrites:
         return step
 
     def _adopt(self, position: Position, trial: str) -> None:
+        self._earlier_versions.add(self.known.version)
         self.known = position
         self._trial = trial
         self._uncertain = set()

@@ -144,6 +144,20 @@ class StepTests(RampTestCase):
         status, err = self.ramp("1%")
         assert status == Exit.DONE, err
 
+    def test_a_lagging_node_with_a_higher_generation_does_not_end_a_ramp(self):
+        def before_request(request):
+            if request.method == "PUT" and not self.checked:
+                self.partition()
+                for rps in (2, 3, 4):
+                    self.after(rps / 10, self.send_json, 1, "PATCH", "/v1/value", {"shop": {"rps": rps}})
+                self.after(1, setattr, self, "member", 1)
+                self.after(6, setattr, self, "member", 0)
+                self.after(6, self.heal)
+
+        self.before_request = before_request
+        status, err = self.ramp("1%")
+        assert status == Exit.DONE, err
+
     def test_a_node_that_responds_without_the_step_is_not_believed(self):
         self.patch(self.cluster.parts(2).store, "merge", lambda *_, **__: False)
         status, err = self.ramp("1%", "--every", "1s")
