@@ -73,8 +73,11 @@ class Readiness:
         disks = {name: reply.disk for name, reply in replies.items() if reply.vote.epoch.number == epoch.number}
         voters = tuple(Voter(voter.name, disks.get(voter.name, voter.disk)) for voter in epoch.voters)
         self.emptied = [voter.name for voter in voters if voter not in epoch.voters]
-        self.never_voted = not epoch.voters and len(disks) == count
-        self._log_change()
+        never_voted = not epoch.voters and len(disks) == count
+        is_about_to_start = never_voted and not self.never_voted  # if that fails, the next poll logs why
+        self.never_voted = never_voted
+        if not is_about_to_start:
+            self._log_change()
         # A voter that replies from another epoch has only just learned of this one.
         self._settled = bool(epoch.voters) and len(disks) == len(replies)
         return voters, len(replies) == count

@@ -2,10 +2,18 @@
 
 from unittest.mock import patch
 
+from twisted.logger import LogLevel, capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.health.checks import ObservedProblem
 from tests.support.consensus.task_voters import TaskCluster
+
+
+class FirstStartTests(SynchronousTestCase):
+    def test_a_sole_voter_logs_no_warning(self) -> None:
+        with capturedLogs() as events:
+            TaskCluster(voters=1).wait(5)
+        assert [event["log_format"] for event in events if event["log_level"] is LogLevel.warn] == []
 
 
 class TaskHealthTests(SynchronousTestCase):
