@@ -110,7 +110,7 @@ def check_in_advance(
     review = planned.review(nodes, None if is_name_accepted else Submission(planned.new_keys))
     of_node = planned.validate(nodes, review)
     if options.dry_run:
-        reviews.print_plan(review, err, yes=options.yes)
+        reviews.print_plan(review, err, yes=options.yes, is_dry_run=True)
         reviews.print_findings(of_node, "planned", err)
         findings = [*reviews.accepted(review.remarks, yes=options.yes), *of_node]
     else:

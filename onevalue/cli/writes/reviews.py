@@ -60,9 +60,9 @@ def submission_of(keys: Mapping[Path, Value], old: Value) -> Submission:
     return Submission(keys, explained=[miss.path for miss in missed_flags(keys, old)])
 
 
-def print_plan(review: "Review", err: TextIO, *, yes: bool = False) -> None:
+def print_plan(review: "Review", err: TextIO, *, yes: bool = False, is_dry_run: bool = False) -> None:
     """Print the whole review of a write that is yet to be made."""
-    print_effects(review, err)
+    print_effects(review, err, is_dry_run=is_dry_run)
     print_findings([*accepted(review.remarks, yes=yes), *review.annotations], "planned", err)
 
 
@@ -121,10 +121,13 @@ def _print_new_keys(review: "Review", err: TextIO) -> None:
             err.write(f"onevalue: written, and {printable(path_text(path))} is new\n")
 
 
-def print_effects(review: "Review", err: TextIO) -> None:
+def print_effects(review: "Review", err: TextIO, *, is_dry_run: bool = False) -> None:
+    """A kill switch does not wait for its effects to be computed, except in a dry run."""
     from onevalue.flags.effects import effect_lines
 
-    if not review.is_kill_switch and (lines := effect_lines(review.effects, is_brief=err.isatty())):
+    if review.is_kill_switch and not is_dry_run:
+        return
+    if lines := effect_lines(review.effects, is_brief=err.isatty()):
         err.write("Effects on flags:\n")
         err.writelines(f"    {printable(line)}\n" for line in lines)
 

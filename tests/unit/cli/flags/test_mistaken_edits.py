@@ -306,6 +306,10 @@ class ReportTests(EditTestCase):
         self.hold(True, browser_flags=["beta"])
         assert "shop.beta becomes public" in self.flag(".shop.beta --add users=ann --for 1h")[1]
 
+    def test_a_dry_run_of_a_kill_switch_shows_its_effect(self):
+        self.hold(on_for(percent=10))
+        assert "shop.nav: turns off" in self.flag(".shop.nav off --dry-run")[1]
+
     def test_a_dry_run_says_that_the_write_would_end_a_rollout(self):
         self.hold(on_for(percent=10))
         body = {"id": "r1", "on": ["n1"], "next": {"shop": {"nav": on_for(percent=50)}}}
