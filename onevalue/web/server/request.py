@@ -52,6 +52,8 @@ class LimitedRequest(Request):
 
     def release(self) -> None:
         """Stop counting the body: the request was answered, or the client disconnected."""
+        # Klein leaves each request in a reference cycle, which would keep a lost connection's unsent response.
+        self.transport = None
         self.channel.site.bodies_size -= self.held_size
         self.held_size = 0
 

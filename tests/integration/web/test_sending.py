@@ -3,7 +3,9 @@
 The sockets are on loopback. The reactor is the test's own, and turns only when the test says.
 """
 
+import gc
 import socket
+import weakref
 
 from twisted.internet.address import IPv4Address
 from twisted.internet.error import ConnectionDone
@@ -118,6 +120,17 @@ class SendingTests(SynchronousTestCase):
         expected = b"".join(self.responses[request] for request in requests)
         assert self.receive(len(expected)) == expected
         assert self.count > REQUESTS / 10
+
+    def test_the_buffer_of_a_lost_connection_is_freed_without_garbage_collection(self) -> None:
+        gc.disable()
+        self.addCleanup(gc.enable)
+        channel = self.node.site.buildProtocol(IPv4Address("TCP", "127.0.0.1", 40001))
+        channel.makeConnection(Server(self.transport.socket.dup(), channel, ("127.0.0.1", 40001), None, 2, self.turns))
+        channel.dataReceived(b"GET /v1/status HTTP/1.1\r\nHost: n1\r\n\r\n")
+        transport = weakref.ref(channel.transport)
+        channel.transport.connectionLost(Failure(ConnectionDone()))
+        del channel
+        assert transport() is None
 
     def test_a_half_closed_client_gets_its_responses(self) -> None:
         self.client.sendall(GET + NONE + VALUE)
