@@ -62,6 +62,9 @@ class _Index:
 class Export:
     """The flags of one document. The order of `named` and `flags` depends on earlier exports.
 
+    Args:
+        twin: the export of a nearly equal document, with which it shares the flags that have changed since `before`.
+
     Attributes:
         named: the flag that each name resolves to, valid or not.
         flags: the valid ones.
@@ -69,7 +72,7 @@ class Export:
         metadata: the metadata of the flag set, which only a document with `flags` has.
     """
 
-    def __init__(self, value: Value, before: "Export | None") -> None:
+    def __init__(self, value: Value, before: "Export | None", twin: "Export | None" = None) -> None:
         self.document = document = value if isinstance(value, dict) else {}
         self.metadata = labels(document.get("metadata")) if "flags" in document else {}
         self.named: dict[str, ExportedFlag] = {}
@@ -82,12 +85,12 @@ class Export:
             self._assign_names({})
             self._index: _Index = _Index(self.named)
         else:
-            self._update(before)
+            self._update(before, twin)
         self.invalid = {name: flag.fault for name, flag in self.having(_is_invalid)}
         self.flags = _without(self.named, self.invalid)
 
-    def _update(self, before: "Export") -> None:
-        self._tree = KeyTree(self.document, before._tree)
+    def _update(self, before: "Export", twin: "Export | None") -> None:
+        self._tree = KeyTree(self.document, before._tree, None if twin is None else twin._tree)
         self.named = before.named.copy()
         self._outranked = before._outranked.copy()
         names = self._assign_names(before._tree.flags)

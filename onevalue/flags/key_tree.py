@@ -76,6 +76,9 @@ class _SegmentUse(NamedTuple):
 class KeyTree:
     """The keys of one document.
 
+    Args:
+        twin: the tree of a nearly equal document. A changed key takes its flag from there, if that fits.
+
     Attributes:
         flags: each key that has a name, valid or not.
         changed: the paths at which `flags` differs from that of the earlier tree.
@@ -84,8 +87,10 @@ class KeyTree:
         user_lists: the segments that have `users`, which are private even if unused.
     """
 
-    def __init__(self, document: dict[str, Value], before: "KeyTree | None") -> None:
+    def __init__(self, document: dict[str, Value], before: "KeyTree | None", twin: "KeyTree | None" = None) -> None:
         self.document = document
+        self._twin_flags: Mapping[Path, ExportedFlag] = {} if twin is None else twin.flags
+        self._twin_segments: Mapping[Path, Audience] = {} if twin is None else twin.segments
         self.changed: list[Path] = []
         self.rules: Rules = rules_of(document)
         self.flags: dict[Path, ExportedFlag] = {}
@@ -108,6 +113,7 @@ class KeyTree:
         self._update_leaves(self._revisit_settings(before))
         self._update_groups([*self._visited, *toggled_segments])
         self._visited = {}
+        self._twin_flags = self._twin_segments = {}
 
     def _inherit(self, before: "KeyTree") -> None:
         if is_same(before.rules.shared, self.rules.shared):
@@ -216,8 +222,9 @@ class KeyTree:
         if old is not None and path[-1] not in self._changed_segments:
             return old
         source = find(self.document, path)
-        if old is not None and is_same(old.entries, source):
-            return old
+        for known in (old, self._twin_segments.get(path)):
+            if known is not None and is_same(known.entries, source):
+                return known
         return Audience(source, name_of(path))
 
     def _update_leaves(self, exceptions: Mapping[Path, list[ExceptionEntry]]) -> None:
@@ -251,15 +258,16 @@ class KeyTree:
         for use in self._uses.get(path, ()):
             if use.path and use.is_listed:
                 segments[use.name] = self.segments[use.path]
-        old = self.flags.get(path)
-        if old is not None and _is_made_from(old, key):
-            has_same_rules = key.kind is not FLAGD or old.rules is self.rules
-            if has_same_rules and old.segments == segments and not old.exceptions:
-                return old
+        for known in (self.flags.get(path), self._twin_flags.get(path)):
+            if known is not None and _is_made_from(known, key):
+                has_same_rules = key.kind is not FLAGD or known.rules is self.rules
+                if has_same_rules and known.segments == segments and not known.exceptions:
+                    return known
         flag = ExportedFlag(name, path, key.kind, item, is_private=key.is_private)
         if key.kind is AUDIENCE:
             flag.enabled = item.get("enabled") is True
-            flag.segments = segments
+            if segments:
+                flag.segments = segments
             if split := split_of(item, name):
                 flag.split = split
                 flag.variant_flag = VariantFlag(flag, split)

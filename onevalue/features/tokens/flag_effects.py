@@ -117,12 +117,11 @@ def _pushed_out(before: FlagdDocument, after: FlagdDocument) -> frozenset[str]:
 
 def _export_largest(document: Value, before: Export | None) -> Export:
     served = export(document)
-    if before is None or 2 * len(before.named) < len(served.named):
-        before = served  # to share its flags, rather than hold a copy of most
+    before = before or served
     largest = largest_to_export(document)
     if largest is before.document:  # a switch was flipped
         return before
-    return export(largest, before)
+    return Export(largest, before, twin=served)
 
 
 _largest_export = Incremental(_export_largest)

@@ -61,7 +61,7 @@ class Audience:
         self._name = name
         self.written: dict[str, Condition] = {}
         self.problems: list[str] = []
-        self._known_segments = segments or {}
+        self._known_segments = {} if segments is None else segments
         if isinstance(entries, dict):
             surroundings = Surroundings(name, segments, is_exclusion, keeps_out)
             for key, given in sorted(entries.items()):
@@ -163,6 +163,18 @@ class Audience:
         for condition in self._in_order(_EXPORT_ORDER):
             tests += condition.short_tests() if is_short else condition.tests()
         return tests
+
+    def shared_tests(self, *, is_short: bool) -> list[Value]:
+        """Return `tests` of a segment, which many flags repeat. A flag keeps none: they slow garbage collection."""
+        return self._short_tests if is_short else self._full_tests
+
+    @cached_property
+    def _short_tests(self) -> list[Value]:
+        return self.tests(is_short=True)
+
+    @cached_property
+    def _full_tests(self) -> list[Value]:
+        return self.tests(is_short=False)
 
     @cached_property
     def loop_count(self) -> int:

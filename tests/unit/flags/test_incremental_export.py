@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.document.paths import ABSENT, find, patched, with_key
 from onevalue.document.values import canonical
 from onevalue.features.flags.sync_documents import Documents
-from onevalue.features.tokens.flag_effects import flags_losing_room
+from onevalue.features.tokens.flag_effects import _largest_export, flags_losing_room
 from onevalue.flags import key_tree, room
 from onevalue.flags.export import Export, export
 from onevalue.flags.upgrade import misread
@@ -122,6 +122,13 @@ class EqualityTests(SynchronousTestCase):
             earlier.append(Export(document, before))
             assert facts_of(earlier[-1]) == facts_of(Export(document, None)), document
 
+    @takes_long
+    def test_an_export_does_not_depend_on_its_twin(self):
+        flags = Export({}, None)
+        for document, rng in histories(range(20)):
+            flags = Export(document, flags, twin=Export(changed(document, rng), None))
+            assert facts_of(flags) == facts_of(Export(document, None)), document
+
     def test_an_export_leaves_the_earlier_one_as_it_was(self):
         before = Export({}, None)
         for document, _ in histories(range(4)):
@@ -164,6 +171,12 @@ class CostTests(SynchronousTestCase):
     def test_a_new_group_is_not_copied_if_its_flags_are_on(self):
         team = {"nav": {"enabled": True, "enabled_for": {"percent": 10}}}
         assert room.largest_to_export({"all_on": team})["all_on"] is team
+
+    def test_a_flag_that_a_team_adds_is_kept_only_once(self):
+        old = company()
+        new = patched(old, {"shop": {"added": {"enabled": True, "enabled_for": {"percent": 7}}}})
+        flags_losing_room(old, new, set, lambda: True)
+        assert _largest_export(new).flags["shop.added"] is export(new).flags["shop.added"]
 
     def test_a_switch_costs_only_its_path(self):
         assert self.keys_parsed_for({"shop": {"f7": {"enabled": False}}}) == {("shop",), ("shop", "f7")}
