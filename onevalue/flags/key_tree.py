@@ -113,7 +113,8 @@ class KeyTree:
         self._update_leaves(self._revisit_settings(before))
         self._update_groups([*self._visited, *toggled_segments])
         self._visited = {}
-        self._twin_flags = self._twin_segments = {}
+        self._twin_flags = {}
+        self._twin_segments = {}
 
     def _inherit(self, before: "KeyTree") -> None:
         if is_same(before.rules.shared, self.rules.shared):
