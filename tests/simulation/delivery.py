@@ -17,7 +17,7 @@ from onevalue.replication.rumours import OWN_EVENT_SIZE_MAX
 from onevalue.simulation.cluster import Cluster, Settings, known_to_all
 from onevalue.simulation.network import Latency, Link
 from onevalue.store.crdt.merging import merge
-from tests.simulation.seeds import parser_for, run_seeds
+from tests.simulation.seeds import parser_for, run_seeds, violation_of
 
 NODES_MAX = 6
 BURSTS = 5
@@ -91,11 +91,7 @@ class Run:
 def simulate(seed):
     """Return the seed, its violation if any, and the numbers of delivered bursts and of fetches."""
     run = Run(seed)
-    violation = None
-    try:
-        run.simulate()
-    except AssertionError as error:
-        violation = str(error)
+    violation = violation_of(run.simulate)
     fetches = sum(node.parts.replicator.counters["fetches"] for node in run.cluster.nodes)
     return seed, violation, run.bursts, fetches
 

@@ -18,6 +18,15 @@ def parser_for(module: str, description: str | None, seeds: int) -> argparse.Arg
     return parser
 
 
+def violation_of(simulate: Callable[[], None]) -> str | None:
+    """Run a simulation that asserts its invariants. Return the message of the one that fails, if any."""
+    try:
+        simulate()
+    except AssertionError as error:
+        return str(error)
+    return None
+
+
 def run_seeds(
     options: argparse.Namespace, simulate: Callable[[int], tuple[int, str | None, int, int]], summary: str
 ) -> int:

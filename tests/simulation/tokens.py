@@ -18,7 +18,7 @@ from onevalue.features.tokens.sync import LedgerSync
 from onevalue.simulation.cluster import Cluster, Settings
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.write_options import WriteOptions
-from tests.simulation.seeds import parser_for, run_seeds
+from tests.simulation.seeds import parser_for, run_seeds, violation_of
 
 HOSTS = 4
 STEPS = 60
@@ -131,11 +131,7 @@ class Run:
 def simulate(seed):
     """Return the seed, its violation if any, and the numbers of tokens and revocations."""
     run = Run(seed)
-    violation = None
-    try:
-        run.simulate()
-    except AssertionError as error:
-        violation = str(error)
+    violation = violation_of(run.simulate)
     return seed, violation, len(run.tokens), run.revocations
 
 

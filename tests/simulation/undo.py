@@ -19,7 +19,7 @@ from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.crdt.conflict_reports import conflict_reports
 from onevalue.store.journal.storage import MemoryStorage
 from onevalue.store.undo import CannotUndoError, UnknownStateError
-from tests.simulation.seeds import parser_for, run_seeds
+from tests.simulation.seeds import parser_for, run_seeds, violation_of
 
 HOSTS = 3
 STEPS = 50
@@ -175,11 +175,7 @@ class Run:
 def simulate(seed):
     """Return the seed, its violation if any, and the numbers of possible and refused undos."""
     run = Run(seed)
-    violation = None
-    try:
-        run.simulate()
-    except AssertionError as error:
-        violation = str(error)
+    violation = violation_of(run.simulate)
     for host in run.cluster.hosts:
         host.disk.history.close()
     return seed, violation, run.undos, run.refusals
