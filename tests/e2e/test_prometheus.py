@@ -1,15 +1,14 @@
 """Prometheus discovers the nodes through `GET /v1/targets`, configured as in docs/operations/monitoring.md."""
 
 import json
-import shutil
 import subprocess
 
 import pytest
 from twisted.internet.threads import deferToThread
 
+from tests.lab.alert_rules import check_alerts, skip_without_promtool
 from tests.lab.sandbox import Sandbox
 from tests.support.manual.blocks import ROOT
-from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred
 
 pytestmark = pytest.mark.clients
@@ -19,9 +18,7 @@ TIME_MAX_S = 60
 
 @ensure_deferred
 async def test_prometheus_finds_all_nodes_by_one_of_them(sandbox: Sandbox) -> None:
-    promtool = shutil.which("promtool")
-    if promtool is None:
-        skip_if_missing("no promtool: install Debian's package prometheus")
+    skip_without_promtool()
     one, two = await sandbox.cluster(2)
     [example] = [
         block
@@ -32,7 +29,7 @@ async def test_prometheus_finds_all_nodes_by_one_of_them(sandbox: Sandbox) -> No
     file.write_text(example.removeprefix("yaml\n").replace("http://10.0.0.1:8080", one.url))
     done = await deferToThread(
         subprocess.run,
-        [str(promtool), "check", "service-discovery", "--timeout=3s", str(file), "onevalue"],
+        ["promtool", "check", "service-discovery", "--timeout=3s", str(file), "onevalue"],
         capture_output=True,
         timeout=TIME_MAX_S,
         check=False,
@@ -63,19 +60,8 @@ ALERT_CASES = [
 ]
 
 
-def rule_test(series, minutes, alerts):
-    inputs = [{"series": name.replace("{", '{job="j",instance="n1",'), "values": "1+0x30"} for name in series]
-    samples = [{"labels": f'{{alertname="{name}",severity="{level}"}}', "value": 1} for name, level in alerts.items()]
-    firing = 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
-    check = {"expr": firing, "eval_time": f"{minutes}m", "exp_samples": samples}
-    return {"interval": "1m", "input_series": inputs, "promql_expr_test": [check]}
-
-
-def test_exactly_the_expected_alerts_fire(tmp_path) -> None:
-    promtool = shutil.which("promtool")
-    if promtool is None:
-        skip_if_missing("no promtool: install Debian's package prometheus")
-    tests = [rule_test(*case) for case in ALERT_CASES]
-    file = tmp_path / "tests.yml"
-    file.write_text(json.dumps({"rule_files": [str(ROOT / "deploy/prometheus-alerts.yml")], "tests": tests}))
-    subprocess.run([str(promtool), "test", "rules", str(file)], timeout=TIME_MAX_S, check=True)
+@pytest.mark.parametrize(("names", "minutes", "alerts"), ALERT_CASES)
+def test_exactly_the_expected_alerts_fire(tmp_path, names, minutes, alerts) -> None:
+    series = {name.replace("{", '{job="j",instance="n1",'): "1+0x30" for name in names}
+    expected = [f'{{alertname="{name}",severity="{level}"}}' for name, level in alerts.items()]
+    check_alerts(tmp_path, series, expected, minutes)

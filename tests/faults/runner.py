@@ -5,9 +5,9 @@ import time
 
 from tests.conformance.document import CHECKOUT
 from tests.conformance.world import require
-from tests.faults.alerts import would_fire
 from tests.faults.deployment import program_name
 from tests.faults.outcomes import Alarm, Observation
+from tests.lab.alert_rules import would_fire
 
 OUTCOME_TIME_MAX_S = 60
 SETTLED_S = 10  # the last part of that time, in which a full run requires the outcomes
