@@ -121,6 +121,7 @@ def test_a_short_soak_passes_its_checks_and_leaves_only_its_logs(tmp_path: Path)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "| partitions | 1 |" in done.stdout
     assert "| kills | 0 |" not in done.stdout
+    assert "of another node's | 0 |" not in done.stdout
     assert "| programs in Node.js | 2 |" in done.stdout
     assert "| polls of tabs: flags | 0 |" not in done.stdout
     assert "| spread: p99, ms |" in done.stdout

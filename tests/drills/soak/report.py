@@ -2,6 +2,7 @@
 
 from collections import Counter
 from dataclasses import dataclass, field
+from itertools import pairwise
 from math import ceil
 from statistics import median
 
@@ -11,6 +12,8 @@ from tests.drills.soak.document import is_switch
 from tests.drills.soak.evidence import FaultKind, Language, Outcome, ReleaseKind
 
 CALM_MARGIN_S = 3.0  # a write is calm if no fault is this close to it
+
+SIMULTANEOUS_MS = 10
 
 
 @dataclass(slots=True)
@@ -62,6 +65,15 @@ def spread_s(evidence, writes):
     return delays
 
 
+def _simultaneous_writes(evidence):
+    acknowledged = [write for write in evidence.writes if write.is_acknowledged]
+    found = set()
+    for earlier, later in pairwise(sorted(acknowledged, key=lambda write: write.sent_s)):
+        if earlier.node != later.node and later.sent_s - earlier.sent_s <= SIMULTANEOUS_MS / 1000:
+            found |= {earlier, later}
+    return found
+
+
 def _workload(evidence, measured):
     outcomes = Counter(write.outcome for write in evidence.writes)
     acknowledged = Counter(fate for write, fate in fates(evidence).items() if write.is_acknowledged)
@@ -75,6 +87,7 @@ def _workload(evidence, measured):
         (f"writers (a version vector holds {WRITERS_MAX})", evidence.writer_count),
         *((kind.value, faults[kind]) for kind in FaultKind),
         *((f"writes: {outcome.value}", outcomes[outcome]) for outcome in Outcome),
+        (f"acknowledged writes within {SIMULTANEOUS_MS} ms of another node's", len(_simultaneous_writes(evidence))),
         *((f"acknowledged writes in the end: {fate.value}", acknowledged[fate]) for fate in Fate),
         *_releases(evidence),
         ("conflicts seen", len(evidence.conflicts)),

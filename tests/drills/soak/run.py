@@ -18,7 +18,7 @@ from tests.drills.soak.ending import record_ending
 from tests.drills.soak.faults import CALM_UNTIL, ROUND_MAX_S, Faults
 from tests.drills.soak.releases import Releases
 from tests.drills.soak.report import Measurements
-from tests.drills.soak.teams import RESPONSE_TIME_MAX_S, Team
+from tests.drills.soak.teams import RESPONSE_TIME_MAX_S, MemberChooser, Team
 from tests.lab.errors import LabError
 from tests.lab.network import Network
 from tests.lab.processes import close_all_on
@@ -74,8 +74,9 @@ class _Run:
         self._say(f"{len(watchers)} programs are connected; the writes begin")
         self._spawn(self._report_progress)
         self._spawn(browsers.run, self._stopping)
+        chooser = MemberChooser(cluster)
         for name in TEAMS:
-            self._spawn(Team(name, cluster, watchers, evidence, self._rng(name)).run, self._stopping)
+            self._spawn(Team(name, chooser, watchers, evidence, self._rng(name)).run, self._stopping)
         self._spawn(Releases(cluster, evidence, self._rng("releases"), self._directory).run, self._stopping)
         self._run_rounds(duration_s)
         self._stopping.set()

@@ -2,9 +2,11 @@
 
 import json
 import time
+from collections import deque
 from contextlib import closing, suppress
 from http.client import HTTPException
 from itertools import count
+from threading import Lock
 
 from tests.drills.soak.document import TEAMS, is_switch, nested
 from tests.drills.soak.evidence import Outcome, Receipt, Write
@@ -27,10 +29,29 @@ DOUBT_S = 60.0
 NODES_PER_RECEIPT_PAUSE_S = 2  # a count queries every node, so a team of a cluster of 100 pauses for 50 s
 
 
-class Team:
-    def __init__(self, name, cluster, watchers, evidence, rng):
-        self._name = name
+class MemberChooser:
+    """Give different nodes to the teams that write at the same moment. One node would serialize their writes."""
+
+    def __init__(self, cluster):
         self._cluster = cluster
+        self._recent_names = deque(maxlen=len(TEAMS) - 1)
+        self._lock = Lock()
+
+    def choose(self, rng):
+        """Prefer a run that has not written yet, so that each start adds a writer."""
+        with self._lock:
+            up = self._cluster.up()
+            free = [member for member in up if member.name not in self._recent_names]
+            unwritten = [member for member in free if member.written_s is None]
+            member = rng.choice(unwritten or free or up)
+            self._recent_names.append(member.name)
+            return member
+
+
+class Team:
+    def __init__(self, name, chooser, watchers, evidence, rng):
+        self._name = name
+        self._chooser = chooser
         self._watchers = watchers
         self._evidence = evidence
         self._rng = rng
@@ -40,7 +61,7 @@ class Team:
         self._next_receipt_s = 0.0
 
     def run(self, stopping):
-        """All teams write at the same moments, usually through different nodes, so their writes are concurrent."""
+        """All teams write at the same moments, through different nodes, so their writes are concurrent."""
         self._write()
         while not stopping.wait(WRITE_INTERVAL_S - time.monotonic() % WRITE_INTERVAL_S):
             self._write()
@@ -51,7 +72,7 @@ class Team:
             value = not self._values[key]
         else:
             value = next(self._numbers)
-        member = self._choose_member()
+        member = self._chooser.choose(self._rng)
         run = member.run
         sent_s = time.monotonic()
         outcome = self._send(member.node, key, value)
@@ -80,11 +101,6 @@ class Team:
         if draw < SWITCH_SHARE + BUSY_KEY_SHARE:
             return self._rng.choice(limits[:BUSY_KEY_COUNT])
         return self._rng.choice(limits)
-
-    def _choose_member(self):
-        """Prefer a run that has not written yet, so that each start adds a writer."""
-        up = self._cluster.up()
-        return self._rng.choice([member for member in up if member.written_s is None] or up)
 
     def _send(self, node, key, value):
         wants_ack = self._rng.random() < ACK_SHARE
