@@ -27,12 +27,12 @@ def npm(*arguments: str | Path, cwd: Path) -> str:
     return done.stdout
 
 
-def compiled() -> Path:
+def compiled(source: Path = SOURCE) -> Path:
     """Return a compiled copy of the package with its locked dependencies, next to the Python environment.
 
     A script in that directory can import the package by its name.
     """
-    sources = sorted(path for pattern in SOURCE_PATTERNS for path in SOURCE.glob(pattern))
+    sources = sorted(path for pattern in SOURCE_PATTERNS for path in source.glob(pattern))
     digest = hashlib.sha256(b"".join(path.read_bytes() for path in sources)).hexdigest()[:8]
     directory = Path(sys.prefix, "provider", digest)
     (directory / "src").mkdir(parents=True, exist_ok=True)
@@ -40,7 +40,7 @@ def compiled() -> Path:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (directory / "built").exists():
             for path in sources:
-                shutil.copyfile(path, directory / path.relative_to(SOURCE))
+                shutil.copyfile(path, directory / path.relative_to(source))
             npm("ci", "--ignore-scripts", cwd=directory)
             npm("run", "prepare", cwd=directory)
             (directory / "built").touch()

@@ -44,8 +44,6 @@ def run(scenario, programs, quick):
     programs = [name for name in programs if name in scenario.programs]
     if quick and scenario.is_audited:
         programs = [name for name in programs if name not in {"go", "java", "openfeature"}]
-    if scenario.older_release:
-        programs = [name for name in programs if name not in {"openfeature", "typescript"}]  # too new
     directory = Path(tempfile.mkdtemp(prefix="conformance-"))
     with ExitStack() as cleanup:
         world = World(directory, cleanup, programs, is_secured=scenario.is_secured)

@@ -105,11 +105,12 @@ def example_of(provider):
     return [f"{directory}/example/run"]
 
 
-def command_of(name):
+def command_of(name, release=None):
+    """`release` selects our provider for Node.js. Our Python clients come from PYTHONPATH."""
     if name == TAB:
         return script_command(DRIVERS / "node/tab.mjs", project=node_modules().parent)
     if name == "typescript":
-        return provider_command(DRIVERS / "node/our_provider.mjs", DRIVERS / "node/protocol.mjs")
+        return provider_command(DRIVERS / "node/our_provider.mjs", DRIVERS / "node/protocol.mjs", release=release)
     if name in OUR_CLIENTS:
         return [sys.executable, str(DRIVERS / "python" / _OUR_DRIVERS[name])]
     directory = built(name)
@@ -141,8 +142,8 @@ class Driver(Program):
         joined_minority: when it was sent to a member that had been partitioned, where the others cannot see it.
     """
 
-    def __init__(self, name, flags, environ, directory, machine=LOCAL):
-        super().__init__(name, [*command_of(name), *flags], environ, directory, machine=machine)
+    def __init__(self, name, flags, environ, directory, machine=LOCAL, *, release=None):
+        super().__init__(name, [*command_of(name, release), *flags], environ, directory, machine=machine)
         self.history = []
         self.variants = {}
         self.ended = inf

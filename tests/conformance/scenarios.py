@@ -582,6 +582,7 @@ UPGRADES = (
             *switch_off(BANNER),
             do.Idle(3.5 * EXEC_HEARTBEAT_S),
         ),
+        programs=("watch", "twisted", "exec", *PROVIDERS),  # 0.4 has no providers of its own
         older_release=PREVIOUS,
         client_release=commit_of("0.4"),
     ),

@@ -147,7 +147,7 @@ class World:
         environ = settings_of(name) | self.balancer.program_variables
         if name in OUR_CLIENTS:
             environ |= tree(older_release, is_upgraded=older_release is None)
-        program = Driver(name, FOLLOWED, environ, self.directory, self.pod(pod))
+        program = Driver(name, FOLLOWED, environ, self.directory, self.pod(pod), release=older_release)
         program.start()
         self.programs.append(program)
         self.all_programs.append(program)

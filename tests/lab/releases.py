@@ -10,6 +10,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import cache
 from importlib import import_module
@@ -59,7 +60,7 @@ def code_of(release: str) -> str:
     directory = Path(sys.prefix) / f"release-{release}"
     if not directory.exists():
         with tempfile.TemporaryDirectory(dir=directory.parent) as staging:
-            if not _extract(release, Path(staging, release)):
+            if not extract(release, Path(staging, release)):
                 raise SkipTest(NO_HISTORY)
             with suppress(OSError):  # another worker was faster
                 Path(staging, release).rename(directory)
@@ -78,7 +79,7 @@ def is_importable(release: str) -> bool:
     """Put a release on `sys.path` as the package `onevalue_RELEASE`. Return False if git does not have it."""
     directory = Path(tempfile.mkdtemp(prefix="onevalue-release-"))
     atexit.register(shutil.rmtree, directory)
-    if not _extract(release, directory / release):
+    if not extract(release, directory / release):
         return False
     for path in (directory / release / "onevalue").rename(directory / f"onevalue_{release}").rglob("*.py"):
         source = path.read_text(encoding="utf-8")
@@ -104,10 +105,11 @@ def _is_in_history(release: str) -> bool:
     return True
 
 
-def _extract(release: str, directory: Path) -> bool:
+def extract(release: str, directory: Path, paths: Sequence[str] = ("onevalue", "twisted")) -> bool:
+    """Create a directory with these paths of a release. Return False if git does not have the release."""
     if not _is_in_history(release):
         return False
-    archive = subprocess.check_output(["git", "archive", release, "onevalue", "twisted"], cwd=ROOT)
+    archive = subprocess.check_output(["git", "archive", release, *paths], cwd=ROOT)
     directory.mkdir()
     subprocess.run(["tar", "x"], cwd=directory, input=archive, check=True)
     return True
