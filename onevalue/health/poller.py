@@ -1,6 +1,6 @@
 """Poll the hosts for their state while a client is watching. An idle fleet sends no queries."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred, DeferredList, maybeDeferred
@@ -21,11 +21,36 @@ from onevalue.health.program_count import ProgramCount
 from onevalue.store.store import Store
 
 RESPONSE_TIME_MAX_S = 1.0
+REFRESH_TIME_MAX_S = 0.2
 
 PAUSE_MIN_S = 0.02
 """The first pause before lagging hosts are polled again, enough for a healthy fleet to converge. Each pause doubles."""
 
 NAMES_SIZE_MAX = 700  # the maximum total size of the host names in a filtered query, which must fit Serf's size limit
+
+
+class _SharedPoll:
+    def __init__(self) -> None:
+        self._waiters: Waiters[None] = Waiters()
+        self._polling: Deferred[Any] | None = None
+
+    def join(self, send_queries: Callable[[], list[Deferred[None]]]) -> Deferred[None]:
+        """Wait for the running poll, or start one."""
+        waiter = self._waiters.wait().addErrback(self._cancelled)
+        if self._polling is None:
+            self._polling = DeferredList(send_queries())
+            self._polling.addCallback(self._finished)
+        return waiter
+
+    def _cancelled(self, failure: Failure) -> Failure:
+        """Cancel the query when its last waiter is gone."""
+        if not self._waiters and self._polling is not None:
+            self._polling.cancel()
+        return failure
+
+    def _finished(self, _: object) -> None:
+        self._polling = None
+        self._waiters.fire(None)
 
 
 class FleetPoller:
@@ -42,19 +67,15 @@ class FleetPoller:
         self._fleet = fleet
         self._store = store
         self._rng = rng
-        self._waiters: Waiters[None] = Waiters()
-        self._polling: Deferred[Any] | None = None
+        self._poll = _SharedPoll()
+        self._short_poll = _SharedPoll()
 
     def ask(self, time_max_s: float = RESPONSE_TIME_MAX_S) -> Deferred[None]:
         """Query all hosts, or a sample of a large fleet. Fire when they have responded, or at the timeout."""
-        waiter = self._waiters.wait().addErrback(self._cancelled)
-        if self._polling is None:
-            self._polling = DeferredList([self._send(query) for query in self._queries(time_max_s)])
-            self._polling.addCallback(self._finished)
-        return waiter
+        return self._poll.join(lambda: [self._send(query) for query in self._queries(time_max_s)])
 
     async def settle(self, time_max_s: float, *, programs: bool = False) -> None:
-        """Poll until all hosts are in sync, and optionally their programs, for at most `time_max_s`."""
+        """Poll until all hosts are in sync, and optionally their programs, for about `time_max_s`."""
         until = self._clock.seconds() + time_max_s
         backoff = Backoff(PAUSE_MIN_S, time_max_s / 8 if programs else time_max_s)
         while True:
@@ -62,22 +83,31 @@ class FleetPoller:
             hosts = self._fleet.hosts()
             pause_s = backoff.failed()
             waits = hosts.behind or hosts.silent or hosts.ahead or (programs and not self._count.total().is_settled)
-            if not waits or self._clock.seconds() + pause_s >= until:
+            if not waits:
+                return
+            if self._clock.seconds() + pause_s >= until:
+                await self._refresh()
                 return
             await deferLater(self._clock, pause_s)
 
-    def _cancelled(self, failure: Failure) -> Failure:
-        """Cancel the query when its last waiter is gone."""
-        if not self._waiters and self._polling is not None:
-            self._polling.cancel()
-        return failure
+    async def _refresh(self) -> None:
+        """Poll once more if the responses have aged while the last query waited for a dead host.
 
-    def _finished(self, _: object) -> None:
-        self._polling = None
-        self._waiters.fire(None)
+        Otherwise a write in that second would make all live hosts look silent, and their programs behind.
+        """
+        others = self._others()
+        now = self._clock.seconds()
+        ages_s = [now - response.at for response in filter(None, map(self._fleet.last_response, others))]
+        recent_s = [age_s for age_s in ages_s if age_s < RESPONSE_TIME_MAX_S + REFRESH_TIME_MAX_S]
+        if len(others) < ALL_POLLED_MAX and max(recent_s, default=0.0) > REFRESH_TIME_MAX_S:
+            query = QueryRequest(EVENT_NAME, timeout_s=REFRESH_TIME_MAX_S, expected=len(recent_s) + 1)
+            await self._short_poll.join(lambda: [self._send(query)])
+
+    def _others(self) -> list[str]:
+        return [member.name for member in self._fleet.up() if member.name != self._membership.local_name]
 
     def _queries(self, time_max_s: float) -> list[QueryRequest]:
-        others = [member.name for member in self._fleet.up() if member.name != self._membership.local_name]
+        others = self._others()
         if not others:
             return []
         if len(others) < ALL_POLLED_MAX:

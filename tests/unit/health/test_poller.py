@@ -11,6 +11,8 @@ from onevalue.common.errors import BusyError
 from onevalue.common.members import QueryResult
 from onevalue.health.fleet import ALL_POLLED_MAX
 from onevalue.health.poller import NAMES_SIZE_MAX
+from onevalue.store.state import State
+from onevalue.store.store import Source
 from tests.support.fakes import make_member
 from tests.support.web.node import WebNode, logged_errors
 
@@ -70,6 +72,18 @@ class PollerTests(SynchronousTestCase):
         self.clock.pump([0.01] * 100)
         self.successResultOf(settling)
         assert len(self.membership.queries) < 10
+
+    def test_a_write_during_the_wait_for_a_dead_host_leaves_the_others_in_sync(self):
+        query = self.membership.query_result = Deferred()
+        early = [("n2", json.dumps({"tag": self.node.store.current.tag}).encode())]
+        settling = self.settle()
+        self.clock.advance(1.0)
+        self.node.store.merge(State(1, {"sale": False}), Source.EVENT)
+        self.respond(n2=self.node.store.current.tag)
+        query.callback(QueryResult((), early, [self.clock.seconds() - 1.0]))
+        self.successResultOf(settling)
+        assert self.node.fleet.hosts().silent == ["n3"]
+        assert self.membership.queries[-1].expected == 2, "the last poll does not wait for n3"
 
     def test_concurrent_callers_share_a_query(self):
         ended = []
