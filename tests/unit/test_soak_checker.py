@@ -20,6 +20,7 @@ from tests.drills.soak.evidence import (
     Tab,
     Write,
 )
+from tests.drills.soak.releases import last_message_in
 from tests.drills.soak.report import spread_s
 
 LIMIT = "shop.limit_030"
@@ -238,6 +239,11 @@ class ReleaseTests(SoakCase):
         self.release(ReleaseKind.ROLLOUT, 0, RELEASED)
         self.release(ReleaseKind.RAMP, 1, 0)
         assert self.found() == []
+
+    def test_advice_does_not_hide_the_reason_for_a_rollback(self):
+        reason = "Rolled back to 0%: api on n2 has stopped"
+        assert last_message_in(f"$ onevalue flag\n{reason}\nIf that program is a job, add --ignore api\n") == reason
+        assert last_message_in(f"{reason}\n$ onevalue flag\nonevalue: refused\n") == "onevalue: refused"
 
     def test_only_a_fault_of_the_named_node_at_that_time_explains_a_rollback(self):
         self.release(ReleaseKind.RAMP, 1, 0)

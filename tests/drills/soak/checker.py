@@ -199,7 +199,7 @@ def _release_violations(evidence):
         if release.status not in allowed:
             yield f"wrong status: {name} exited with {release.status}"
         elif release.status and not release.is_bad and not explaining_fault(release, evidence):
-            yield f"unexplained ending: {name} names no node or program that had a fault: {release.last_line}"
+            yield f"unexplained ending: {name} names no node or program that had a fault: {release.last_message}"
         final = evidence.final_releases.get(release.key)
         expected = RELEASED if release.status == 0 else 0
         if final != expected:
@@ -215,8 +215,8 @@ def _release_violations(evidence):
 
 
 def explaining_fault(release, evidence):
-    """Return a fault during a release that affected a node which its last line names; None if there is none."""
-    words = set(re.findall(r"[\w-]+", release.last_line))
+    """Return a fault during a release that affected a node which its last message names; None if there is none."""
+    words = set(re.findall(r"[\w-]+", release.last_message))
     named = words.union(*(program.nodes for program in evidence.programs if program.name in words))
     for fault in evidence.faults:
         if not fault.overlaps(release.begun_s - RETURN_TIME_MAX_S, release.ended_s):

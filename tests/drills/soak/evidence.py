@@ -42,7 +42,7 @@ class Release:
     status: int
     begun_s: float
     ended_s: float
-    last_line: str
+    last_message: str
 
 
 @dataclass(frozen=True, slots=True)

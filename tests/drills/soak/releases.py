@@ -39,8 +39,10 @@ class Releases:
                 arguments += ["--rule", RULE]
         begun_s = time.monotonic()
         check = "false" if is_bad else "true"
-        status, last_line = self._run_command([*arguments, "--every", EVERY, "--check", check])
-        self._evidence.releases.append(Release(kind, key, is_bad, canary, status, begun_s, time.monotonic(), last_line))
+        status, last_message = self._run_command([*arguments, "--every", EVERY, "--check", check])
+        self._evidence.releases.append(
+            Release(kind, key, is_bad, canary, status, begun_s, time.monotonic(), last_message)
+        )
 
     def _run_command(self, arguments):
         node = self._cluster.members[0].node
@@ -52,7 +54,13 @@ class Releases:
         command = Process(line, [*ONEVALUE, *arguments], environ, self._directory, machine=node.machine, stdout=log)
         with closing(command):
             status = command.wait(COMMAND_TIME_MAX_S)
-        return status, log.read_text(encoding="utf-8").splitlines()[-1]
+        return status, last_message_in(log.read_text(encoding="utf-8"))
+
+
+def last_message_in(log):
+    """Return why the last command has ended. A line of advice may follow the reason for a rollback."""
+    *_, previous, last = log.splitlines()
+    return previous if previous.startswith("Rolled back") else last
 
 
 def _schedule():

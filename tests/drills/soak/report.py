@@ -49,7 +49,7 @@ def unfinished_releases(evidence):
         if release.status and not release.is_bad:
             fault = explaining_fault(release, evidence)
             cause = "no fault" if fault is None else f"{fault.kind.value}: {', '.join(sorted(fault.nodes))}"
-            yield f"The {release.kind.value} of {release.key} did not finish ({cause}). {release.last_line}"
+            yield f"The {release.kind.value} of {release.key} did not finish ({cause}). {release.last_message}"
 
 
 def spread_s(evidence, writes):
