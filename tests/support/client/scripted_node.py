@@ -179,6 +179,8 @@ class ScriptedNode:
             self._open.append(connection)
         with suppress(OSError), connection:
             request = _read_request(connection)
+            if self.hides_reports and not request:  # a process has exited just before it could send its last report
+                return
             if self.hides_reports and request.startswith(f"POST {USAGE_PATH} ".encode()):
                 connection.sendall(raw_response(200, {}))
                 return
