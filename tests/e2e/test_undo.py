@@ -87,7 +87,7 @@ async def test_a_missed_write_is_undone_during_an_upgrade(sandbox, older):
 async def test_another_teams_writes_defeat_neither_undo_nor_flag(sandbox):
     one, two = await sandbox.cluster(2)
     flags = {f"flag{number}": {"enabled": True, "enabled_for": {"percent": 10}} for number in range(600)}
-    await patch(one, {"shop": {"release": "v1", "nav": RULES}, "pay": flags})
+    await wait_for(two, await patch(one, {"shop": {"release": "v1", "nav": RULES}, "pay": flags}))
     is_done = False
 
     async def write_continuously():
