@@ -7,9 +7,12 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
+from pathlib import Path
 
 _POLL_INTERVAL_S = 0.002
 _RUNNING: dict[object, int] = {}  # the process of each thread that has not finished
+_EXITING_MAX = 64
+_EXITING: deque[int] = deque(maxlen=_EXITING_MAX)  # the system's ids of the threads that finished last
 
 
 def start_thread(target: Callable[[], object]) -> bool:
@@ -25,6 +28,7 @@ def start_thread(target: Callable[[], object]) -> bool:
         try:
             target()
         finally:
+            _EXITING.append(threading.get_native_id())
             del _RUNNING[run]
 
     _RUNNING[run] = os.getpid()
@@ -44,8 +48,16 @@ def thread_kind() -> object:
 def wait_for_threads(timeout_s: float) -> None:
     """Return when all threads that `start_thread` began in this process have finished, or the time is up."""
     end_s = time.monotonic() + timeout_s
-    while os.getpid() in list(_RUNNING.values()) and time.monotonic() < end_s:
+    while _has_threads() and time.monotonic() < end_s:
         time.sleep(_POLL_INTERVAL_S)
+
+
+def _has_threads() -> bool:
+    if os.getpid() in list(_RUNNING.values()):
+        return True
+    # A finished thread still needs the GIL to free its objects. Only Linux shows when that is over.
+    others = set(_EXITING) - {threading.get_native_id()}  # under gevent, all have the same id
+    return any(Path(f"/proc/self/task/{native_id}").exists() for native_id in others)
 
 
 class Worker:

@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+from unittest import skipIf
 
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
@@ -60,6 +61,22 @@ assert watched.enabled("sale")
 print(sorted(set(sys.modules) - imported))
 """
 
+SLOW_CLEANUP = """
+import os, time
+from onevalue.client.threads import start_thread, wait_for_threads
+
+class Task:
+    def __call__(self):
+        time.sleep(0.05)
+
+    def __del__(self):
+        time.sleep(0.2)
+
+start_thread(Task())
+wait_for_threads(60)
+print(len(os.listdir("/proc/self/task")))
+"""
+
 
 @pytest.mark.thorough
 class ForkTests(SynchronousTestCase):
@@ -93,6 +110,10 @@ class ForkTests(SynchronousTestCase):
     def test_a_stopped_watch_stays_stopped(self):
         assert self.fork("print(watched.value)", "watched.stop()").stdout.read() == "before the fork\n"
         assert len(self.node.requests) == 1
+
+    @skipIf(sys.platform != "linux", "needs /proc")
+    def test_the_master_of_uwsgi_waits_for_a_thread_that_is_still_freeing_its_objects(self):
+        assert subprocess.check_output([sys.executable, "-c", SLOW_CLEANUP], text=True) == "1\n"
 
     def test_the_child_does_not_keep_the_stream_of_its_parent_open(self):
         program = self.fork("sys.stdin.read(); print('still running')")
