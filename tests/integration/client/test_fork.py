@@ -62,17 +62,15 @@ print(sorted(set(sys.modules) - imported))
 """
 
 SLOW_CLEANUP = """
-import os, time
+import os, threading, time
 from onevalue.client.threads import start_thread, wait_for_threads
 
-class Task:
-    def __call__(self):
-        time.sleep(0.05)
-
+class Slow:
     def __del__(self):
         time.sleep(0.2)
 
-start_thread(Task())
+local = threading.local()
+start_thread(lambda: setattr(local, "slow", Slow()))
 wait_for_threads(60)
 print(len(os.listdir("/proc/self/task")))
 """
