@@ -1,11 +1,8 @@
 """Run the `onevalue` command against a simulated cluster, whose time passes while the command sleeps or waits."""
 
 import json
-import subprocess
 import time
-from types import SimpleNamespace
 
-from onevalue.cli.rollouts import checks
 from onevalue.client.failover import Lost, NotSent
 from onevalue.client.responses import Response
 from onevalue.common.members import VERSION_TAG
@@ -14,6 +11,7 @@ from onevalue.store.journal.records import HISTORY_MAX_DEFAULT
 from onevalue.store.journal.storage import MemoryStorage
 from onevalue.web.service import make_site
 from tests.support.cli.command_in_memory import CommandTestCase
+from tests.support.cli.fake_checks import fake_checks
 from tests.support.simulation.program_cluster import ProgramCluster
 from tests.support.web.node import Wire
 
@@ -39,8 +37,7 @@ class RampTestCase(CommandTestCase):
         super().setUp()
         self.patch(time, "sleep", self._sleep)
         self.patch(time, "monotonic", lambda: self.cluster.clock.now)
-        fake = SimpleNamespace(Popen=self._run_check, TimeoutExpired=subprocess.TimeoutExpired)
-        self.patch(checks, "subprocess", fake)
+        fake_checks(self, self._run_check)
         self.start_cluster()
 
     def start_cluster(self, seed=1):
@@ -64,9 +61,9 @@ class RampTestCase(CommandTestCase):
             raise _KilledError
         self.cluster.run_for(duration_s)
 
-    def _run_check(self, _command, env, **_):
+    def _run_check(self, _command, env):
         self.checked.append((self.cluster.clock.now, env.get("ONEVALUE_PERCENT")))
-        return SimpleNamespace(returncode=self.check(env), wait=lambda *_: None)
+        return self.check(env)
 
     def exchange(self, _url, request, timeout_s, _ca_file):
         if self.is_killed or self.is_unreachable:

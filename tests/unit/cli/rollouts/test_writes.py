@@ -3,14 +3,12 @@
 import io
 import json
 import signal
+import time
 from collections.abc import Callable
-from unittest.mock import patch
 from urllib.parse import parse_qs
 
-import pytest
 from twisted.internet.defer import Deferred
 
-from onevalue.cli.rollouts import writes
 from onevalue.client.failover import Lost, NotSent, Outcome, Request
 from onevalue.client.responses import Response
 from onevalue.common.members import KEYS_TAG
@@ -22,6 +20,7 @@ from onevalue.programs.reports import Report
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.cli.command_in_memory import URL, CommandTestCase, json_response, news_of
+from tests.support.cli.fake_checks import fake_checks
 from tests.support.store.journals import SlowJournal
 from tests.support.web.node import WebNode
 
@@ -30,9 +29,10 @@ NEW: dict[str, Value] = {"release": "v2"}
 OTHER_URL = "http://127.0.0.1:8081"
 STAGE, PROMOTE, WAIT = "PUT /v1/rollout", "POST /v1/rollout/promote", "GET /v1/value?wait="
 BACK = "Rolling back\nRolled back on all nodes: stopped manually\n"
+CHECK_STATUSES = {"true": 0, "false": 1}
+REQUEST_TIME_S = 0.001
 
 
-@pytest.mark.thorough
 class WritesTests(CommandTestCase):
     """A rollout that is disturbed.
 
@@ -44,6 +44,7 @@ class WritesTests(CommandTestCase):
 
     def setUp(self) -> None:
         super().setUp()
+        fake_checks(self, lambda command, _: CHECK_STATUSES[command[0]])
         self.journal = SlowJournal()
         self.node = WebNode(self.journal, State(Generation(5), dict(OLD), "n2", 12.5))
         self.history: list[State] = []
@@ -84,7 +85,9 @@ class WritesTests(CommandTestCase):
             return outcome
         if self.held == 0:
             self.end_commits()
-        self.node.clock.advance(float(parse_qs(query).get("wait", ["0"])[0]))
+        wait_s = float(parse_qs(query).get("wait", ["0"])[0])
+        self.node.clock.advance(wait_s)
+        time.sleep(wait_s + REQUEST_TIME_S)
         responses = wire.take_responses()
         return Response(responses[0].status, None, responses[0].body) if responses else Lost("no answer in time")
 
@@ -162,8 +165,7 @@ class WritesTests(CommandTestCase):
 
     def test_a_lost_start_is_not_repeated(self) -> None:
         self.before(STAGE, lambda: Lost("no response"))
-        with patch.object(writes, "OUTCOME_TIME_MAX_S", 0.2):
-            assert (self.roll_out()[0], self.node.store.current.generation) == (1, 5)
+        assert (self.roll_out()[0], self.node.store.current.generation) == (1, 5)
 
     def test_a_request_to_an_unready_node_is_retried(self) -> None:
         for route in (PROMOTE, STAGE):
@@ -191,8 +193,7 @@ class WritesTests(CommandTestCase):
 
     def test_if_the_disk_never_responds_the_command_says_what_to_do(self) -> None:
         self.held = 1000
-        with patch.object(writes, "OUTCOME_TIME_MAX_S", 0.0):
-            status, err = self.roll_out()
+        status, err = self.roll_out()
         assert (status, "Some nodes may still have the new value" in err) == (1, True)
 
     def test_a_node_that_has_newer_writes_but_not_yet_the_stage_does_not_end_the_rollout(self) -> None:
