@@ -20,8 +20,10 @@ from onevalue.replication import Replicator
 from onevalue.replication.signing import Signer
 from onevalue.store.countdown import Countdown
 from onevalue.store.journal.journal import Journal
+from onevalue.store.state import State
 from onevalue.store.store import Store
 from onevalue.store.undo import Undo
+from onevalue.store.write_ids import WriteId
 from onevalue.store.writer import Writer
 from onevalue.web.access import Access
 
@@ -78,3 +80,7 @@ class Context:
     def cluster_size(self) -> int | None:
         """The expected number of hosts, for `ack=majority`; None without `--cluster-size`."""
         return self.fleet.cluster_size
+
+    def write_id_of(self, written: State) -> str:
+        """Return the `write_id` for the response to a write that this node has accepted."""
+        return WriteId(written.generation, self.store.writer).text

@@ -11,7 +11,6 @@ from onevalue.common.errors import BusyError
 from onevalue.replication.acknowledgements import Confirmed
 from onevalue.store.crdt.merging import is_intact
 from onevalue.store.state import State
-from onevalue.store.write_ids import WriteId
 from onevalue.store.write_options import DEFAULTS, WriteOptions
 from onevalue.web.context import Context
 from onevalue.web.requests import is_own_client
@@ -73,12 +72,9 @@ class Writes:
         confirmed = await self._confirmed(state, quorum, until)
         return self._respond(request, state, base, _ack_fields(state, confirmed, self._committed_fields(state)))
 
-    def _id_of(self, state: State) -> str:
-        return WriteId(state.generation, self._context.store.writer).text
-
     def _committed_fields(self, state: State) -> dict[str, object]:
         """Return the fields of an error response to a write that is committed nevertheless."""
-        return {"written": state, "write_id": self._id_of(state)}
+        return {"written": state, "write_id": self._context.write_id_of(state)}
 
     def _confirmed(self, state: State, quorum: Quorum, until: float) -> "Deferred[Confirmed]":
         """Return a Deferred that fires with the outcome when enough nodes acknowledge the state, or at `until`."""
@@ -108,7 +104,7 @@ class Writes:
         # tag for their next If-Match from it, and would otherwise overwrite concurrent changes.
         request.setHeader(b"ETag", f'"{state.tag}"'.encode())
         facts = {"node": self._context.name, "last_contact_s": self._context.membership.last_contact_s()}
-        more = {"write_id": self._id_of(state), **more, **self.reviews.of_write(base, state)}
+        more = {"write_id": self._context.write_id_of(state), **more, **self.reviews.of_write(base, state)}
         if (changes := self._context.writer.timer_changes.get(state)) is not None:
             more = {**more, "timers": serialize_timer_changes(changes, self._context.countdown)}
         return respond_json_bytes(request, state_text(state, {**facts, **more}))

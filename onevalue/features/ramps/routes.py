@@ -11,7 +11,6 @@ from onevalue.flags.audiences.spellings import percent_of
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.ramp_steps import RAISE_DELAY_S, ROLLBACK_DELAY_S, percent_path
 from onevalue.store.state import State
-from onevalue.store.write_ids import WriteId
 from onevalue.web.context import Context
 from onevalue.web.requests import Body, text
 from onevalue.web.responses import ProblemError, respond_json
@@ -52,8 +51,8 @@ class RampRoutes:
         is_raise = for_s or percent > (position.percent or 0)
         intent = Intent([percent_path(flag)], for_s, backdated_s=RAISE_DELAY_S if is_raise else ROLLBACK_DELAY_S)
         written = await context.writer.derive(make, with_client(request, context.access), intent)
-        write_id = WriteId(written.generation, context.store.writer)
-        return respond_json(request, {**self._position(written, flag).to_json(), "write_id": write_id.text})
+        write_id = context.write_id_of(written)
+        return respond_json(request, {**self._position(written, flag).to_json(), "write_id": write_id})
 
     async def withdraw(self, request: IRequest) -> bytes:
         """End a trial as its expiry would, so that no concurrent write loses. Do nothing if it has ended already."""
