@@ -13,7 +13,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import HTTP_TAG, Member, Status
 from onevalue.common.signals import Signal
 from onevalue.common.types import Generation
-from onevalue.health.hosts import Absences, Hosts, is_ours
+from onevalue.health.hosts import IN_SYNC, Absences, Hosts, is_ours
 from onevalue.health.node_status import HostStatus
 from onevalue.programs.reports import Report, fails_on
 from onevalue.store.state import generation_of
@@ -140,7 +140,7 @@ class Fleet:
             case Status.ALIVE if not is_ours(member) and member.name != self._membership.local_name:
                 return "other"
             case Status.ALIVE:
-                return {True: "has it", False: "behind", None: "unknown"}[self.holds(member)]
+                return {True: IN_SYNC, False: "behind", None: "unknown"}[self.holds(member)]
             case Status.LEAVING | Status.LEFT:
                 return "leaving" if member.is_present else "left"
 

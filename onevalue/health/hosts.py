@@ -10,6 +10,8 @@ from onevalue.common.members import HTTP_TAG, Member, Status
 MISSED_MAX_S = 24 * 3600.0
 """A member that has been down this long is no longer expected, since the host was probably decommissioned."""
 
+IN_SYNC = "has it"
+
 CONDITIONS = {
     "absent": "--join names it, but it has not joined",
     "down": "it has stopped responding",
@@ -17,7 +19,7 @@ CONDITIONS = {
     "behind": "it has an older value",
     "leaving": "it is stopping",
     "unknown": "it has not reported its state yet, or has a newer one",
-    "has it": "it is in sync",
+    IN_SYNC: "it is in sync",
     "other": "it runs another program, such as a Serf agent, which has no value",
     "left": "it has left the cluster",
 }

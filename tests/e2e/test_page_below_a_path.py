@@ -9,9 +9,9 @@ from selenium.webdriver.common.keys import Keys
 from tests.lab.processes import Process
 from tests.lab.proxies import KINDS_OF_UPSTREAMS, NGINX
 from tests.lab.sandbox import Node, Sandbox, free_address, request
-from tests.support.browser.actions import NEEDS_BROWSER, enter_value, hosts_are, shop, write
+from tests.support.browser.actions import NEEDS_BROWSER, enter_value, hosts_are, patch, shop, write
 from tests.support.browser.chromium import Browser
-from tests.support.browser.switchboard import Switchboard, switch
+from tests.support.browser.switchboard import SHOP, Switchboard, row, switch
 from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
@@ -114,3 +114,39 @@ async def test_a_confirmation_links_to_no_private_address(sandbox: Sandbox, brow
         await node.kill()
         await page.shows("#change-silence", "wait a few seconds", 10)
         await page.lacks("#change-silence a")
+
+
+async def turn_checkout_off(page, url):
+    page.browser.open(url)
+    await page.shows("#headline", "2 of 2 nodes", within_s=20)
+    await page.click(switch(".shop.checkout"))
+    await page.confirm()
+
+
+def stream_from(node):
+    return f"location = /onevalue/v1/live {{ proxy_pass {node.url}/v1/live; proxy_buffering off; }}"
+
+
+@ensure_deferred
+async def test_a_receipt_counts_a_write_at_another_node_than_the_stream_s(sandbox, browser):
+    skip_if_missing(None if NGINX else "install Debian's package nginx")
+    writer, streamer = await shop(sandbox, 2)
+    page = Switchboard(browser)
+    async with proxied(sandbox, writer, stream_from(streamer)) as url:
+        await turn_checkout_off(page, url)
+        await patch(streamer, {"pay": {"retries": 9}})
+        await page.shows(row(".shop.checkout", ".receipt"), "Saved on 2 of 2 nodes", within_s=20)
+
+
+@ensure_deferred
+async def test_a_receipt_counts_no_nodes_beyond_a_partition(sandbox, browser):
+    skip_if_missing(None if NGINX else "install Debian's package nginx")
+    streamer, _ = await shop(sandbox, 2)
+    partitioned = await sandbox.node("n3").start()
+    await partitioned.call("PUT", "/v1/value", json=SHOP)
+    for retries in range(4, 9):  # they raise the generation above that of the switch
+        await patch(streamer, {"pay": {"retries": retries}}, "ack=all")
+    page = Switchboard(browser)
+    async with proxied(sandbox, partitioned, stream_from(streamer)) as url:
+        await turn_checkout_off(page, url)
+        await page.shows(row(".shop.checkout", ".receipt"), "Saved on 1 of 2 nodes")

@@ -12,6 +12,7 @@ from onevalue.client.responses import Document, Reading, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.problems import Problem
 from onevalue.common.wording import counted
+from onevalue.health.hosts import IN_SYNC
 
 SETTLE_TIME_S = 1.0
 """How long to wait for hosts to confirm that they are in sync. An undetected dead host makes the wait this long."""
@@ -31,6 +32,7 @@ class FleetReport:
         problems: all problems, worst first.
         is_lower_bound: whether more hosts than `have` may have the write that `counting` was given.
         has_moved_on: whether the report is about a later state than that write.
+        may_lack_write: whether the report is from another node, which is not known to have that write.
     """
 
     expected: int
@@ -40,17 +42,34 @@ class FleetReport:
     document: Document
     is_lower_bound: bool = False
     has_moved_on: bool = False
+    may_lack_write: bool = False
 
     def counting(self, written: Reading) -> "FleetReport":
-        """Return the report for an earlier write to the same node, with `have` as the hosts known to have that write.
+        """Return the report for an earlier write, with `have` as the hosts known to have that write.
 
         While others write, few hosts are in sync at any one moment, although their states contain the write.
         Acknowledgements count those hosts too, if the write asked for any.
         """
         held = (written.document.get("acks") or {}).get("held")
-        have = max(self.have, min(held, self.asked)) if isinstance(held, int) else self.have
+        acknowledged = held if isinstance(held, int) else 1
         has_moved_on = (self.document.get("state") or {}).get("tag", written.tag) != written.tag
+        if has_moved_on and not self._includes(written):
+            have = min(acknowledged, self.expected)
+            return replace(self, have=have, is_lower_bound=have < self.expected, may_lack_write=True)
+        have = max(self.have, min(acknowledged, self.asked))
         return replace(self, have=have, is_lower_bound=has_moved_on and have < self.asked, has_moved_on=has_moved_on)
+
+    def _includes(self, written: Reading) -> bool:
+        """Return whether the report's state is known to include a write, because the writing node has that state.
+
+        A load balancer may choose another node for the report. If the two are partitioned, that node lacks the write,
+        and other writes can still raise its generation.
+        """
+        writer = written.document.get("node", written.state.origin)
+        if self.document.get("name") == writer:
+            return True
+        in_sync = {member["name"] for member in self.document.get("members", ()) if member["condition"] == IN_SYNC}
+        return writer in in_sync and self.document["state"]["generation"] >= written.generation
 
     def count(self, noun: str = "node") -> str:
         """Return the nodes in sync, as "2 of 3 nodes"; "" if there is only one."""
@@ -84,7 +103,9 @@ class FleetReport:
 
     @property
     def program_count(self) -> str:
-        """Such as "2 of 3 have the value; api on web-1 is 48 s behind"; "" if no program is known."""
+        """Such as "2 of 3 have the value; api on web-1 is 48 s behind"; "" if nothing is known."""
+        if self.may_lack_write:
+            return ""
         programs = self.document.get("programs") or {}
         text = printable(str(programs.get("text") or ""))
         # A program that lacks a later write may still have this one.

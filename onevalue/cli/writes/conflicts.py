@@ -4,11 +4,12 @@ The command never repeats its write, because someone may have overwritten it on 
 """
 
 from collections.abc import Collection
+from urllib.parse import urlencode
 
 from onevalue.cli.output.changes import credit
 from onevalue.cli.subcommand import printable
 from onevalue.client.nodes import Nodes
-from onevalue.client.responses import Reading, document_of
+from onevalue.client.responses import Reading, document_of, reading
 from onevalue.common.errors import ClientError, OvertakenError, RemoteProtocolError
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import Path, path_text, text_at
@@ -16,7 +17,7 @@ from onevalue.store.crdt.rebasing import overlaps
 
 
 def check_overwritten(written: Reading, before: Reading | None, nodes: Nodes, named: Collection[Path] = ()) -> str:
-    """Return a notice if a later write changed this command's keys again; "" if not, or if the node is unreachable.
+    """Return a notice if a later write changed this command's keys again; "" if not, or if that is unknown.
 
     Args:
         before: the last state read before that write; None if the command read none.
@@ -26,7 +27,7 @@ def check_overwritten(written: Reading, before: Reading | None, nodes: Nodes, na
         OvertakenError: a concurrent write has overwritten the change.
     """
     try:
-        newest = nodes.whole()
+        newest = _read_after(written, nodes)
         if newest.state <= written.state:
             return ""
         conflicts = document_of(nodes.read("/v1/status")).get("lost") or ()
@@ -46,3 +47,12 @@ def check_overwritten(written: Reading, before: Reading | None, nodes: Nodes, na
     if newest.generation == written.generation:  # a state without a causal context replaces ours, and lists no conflict
         raise OvertakenError(f"another write has overwritten your change of {what}. See `onevalue history`")
     return f"written, but {what} has changed again since. The last write is by {credit(newest.state)}"
+
+
+def _read_after(written: Reading, nodes: Nodes) -> Reading:
+    """Read the newest state. Raise UnreachableError if another node responds, and is not known to have the write."""
+    newest = nodes.whole()
+    write_id = written.document.get("write_id")  # a node of 0.8 sends none
+    if write_id is None or newest.document.get("node") == written.document.get("node"):
+        return newest
+    return reading(nodes.read(f"/v1/value?{urlencode({'after_write': write_id})}"))

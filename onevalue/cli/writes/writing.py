@@ -267,7 +267,9 @@ def _print_delivery(fleet: FleetReport | None, out: TextIO) -> None:
 
 
 def _warn_not_replicated(fleet: FleetReport, err: TextIO) -> None:
-    if fleet.is_lower_bound:
+    if fleet.may_lack_write:
+        err.write("onevalue: written, but the next node that responded may lack this write. Use --ack\n")
+    elif fleet.is_lower_bound:
         err.write("onevalue: written, but replication is unconfirmed because other writes followed. Use --ack\n")
     else:
         err.write("onevalue: written, but no other node is reachable; it will spread when one reconnects\n")

@@ -144,8 +144,8 @@ class SummaryTests(KeysTestCase):
 
     def test_after_a_later_write_the_count_of_programs_is_a_lower_bound(self) -> None:
         programs = {"connected": 7, "have": 2, "text": "2 of 7 have the value"}
-        report = FleetReport(3, 3, 3, (), {"state": {"tag": "2-0123456789abcdef"}, "programs": programs})
-        written = Reading(self.node.store.current, "1-0123456789abcdef", {})
+        report = FleetReport(3, 3, 3, (), {"name": "n1", "state": {"tag": "2-0123456789abcdef"}, "programs": programs})
+        written = Reading(self.node.store.current, "1-0123456789abcdef", {"node": "n1"})
         assert (report.programs, report.counting(written).programs) == (
             programs["text"],
             f"at least {programs['text']}",

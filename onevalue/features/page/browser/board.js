@@ -6,6 +6,7 @@ import { arrange, byId, element, enable, enabled, refresh, retitleKeyLinks, setI
 import { ExceptionsView } from "./exceptions.js";
 import { withExpiries } from "./expiries.js";
 import { FlagView } from "./flag.js";
+import { includesWrite } from "./hosts.js";
 import { JsonForm } from "./json_form.js";
 import { rememberTitles } from "./generated_names.js";
 import { KeyList } from "./key_list.js";
@@ -126,9 +127,9 @@ export class Board {
   }
 
   /** This page has written a key. */
-  onWritten(path, { tag, generation, superseded_by: winner }) {
+  onWritten(path, { tag, generation, node, superseded_by: winner }) {
     const note = winner === undefined ? "" : "Overwritten by a concurrent write";
-    this.receipts.set(path, { tag, generation, note, have: 1, at: Date.now() });
+    this.receipts.set(path, { tag, generation, node, note, have: 1, at: Date.now() });
     for (const row of this.rows.values()) {
       if (row.data.path === path && row.save !== undefined) row.reset();
     }
@@ -189,13 +190,14 @@ export class Board {
     if (page.connection === "live" && !document.hidden) this.checks.poll();
   }
 
-  /** Count the hosts that have each recent change. A report about an earlier state proves nothing. */
-  count({ hosts }) {
+  /** Count the hosts that have each recent change. */
+  count(page) {
+    const { hosts } = page;
     for (const [path, receipt] of this.receipts) {
       if (Date.now() - receipt.at > RECEIPT_MS) this.receipts.delete(path);
       receipt.isSample = hosts.asked < hosts.expected && hosts.expected > ALL_POLLED_MAX;
       receipt.expected = receipt.isSample ? hosts.asked : hosts.expected;
-      if (hosts.generation < receipt.generation) continue;
+      if (!includesWrite(page, receipt)) continue;
       receipt.have = Math.max(receipt.have, hosts.have);
       // The report is about the newest state. A program that had any state since this change has the change.
       const { total, have } = totalsOf(hosts.programs);

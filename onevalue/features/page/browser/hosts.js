@@ -21,6 +21,17 @@ const WORDS = {
 const SLOW_S = 0.0005; // shorter round trips are not shown
 const byName = new Intl.Collator("en", { numeric: true }).compare; // n2 before n10
 
+/**
+ * Whether the `hosts` event is about a state that includes a write. A load balancer may have sent the write to another
+ * node. Then a higher generation proves nothing, because other writes raise it during a partition too.
+ */
+export function includesWrite({ hosts, state }, written) {
+  if (hosts.generation < written.generation) return false;
+  if (hosts.name === written.node) return true;
+  if (hosts.generation === written.generation && state.tag === written.tag) return true;
+  return hosts.members.some(({ name, condition }) => name === written.node && condition === IN_SYNC);
+}
+
 export class HostsView {
   constructor() {
     this.all = false;
