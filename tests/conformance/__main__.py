@@ -183,4 +183,5 @@ def main():
     return int(not all(passes))
 
 
-sys.exit(main())
+if __name__ == "__main__":
+    sys.exit(main())

@@ -71,4 +71,5 @@ def main():
     return int(not all(results))
 
 
-sys.exit(main())
+if __name__ == "__main__":
+    sys.exit(main())

@@ -102,4 +102,5 @@ def main():
     return int(bool(failures))
 
 
-sys.exit(main())
+if __name__ == "__main__":
+    sys.exit(main())
