@@ -108,6 +108,23 @@ class Uwsgi(WebServer):
     stop_signal = "INT"  # TERM makes it reload
     recycle_signal = signal.SIGHUP
 
+    @property
+    def _stats_address(self) -> str:
+        return f"{self._host}:8001"
+
+    def _command(self) -> list[str]:
+        return [*super()._command(), "--stats", self._stats_address, "--stats-http"]
+
+    async def stop(self) -> None:
+        """Wait for idle workers first. One that is still busy just after its response would skip its exit handlers."""
+
+        async def are_all_idle() -> bool:
+            stats = (await request("GET", f"http://{self._stats_address}/")).json()
+            return all(worker["status"] == "idle" for worker in stats["workers"])
+
+        await eventually(are_all_idle, START_WITHIN_S, "every worker is idle")
+        await super().stop()
+
 
 class SingleProcess(WebServer):
     """A server that is its own only worker, and that a supervisor restarts."""
