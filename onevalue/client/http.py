@@ -24,6 +24,7 @@ from urllib.parse import urlsplit
 from onevalue.client.event_stream import SILENCE_MAX_S
 from onevalue.client.failover import CLOSED, TIMED_OUT, Lost, NotSent, Outcome, Request
 from onevalue.client.responses import RESPONSE_SIZE_MAX, Response
+from onevalue.common.fitness import FITNESS_HEADER, parse_fitness
 from onevalue.common.text_files import certificates_in
 
 CHUNK_SIZE = 65536
@@ -136,7 +137,8 @@ def _exchange(url: str, request: Request, timeout_s: float, ca_file: str | None,
                 return Lost(f"the response exceeds {RESPONSE_SIZE_MAX} bytes")
             if response.length:  # truncated body, which http.client does not report
                 return Lost(TRUNCATED)
-            return Response(response.status, response.getheader("ETag"), body)
+            fitness = parse_fitness(response.getheader(FITNESS_HEADER))
+            return Response(response.status, response.getheader("ETag"), body, fitness)
         except (OSError, HTTPException) as error:
             return Lost(reason_of(error))
 

@@ -17,6 +17,7 @@ from onevalue.common.errors import (
     UnconfirmedError,
 )
 from onevalue.common.escaping import blanked
+from onevalue.common.fitness import Fitness
 from onevalue.common.types import Generation
 from onevalue.document.values import tag_of
 from onevalue.store.stage import Place
@@ -35,11 +36,12 @@ Document: TypeAlias = Mapping[str, Any]
 
 @dataclass(frozen=True)
 class Response:
-    """An HTTP response. `etag` is the raw ETag header."""
+    """An HTTP response. `etag` is the raw ETag header. `fitness` is None unless the request asked for it."""
 
     status: int
     etag: str | None
     body: bytes
+    fitness: Fitness | None = None
 
 
 @dataclass(frozen=True)

@@ -162,9 +162,14 @@ class Fleet:
         hosts = self.hosts()
         return not self._replicator.learning and not hosts.suspect and hosts.up == hosts.count
 
-    def reaches_majority(self) -> bool:
-        """Return whether more than half of the expected hosts respond, including this one."""
+    def reaches_majority(self) -> bool | None:
+        """Return whether more than half of the expected hosts respond, including this one; None if it expects no other.
+
+        A node that has lost its peers' addresses must not claim a majority of one.
+        """
         expected = self.cluster_size or self.hosts().count
+        if expected == 1:
+            return None
         return 2 * sum(not member.suspect for member in self.up()) > expected
 
     def unresponsive_since_s(self, name: str) -> float:

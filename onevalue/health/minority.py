@@ -46,7 +46,7 @@ class MinorityGate:
         return self._seconds() - last.refused_s < REFUSAL_TIME_S
 
     def _is_in_minority(self) -> bool:
-        return self._fleet.cluster_size is not None and not self._fleet.reaches_majority()
+        return self._fleet.cluster_size is not None and self._fleet.reaches_majority() is False
 
     def _has_latest_news_of(self, member: str) -> bool:
         """Return whether all other unreachable members were already suspected at the last contact with this one."""

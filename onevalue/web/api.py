@@ -324,6 +324,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             "checkReadiness",
             "Check that this node is ready; the response mentions disk problems",
             text_response("ready"),
-            others={503: text_response("catching up, or stopping")},
+            parameters=("majority", "writable"),
+            others={503: text_response("catching up, stopping, or a requirement is not met")},
         ),
     ]

@@ -13,6 +13,7 @@ from twisted.logger import Logger
 from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.web.iweb import IRequest
 
+from onevalue.common.fitness import FITNESS_HEADER
 from onevalue.common.services import ListeningService, readable_address
 from onevalue.common.types import host_port
 from onevalue.web.access import Access
@@ -24,11 +25,11 @@ from onevalue.web.extension import Extension, HttpParts, calls_of
 from onevalue.web.openapi.document import OpenApiRoutes
 from onevalue.web.program_streams import note_unauthenticated
 from onevalue.web.responses import ErrorLog, ProblemError, handle_errors
-from onevalue.web.router import Level, Route, Router
+from onevalue.web.router import Level, Route, Router, routed_path
 from onevalue.web.routes.feature_calls import FeatureCallRoutes
 from onevalue.web.routes.node_calls import CallRoutes
 from onevalue.web.routes.original import OriginalRoutes
-from onevalue.web.security import CorsResource, Guard, HostCheck, refuse_cross_site
+from onevalue.web.security import Check, CorsResource, Guard, HostCheck, refuse_cross_site
 from onevalue.web.server.caching_connection import CachingChannel
 from onevalue.web.server.connection import LimitedChannel
 from onevalue.web.server.factory import CONNECTIONS_MAX, LimitedSite, callers_admitted
@@ -84,10 +85,11 @@ class WebService(ListeningService):
 def make_site(
     reactor: IReactorTime, context: Context, extensions: Sequence[Extension], connections_max: int = CONNECTIONS_MAX
 ) -> LimitedSite:
-    # Cached responses depend on the value and on the last contact, so a change of either clears the cache.
+    # Cached responses depend on the value, the disk and the members, so a change of any of them clears the cache.
     response_cache = ResponseCache(context.wall_clock)
     context.store.observe(lambda _: response_cache.clear())
     context.store.observe_explanations(lambda _: response_cache.clear())
+    context.journal.observe_problem(response_cache.clear)
     contact = ContactSample(context.membership, context.wall_clock, response_cache.clear)
     traffic = Traffic(connections_max=connections_max, watchers_max=connections_max * WATCHERS_PERCENT_MAX // 100)
     served = Served()
@@ -134,7 +136,13 @@ def make_site(
     handle_errors(app, context.store, error_log)
 
     host_check = HostCheck([context.name, *context.host_names])
-    guard = Guard(app.resource(), [host_check, partial(_authorize, context, app), refuse_cross_site], reactor, traffic)
+    checks: list[Check] = [
+        host_check,
+        partial(_authorize, context, app),
+        refuse_cross_site,
+        partial(_report_fitness, context, app),
+    ]
+    guard = Guard(app.resource(), checks, reactor, traffic)
     sites = CorsResource(guard, context.cors_origins)
     site = LimitedSite(
         sites if context.cors_origins else guard,
@@ -161,6 +169,12 @@ def _authorize(context: Context, router: Router, request: IRequest) -> None:
         if problem.status == 401 and isinstance(request, LimitedRequest):
             note_unauthenticated(context.programs, context.name, request)
         raise
+
+
+def _report_fitness(context: Context, router: Router, request: IRequest) -> None:
+    """Add the header if the client asks for it. It names the cluster, so routes that need no token omit it."""
+    if request.getHeader(FITNESS_HEADER) and router.level_of(request.method, routed_path(request)) > Level.OPEN:
+        request.setHeader(FITNESS_HEADER, context.health.fitness().text)
 
 
 def _follow_tokens(site: LimitedSite, access: Access) -> None:

@@ -46,6 +46,7 @@ PURE = (
     ),
     *(f"common.{name}" for name in ("metrics", "members", "key_text", "text_files", "escaping")),
     "common.durations",
+    "common.fitness",
     "common.option_text",
     "common.wording",
     "document",

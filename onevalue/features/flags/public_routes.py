@@ -56,7 +56,7 @@ class PublicRoutes(Resource):
             needs_majority = is_true(request.args, "majority")
         except ProblemError as problem:
             return problem.status
-        if needs_majority and not self._fleet.reaches_majority():
+        if needs_majority and self._fleet.reaches_majority() is False:
             return 503
         return 200 if self._freshness.is_fresh else 503
 

@@ -49,6 +49,8 @@ PARAMETERS: Mapping[str, tuple[str, Part, str]] = {
         number(0, limits.STALE_MAX_S, "number"),
         "503 if this node has had no contact with another node for this many seconds",
     ),
+    "majority": ("query", {**FLAG, "default": False}, "503 if this node reaches at most half of the expected nodes"),
+    "writable": ("query", {**FLAG, "default": False}, "503 if this node cannot write to its disk"),
     "ack": ("query", _ACK, "number of nodes that must acknowledge the write, including this one"),
     "timeout": ("query", _ACK_TIMEOUT, "seconds to wait for those nodes; then 504, but the write is committed"),
     "programs": ("query", {**FLAG, "default": False}, "also wait until programs have confirmed the value"),

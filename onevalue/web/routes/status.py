@@ -12,6 +12,7 @@ from onevalue.store.state import State, context_of
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Traffic
 from onevalue.web.extension import Extension
+from onevalue.web.requests import is_true
 from onevalue.web.responses import respond_json, respond_text
 from onevalue.web.server.response_cache import ContactSample
 from onevalue.web.views.hosts import serialize_health, serialize_warnings
@@ -87,16 +88,32 @@ class StatusRoutes:
         return respond_text(request, b"ok\n")
 
     def readyz(self, request: IRequest) -> bytes:
-        """Respond with 200, or with 503 and the reason while the node is catching up or stopping."""
+        """Respond with 200, or with 503 and the reason while the node is catching up or stopping.
+
+        The parameters `majority` and `writable` each add a requirement.
+        """
         here = self._context.health.here()
-        if here.not_ready is not None:
+        unmet = self._unmet_requirement(request)
+        if why := here.not_ready or unmet:
             request.setResponseCode(503)
-            return respond_text(request, f"{here.not_ready}\n".encode())
+            return respond_text(request, f"{why}\n".encode())
         if here.disk is not None:  # still 200: most clients only read, and this node can serve them
             return respond_text(request, f"ready, but writes are refused: {here.disk}\n".encode())
         if here.missed is not None:
             return respond_text(request, f"ready, but {here.missed}\n".encode())
         return respond_text(request, b"ready\n")
+
+    def _unmet_requirement(self, request: IRequest) -> str | None:
+        needs_majority = is_true(request.args, "majority")
+        needs_writes = is_true(request.args, "writable")
+        if not (needs_majority or needs_writes):
+            return None
+        fitness = self._context.health.fitness()
+        if needs_majority and fitness.lacks_majority:
+            return "this node does not reach a majority of the nodes"
+        if needs_writes and not fitness.can_write:
+            return f"writes are refused: {self._context.journal.problem}"
+        return None
 
 
 def _warnings_and_expiries(health: HealthReport) -> dict[str, object]:
