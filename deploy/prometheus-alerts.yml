@@ -93,6 +93,15 @@ groups:
           summary: "{{ $labels.instance }} knows of a program that has not returned since its node failed"
           description: "It may be using a stale value. `onevalue status --all` lists such programs."
 
+      - alert: OneValueProgramStale
+        # Programs export this gauge themselves, so it also covers those that no node has ever seen.
+        expr: onevalue_client_staleness_seconds > 60
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.job }} on {{ $labels.instance }} has no contact with any node"
+          description: "It gets no changes. Its log says why it cannot connect. Repair that before you restart it."
+
       - alert: OneValueProgramRefused
         expr: onevalue_programs_refused{kind="known"} > 0
         for: 1m

@@ -260,7 +260,7 @@ class DistTests(SynchronousTestCase):
         groups = yaml.safe_load((DEPLOY / "prometheus-alerts.yml").read_text())["groups"]
         rules = [rule for group in groups for rule in group["rules"]]
         assert len(rules) >= 8
-        _check_names([rule["expr"] for rule in rules], self.names)
+        _check_names([rule["expr"] for rule in rules], self.names | {"onevalue_client_staleness_seconds"})
         for rule in rules:
             assert rule["labels"]["severity"] in {"page", "ticket"}, rule
             assert set(rule["annotations"]) == {"summary", "description"}, rule
