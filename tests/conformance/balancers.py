@@ -9,6 +9,7 @@ from tests.lab.processes import Process, environment
 from tests.support.project.manifests import DEPLOY
 
 POD_ADDRESSES = tuple(f"10.0.0.{number}" for number in range(11, 100))
+SECTIONS = ("has-majority", "can-write", "flagd", "http")
 
 
 def set_nat(router, members, *, is_staggered=False):
@@ -84,7 +85,7 @@ class Haproxy:
     def _others_are(self, state):
         self._process.assert_running()
         log = self._process.output
-        return all(f"{proxy}/{member.name} is {state}" in log for proxy in ("flagd", "http") for member in self._others)
+        return all(f"{section}/{member.name} is {state}" in log for section in SECTIONS for member in self._others)
 
 
 class TlsHaproxy(Haproxy):
