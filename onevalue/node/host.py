@@ -21,6 +21,7 @@ from onevalue.node.assembly import Parts, join_targets
 from onevalue.node.certificate_monitor import certificate_monitors
 from onevalue.node.config import NodeConfig
 from onevalue.node.copied_directory import identity_of
+from onevalue.node.disk_probe import DiskProbe
 from onevalue.node.http_endpoint import endpoint_of
 from onevalue.node.lag import LagProbe
 from onevalue.node.log_messages import ChangeLogger, DebugLogger, log_start, named_by_container, renamed, warn
@@ -127,6 +128,7 @@ def host_services(config: NodeConfig, world: World, parts: Parts, web: WebServic
             reactor=reactor, store=parts.store, membership=parts.membership, interval_s=config.debug_interval_s
         ),
         world.lag,
+        DiskProbe(reactor, world.journal),
         *own_address(config, reactor, parts.membership),
         _KeptConnections(world),
     ]

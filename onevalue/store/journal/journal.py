@@ -115,7 +115,7 @@ class Journal:
         self._row_waiters: Waiters[JournalError | None] = Waiters()  # for the next transaction
         self._waiters = DurableWaiters(reactor, DURABLE_TIME_MAX_S, self._name)
         self._busy = False  # transactions are in progress
-        self._is_due = False  # write the backlog, or probe whether the disk has recovered
+        self._is_due = False  # write the backlog, or probe the disk
         self._timer: IDelayedCall | None = None  # sets `_is_due`
         self._flush_later = AfterDelivery(reactor, self._flush)
         self._stalled = self._closed = False
@@ -254,6 +254,11 @@ class Journal:
             self._flush()  # the reader expects the current state
         return self._reads.begin(reading) if self.refusal is None else fail(JournalError(self.refusal))
 
+    def probe(self) -> None:
+        """Test the disk with a small write, unless a transaction is running or scheduled. A failure sets `problem`."""
+        if not (self._busy or self._closing) and self._timer is None:
+            self._write_now()
+
     def check_permissions(self) -> None:
         """Raise JournalError if the current user cannot write the file. twistd may switch users after it was opened."""
         self._check_permissions()
@@ -317,7 +322,7 @@ class Journal:
         if self._closing:
             await self._disconnect()
         elif (self._backlog or self._backoff.delay_s) and self._timer is None:
-            self._timer = self._reactor.callLater(self._backoff.delay_s or LAZY_S, self._timer_fired)
+            self._timer = self._reactor.callLater(self._backoff.delay_s or LAZY_S, self._write_now)
 
     @property
     def _is_urgent(self) -> bool:
@@ -326,14 +331,14 @@ class Journal:
         waited_for = self._next_commit is not None or self._vote_waiter is not None or bool(self._row_waiters)
         return waited_for or received or self._is_due or (self._closing and bool(self._backlog))
 
-    def _timer_fired(self) -> None:
+    def _write_now(self) -> None:
         self._is_due = True
         self._flush()
 
     async def _write(self) -> None:
         """Write everything pending in one transaction, and report the result.
 
-        An empty transaction probes whether the disk has recovered.
+        An empty transaction probes the disk, and does not count as a commit.
         """
         cancel(self._timer)
         self._timer = None
@@ -368,7 +373,8 @@ class Journal:
             error = self._failed(reason, backlog)
         else:
             self._stalled = False
-            self.commit_times.observe(self._reactor.seconds() - began_s)
+            if not transaction.is_empty:
+                self.commit_times.observe(self._reactor.seconds() - began_s)
             self._succeeded(entries)
         cancel(stall)
         self._end_commit(error)

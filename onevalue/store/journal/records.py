@@ -192,3 +192,7 @@ class Transaction:
     writes: Sequence[OwnWrite] = ()
     dropped: int = 0
     hooks: Sequence[Hook] = field(default=(), compare=False)
+
+    @property
+    def is_empty(self) -> bool:
+        return not self.entries and self == Transaction(self.entries, replaces=self.replaces)
