@@ -100,6 +100,31 @@ async def test_a_frozen_node_is_reported_before_the_page_reconnects(sandbox, bro
     await page.lacks("#change-silence")
 
 
+@ensure_deferred
+async def test_an_idle_node_with_a_failed_disk_points_to_another(sandbox, browser):
+    (node, other), page = await shop(sandbox, 2), Switchboard(browser)
+    browser.open(node.url, calm=True)
+    await page.shows("#headline", "2 of 2 nodes", within_s=20)
+    await page.lacks("#failover")
+    (node.data_dir / "journal.sqlite").unlink()
+    await page.shows("#failover", f"{node.name} cannot save changes. Use another node: {other.name}", 30)
+    await page.click("#failover a")
+    await page.shows("#seen", other.name, 20)
+
+
+@ensure_deferred
+async def test_a_node_without_a_majority_says_so_and_keeps_its_switches(sandbox, browser):
+    (node, other), page = await shop(sandbox, 2), Switchboard(browser)
+    browser.open(node.url, calm=True)
+    await page.shows("#headline", "2 of 2 nodes", within_s=20)
+    await other.kill()
+    await page.shows("#failover", f"{node.name} reaches no majority", 30)
+    await page.click(switch(".shop.checkout"))
+    await page.shows("#change-silence", f"Use another node: {other.name}. If none responds, continue here.")
+    await page.confirm("INC-412")
+    assert (await value_of(node))["shop"]["checkout"] is False
+
+
 @pytest.mark.without("value-dir")  # thousands of files take seconds to write
 @ensure_deferred
 async def test_search_and_links_reach_flags_that_are_not_drawn(sandbox, browser):

@@ -156,7 +156,9 @@ def _events() -> Part:
                 "rollout": rollout,
             },
         ),
-        "LiveHosts": record({**hosts(), "generation": COUNT}, {"faulty_programs": faulty, **warnings()}),
+        "LiveHosts": record(
+            {**hosts(), "generation": COUNT}, {"faulty_programs": faulty, "lacks_majority": FLAG, **warnings()}
+        ),
         "LiveHistory": record(
             {"states": listed(record(state, {**credit(), "rollout": step})), "events": listed(event)}
         ),

@@ -202,7 +202,8 @@ class LiveTopics:
         hosts = await serialize_hosts(self._context)
         lacking = self._context.program_count.lacking()
         faulty = [index for index, program in enumerate(lacking) if program.has_fault]
-        return {**hosts, "generation": generation, "faulty_programs": faulty}
+        lacks_majority = self._context.health.fitness().lacks_majority
+        return {**hosts, "generation": generation, "faulty_programs": faulty, "lacks_majority": lacks_majority}
 
     async def history(self) -> dict[str, object]:
         while self._recent.compare_one():

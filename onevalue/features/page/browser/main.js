@@ -137,8 +137,8 @@ function frame() {
   const words = { live: isSilent ? "not responding" : "live", lost: "disconnected", denied: "no token" };
   setText("connection", words[connection] ?? connection);
   document.body.classList.toggle("silent", isSilent);
-  showSilence(isSilent || (connection === "lost" && hosts !== null));
   const { level, text, more } = sentence();
+  showFailover(isSilent || (connection === "lost" && hosts !== null), level);
   const remedies = connection === "live" ? (hosts?.health?.troubles ?? []).map(({ mend }) => mend) : [];
   const items = [...new Set(remedies)].filter(Boolean).map((text) => element("li", { text }));
   refresh(byId("remedies"), items);
@@ -165,28 +165,45 @@ function hasNewsOfHosts() {
   return page.state?.rollout !== undefined || !byId("programs-lacking").hidden;
 }
 
-/** In an open confirmation, say that the node is silent, and what to do. */
-function showSilence(isSilent) {
-  byId("change-silence").hidden = !isSilent;
-  if (!isSilent) return;
-  const silence = element("span", { text: `${page.hosts.name} is not responding.` });
-  refresh(byId("change-silence"), [silence, ...failoverAdvice(page.hosts)]);
+/** Say why this node is a bad place for a change, and where to go: below the headline, and in a confirmation. */
+function showFailover(isSilent, level) {
+  const fault = isSilent ? "is not responding." : faultOfNode();
+  const advice = () => (fault === "" ? [] : failoverAdvice(page.hosts));
+  const explained = () => [element("span", { text: `${page.hosts.name} ${fault}` }), ...advice()];
+  byId("change-silence").hidden = fault === "";
+  byId("failover").hidden = level === "good" || advice().length === 0; // the headline omits transient faults
+  if (fault === "") return;
+  refresh(byId("change-silence"), explained());
+  refresh(byId("failover"), isSilent ? advice() : explained()); // the headline reports silence
+}
+
+function faultOfNode() {
+  if (!page.live) return "";
+  if (!page.writable) return "cannot save changes.";
+  return page.hosts.lacks_majority ? "reaches no majority of the nodes, so a change here may miss most programs." : "";
 }
 
 /** Link to the same view on other nodes, but only if the browser has reached this one at its own address. */
-function failoverAdvice({ members, name }) {
-  const others = members.filter((host) => host.name !== name && host.http && host.condition !== "down");
+function failoverAdvice({ members, name, lacks_majority: lacksMajority }) {
+  // The majority, if there is one, consists of the nodes that this one cannot reach.
+  const isUnreachable = (host) => ["down", "suspect", "absent"].includes(host.condition);
+  const isCandidate = (host) => (lacksMajority ? isUnreachable(host) : host.http && !isUnreachable(host));
+  const candidates = members.filter((host) => host.name !== name && host.condition !== "left" && isCandidate(host));
+  const others = candidates.slice(0, HOSTS_OFFERED_MAX);
   if (others.length === 0) return [];
+  const mayBeLast = lacksMajority && page.writable;
+  const lastResort = element("span", { text: mayBeLast ? " If none responds, continue here." : "" });
   const address = members.find((host) => host.name === name)?.http;
   if (!address || element("a", { href: address }).origin !== location.origin) {
-    const text = " Behind a load balancer, wait a few seconds for another node. Otherwise open another node's page.";
-    return [element("span", { text })];
+    const names = others.map((host) => host.name).join(" or ");
+    const text = ` Open the web UI of ${names}. Behind a load balancer, wait a few seconds instead.`;
+    return [element("span", { text }), lastResort];
   }
-  const links = others.slice(0, HOSTS_OFFERED_MAX).map((host) => {
-    const link = element("a", { href: `${host.http}/${location.search}`, text: host.name });
-    return element("span", {}, " ", link);
+  const links = others.map((host, index) => {
+    const link = host.http ? element("a", { href: `${host.http}/${location.search}`, text: host.name }) : host.name;
+    return element("span", {}, " ", link, index === others.length - 1 ? "." : ",");
   });
-  return [element("span", { text: " Use another node:" }), ...links];
+  return [element("span", { text: " Use another node:" }), ...links, lastResort];
 }
 
 /** The headline. Problems of the page itself take precedence over the node's. */
