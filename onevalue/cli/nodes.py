@@ -5,11 +5,12 @@ import errno
 import os
 import ssl
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
+from onevalue.cli.node_choice import Choice, choose
 from onevalue.cli.output.progress import activity
 from onevalue.cli.subcommand import UsageError, path_in, seconds
 from onevalue.client.failover import CLOSED, Outcome, Request
@@ -17,6 +18,7 @@ from onevalue.client.http import TRUNCATED, trusted_in
 from onevalue.client.nodes import DEFAULT_URL, TIMEOUT_S, Nodes, split, url_of, variable
 from onevalue.client.responses import Response
 from onevalue.common.errors import UnreachableError
+from onevalue.common.fitness import FITNESS_HEADER
 
 REFUSED_WRITE_PAUSE_S = 0.25
 
@@ -49,6 +51,50 @@ class _CommandNodes(Nodes):
     def send(self, url: str, request: Request, more_s: float = 0.0) -> Outcome:
         with activity(f"waiting for {url}"):
             return super().send(url, request, more_s)
+
+
+class ChoosingNodes(_CommandNodes):
+    """Chooses one of several nodes at the first read, and sends later requests there.
+
+    Attributes:
+        credential_options: the options that another command needs for these nodes.
+    """
+
+    credential_options: Sequence[str] = ()
+    _choice: Choice | None = None
+
+    @property
+    def partitioned(self) -> list[str]:
+        """The URLs that were skipped for lack of a majority, unless a failover has led there after all."""
+        if self._choice is None:
+            return []
+        return [url for url in self._choice.partitioned if url != self.urls[0]]
+
+    def read(
+        self, path: str, more_s: float = 0.0, known: str | None = None, *, is_for_program: bool = False
+    ) -> Response:
+        if self._choice is not None:
+            return super().read(path, more_s, known, is_for_program=is_for_program)
+        request = Request("GET", path, headers={FITNESS_HEADER: "true"})
+
+        def choose_within(added_s: float) -> Choice:
+            return choose(self.urls, partial(self.send, request=request, more_s=more_s + added_s))
+
+        self._choice = retrying_once(partial(self._impatiently, choose_within))
+        self.urls = self._choice.urls
+        return self._choice.response
+
+    def ask(self, path: str, document: Mapping[str, Any], more_s: float = 0.0) -> Response:
+        self._require_choice()
+        return super().ask(path, document, more_s)
+
+    def post(self, *arguments: Any, **options: Any) -> Response:
+        self._require_choice()
+        return super().post(*arguments, **options)
+
+    def _require_choice(self) -> None:
+        if self._choice is None:
+            self.read("/v1/value")
 
 
 def retrying_once(read: Callable[[], _T]) -> _T:
@@ -117,6 +163,18 @@ def nodes_of(options: argparse.Namespace, *, writes: bool = False) -> Nodes:
         return _CommandNodes(urls, token, options.timeout, ca_file)
     except ValueError as error:
         raise UsageError(str(error)) from None
+
+
+def nodes_for_change(options: argparse.Namespace, *, is_dry_run: bool = False) -> Nodes:
+    """Return the client of a command that changes the document. It avoids nodes that are sick or partitioned."""
+    nodes = nodes_of(options, writes=not is_dry_run)
+    if len(nodes.urls) == 1:
+        return nodes
+    choosing = ChoosingNodes(nodes.urls, nodes.token, nodes.timeout_s, nodes.ca_file)
+    for option, file in (("--token-file", options.token_file), ("--ca-file", options.ca_file)):
+        if file is not None:
+            choosing.credential_options = [*choosing.credential_options, option, str(file)]
+    return choosing
 
 
 def has_https(urls: Iterable[str]) -> bool:

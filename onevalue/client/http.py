@@ -124,9 +124,10 @@ def exchange(url: str, request: Request, timeout_s: float, ca_file: str | None =
 
 
 def _exchange(url: str, request: Request, timeout_s: float, ca_file: str | None, address: str | None = None) -> Outcome:
-    deadline = Deadline(timeout_s)
     try:
-        sock = connect(url, deadline, ca_file, _resolve(url, address))
+        addresses = _resolve(url, address)
+        deadline = Deadline(timeout_s)  # only now, or one dead name server would make every node seem silent
+        sock = connect(url, deadline, ca_file, addresses)
     except (OSError, ValueError) as error:  # ValueError: invalid host name
         return NotSent(reason_of(error))
     with sock:

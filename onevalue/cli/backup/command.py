@@ -13,7 +13,7 @@ from urllib.parse import urlencode
 from onevalue.cli.backup.file import backup_lines, earlier_export, read_backup, write_backup
 from onevalue.cli.backup.succession import why_not_successor
 from onevalue.cli.inputs.prompts import confirm
-from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.nodes import add_node_options, nodes_for_change, nodes_of
 from onevalue.cli.output.changes import change_lines, diff
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, path_in, printable, utc
@@ -21,6 +21,7 @@ from onevalue.cli.writes.reviews import (
     print_plan,
     review_of,
 )
+from onevalue.cli.writes.skipped_nodes import warn_of_skipped_nodes
 from onevalue.cli.writes.writing import add_message_option, author
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, Response, document_of, reading_of
@@ -103,7 +104,7 @@ Restore the document, overrides and scoped tokens from a backup. Show the plan, 
 
 
 def restore(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    nodes = nodes_of(options, writes=True)
+    nodes = nodes_for_change(options)
     export = read_backup(options.file)[0]
     name = f"the backup of {utc(export['time'])}"
     message = f"{RESTORE_MARK} of {utc(export['time'])}"
@@ -129,6 +130,8 @@ def restore(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         if "tokens" in request:
             err.writelines(f"{printable(note)}\n" for note in done["notes"] if note not in notes)
             notes |= dict.fromkeys(done["notes"])
+    if plan["writes"]:
+        warn_of_skipped_nodes(nodes, current.value, plan["value"], err)
     if options.json:
         write_json({"value": plan["value"], "notes": [*notes]}, out)
     else:

@@ -10,7 +10,7 @@ from onevalue.cli.document.set import add_write_options
 from onevalue.cli.flags.change import change, overrides_of
 from onevalue.cli.flags.listing import print_flags
 from onevalue.cli.flags.request import FlagRequest
-from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.nodes import add_node_options, nodes_for_change, nodes_of
 from onevalue.cli.output.progress import without_progress
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.ramps.options import add_ramp_options, is_ramp, parse_steps
@@ -133,11 +133,10 @@ def flag(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
             return ramp(request, options, out, err)
     evaluates = options.user is not None or bool(options.context)
     _check_combination(options, writes=request.writes, evaluates=evaluates)
-    nodes = nodes_of(options, writes=request.writes and not options.dry_run)
     if request.writes:
-        change(request, options, nodes, out, err)
+        change(request, options, nodes_for_change(options, is_dry_run=options.dry_run), out, err)
     else:
-        _read(options, nodes, out, err, evaluates=evaluates)
+        _read(options, nodes_of(options), out, err, evaluates=evaluates)
     return Exit.DONE
 
 

@@ -15,7 +15,7 @@ from onevalue.cli.history.command import find_in_history, history_command, last_
 from onevalue.cli.history.pages import WANTED_DEFAULT, History, entries_in
 from onevalue.cli.inputs.prompts import confirm
 from onevalue.cli.inputs.value_arguments import key_name
-from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.nodes import add_node_options, nodes_for_change
 from onevalue.cli.output.changes import brief, credit, diff
 from onevalue.cli.subcommand import (
     CELL_SHOWN_MAX,
@@ -93,7 +93,7 @@ def _target(text: str) -> str | Path:
 
 
 def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    nodes = nodes_of(options, writes=True)
+    nodes = nodes_for_change(options)
     path: Path = ()
     wanted = options.tag
     if isinstance(wanted, tuple):

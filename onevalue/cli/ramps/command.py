@@ -10,7 +10,7 @@ from typing import TextIO
 from onevalue.cli.flags.planning import PlannedChange, check_in_advance, plan_change
 from onevalue.cli.flags.request import FlagRequest
 from onevalue.cli.inputs.value_arguments import key_name
-from onevalue.cli.nodes import nodes_of
+from onevalue.cli.nodes import nodes_for_change
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.ramps.options import RampTarget, check_ramp
 from onevalue.cli.ramps.runner import RunningRamp
@@ -28,6 +28,7 @@ from onevalue.cli.writes.reviews import (
     print_findings,
     review_of,
 )
+from onevalue.cli.writes.skipped_nodes import warn_of_skipped_nodes
 from onevalue.cli.writes.write_warnings import Warnings
 from onevalue.cli.writes.writing import Write
 from onevalue.client.nodes import Nodes
@@ -59,7 +60,7 @@ def ramp(request: FlagRequest, options: argparse.Namespace, out: TextIO, err: Te
     run_options = run_options_of(options, warnings)
     checks = checks_of(run_options)
     run_options = run_options._replace(check_every_s=run_options.check_every_s or CHECK_EVERY_DEFAULT_S)
-    nodes = nodes_of(options, writes=not options.dry_run)
+    nodes = nodes_for_change(options, is_dry_run=options.dry_run)
     target = RampTarget(request.path, request.rule)
     # The position comes first, so that the ramp's first write fails if the flag changes after the checks below.
     writes = RampWrites(nodes, target.path, min(TTL_MAX_S, max(TTL_MIN_S, 2 * run_options.every_s)))
@@ -81,6 +82,7 @@ def ramp(request: FlagRequest, options: argparse.Namespace, out: TextIO, err: Te
             writes.await_rule()
         if (status := running.run()) != Exit.DONE:
             return status
+        warn_of_skipped_nodes(nodes, before.value, outcome.write.makes, err)
         print_findings(_notes_at_end(outcome, nodes), "written", err)
     if options.json:
         write_json({"findings": []} if options.dry_run else nodes.whole().document, out)

@@ -5,7 +5,7 @@ import time
 from typing import TextIO
 from urllib.parse import urlencode
 
-from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.nodes import add_node_options, nodes_for_change, nodes_of
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.status.command import conflict_lines
 from onevalue.cli.status.fleet import OTHER_HOSTS, shortfall
@@ -41,7 +41,7 @@ def dismiss(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     query = urlencode({"author": author(), "message": options.message or ""})
     if options.program is not None:
         return _dismiss_program(options, f"/v1/dismiss?{query}", out)
-    nodes = nodes_of(options, writes=True)
+    nodes = nodes_for_change(options)
     response = nodes.post(f"/v1/dismiss?{query}", {"names": [*options.path]}, "the conflicts were dismissed")
     document = document_of(response)
     lines = conflict_lines(document.get("lost") or [], time.time())

@@ -26,6 +26,7 @@ from onevalue.cli.writes.reviews import (
     review_of,
     submission_of,
 )
+from onevalue.cli.writes.skipped_nodes import warn_of_skipped_nodes
 from onevalue.cli.writes.ttl import timer_lines
 from onevalue.client.failover import Request, proposed_state
 from onevalue.client.nodes import Nodes
@@ -206,6 +207,7 @@ def send_and_report(
         written = write.send(nodes)
     except UnconfirmedError as error:  # the write was still applied
         print_outcome(review_of(old, write.makes, nodes, asked, is_written=True), err, is_interactive=False)
+        warn_of_skipped_nodes(nodes, old, write.makes, err, named=write.named, for_s=write.for_s)
         raise UnconfirmedError(f"{error}{_problems_suffix(nodes)}", error.status, error.document) from None
     written = _sharing_with(written, old)
     depends_on_state = before is not None and (write.method == "PATCH" or write.if_match is not None)
@@ -225,6 +227,7 @@ def send_and_report(
     err.writelines(f"onevalue: {line}\n" for line in _ttl_notices(write, written, before))
     if fleet is not None and fleet.is_alone:
         _warn_not_replicated(fleet, err)
+    warn_of_skipped_nodes(nodes, old, write.makes, err, named=write.named, for_s=write.for_s)
     if "superseded_by" in written.document:
         newer = reading_of(written.document["superseded_by"]).tag
         err.write(f"onevalue: written, and superseded by {newer}\n")

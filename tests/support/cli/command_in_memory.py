@@ -16,6 +16,7 @@ from onevalue.client import http as wire
 from onevalue.client.failover import Lost, NotSent, Outcome, Request
 from onevalue.client.responses import Response
 from onevalue.common.caching import cached_property
+from onevalue.common.fitness import FITNESS_HEADER, parse_fitness
 from onevalue.common.members import QueryResult
 from onevalue.common.types import Generation
 from onevalue.features.rollouts.news import News, encode_news
@@ -80,7 +81,8 @@ class CommandTestCase(SynchronousTestCase):
         while not (responses := wire_.take_responses()) and self.node.clock.seconds() < until:
             self.node.clock.advance(0.1)
         [response] = responses
-        return Response(response.status, response.headers.get("etag"), response.body)
+        fitness = parse_fitness(response.headers.get(FITNESS_HEADER.lower()))
+        return Response(response.status, response.headers.get("etag"), response.body, fitness)
 
     def add_responding_members(self, **hosts: Mapping[str, object]) -> None:
         """Add these hosts as members that respond to health queries. By default they are in sync."""

@@ -1,0 +1,53 @@
+"""After a write, name the partitioned nodes that the command has skipped, and say how to write there too."""
+
+import shlex
+from collections.abc import Sequence
+from typing import TextIO
+
+from onevalue.cli.nodes import ChoosingNodes
+from onevalue.cli.subcommand import json_text, printable
+from onevalue.client.nodes import Nodes
+from onevalue.document.diffs import differences
+from onevalue.document.paths import ABSENT, Path, command_for, find
+from onevalue.document.values import Value
+
+COMMAND_LENGTH_MAX = 2000  # nobody copies a longer command from a terminal
+
+
+def warn_of_skipped_nodes(
+    nodes: Nodes, old: Value, new: Value, err: TextIO, *, named: Sequence[Path] = (), for_s: float | None = None
+) -> None:
+    """Suggest a `set` of the `named` keys, or else of the changed keys.
+
+    The user's own command would not do. At a node with another history, `undo` would revert another write.
+    """
+    if not isinstance(nodes, ChoosingNodes) or not nodes.partitioned:
+        return
+    paths = named or [change.path for change in differences(old, new)]
+    suggest_for_skipped_nodes(nodes, _set_command(paths, new, for_s), err)
+
+
+def suggest_for_skipped_nodes(nodes: Nodes, command: str | None, err: TextIO) -> None:
+    if not isinstance(nodes, ChoosingNodes):
+        return
+    for url in nodes.partitioned:
+        err.write(f"onevalue: skipped {url}, which is partitioned. Programs there may lack this write.\n")
+        connection = shlex.join(["--url", url, *nodes.credential_options])
+        if command is None:
+            err.write(printable(f"  To write a key there too: onevalue set .KEY=VALUE {connection}") + "\n")
+        else:
+            err.write(printable(f"  To write there too: {command} {connection}") + "\n")
+
+
+def _set_command(paths: Sequence[Path], new: Value, for_s: float | None) -> str | None:
+    """Return None if no short command writes exactly these keys."""
+    texts = {}
+    for path in paths:
+        item = find(new, path)
+        if not path or item is None:  # `set` removes a key that it assigns null
+            return None
+        texts[path] = "" if item is ABSENT else json_text(item)
+    command = command_for(texts, for_s or 0.0)
+    if not texts or len(command) > COMMAND_LENGTH_MAX:
+        return None
+    return command

@@ -1,0 +1,179 @@
+"""With several URLs, a command that changes the document avoids sick and partitioned nodes."""
+
+import json
+import shlex
+from dataclasses import replace
+
+from onevalue.client.failover import TIMED_OUT, Lost
+from onevalue.common.members import Status
+from onevalue.common.types import Generation
+from onevalue.store.state import State
+from tests.support.cli.command_in_memory import CommandTestCase, json_response
+from tests.support.fakes import make_member
+from tests.support.web.node import WebNode
+
+FIRST, SECOND, THIRD = URLS = [f"http://10.0.0.{number}:8080" for number in (1, 2, 3)]
+VALUE = {"checkout": True, "limit": 1}
+
+
+class ChoiceTestCase(CommandTestCase):
+    """Three nodes that do not replicate, so that a write shows where it went."""
+
+    def setUp(self):
+        super().setUp()
+        self.environ["ONEVALUE_URL"] = ",".join(URLS)
+        self.nodes = {}
+        self.delays_s = {}
+        self.older = set()
+        for url in URLS:
+            self.start(url)
+
+    def start(self, url, cluster_name="production", generation=4):
+        state = State(Generation(generation), VALUE, "n2", 1_700_000_000.0)
+        self.node = self.nodes[url] = WebNode(state=state, cluster_name=cluster_name)
+        self.add_responding_members(n2={}, n3={})
+
+    def exchange(self, url, request, timeout_s, ca_file):
+        if self.delays_s.get(url, 0) > timeout_s:
+            self.asked.append((url, request, timeout_s))
+            return Lost(TIMED_OUT)
+        self.node = self.nodes[url]
+        response = super().exchange(url, request, timeout_s, ca_file)
+        if url in self.older:
+            return replace(response, fitness=None)
+        return response
+
+    def partition(self, *urls):
+        others = [make_member(name, http="http:8080", status=Status.FAILED) for name in ("n2", "n3")]
+        for url in urls:
+            self.nodes[url].membership.set_members(make_member("n1", http="http:8080"), *others)
+
+    def break_disk(self, *urls):
+        for url in urls:
+            self.nodes[url].journal.problem = "the disk is full"
+
+    def succeed(self, *words, **more):
+        status, _, err = self.run_(*words, **more)
+        assert status == 0, err
+        return err
+
+    def node_of_switch(self):
+        self.err = self.succeed("flag", ".checkout", "off")
+        [url] = [url for url, request, _ in self.asked if request.method == "PATCH"]
+        assert self.nodes[url].store.current.value["checkout"] is False
+        return url
+
+
+class ChoiceTests(ChoiceTestCase):
+    def test_a_healthy_cluster_gets_the_same_requests_as_one_url(self):
+        assert self.node_of_switch() == FIRST
+        with_three = [(url, request.path) for url, request, _ in self.asked]
+        self.setUp()
+        self.environ["ONEVALUE_URL"] = FIRST
+        self.node_of_switch()
+        assert [(url, request.path) for url, request, _ in self.asked] == with_three
+
+    def test_a_partitioned_node_gets_only_the_first_read(self):
+        self.partition(FIRST)
+        assert self.node_of_switch() == SECOND
+        assert {url for url, _, _ in self.asked[1:]} == {SECOND}
+
+    def test_a_failed_disk_is_skipped_without_a_warning(self):
+        self.break_disk(FIRST)
+        assert self.node_of_switch() == SECOND
+        assert "skipped" not in self.err
+
+    def test_the_search_continues_after_a_node_that_is_only_better(self):
+        self.break_disk(FIRST)
+        self.partition(SECOND)
+        assert self.node_of_switch() == THIRD
+
+    def test_a_partitioned_node_is_used_if_no_other_can_write(self):
+        self.partition(SECOND)
+        self.break_disk(FIRST, THIRD)
+        assert self.node_of_switch() == SECOND
+
+    def test_without_any_majority_the_order_is_kept(self):
+        self.partition(*URLS)
+        assert self.node_of_switch() == FIRST
+        assert "skipped" not in self.err
+
+    def test_the_last_survivor_waits_one_second_for_each_dead_node(self):
+        self.delays_s = {FIRST: 99, THIRD: 99}
+        self.partition(SECOND)
+        assert self.node_of_switch() == SECOND
+        assert [timeout_s for url, _, timeout_s in self.asked if url != SECOND] == [1, 1]
+
+    def test_if_all_nodes_are_slow_they_get_the_full_timeout(self):
+        self.delays_s = dict.fromkeys(URLS, 3)
+        self.partition(FIRST)
+        assert self.node_of_switch() == SECOND
+
+    def test_neither_another_cluster_nor_an_empty_node_is_preferred(self):
+        self.partition(FIRST)
+        self.start(SECOND, cluster_name="staging")
+        self.start(THIRD, generation=0)
+        assert self.node_of_switch() == FIRST
+
+    def test_a_node_of_an_earlier_release_is_not_left(self):
+        self.partition(FIRST)
+        self.older = {FIRST}
+        assert self.node_of_switch() == FIRST
+
+    def test_a_node_of_an_earlier_release_is_no_proof_of_a_majority(self):
+        self.partition(FIRST)
+        self.older = {SECOND, THIRD}
+        assert self.node_of_switch() == FIRST
+
+    def test_a_node_of_an_earlier_release_is_preferred_to_a_failed_disk(self):
+        self.break_disk(FIRST)
+        self.older = {SECOND}
+        assert self.node_of_switch() == SECOND
+
+    def test_a_token_that_one_node_refuses_is_tried_only_at_a_majority(self):
+        self.script["GET /v1/value"] = [json_response(401, {"detail": "unknown token"})]
+        self.partition(SECOND)
+        assert self.node_of_switch() == THIRD
+
+    def test_a_command_that_begins_with_a_write_chooses_too(self):
+        self.partition(FIRST)
+        self.succeed("dismiss")
+        assert [url for url, request, _ in self.asked if request.method == "POST"] == [SECOND]
+
+    def test_status_stays_at_the_first_node(self):
+        self.partition(FIRST)
+        self.run_("status")
+        assert {url for url, _, _ in self.asked} == {FIRST}
+
+
+class SuggestionTests(ChoiceTestCase):
+    def setUp(self):
+        super().setUp()
+        self.partition(FIRST)
+
+    def suggestion_after(self, *words):
+        err = self.succeed(*words)
+        assert f"skipped {FIRST}" in err
+        return shlex.split(err.partition("there too: onevalue")[2].splitlines()[0])
+
+    def test_the_suggested_command_writes_the_same_keys_at_the_skipped_node(self):
+        self.succeed(*self.suggestion_after("set", ".limit=null", ".banner=" + json.dumps("it's \x1b$HOME")))
+        assert self.nodes[FIRST].store.current.value == {"checkout": True, "banner": "it's \x1b$HOME"}
+
+    def test_a_repeated_switch_keeps_its_key_and_ttl(self):
+        for _ in range(2):
+            words = self.suggestion_after("flag", ".checkout", "off", "--for", "1h")
+            assert words == ["set", ".checkout=false", "--for", "3600s", "--url", FIRST]
+
+    def test_an_undo_is_suggested_by_its_effect(self):
+        self.succeed("set", ".limit=2")
+        self.succeed("set", ".limit=3")
+        assert self.suggestion_after("undo", "--yes") == ["set", ".limit=2", "--url", FIRST]
+
+    def test_a_change_that_no_short_command_makes_gets_a_template(self):
+        for words in ([".banner=" + "x" * 3000], ['{"checkout": null}'], ["7"]):
+            assert ".KEY=VALUE" in self.suggestion_after("set", *words, "--yes")
+
+    def test_a_dry_run_plans_at_the_same_node_and_suggests_nothing(self):
+        assert "skipped" not in self.succeed("flag", ".checkout", "off", "--dry-run")
+        assert self.asked[-1][0] == SECOND
