@@ -21,14 +21,14 @@ from onevalue.flags.audiences.conditions import Condition
 from onevalue.flags.audiences.numbers import exact_number
 from onevalue.flags.audiences.spellings import percent_of
 from onevalue.flags.audiences.splits import split_problem, total_problem
-from onevalue.flags.export import Export
+from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag, SettingWithExceptions
 from onevalue.flags.findings import first_warnings
 from onevalue.flags.flagd.definitions import faults_of
 from onevalue.flags.flagd.limits import unwrapped_rules
 from onevalue.flags.flagd.rules import shown, shown_name
 from onevalue.flags.near_misses import near_misses
-from onevalue.flags.shapes import Kind
+from onevalue.flags.shapes import Kind, is_audience_flag, kind_of
 from onevalue.flags.slips.fields import slips_in_flag
 from onevalue.flags.slips.names import entry_mistake
 
@@ -236,6 +236,25 @@ def is_on(flag: ExportedFlag) -> bool:
     rules, is_wrapped = unwrapped_rules(source)
     serves = bool(rules) or not is_boolean(flag) or _default_value(flag) is True
     return source["state"] == "ENABLED" and serves and not is_wrapped
+
+
+def flag_around(document: Value, path: Path) -> Path:
+    """Return the path of the flag that a key is a field of, or else the key's own."""
+    for end in range(1, len(path)):
+        if kind_of(find(document, path[:end]), path[:end]) is not Kind.GROUP:
+            return path[:end]
+    return path
+
+
+def is_off_in(document: Value, path: Path) -> bool:
+    item = find(document, path)
+    if kind_of(item, path) in {Kind.PLAIN, Kind.GROUP}:
+        return item is False
+    if is_audience_flag(item):  # this is only faster
+        return item.get("enabled") is not True
+    alone = {"flag": item, "$evaluators": find(document, ("$evaluators",), None)}  # cheaper than the whole export
+    flag = export(alone).at(("flag",))
+    return flag is not None and not is_on(flag)
 
 
 def is_boolean(flag: ExportedFlag) -> bool:

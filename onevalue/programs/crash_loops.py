@@ -23,7 +23,7 @@ from onevalue.programs.stream_table import StreamTable
 from onevalue.programs.streams import REMEMBERED_S, Application, Stream
 from onevalue.store.store import Change, Store
 
-EXITS_MIN: Final = LOOP_LENGTH + 1  # three deployments in a row must not page anyone
+EXITS_MIN: Final = LOOP_LENGTH + 1  # three deployments in a row must not fail the check
 STREAMS_PER_S: Final = 4000  # a search reads all streams, so with many of them it is repeated less often
 
 STABLE_S: Final = 10.0
@@ -75,7 +75,7 @@ class CrashLoops:
             text = (
                 f"program {name} on {loop.replica} has restarted {loop.restarts} times since write {tag} ({evidence})"
             )
-            remedy = f"check its log. If that write is the cause: onevalue undo {tag} (if not: {dismiss_command(name)})"
+            remedy = _remedy(name, loop.write)
             if loop.members == {self._host}:
                 problems.append(Problem(text, remedy, here=True))
             elif len(loop.members) > 1:
@@ -141,6 +141,12 @@ class CrashLoops:
                 relapses = sum(ended_s < run.began_s for run in _exits(runs))
                 return is_running and relapses < LOOP_LENGTH
         return False
+
+
+def _remedy(name: str, write: SeenWrite) -> str:
+    if write.may_be_kill_switch:
+        return f"check its log. If these exits are normal: {dismiss_command(name)}"
+    return f"check its log. If that write is the cause: onevalue undo {write.tag} (if not: {dismiss_command(name)})"
 
 
 def _has_exited(run: Run) -> bool:

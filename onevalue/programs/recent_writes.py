@@ -9,6 +9,8 @@ from onevalue.common.escaping import ellipsized, escape_controls
 from onevalue.common.wording import and_more
 from onevalue.document.diffs import Difference
 from onevalue.document.paths import path_text
+from onevalue.document.values import Value
+from onevalue.flags.controls import flag_around, is_off_in
 from onevalue.flags.selectors import selections
 from onevalue.flags.shapes import name_of
 from onevalue.programs.runs import Run
@@ -18,6 +20,7 @@ from onevalue.store.transition import EVERYWHERE
 WRITES_MAX: Final = 4096
 ROLLBACKS_MAX: Final = 64
 ROOTS_MAX: Final = 8  # a write to more top-level keys is taken to concern every program
+DIFFERENCES_CHECKED_MAX: Final = 64  # checking more for a kill switch would delay the write
 KEY_SHOWN_MAX: Final = 60
 TRANSIT_TIME_MAX_S: Final = 1.0  # a write that seems to have taken longer may come from a slow clock
 
@@ -32,6 +35,7 @@ class SeenWrite(NamedTuple):
         tag: "" for a stage or a rollback, which the rollout judges itself.
         roots: the first parts of the changed flags' names; None if it may have changed any flag.
         summary: such as ".shop.parser by ann".
+        may_be_kill_switch: whether it turned a switch off, or has too many changes to check that.
     """
 
     time_s: float
@@ -39,6 +43,7 @@ class SeenWrite(NamedTuple):
     tag: str = ""
     roots: frozenset[str] | None = None
     summary: str = ""
+    may_be_kill_switch: bool = False
 
     def may_reach(self, selector: str | None) -> bool:
         # `Trial.reaches` is exact, but would keep two documents for each write.
@@ -74,7 +79,8 @@ class WriteLog:
                 self.rollbacks.append((self._rollout_began_s, now))
         elif differences := transition.differences:
             summary = _summary(differences, change.new.author or f"someone on {change.new.origin}")
-            self.writes.append(SeenWrite(now, transit_s, change.new.tag, _roots(differences), summary))
+            may_kill = _may_be_kill_switch(change.old.value, change.new.value, differences)
+            self.writes.append(SeenWrite(now, transit_s, change.new.tag, _roots(differences), summary, may_kill))
 
     def forget_before(self, time_s: float) -> None:
         while self.writes and self.writes[0].time_s < time_s:
@@ -106,6 +112,13 @@ def _roots(differences: Sequence[Difference]) -> frozenset[str] | None:
     if len(roots) > ROOTS_MAX or not roots.isdisjoint(_SHARED_ROOTS):
         return None
     return roots
+
+
+def _may_be_kill_switch(old: Value, new: Value, differences: Sequence[Difference]) -> bool:
+    if len(differences) > DIFFERENCES_CHECKED_MAX:
+        return True
+    flags = {flag_around(new, difference.path) for difference in differences}
+    return any(is_off_in(new, flag) and not is_off_in(old, flag) for flag in flags)
 
 
 def _summary(differences: Sequence[Difference], author: str) -> str:
