@@ -90,8 +90,26 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} knows of a program that has not returned since its node failed"
+          summary: "{{ $labels.instance }} knows of a program that has lost its node or proxy, and lacks a change"
           description: "It may be using a stale value. `onevalue status --all` lists such programs."
+
+      - alert: OneValueProgramsDisconnected
+        # A dead proxy looks like an application that was stopped, so this must not page.
+        expr: max by (job) (onevalue_programs_possibly_cut_off) > 0
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Programs of {{ $labels.job }} have disconnected together"
+          description: "They were stopped, or their proxy has failed. `onevalue status` names them and the proxy."
+
+      - alert: OneValueCrashLoop
+        # A script that is run repeatedly looks the same, so this must not page.
+        expr: max by (job) (onevalue_crash_loops) > 0
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "A program of {{ $labels.job }} has kept restarting since a write"
+          description: "`onevalue status` names the program and the write. The program's log says whether it crashes."
 
       - alert: OneValueProgramStale
         # Programs export this gauge themselves, so it also covers those that no node has ever seen.
@@ -120,9 +138,11 @@ groups:
           description: "`onevalue status` shows the name that it claims. If it is yours, give it a valid token."
 
       - alert: OneValueHostUnhealthy
-        # Whatever makes `onevalue status --check` exit with 1, unless a more specific alert pages for this host.
+        # Whatever makes `onevalue status --check` exit with 1, unless a more specific alert pages for this host,
+        # or its only problems are suspected crash loops.
         expr: |
           onevalue_troubles{where="here"} > 0
+          unless on (job, instance) (onevalue_troubles{where="here"} <= on (job, instance) onevalue_crash_loops)
           unless on (job, instance) ALERTS{severity="page", alertname!="OneValueHostUnhealthy"}
         for: 5m
         labels: {severity: page}
@@ -155,12 +175,13 @@ groups:
           description: "It is in its initial sync, or is shutting down. /readyz says why."
 
       - alert: OneValueAllDown
-        expr: max by (job) (up) == 0 and on (job) last_over_time(onevalue_info[1d])
+        # If service discovery drops all targets, `up` is absent instead of 0.
+        expr: max by (job) (last_over_time(onevalue_info[1d])) unless on (job) up == 1
         for: 2m
         labels: {severity: page}
         annotations:
           summary: "No node of {{ $labels.job }} can be scraped"
-          description: "All nodes are down or unreachable from Prometheus, so their other alerts cannot fire."
+          description: "All nodes are down, unreachable or no longer discovered, so their other alerts cannot fire."
 
       - alert: OneValueDown
         # Covers any job, whatever its name, that had a OneValue node in the last day.

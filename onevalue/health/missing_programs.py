@@ -17,6 +17,7 @@ ALARM_AFTER_S: Final = 30.0
 _EVENTS: Final = {
     Ending.CLOSED: "several hosts behind {peer} disconnected together",
     Ending.FAILED: "{member} went down",
+    Ending.STOPPED: "{member} stopped",
     Ending.ENDED: "{member} disconnected it",
     Ending.DROPPED: "{member} disconnected it for not reading",
     Ending.SILENT: "its host went silent",
@@ -29,17 +30,21 @@ class Missing(NamedTuple):
     Attributes:
         lacking_s: how long it has lacked a write; None if it has the value.
         is_certain: False if it may have returned without this node being able to see that.
+        may_have_ended: whether an ordinary event explains its absence, as when its host is shut down.
     """
 
     stream: Stream
     lacking_s: float | None
     is_certain: bool
+    may_have_ended: bool
+
+    @property
+    def is_overdue(self) -> bool:
+        return self.is_certain and self.lacking_s is not None and self.lacking_s >= ALARM_AFTER_S
 
     @property
     def is_alarming(self) -> bool:
-        """After any other ending than these two, the program may just have been drained."""
-        has_failed = self.stream.ending in {Ending.FAILED, Ending.DROPPED}
-        return has_failed and self.is_certain and self.lacking_s is not None and self.lacking_s >= ALARM_AFTER_S
+        return self.is_overdue and not self.may_have_ended
 
     def reason(self, now: float) -> str:
         """Such as "has not been seen since m1 went down, 40 s ago"."""
@@ -49,8 +54,12 @@ class Missing(NamedTuple):
         peer = stream.address or stream.member
         event = _EVENTS[stream.ending or Ending.FAILED].format(member=stream.member, peer=peer)
         ago = coarse_duration(now - stream.ended_s) or "a few seconds"
-        doubt = "" if self.is_certain else " (it may have returned)"
-        return f"has not been seen since {event}, {ago} ago{doubt}"
+        reason = f"has not been seen since {event}, {ago} ago"
+        if not self.is_certain:
+            return f"{reason} (it may have returned)"
+        if self.may_have_ended:
+            return f"{reason} (it may have ended)"
+        return reason
 
 
 def tally_of(missing: Sequence[Missing], now: float) -> Tally:

@@ -61,7 +61,7 @@ class StatusResponder:
             report=self.applied.report,
             problem=self.journal.problem,
             warning=self.health.warning(),
-            advisory=next((advisory.text for advisory in self.health.advisories()), ""),
+            advisory=self.health.advisory(),
             rollout=trial_id,
             works=works,
             watchers=self.applied.watcher_statuses(trial_id),

@@ -12,12 +12,12 @@ from math import inf
 from typing import Final, NamedTuple
 
 from onevalue.programs.dismissals import Alarm
+from onevalue.programs.dismissed_refusals import DismissedRefusals
 from onevalue.programs.stream_table import StreamTable
 from onevalue.programs.streams import REFUSED, Application, OwnStream
 
 ALARM_AFTER_S: Final = 15.0  # a client that one node refuses has found another by then
 REFUSAL_SHOWN_S: Final = 120.0  # providers may wait that long before they retry
-DISMISSED_S: Final = 86400.0
 SILENCE_MIN_S: Final = 10.0
 MISSED_RETRIES_MAX: Final = 3
 
@@ -29,6 +29,8 @@ PROCESSES_MAX: Final = 32  # of one record
 
 UNKNOWN: Final = "unknown"
 """The name by which an operator dismisses all unknown programs."""
+
+_ANY_TOKEN: Final = b"*"
 
 
 class Timing(NamedTuple):
@@ -105,14 +107,13 @@ class Refusals:
         fate_of: returns what became of a token that the cluster once accepted, such as "was revoked"; otherwise "".
     """
 
-    def __init__(self, seconds: Callable[[], float], table: StreamTable) -> None:
+    def __init__(self, seconds: Callable[[], float], wall_clock: Callable[[], float], table: StreamTable) -> None:
         self.fate_of: Callable[[bytes], str] = lambda _: ""
+        self.dismissed = DismissedRefusals(wall_clock)
         self._seconds = seconds
         self._table = table
         self._records: dict[object, Refusal] = {}
         self._counts: Counter[bytes] = Counter()  # by credential
-        self._dismissed_s: dict[tuple[str, bytes], float] = {}  # by name and token
-        self._unknown_dismissed_s = -inf
 
     def __len__(self) -> int:
         return len(self._records)
@@ -169,7 +170,7 @@ class Refusals:
         """Return the programs that still try and are not dismissed, the oldest first."""
         now = self._seconds()
         recent = (record for record in self._records.values() if now - record.last_s < record.silence_max_s)
-        trying = [record for record in recent if not self._is_dismissed(record, now)]
+        trying = [record for record in recent if not self._is_dismissed(record)]
         connected_s = self._last_connections(trying)
         return [record for record in trying if connected_s.get(record.stream.name_and_host, -inf) <= record.last_s]
 
@@ -200,21 +201,13 @@ class Refusals:
 
     def alarms(self) -> Iterator[Alarm]:
         # Even without unknown programs here: a proxy may send their next attempts to this node.
-        yield Alarm(Application(UNKNOWN, None), self._dismiss_unknown)
+        yield Alarm(Application(UNKNOWN, None), partial(self.dismissed.add, UNKNOWN, _ANY_TOKEN))
         for record in self._records.values():
             if record.credential:
-                yield Alarm(record.stream.application, partial(self._dismiss, record.stream))
+                stream = record.stream
+                yield Alarm(stream.application, partial(self.dismissed.add, stream.name, stream.token))
 
-    def _is_dismissed(self, record: Refusal, now: float) -> bool:
-        dismissed_s = self._unknown_dismissed_s
-        if record.credential:
-            dismissed_s = self._dismissed_s.get((record.stream.name, record.stream.token), -inf)
-        return now - dismissed_s < DISMISSED_S
-
-    def _dismiss_unknown(self) -> None:
-        self._unknown_dismissed_s = self._seconds()
-
-    def _dismiss(self, stream: OwnStream) -> None:
-        self._dismissed_s[stream.name, stream.token] = self._seconds()
-        if len(self._dismissed_s) > REFUSALS_MAX:
-            del self._dismissed_s[next(iter(self._dismissed_s))]
+    def _is_dismissed(self, record: Refusal) -> bool:
+        if self.dismissed.includes(record.stream.name, record.stream.token):
+            return True  # even if only another node knew the program
+        return not record.credential and self.dismissed.includes(UNKNOWN, _ANY_TOKEN)

@@ -76,11 +76,11 @@ class Programs:
         unnamed_read: sent when a program that has no listed stream reads the whole value.
     """
 
-    def __init__(self, seconds: Callable[[], float], store: Store) -> None:
+    def __init__(self, seconds: Callable[[], float], wall_clock: Callable[[], float], store: Store) -> None:
         self.run = tag_of(store.writer.encode())[:RUN_LENGTH]
         self.version = Version()
         self.table = StreamTable()
-        self.refusals = Refusals(seconds, self.table)
+        self.refusals = Refusals(seconds, wall_clock, self.table)
         self.changed: Signal[[Stream]] = Signal(store.on_error)
         self.unnamed_read: Signal[[]] = Signal(store.on_error)
         self._seconds = seconds
@@ -259,7 +259,7 @@ class Programs:
         self.changed.send(stream)
 
     def amend(self, stream: Stream) -> None:
-        """Announce a change to `silent_s`, `is_frozen` or `failed_trial` of one of this node's streams."""
+        """Announce a change to a shared field of one of this node's streams, such as `is_frozen`."""
         self.changed.send(stream)
 
     def restore(self, stream: Stream) -> None:
@@ -378,6 +378,8 @@ class Programs:
             return f"{self._store.host} has too many programs to count"
         if now - self._rebuilt_s < REMEMBERED_S:
             return "the cluster was rebuilt"
+        if self.table.unconfirmed.retrying(now):
+            return "a program keeps connecting without confirming"
         return ""
 
     def problems(self, *, failure_is_reported: bool) -> Iterator[Problem]:

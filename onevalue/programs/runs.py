@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from onevalue.programs.replicas import replica_of
 from onevalue.programs.streams import UNCONFIRMED, Ending, Stream
+from onevalue.programs.unconfirmed import keeps_retrying
 
 PROBE_DELAY_MAX_S: Final = 0.5
 """A change can freeze a program before it has responded to a probe that was sent this much earlier."""
@@ -72,6 +73,8 @@ def runs_of(
         by_process[stream.process or stream.id].append(stream)
     runs = []
     for own in by_process.values():
+        if keeps_retrying(own):
+            continue  # it has neither received a change nor exited
         last = _last_stream(own)
         replica = replica_of(last, shared)
         run = Run(

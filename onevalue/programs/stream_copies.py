@@ -69,7 +69,7 @@ class Copies:
         for stream in changes.streams:
             self._update(copy, stream)
         if changes.is_last:
-            self.lose(changes.member, Ending.ENDED)
+            self.lose(changes.member, Ending.STOPPED)
         self._table.prune(now)
 
     def _update(self, copy: Copy, new: Stream) -> None:
@@ -78,6 +78,8 @@ class Copies:
             return  # from a copied data directory
         if known is not None and known.ending is not None and new.ending is Ending.FAILED:
             return  # the member has read this from its disk, which is less recent than our copy was
+        if known is not None and known.ending is Ending.STOPPED and new.ending is Ending.ENDED:
+            return  # the same ending, from a member of release 0.9 that has restarted
         if new.ending is None and new.id not in copy.open and len(copy.open) >= PROGRAMS_MAX:
             return
         if known is None:
@@ -88,6 +90,7 @@ class Copies:
             known.silent_s = new.silent_s
             known.is_frozen = new.is_frozen
             known.failed_trial = new.failed_trial
+            known.is_dismissed |= new.is_dismissed
         if known.ending is None:
             copy.open[known.id] = known
         else:

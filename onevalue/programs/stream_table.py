@@ -10,6 +10,7 @@ from typing import Final
 from onevalue.programs.joint_endings import JointEndings
 from onevalue.programs.streams import REFUSED, REMEMBERED_S, UNCONFIRMED, Ending, Label, Stream
 from onevalue.programs.succession import Unreplaced, unreplaced
+from onevalue.programs.unconfirmed import UnconfirmedStreams
 
 CLOSED_MAX: Final = 60_000
 LOST_MAX: Final = 120_000
@@ -36,10 +37,12 @@ class StreamTable:
         self.overflowed_s = -inf
         self.closings = 0
         self.joint_endings = JointEndings()
+        self.unconfirmed = UnconfirmedStreams(self.first_and_last_of)
         self._by_id: dict[str, Stream] = {}
         self._by_label: dict[Label, dict[str, Stream]] = {}
         self._processes: dict[tuple[str, str], _Process] = {}  # by name and process id
         self._open_by_address: Counter[str] = Counter()
+        self._open_by_name: Counter[str] = Counter()
         self._closed: OrderedDict[str, Stream] = OrderedDict()  # these two are roughly in the order of ending
         self._lost: OrderedDict[str, Stream] = OrderedDict()
         self._unreplaced: dict[Label, list[Unreplaced]] = {}
@@ -66,6 +69,9 @@ class StreamTable:
 
     def has_open_stream(self, address: str) -> bool:
         return address in self._open_by_address
+
+    def has_open_stream_named(self, name: str) -> bool:
+        return name in self._open_by_name
 
     @property
     def is_empty(self) -> bool:
@@ -157,9 +163,11 @@ class StreamTable:
 
     def _index(self, stream: Stream) -> None:
         self.joint_endings.add(stream)
+        self.unconfirmed.add(stream)
         self._outdated.add(stream.label)
         if stream.ending is None:
             self._open_by_address[stream.address] += 1
+            self._open_by_name[stream.name] += 1
         elif stream.ending is Ending.CLOSED:
             self._closed[stream.id] = stream
             self.closings += 1
@@ -168,10 +176,16 @@ class StreamTable:
 
     def _unindex(self, stream: Stream) -> None:
         self.joint_endings.remove(stream)
+        self.unconfirmed.remove(stream)
         self._outdated.add(stream.label)
         self._closed.pop(stream.id, None)
         self._lost.pop(stream.id, None)
         if stream.ending is None:
-            self._open_by_address[stream.address] -= 1
-            if not self._open_by_address[stream.address]:
-                del self._open_by_address[stream.address]
+            _decrement(self._open_by_address, stream.address)
+            _decrement(self._open_by_name, stream.name)
+
+
+def _decrement(counts: Counter[str], key: str) -> None:
+    counts[key] -= 1
+    if not counts[key]:
+        del counts[key]

@@ -100,7 +100,8 @@ class Ending(StrEnum):
     """How a stream ended. After any ending but CLOSED the program may still run, so it is missing."""
 
     CLOSED = "closed"  # by the program, or by its kernel when it exited
-    ENDED = "ended"  # by the member, which was stopping or no longer accepted the token
+    ENDED = "ended"  # by the member, for example because it no longer accepted the token
+    STOPPED = "stopped"  # the member stopped gracefully. Release 0.9 reads and writes this as ENDED
     DROPPED = "dropped"  # by the member, which had no room for another program that does not read
     SILENT = "silent"  # the program's host stopped responding
     FAILED = "failed"  # the member failed, or became unreachable
@@ -131,6 +132,7 @@ class Stream:
         silent_s: since when the program has ignored probes; infinity while it responds, or is only a little late.
         is_frozen: whether it has ignored them for so long that it has failed (probes.py).
         failed_trial: the change that it had when it failed, if that was then rolled back (`Trial.digest`).
+        is_dismissed: whether an operator has confirmed that the program of this closed stream has exited.
         refused_s: when this node first sent the program's next stream away (minority.py). It is not shared.
     """
 
@@ -147,6 +149,7 @@ class Stream:
     silent_s: float = inf
     is_frozen: bool = False
     failed_trial: str = ""
+    is_dismissed: bool = False
     refused_s: float = inf
 
     @property

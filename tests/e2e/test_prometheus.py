@@ -55,6 +55,11 @@ ALERT_CASES = [
         20,
         {"OneValueUnknownProgramRefused": "ticket", "OneValueFleetUnhealthy": "ticket"},
     ),
+    (["onevalue_programs_possibly_cut_off{}"], 1, {}),
+    (["onevalue_programs_possibly_cut_off{}"], 2, {"OneValueProgramsDisconnected": "ticket"}),
+    (["onevalue_crash_loops{}", 'onevalue_troubles{where="here"}'], 20, {"OneValueCrashLoop": "ticket"}),
+    (['onevalue_troubles{where="here"}'], 5, {"OneValueHostUnhealthy": "page"}),
+    (["onevalue_info{}", "up{}"], 20, {}),
     (['onevalue_expiry_near{kind="token"}'], 5, {"OneValueExpiresSoon": "ticket"}),
     (['onevalue_expiry_near{kind="certificate"}'], 5, {"OneValueExpiresSoon": "ticket"}),
 ]
@@ -65,3 +70,22 @@ def test_exactly_the_expected_alerts_fire(tmp_path, names, minutes, alerts) -> N
     series = {name.replace("{", '{job="j",instance="n1",'): "1+0x30" for name in names}
     expected = [f'{{alertname="{name}",severity="{level}"}}' for name, level in alerts.items()]
     check_alerts(tmp_path, series, expected, minutes)
+
+
+def test_a_crash_loop_hides_no_other_problem(tmp_path) -> None:
+    series = {
+        'onevalue_crash_loops{job="j",instance="n1"}': "1+0x9",
+        'onevalue_troubles{job="j",instance="n1",where="here"}': "2+0x9",
+    }
+    loop = '{alertname="OneValueCrashLoop",severity="ticket"}'
+    check_alerts(tmp_path, series, [loop, '{alertname="OneValueHostUnhealthy",severity="page"}'])
+
+
+def test_an_urgent_alert_fires_when_discovery_drops_all_nodes(tmp_path) -> None:
+    series = {'onevalue_info{job="j",instance="n1"}': "1 1 stale", 'up{job="j",instance="n1"}': "1 1 stale"}
+    check_alerts(tmp_path, series, ['{alertname="OneValueAllDown",severity="page"}'])
+
+
+def test_an_urgent_alert_fires_for_a_stale_program(tmp_path) -> None:
+    series = {'onevalue_client_staleness_seconds{job="api",instance="web-1"}': "0+60x9"}
+    check_alerts(tmp_path, series, ['{alertname="OneValueProgramStale",severity="page"}'])

@@ -2,9 +2,11 @@
 
 from tests.faults.outcomes import Blind
 
+USE_GAUGE = "Export the [staleness gauge](../operations/monitoring.md#onevalueprogramstale)"
+
 NEVER_CONNECTED = Blind(
     "a program that has never reached a node",
-    "After a deployment, look for it in `onevalue status --all`. Its log has the reason",
+    USE_GAUGE + ". Or look for it in `onevalue status --all` after a deployment",
 )
 UNSELECTED = Blind(
     "a program that receives only its selector's flags, and checks another",
@@ -18,7 +20,7 @@ CUT_OFF_TAB = Blind(
 WITHOUT_FAULT = (
     Blind(
         "a program whose stream was closed, and that cannot reconnect. It is listed as disconnected for 5 minutes",
-        "Alert on Python's `staleness_s`, or on the provider's stale and error events",
+        USE_GAUGE + ", or alert on the provider's stale and error events",
     ),
     Blind("a program that reads a file, OFREP or Redis", "Monitor its own errors"),
     Blind("flagd's providers behind an HTTP/2 proxy, which sends the receipts itself", "Use a TCP proxy"),

@@ -54,7 +54,7 @@ PARTITIONED = Alarm("has not been seen since n1 went down", "reach a node", "One
 SILENT_WATCHER = {"exec": Alarm("is frozen or was killed", "restart", "OneValueHostUnhealthy")}
 UNMATCHED = Alarm("selects shpo", "correct", "OneValueHostUnhealthy")
 UNMATCHED_AT_FLAGD = Alarm("flagd selector shpo", "correct", "OneValueHostUnhealthy", names_program=False)
-MISSING = Warns("disconnected together")
+MISSING = Alarm("disconnected together", "reach a node", "OneValueProgramMissing")
 DISCONNECTED = Warns("disconnected without the last write")
 REJECTED = Warns("rejecting the certificate", names_program=False)
 

@@ -16,6 +16,7 @@ from onevalue.common.members import count_by_status
 from onevalue.common.membership import EngineFigures
 from onevalue.common.metrics import ClientFigures, Histogram, LagFigures
 from onevalue.features.metrics.arrivals import Arrivals
+from onevalue.health.proxy_failures import possibly_cut_off
 from onevalue.programs.reports import fails_on
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Source
@@ -163,8 +164,13 @@ def _members(context: Context, figures: EngineFigures) -> Iterator[Metric]:
     yield _gauge("onevalue_programs_missing", "Programs that lost their streams, and have not returned.", len(missing))
     yield _gauge(
         "onevalue_programs_missing_overdue",
-        "Programs that have lacked a write for 30 s since their node failed.",
+        "Missing programs that probably still run, and have lacked a write for 30 s.",
         sum(program.is_alarming for program in missing),
+    )
+    yield _gauge(
+        "onevalue_programs_possibly_cut_off",
+        "Programs that disconnected together, because they were stopped or their proxy failed.",
+        len(possibly_cut_off(missing, context.programs.table)),
     )
     known, unknown = context.programs.refusals.alarming()
     meaning = "Programs that this node keeps refusing for their tokens, one per name and host."

@@ -1,6 +1,9 @@
 """Drive the search for crash loops and the count of refused programs, and serve the query that dismisses alarms."""
 
+import json
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from typing import Final
 
 from twisted.application.service import Service
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -11,10 +14,15 @@ from onevalue.common.services import RepeatingService
 from onevalue.features.receipts.progress import TICK_S
 from onevalue.programs.crash_loops import CrashLoops
 from onevalue.programs.dismissals import Alarm, decode_dismissal, encode_fields
+from onevalue.programs.dismissed_refusals import DismissedRefusals
 from onevalue.programs.placeholders import Placeholders
 from onevalue.programs.registry import Programs
+from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.records import Row
 from onevalue.store.store import Store
 from onevalue.web.access import Access
+
+DISMISSALS: Final = "dismissals"
 
 _log = Logger(namespace="onevalue.features.receipts")
 
@@ -60,6 +68,15 @@ class RefusalTimer(RepeatingService):
     def _forget_admitted(self) -> None:
         tokens = self._access.tokens
         self._refusals.forget(lambda refusal: tokens is None or tokens.may_read(refusal.stream.token))
+
+
+def keep_in_journal(dismissed: DismissedRefusals, journal: Journal) -> None:
+    """Load the dismissals of the last run, and save each change."""
+    for row in journal.contents.rows:
+        if row.feature == DISMISSALS:
+            with suppress(ValueError):  # the alarms of a damaged row merely return
+                dismissed.merge(json.loads(row.text))
+    dismissed.on_change = lambda: journal.save_rows([Row(DISMISSALS, "refused", json.dumps(dismissed.to_json()))])
 
 
 def serve_dismissal(sources: Sequence[Callable[[], Iterable[Alarm]]], payload: bytes) -> bytes:

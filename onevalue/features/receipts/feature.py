@@ -5,7 +5,7 @@ from functools import partial
 from twisted.application.service import Service
 
 from onevalue.features.receipts import forwarding, sharing
-from onevalue.features.receipts.alarms import LoopTimer, RefusalTimer, serve_dismissal
+from onevalue.features.receipts.alarms import LoopTimer, RefusalTimer, keep_in_journal, serve_dismissal
 from onevalue.features.receipts.routes import HeartbeatRoutes
 from onevalue.features.receipts.saving import FILE_NAME, Saving
 from onevalue.node.assembly import Parts
@@ -28,7 +28,9 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
 
     forwarder = forwarding.Forwarder(world.reactor, calls_to(forwarding.PATH))
     handlers = HeartbeatRoutes(parts.name, parts.programs, forwarder, parts.access)
-    sharer = sharing.Sharing(world.reactor, parts.program_count, calls_to(sharing.PATH))
+    dismissed = parts.programs.refusals.dismissed
+    keep_in_journal(dismissed, parts.journal)
+    sharer = sharing.Sharing(world.reactor, parts.program_count, dismissed, calls_to(sharing.PATH))
     loops = CrashLoops(world.reactor.seconds, world.wall_clock, parts.store, parts.programs.table)
     parts.health.checks.append(loops.problems)
     services: list[Service] = [forwarder, sharer, LoopTimer(world.reactor, parts.store, loops)]
@@ -43,7 +45,13 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         services=services,
         routes=lambda _, http: _routes(handlers, http),
         calls={forwarding.PATH: handlers.receive_batch, sharing.PATH: sharer.receive},
+        gauges=partial(_gauges, loops),
     )
+
+
+def _gauges(loops: CrashLoops) -> dict[str, tuple[str, float]]:
+    meaning = "Suspected crash loops after a plain write, among the health problems on this host."
+    return {"onevalue_crash_loops": (meaning, sum(problem.here for problem in loops.problems()))}
 
 
 def _routes(handlers: HeartbeatRoutes, http: HttpParts) -> list[Route]:

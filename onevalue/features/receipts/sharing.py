@@ -1,4 +1,7 @@
-"""Send the changes to this node's streams to the other members, about once a second and before the node stops."""
+"""Send the changes to this node's streams to the other members, about once a second and before the node stops.
+
+Each batch also carries the dismissals of refused programs, so that they reach members that are new or were down.
+"""
 
 from typing import Any, Final
 
@@ -11,6 +14,7 @@ from onevalue.common.logs import LimitedLog, shown
 from onevalue.common.services import RepeatingService
 from onevalue.features.receipts.progress import HEARTBEAT_INTERVAL_S, TICK_S, ReceiverProgress
 from onevalue.health.program_count import ProgramCount
+from onevalue.programs.dismissed_refusals import DismissedRefusals
 from onevalue.programs.messages import encode_changes, encode_revision, parse_changes, parse_revision
 from onevalue.programs.stream_changes import Changes
 from onevalue.replication.feature_calls import MemberCalls
@@ -27,9 +31,12 @@ class Sharing(RepeatingService):
     stop_time_s = STOP_TIME_MAX_S
     _log = Logger(namespace="onevalue.features.receipts")
 
-    def __init__(self, reactor: IReactorTime, count: ProgramCount, calls: MemberCalls) -> None:
+    def __init__(
+        self, reactor: IReactorTime, count: ProgramCount, dismissed: DismissedRefusals, calls: MemberCalls
+    ) -> None:
         super().__init__(reactor, TICK_S)
         self._count = count
+        self._dismissed = dismissed
         self._calls = calls
         self._progress: dict[str, ReceiverProgress] = {}
         self._sending: set[str] = set()
@@ -37,7 +44,10 @@ class Sharing(RepeatingService):
         self._failures = LimitedLog(self._log, reactor.seconds)
 
     async def receive(self, body: bytes) -> bytes:
-        changes = parse_changes(load_json(body, "the changes to a table of streams"), self._reactor.seconds())
+        fields = load_json(body, "the changes to a table of streams")
+        changes = parse_changes(fields, self._reactor.seconds())
+        if isinstance(fields, dict) and changes.member in self._count.peers:
+            self._dismissed.merge(fields.get("dismissed"))
         return encode_revision(self._count.receive(changes))
 
     def stopService(self) -> Deferred[Any]:  # type: ignore[override]
@@ -51,7 +61,7 @@ class Sharing(RepeatingService):
     def _tick(self) -> None:
         log = self._count.shared
         log.drop_expired(self._reactor.seconds())
-        if not log:
+        if not log and not self._dismissed.to_json():
             return
         versions = log.versions()
         self._progress = {name: self._progress.get(name) or ReceiverProgress() for name in self._count.peers}
@@ -90,6 +100,7 @@ class Sharing(RepeatingService):
             self._sending.discard(name)
 
     async def _send(self, name: str, changes: Changes) -> int | None:
-        calling = self._calls.call(name, encode_changes(changes, self._reactor.seconds()))
+        body = encode_changes(changes, self._reactor.seconds(), dismissed=self._dismissed.to_json())
+        calling = self._calls.call(name, body)
         response = await calling.addTimeout(CALL_TIME_MAX_S, self._reactor)
         return parse_revision(load_json(response, "the response to changes"))

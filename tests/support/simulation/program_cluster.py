@@ -88,13 +88,14 @@ class ProgramCluster(Cluster):
         parts.programs.confirm(program.key, parts.programs.version)
 
     def status(self, index):
-        """Return `programs` of /v1/fleet, with the `problems` that concern programs."""
+        """Return `programs` of /v1/fleet, with the `problems` that concern programs, and the `warnings`."""
         parts = self.parts(index)
         Deferred.fromCoroutine(parts.poller.settle(1.0, programs=True))
         self.run_for(1.1)
         health = parts.health.health(asked=True)
         problems = [problem.text for problem in health.problems if "program" in problem.text]
-        return {**serialize_programs(parts.program_count, health.hosts), "problems": problems}
+        warnings = [advisory.text for advisory in parts.health.fleet_advisories()]
+        return {**serialize_programs(parts.program_count, health.hosts), "problems": problems, "warnings": warnings}
 
     def gate(self, index):
         parts = self.parts(index)

@@ -83,6 +83,35 @@ class PlainWriteTests(ProgramsTestCase):
         assert self.problems() == [f"program api on 10.0.0.1 has restarted 5 times since write {tag} ({evidence})"]
         assert self.value["release"] == "bad"
 
+    def remedy_after(self, old, new, **more):
+        self.write(checkout=old)
+        program = self.start()
+        self.wait(30)
+        self.write(checkout=new, **more)
+        self.crash(program, 6)
+        self.wait(1)
+        [problem] = self.node.context.health.here().problems
+        return problem.remedy
+
+    def test_undo_is_suggested_for_a_switch_that_was_turned_on(self):
+        assert "undo" in self.remedy_after(old=False, new=True)
+
+    def test_undo_is_not_suggested_for_a_kill_switch_among_other_changes(self):
+        assert "undo" not in self.remedy_after(old=True, new=False, banner="sorry")
+
+    def test_undo_is_not_suggested_for_a_flag_that_was_turned_off(self):
+        assert "undo" not in self.remedy_after({"enabled": True, "enabled_for": {"percent": 5}}, {"enabled": False})
+
+    def test_undo_is_not_suggested_for_a_flagd_flag_that_was_turned_off(self):
+        flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
+        assert "undo" not in self.remedy_after(flag, {"defaultVariant": "off"})
+
+    def test_the_metrics_show_that_the_only_problem_is_a_crash_loop(self):
+        self.remedy_after(1, 2)
+        metrics = self.node.get("/metrics").body
+        assert b'onevalue_troubles{where="here"} 1.0' in metrics
+        assert b"onevalue_crash_loops 1.0" in metrics
+
     def write_during_a_crashing_rollout(self):
         """Return the tag of another team's write, and the program that runs after the rollback."""
         program = self.start()

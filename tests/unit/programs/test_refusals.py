@@ -7,6 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.tokens import parse_tokens
 from onevalue.programs import refusals
 from onevalue.programs.dismissals import Dismissal
+from onevalue.programs.dismissed_refusals import DISMISSED_S
 from onevalue.programs.streams import REMEMBERED_S
 from tests.support.web.secured_node import ADMIN, READER, SecuredNode
 
@@ -120,7 +121,7 @@ class RefusalTests(SynchronousTestCase):
         self.retry(self.revoked)
         assert self.problems() == []
         assert self.tally().total == 0
-        self.node.clock.advance(refusals.DISMISSED_S)
+        self.node.clock.advance(DISMISSED_S)
         self.retry(self.revoked)
         assert self.problems() == [REVOKED]
 

@@ -92,7 +92,7 @@ class SavingTests(TestCase):
 
     async def test_a_graceful_stop_is_recorded(self):
         await (await self.first_run()).saving.stopService()
-        assert Run(self, self.path, 1010).missing() == {"api": Ending.ENDED, "worker": Ending.ENDED}
+        assert Run(self, self.path, 1010).missing() == {"api": Ending.STOPPED, "worker": Ending.STOPPED}
         assert self.path.stat().st_mode & 0o777 == 0o600
 
     async def test_a_stream_that_was_idle_for_long_is_remembered_but_not_after_a_long_outage(self):

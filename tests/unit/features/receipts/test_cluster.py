@@ -135,14 +135,35 @@ class FailureTests(ClusterTestCase):
         self.cluster.write(0, "off")
         assert self.text(0).startswith("1 of 2 ")
 
-    def test_after_a_graceful_stop_a_missing_program_is_only_a_warning(self):
+    def stop_and_write(self):
         self.cluster.stop(self.first)
         self.cluster.run_for(5)
         self.cluster.write(1, "off")
+
+    def test_a_program_that_does_not_return_after_a_graceful_stop_fails_the_check(self):
+        self.stop_and_write()
+        assert self.cluster.status(1)["problems"] == []
+        self.cluster.run_for(ALARM_AFTER_S)
+        [problem] = self.cluster.status(1)["problems"]
+        assert "grpc-node-js on 10.2.0.7 lacks the value, and has not been seen since n00000 stopped" in problem
+
+    def test_a_program_on_the_host_of_a_stopped_and_pruned_member_may_have_ended(self):
+        self.cluster.exit(self.lost)
+        self.cluster.connect(0, "by-address", self.first.address)
+        self.cluster.connect(0, "by-name", hostname=self.first.name)
+        self.stop_and_write()
+        self.cluster.parts(1).membership.force_leave(self.first.name, prune=True)
         self.cluster.run_for(2 * ALARM_AFTER_S)
         status = self.cluster.status(1)
-        assert "1 of 2 have the value; grpc-node-js on 10.2.0.7 has not been seen since n00000 disc" in status["text"]
+        assert status["missing"] == 2
         assert status["problems"] == []
+        assert "(it may have ended)" in status["text"]
+
+    def test_a_program_that_was_cut_off_for_its_token_and_does_not_retry_may_have_ended(self):
+        self.cluster.exit(self.lost, Ending.ENDED)
+        self.cluster.write(1, "off")
+        self.cluster.run_for(2 * ALARM_AFTER_S)
+        assert self.cluster.status(1)["problems"] == []
 
     def test_a_program_whose_host_went_silent_is_only_a_warning(self):
         self.cluster.exit(self.lost, Ending.SILENT)

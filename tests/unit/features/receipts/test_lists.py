@@ -6,9 +6,12 @@ from onevalue.common.members import QueryRequest
 from onevalue.health.applications import FROZEN
 from onevalue.health.missing_programs import ALARM_AFTER_S
 from onevalue.programs.dismissals import QUERY_NAME, Dismissal, encode_fields
+from onevalue.programs.refusals import PROVIDER_TIMING
 from onevalue.programs.registry import FROZEN_AFTER_S
+from onevalue.programs.runs import runs_of
 from onevalue.programs.stream_table import StreamTable
 from onevalue.programs.streams import Ending, Stream, Traits
+from onevalue.programs.unconfirmed import GONE_AFTER_S
 from tests.support.simulation.program_cluster import ProgramCluster
 
 
@@ -22,6 +25,10 @@ class ClusterTestCase(SynchronousTestCase):
         for program in programs:
             self.cluster.exit(program)
         self.cluster.run_for(2)
+
+    def dismiss(self, name):
+        self.cluster.parts(1).membership.query(QueryRequest(QUERY_NAME, encode_fields(Dismissal(name))))
+        self.cluster.run_for(4)
 
     def lacking(self, *fields):
         return [tuple(row[field] for field in fields) for row in self.cluster.status(2)["lacking"]]
@@ -94,6 +101,108 @@ class ProxyTests(ClusterTestCase):
         assert self.missing() == 0
 
 
+class ProxyAlarmTests(ClusterTestCase):
+    def connect(self, *names):
+        return [self.cluster.connect(index, name, hostname=f"web-{index}") for name in names for index in (0, 1)]
+
+    def status_after_a_write(self):
+        self.cluster.write(0, "off")
+        self.cluster.run_for(ALARM_AFTER_S)
+        return self.cluster.status(2)
+
+    def test_without_a_write_there_is_one_warning_for_all_members(self):
+        self.close(*self.connect("api", "search"))
+        self.cluster.run_for(ALARM_AFTER_S)
+        status = self.cluster.status(2)
+        assert status["problems"] == []
+        assert status["warnings"] == [
+            "programs behind 10.2.0.7 disconnected together, and may have ended or lost their proxy: api, search"
+        ]
+
+    def test_several_applications_that_lack_a_write_fail_the_check_instead(self):
+        self.close(*self.connect("api", "search"))
+        status = self.status_after_a_write()
+        assert len(status["problems"]) == 1
+        assert status["warnings"] == []
+
+    def test_a_remaining_stream_shows_that_the_proxy_is_alive(self):
+        self.connect("ads")
+        self.close(*self.connect("api", "search"))
+        status = self.status_after_a_write()
+        assert status["problems"] == []
+        assert len(status["warnings"]) == 1
+
+    def test_a_host_that_is_scaled_in_with_its_own_proxy_raises_nothing(self):
+        for name in ("api", "search"):
+            self.cluster.connect(0, name, "10.2.0.8")
+        client = self.cluster.connect(0, "api", hostname="web-1")
+        self.close(client, self.cluster.connect(1, "search", hostname="127.0.0.1"))
+        status = self.status_after_a_write()
+        assert status["problems"] == []
+        assert status["warnings"] == []
+
+    def test_the_last_host_of_several_applications_passes_the_check(self):
+        self.close(self.cluster.connect(0, "api"), self.cluster.connect(1, "search"))
+        assert self.status_after_a_write()["problems"] == []
+
+    def test_a_host_whose_containers_have_their_own_names_can_be_scaled_in(self):
+        for name in ("api", "search"):
+            self.cluster.connect(0, name, "10.2.0.8")
+        self.close(*self.connect("api", "search"))
+        assert self.status_after_a_write()["problems"] == []
+
+    def test_a_dismissal_clears_one_application_also_at_a_restarted_member(self):
+        self.close(*self.connect("api", "search"))
+        self.cluster.crash(self.cluster.hosts[2])
+        self.dismiss("api")
+        self.cluster.start_member(2)
+        status = self.status_after_a_write()
+        assert status["problems"] == []
+        assert status["warnings"][0].endswith(": search")
+
+    def test_dismissed_programs_remain_exits(self):
+        self.close(*self.connect("api"))
+        self.dismiss("api")
+        assert self.cluster.status(2)["warnings"] == []
+        assert {stream.ending for stream in self.cluster.parts(2).programs.table} == {Ending.CLOSED}
+
+
+class UnconfirmedTests(ClusterTestCase):
+    def attempt(self, *processes):
+        """Let each process in turn wait in vain for the value, at the next member."""
+        for index, process in enumerate(processes):
+            programs = self.cluster.parts(index).programs
+            programs.connect("key", "api", "10.2.0.7", process=process)
+            self.cluster.run_for(10)
+            programs.disconnect("key", Ending.CLOSED)
+        self.cluster.run_for(2)
+
+    def test_a_client_that_never_confirms_is_named_and_makes_the_count_incomplete(self):
+        self.attempt("p1", "p1")
+        status = self.cluster.status(2)
+        assert status["warnings"] == ["a program keeps connecting, but never confirms the value: api on 10.2.0.7"]
+        assert status["incomplete"] == ["a program keeps connecting without confirming"]
+        assert status["problems"] == []
+
+    def test_rollouts_do_not_take_its_attempts_for_an_exit(self):
+        self.attempt("p1", "p1")
+        assert runs_of(self.cluster.parts(2).programs.table, (), lambda stream: stream.began_s) == []
+
+    def test_the_warning_ends_with_a_receipt(self):
+        self.attempt("p1", "p1")
+        self.cluster.connect(2, process="p1")
+        assert self.cluster.status(2)["warnings"] == []
+
+    def test_the_warning_ends_after_the_last_attempt(self):
+        self.attempt("p1", "p1")
+        self.cluster.run_for(GONE_AFTER_S)
+        assert self.cluster.status(2)["warnings"] == []
+
+    def test_jobs_that_exit_before_their_receipts_get_no_warning(self):
+        self.attempt("p1", "p2", "p3")
+        assert self.cluster.status(2)["warnings"] == []
+
+
 class ListTests(ClusterTestCase):
     def test_local_and_remote_programs_of_all_members_form_one_application(self):
         for index in range(3):
@@ -138,8 +247,36 @@ class DismissalTests(ClusterTestCase):
         self.cluster.crash(self.cluster.hosts[0])
         self.cluster.write(1, "off")
         self.cluster.run_for(ALARM_AFTER_S + 8)
-        self.cluster.parts(1).membership.query(QueryRequest(QUERY_NAME, encode_fields(Dismissal("api"))))
+        self.dismiss("api")
         for index in (1, 2):
             status = self.cluster.status(index)
             assert status["missing"] == 1
             assert status["problems"][0].startswith("program search ")
+
+    def alarms_after_refusal(self, index, token=b"laptop"):
+        programs = self.cluster.parts(index).programs
+        stream = programs.new_stream("api", "10.2.0.7", "p1", Traits(), token)
+        programs.refusals.add(stream, PROVIDER_TIMING, was_accepted=True)
+        known, _ = programs.refusals.alarming()
+        return len(known)
+
+    def test_a_refused_program_stays_dismissed_at_another_member_after_all_have_crashed(self):
+        assert self.alarms_after_refusal(0) == 1
+        self.dismiss("api")
+        for host in self.cluster.hosts:
+            self.cluster.crash(host)
+        self.cluster.start_member(2)
+        assert self.alarms_after_refusal(2) == 0
+
+    def test_a_member_that_was_down_learns_of_the_dismissal(self):
+        self.cluster.crash(self.cluster.hosts[2])
+        self.alarms_after_refusal(0)
+        self.dismiss("api")
+        self.cluster.start_member(2)
+        self.cluster.run_for(10)
+        assert self.alarms_after_refusal(2) == 0
+
+    def test_a_dismissal_hides_no_namesake_with_another_token(self):
+        self.alarms_after_refusal(0)
+        self.dismiss("api")
+        assert self.alarms_after_refusal(2, b"production") == 1
