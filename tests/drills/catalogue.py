@@ -5,7 +5,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.drills import disks
 from tests.drills.exercise import Exercise, Pace
 from tests.drills.report import Report
 from tests.drills.scenes.audit import audit
@@ -20,7 +19,7 @@ from tests.drills.scenes.power import power
 from tests.drills.scenes.readonly import readonly
 from tests.drills.scenes.restore import restore
 from tests.drills.scenes.stop import stop
-from tests.lab import network
+from tests.lab import disks, network
 from tests.lab.errors import LabError
 
 LOG_SHOWN = 15

@@ -20,8 +20,8 @@ from tempfile import TemporaryDirectory
 from threading import Event, Lock
 from typing import Any
 
-from tests.drills.disks import fill, small_disk
 from tests.drills.history import INITIAL_VALUE, Operation
+from tests.lab.disks import fill, small_disk
 from tests.lab.network import Network
 from tests.lab.nodes import NodeProcess
 from tests.support.waiting import until

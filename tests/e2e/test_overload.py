@@ -11,7 +11,7 @@ import pytest
 from twisted.internet.defer import gatherResults
 
 from onevalue.gossip.settings import ReplicationSettings
-from tests.drills.disks import fill, small_disk, small_disk_skip_reason
+from tests.lab.disks import fill, small_disk, small_disk_skip_reason
 from tests.lab.http_client import Response
 from tests.lab.nodes import TWISTD
 from tests.lab.sandbox import Node, Sandbox, free_address

@@ -121,7 +121,7 @@ async def test_a_node_without_a_majority_says_so_and_keeps_its_switches(sandbox,
     await page.shows("#failover", f"{node.name} reaches no majority", 30)
     await page.click(switch(".shop.checkout"))
     await page.shows("#change-silence", f"Use another node: {other.name}. If none responds, continue here.")
-    await page.confirm("INC-412")
+    await page.confirm()
     assert (await value_of(node))["shop"]["checkout"] is False
 
 

@@ -10,8 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.conformance.programs import command_of
+from tests.conformance.programs import OUR_CLIENTS, command_of
 from tests.faults.deployment import Deployment
+from tests.faults.node_faults import NODE_FAULTS
 from tests.faults.runner import run
 from tests.faults.table import FAULTS, READERS
 from tests.lab.network import why_not
@@ -24,13 +25,17 @@ def passes(fault, readers, is_quick):
     directory = Path(tempfile.mkdtemp(prefix="faults-"))
     try:
         with ExitStack() as cleanup:
-            mismatches = run(fault, Deployment(directory, cleanup), readers, is_quick=is_quick)
+            mismatches, delivery_s = run(
+                fault, Deployment(directory, cleanup, fault.first_node), readers, is_quick=is_quick
+            )
     except Exception:  # noqa: BLE001  # the other faults continue
         mismatches = traceback.format_exc().splitlines()
     if mismatches:
         print("\n  ".join([f"FAILED {fault.name} (logs in {directory})", *mismatches]), flush=True)
         return False
     cells = ", ".join(f"{reader} {fault.outcome_of(reader).word}" for reader in readers)
+    if delivery_s is not None:
+        cells += f"; all programs after {delivery_s:.2f} s"
     print(f"ok {fault.name}: {cells}", flush=True)
     shutil.rmtree(directory)
     return True
@@ -41,6 +46,8 @@ def groups_of(faults, readers):
     for fault in faults:
         if fault.runs_apart:
             yield from ((fault, [reader]) for reader in readers)
+        elif fault.has_all_urls:
+            yield fault, [reader for reader in readers if reader in OUR_CLIENTS]
         else:
             yield fault, readers
 
@@ -53,7 +60,7 @@ def main():
     arguments = parser.parse_args()
     if reason := why_not():
         sys.exit(f"cannot run the faults: {reason}")
-    faults = [fault for fault in FAULTS if any(word in fault.name for word in arguments.words)]
+    faults = [fault for fault in (*FAULTS, *NODE_FAULTS) if any(word in fault.name for word in arguments.words)]
     readers = READERS
     if arguments.quick:
         faults = [fault for fault in faults if fault.is_sampled]

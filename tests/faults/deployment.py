@@ -1,4 +1,4 @@
-"""The set-up of docs/guides/production.md: three nodes with a key, tokens and TLS, behind one DNS name."""
+"""The set-up of docs/guides/production.md: three nodes with a key, tokens and TLS, and optionally a proxy."""
 
 import json
 import re
@@ -20,6 +20,8 @@ from tests.lab.processes import Process, environment
 from tests.support.project.manifests import DEPLOY
 
 NAME = "flags.test"
+NODE_NAMES = {f"{name}.{NAME}": address for name, address in MEMBERS.items()}
+OPERATOR_ADDRESS = "10.0.0.10"
 READ_TOKEN = "read-token-of-tests"
 VALID_DAYS = 365
 RESTART_PAUSE_S = 2
@@ -76,18 +78,24 @@ class Proxy(Haproxy):
 
 
 class Deployment:
-    """All programs connect to n1 at first. The operator uses n3, without the balancer.
+    """All programs connect to the first of `nodes`. The operator watches at the last, without the balancer.
 
     Attributes:
         variables: those of the readers that have not started yet.
+        urls: those of n1, n2 and n3, whichever is first.
         operator_ca_file: what the operator's commands trust.
     """
 
-    def __init__(self, directory, cleanup):
+    def __init__(self, directory, cleanup, first_node):
         self.directory = directory
-        self._cleanup = cleanup
+        self.cleanup = cleanup
         self.network = cleanup.enter_context(closing(Network()))
         self.dns = cleanup.enter_context(closing(DnsServer(self.network.router, directory)))
+        self.dns.addresses = NODE_NAMES
+        self.urls = [f"https://{name}:8080" for name in NODE_NAMES]
+        self._operator_urls = [f"https://{NAME}:8080"]
+        self._operator_host = self.network.host(OPERATOR_ADDRESS)
+        self.failing_disk = None
         self.authority = Authority.new(directory)
         self.operator_ca_file = self.authority.file
         self.balancer = None
@@ -108,10 +116,12 @@ class Deployment:
         self.certify_proxy()
         pair = self.certify_nodes(self.authority)
         self.nodes = [self._node(name, address, pair) for name, address in MEMBERS.items()]
+        self.nodes.sort(key=lambda node: node.name != first_node)
 
     def _node(self, name, address, pair):
         self.write_secret(f"{name}.gossip-key", KEY)
-        options = ["--key-file", f"{name}.gossip-key", "--token-file", "tokens", "--host-names", NAME]
+        options = ["--key-file", f"{name}.gossip-key", "--token-file", "tokens", "--cluster-size", "3"]
+        options += ["--host-names", ",".join([NAME, *NODE_NAMES])]
         options += ["--ca-file", str(self.authority.file)]
         for option, port in PORTS.items():
             options += [option, pair.endpoint(address, port)]
@@ -126,7 +136,7 @@ class Deployment:
         self.write_secret("tokens", f"write {TOKEN}\nread {token}\n")
 
     def certify_nodes(self, authority, days=VALID_DAYS):
-        return authority.pair("nodes", NAME, *MEMBERS.values(), days=days)
+        return authority.pair("nodes", NAME, *NODE_NAMES, *MEMBERS.values(), days=days)
 
     def certify_proxy(self, days=VALID_DAYS):
         pair = self.authority.pair("proxy", NAME, days=days)
@@ -143,7 +153,11 @@ class Deployment:
         value["shop"]["browser_flags"] = ["checkout"]
         self.write("PUT", value)
         require(lambda: all(node.state()["value"] == value for node in self.nodes), "the nodes are in sync")
-        require(self.balancer.is_on_first_member, "the balancer uses only n1")
+        require(self.balancer.is_on_first_member, "the balancer uses only the first node")
+
+    def use_all_urls(self):
+        self._operator_urls = self.urls
+        self.variables["ONEVALUE_URL"] = ",".join(f"https://{node.name}.{NAME}:8080" for node in self.nodes)
 
     def start_readers(self, names):
         for name, address in zip(names, POD_ADDRESSES, strict=False):
@@ -155,7 +169,7 @@ class Deployment:
             reader.command = [*self.dns.prefix, *reader.command]
             if name == "exec":  # it exits when it is refused
                 reader.pauses_s = (RESTART_PAUSE_S,)
-                self._cleanup.callback(reader.stop)
+                self.cleanup.callback(reader.stop)
             reader.start()
             self.readers.append(reader)
 
@@ -166,12 +180,21 @@ class Deployment:
     def command(self, *words, node=None):
         """Run `onevalue` as the operator, and return the finished process."""
         node = node or self.nodes[-1]
+        return self._run(words, [f"https://{node.host}:8080"], node.machine)
+
+    def typed(self, *words):
+        """Like `command`, but on the operator's own host, which reaches the nodes as programs do."""
+        return self._run(words, self._operator_urls, self._operator_host, self.dns.prefix)
+
+    def _run(self, words, urls, machine, prefix=()):
         environ = environment(self.directory) | {
-            "ONEVALUE_URL": f"https://{node.host}:8080",
+            "ONEVALUE_URL": ",".join(urls),
             "ONEVALUE_TOKEN": TOKEN,
             "ONEVALUE_CA_FILE": str(self.operator_ca_file),
         }
-        process = Process("onevalue", [*ONEVALUE, *words], environ, self.directory, machine=node.machine, stderr=PIPE)
+        process = Process(
+            "onevalue", [*prefix, *ONEVALUE, *words], environ, self.directory, machine=machine, stderr=PIPE
+        )
         with closing(process):
             process.wait(SETUP_TIME_MAX_S)
         with (self.directory / "operator.log").open("a", encoding="utf-8") as log:

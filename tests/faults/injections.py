@@ -3,9 +3,12 @@
 import shutil
 import time
 from base64 import b64encode
+from contextlib import closing
+from itertools import combinations
 
 from tests.conformance.world import require
 from tests.lab.certificates import Authority
+from tests.lab.disks import FailingDisk, fill, small_disk
 
 SECONDS_PER_DAY = 86400
 SHORT_LIFE_S = 60  # of a secret that must last until all readers have connected
@@ -94,6 +97,12 @@ def power_off_node(site):
     site.balancer.send_to(others)
 
 
+def power_off_two_nodes(site):
+    for node in site.nodes[:2]:
+        node.machine.unplug()
+        node.close()
+
+
 def freeze_node(site):
     site.nodes[0].process.signal("STOP")
 
@@ -101,6 +110,37 @@ def freeze_node(site):
 def partition_node(site):
     first, *others = (node.machine for node in site.nodes)
     site.network.partition([first], others)
+
+
+def partition_all_nodes(site):
+    for one, other in combinations(site.nodes, 2):
+        site.network.partition([one.machine], [other.machine])
+
+
+def mount_small_disk(site):
+    site.nodes[0].disk = site.directory / "disk"
+    site.cleanup.enter_context(small_disk(site.nodes[0].disk))
+
+
+def mount_failing_disk(site):
+    site.nodes[0].disk = site.directory / "disk"
+    site.failing_disk = site.cleanup.enter_context(closing(FailingDisk(site.directory / "image", site.nodes[0].disk)))
+
+
+def fill_disk(site):
+    fill(site.nodes[0].disk)
+
+
+def fail_disk(site):
+    site.failing_disk.fail()
+
+
+def hang_disk(site):
+    site.cleanup.enter_context(site.failing_disk.hanging())
+
+
+def remove_data_directory(site):
+    site.nodes[0].data_dir.rename(site.directory / "removed")
 
 
 def replace_disk(site):

@@ -4,6 +4,7 @@ import threading
 import time
 
 from tests.conformance.document import CHECKOUT
+from tests.conformance.programs import TAB
 from tests.conformance.world import require
 from tests.faults.deployment import program_name
 from tests.faults.outcomes import Alarm, Observation
@@ -17,16 +18,40 @@ POLL_S = 2
 QUICK_WATCH_S = 7
 """The least time for which CI watches. A missing receipt raises the alarm after 5 s."""
 
+TYPED_AFTER_S = 30
+DELIVERY_TIME_MAX_S = 5  # from the command's start. CI may be busy, so only a full run requires it
+
 STARTING = threading.Semaphore(3)
 
 
 def run(fault, site, readers, *, is_quick):
-    """Return what differs from the row. A full run also requires that the outcomes last until the minute is over."""
+    """Return what differs from the row, and the time that a typed switch took to reach the last program."""
     with STARTING:
         _prepare(fault, site, readers)
     if fault.inject:
         fault.inject(site)
+    if fault.switch:
+        return _type_switch(fault, site, is_quick=is_quick)
     site.write("PATCH", {"shop": {"checkout": False}})
+    return _watch(fault, site, is_quick=is_quick), None
+
+
+def _type_switch(fault, site, *, is_quick):
+    time.sleep(TYPED_AFTER_S)
+    typed_s = time.monotonic()
+    fault.switch(site)
+    if mismatches := _watch(fault, site, is_quick=True):
+        return mismatches, None
+    delivery_s = max(reader.history[-1][0] for reader in site.readers if reader.name != TAB) - typed_s  # a tab polls
+    if delivery_s > DELIVERY_TIME_MAX_S and not is_quick:
+        return [f"the switch took {delivery_s:.1f} s"], delivery_s
+    if fault.afterwards:
+        fault.afterwards(site)
+    return [], delivery_s
+
+
+def _watch(fault, site, *, is_quick):
+    """Unless the watch is quick, it also requires that the outcomes last until the minute is over."""
     written_s = time.monotonic()
     time.sleep(QUICK_WATCH_S if is_quick else OUTCOME_TIME_MAX_S - SETTLED_S)
     while True:
@@ -41,7 +66,11 @@ def run(fault, site, readers, *, is_quick):
 
 
 def _prepare(fault, site, readers):
+    if fault.mount:
+        fault.mount(site)
     site.start_nodes(has_proxy=fault.has_proxy)
+    if fault.has_all_urls:
+        site.use_all_urls()
     if fault.before:
         fault.before(site)
     site.start_readers(readers)

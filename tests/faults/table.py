@@ -20,8 +20,13 @@ class Fault:
 
     Attributes:
         programs: the outcome for all readers but the tab and the `exceptions`.
+        first_node: the node to which all programs connect, and which fails if any does.
+        mount: gives that node its disk.
         before: runs before the readers start.
         inject: runs once they all have their flags. Without it, they need not get any.
+        switch: types the switch, and the delivery is timed. By default, the test writes at the last node.
+        afterwards: runs once the readers have their outcomes.
+        has_all_urls: whether readers and the operator get the three nodes' URLs. Only our clients take them.
         has_proxy: False puts the nodes behind NAT, which closes no connection.
         may_fail_check: whether the check may fail although no outcome is an alarm, as when a node is down.
         runs_apart: whether each reader gets its own deployment, because `status` would name only one.
@@ -32,8 +37,13 @@ class Fault:
     programs: Outcome
     tab: Outcome
     exceptions: Mapping[str, Outcome] = field(default_factory=dict)
+    first_node: str = "n1"
+    mount: Callable | None = None
     before: Callable | None = None
     inject: Callable | None = None
+    switch: Callable | None = None
+    afterwards: Callable | None = None
+    has_all_urls: bool = False
     has_proxy: bool = True
     may_fail_check: bool = False
     runs_apart: bool = False
@@ -50,7 +60,6 @@ UNKNOWN = Alarm("refuses an unknown program", "redeploy", "OneValueUnknownProgra
 NAMELESS_JAVA = {"java": replace(UNKNOWN, names_program=False)}  # its first call, GetMetadata, has no id
 BEHIND = Alarm("behind (frozen)", "resume", "OneValueProgramBehind")
 EXPIRED = Alarm("certificate has expired", "rotation.md", "OneValueHostUnhealthy", names_program=False)
-PARTITIONED = Alarm("has not been seen since n1 went down", "reach a node", "OneValueProgramMissing")
 SILENT_WATCHER = {"exec": Alarm("is frozen or was killed", "restart", "OneValueHostUnhealthy")}
 UNMATCHED = Alarm("selects shpo", "correct", "OneValueHostUnhealthy")
 UNMATCHED_AT_FLAGD = Alarm("flagd selector shpo", "correct", "OneValueHostUnhealthy", names_program=False)
@@ -122,8 +131,6 @@ FAULTS = (
         may_fail_check=True,
         is_sampled=True,
     ),
-    Fault("a node freezes", ARRIVES, ARRIVES, inject=do.freeze_node, may_fail_check=True),
-    Fault("a node is partitioned", PARTITIONED, ARRIVES, inject=do.partition_node),
     Fault("a node returns without its disk", ARRIVES, ARRIVES, inject=do.replace_disk),
     Fault(
         "a node returns with another key",

@@ -13,7 +13,7 @@ LOOKUP_TIME_MAX_S = 15
 
 
 class DnsServer:
-    """Resolves every name to its own host.
+    """Resolves every name to its own host, except those in `addresses`.
 
     Attributes:
         delay_s: how long a response takes; None for no response.
@@ -21,6 +21,7 @@ class DnsServer:
     """
 
     def __init__(self, host: Host, directory: Path) -> None:
+        self.addresses: dict[str, str] = {}
         self.delay_s: float | None = 0
         file = directory / "resolv.conf"
         file.write_text(f"nameserver {host.address}\noptions timeout:{LOOKUP_TIME_MAX_S}\n", "ascii")
@@ -51,6 +52,7 @@ class DnsServer:
         response.queries = request.queries
         for query in request.queries:
             if query.type == dns.A:
-                response.answers.append(dns.RRHeader(query.name.name, payload=dns.Record_A(self._address)))
+                address = self.addresses.get(query.name.name.decode(), self._address)
+                response.answers.append(dns.RRHeader(query.name.name, payload=dns.Record_A(address)))
         with suppress(OSError):  # closed meanwhile
             self._socket.sendto(response.toStr(), client)

@@ -1,7 +1,7 @@
 """The disk of one node fills up, then space is freed."""
 
-from tests.drills.disks import fill, small_disk
 from tests.drills.exercise import Exercise
+from tests.lab.disks import fill, small_disk
 from tests.lab.nodes import NodeProcess
 from tests.support.waiting import until
 

@@ -1,8 +1,8 @@
 """The kernel remounts the disk of one node read-only after an error, then the disk is repaired."""
 
-from tests.drills.disks import FailingDisk
 from tests.drills.exercise import Exercise
 from tests.drills.scenes.full import check_serves_without_disk
+from tests.lab.disks import FailingDisk
 
 
 def readonly(exercise: Exercise) -> None:

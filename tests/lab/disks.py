@@ -106,6 +106,16 @@ class FailingDisk:
         except OSError as error:
             raise LabError(f"{self._trigger}: {error.strerror}") from None
 
+    @contextmanager
+    def hanging(self) -> Iterator[None]:
+        """Block all writes. A process that waits for the disk cannot even be killed, so end this first."""
+        assert self.directory.is_mount()
+        LOCAL.run("fsfreeze", "--freeze", str(self.directory))
+        try:
+            yield
+        finally:
+            LOCAL.run("fsfreeze", "--unfreeze", str(self.directory))
+
     def repair(self) -> None:
         """Unmount, check, repair and remount the disk. It must not be in use."""
         LOCAL.run("umount", str(self.directory))
