@@ -14,6 +14,7 @@ from onevalue.client.replica import Replica, place_of, quoted
 from onevalue.client.responses import HostIdentity, Reading, decode
 from onevalue.client.sse import EventParser, ServerSentEvent
 from onevalue.common.errors import InvalidResponseError
+from onevalue.common.fitness import Fitness, parse_fitness
 from onevalue.common.usage_report import USAGE_HEADER, Declaration
 from onevalue.common.wording import abridged
 from onevalue.document.diffs import clipped
@@ -89,6 +90,7 @@ class StateFollower:
         keeps_lost_writes: whether the program keeps keys that its member lacks although it reaches all its peers.
         dropped: the last state that the program gave up for that of another cluster.
         receipts: those of the current stream; None unless there is a `program` name, and the node asks for them.
+        unfit: the node's fitness, if the data last received said that the program should look for a better node.
     """
 
     def __init__(
@@ -108,6 +110,7 @@ class StateFollower:
         self.keeps_lost_writes = False
         self.dropped: ForeignState | None = None
         self.receipts: Receipts | None = None
+        self.unfit: Fitness | None = None
         self._program = program
         self._process = process
         self._place = place
@@ -166,6 +169,12 @@ class StateFollower:
             Request("GET", path, headers={**headers, "OneValue-Cursor": "{}"}),
         ]
 
+    def farewell(self) -> Request | None:
+        """Return what tells the current stream's node that the program has moved; None if it does not count it."""
+        if self.receipts is None or self.reading is None:
+            return None
+        return self.receipts.farewell(self.reading.tag)
+
     def begin(self) -> None:
         """Start a new stream."""
         if self._wrong_patches >= WRONG_PATCHES_MAX:
@@ -185,6 +194,7 @@ class StateFollower:
             RemoteProtocolError: the stream is invalid. The caller must close it. The next stream returns any reading
                 that `data` had before the error.
         """
+        self.unfit = None
         readings: list[Reading] = []
         for event in self._stream.parser.receive(data):
             try:
@@ -223,14 +233,13 @@ class StateFollower:
                 heartbeat_s = max(1.0, float(fields["heartbeat_s"]))
                 stream.silence_max_s = SILENT_HEARTBEATS_MAX * heartbeat_s
             case "receipts" if self.receipts is None:
-                self.receipts = Receipts(event.data)
-                if self.has_received and not stream.has_cursors:  # the node omits a state that the program has
-                    self.has_state = True
-                    self._confirm(self.reading)
+                self._begin_receipts(event.data)
             case "place":
                 stream.place = place_of(decode(event.data))
             case "probe" if self.receipts is not None:
                 self.receipts.repeat()
+            case "unfit":
+                self.unfit = parse_fitness(event.data)
             case "message":
                 self._state_received(whole_reading(decode(event.data), event.last_id, stream.reading or self.reading))
             case "patch":
@@ -238,6 +247,12 @@ class StateFollower:
                 self._wrong_patches = 0
             case "cursor":
                 self._cursor_received(decode(event.data), now_s)
+
+    def _begin_receipts(self, stream_id: str) -> None:
+        self.receipts = Receipts(stream_id)
+        if self.has_received and not self._stream.has_cursors:  # the node omits a state that the program has
+            self.has_state = True
+            self._confirm(self.reading)
 
     def _state_received(self, reading: Reading) -> None:
         self._stream.reading = reading

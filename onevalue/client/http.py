@@ -166,7 +166,8 @@ def streaming(
         if response.status == 200:
             yield _chunks(url, response, link)
         else:
-            yield Response(response.status, None, response.read(CHUNK_SIZE))
+            fitness = parse_fitness(response.getheader(FITNESS_HEADER))
+            yield Response(response.status, None, response.read(CHUNK_SIZE), fitness)
 
 
 def _chunks(url: str, response: HTTPResponse, link: Link) -> Iterator[bytes]:

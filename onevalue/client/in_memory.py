@@ -19,7 +19,7 @@ from onevalue.client.http import close_inherited_streams
 from onevalue.client.lookup import MissingFlagError, NoDocumentError, UnusableFlagError
 from onevalue.client.replica import Replica
 from onevalue.client.responses import Reading
-from onevalue.client.subscription import Streams
+from onevalue.client.stream_attempt import Streams
 from onevalue.client.threads import wait_for_threads
 from onevalue.client.updater import Copy, Setup, Updater, call_observer
 from onevalue.client.uwsgi_master import call_in_each_worker, is_loading_application

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from onevalue.client.failover import Outcome, Request
 from onevalue.client.responses import Response
+from onevalue.common.stream_ids import MOVED
 
 RETRY_S = 2.0
 REFUSED_RETRY_S = 60.0
@@ -30,10 +31,13 @@ class Receipts:
         fields = {"id": self.stream_id, "tag": tag}
         if kept:
             fields["kept"] = kept
-        body = json.dumps(fields).encode()
-        if self._newest is not None and self._newest.body == body:
-            return
-        self._newest = Request("POST", "/v1/heartbeat", body, {"Content-Type": "application/json"})
+        receipt = _request(fields)
+        if receipt != self._newest:
+            self._newest = receipt
+
+    def farewell(self, tag: str) -> Request:
+        """Return the last receipt before a move. Without it, the node would take the stream's end for an exit."""
+        return _request({"id": self.stream_id, "tag": tag, "state": MOVED})
 
     def repeat(self) -> None:
         """Send the last receipt again, to show that the program still responds."""
@@ -53,3 +57,7 @@ class Receipts:
         if status == 409 and self._failures < MISDIRECTED_MAX:
             return MISDIRECTED_RETRY_S
         return RETRY_S if status >= 500 or status in {409, 429} else REFUSED_RETRY_S
+
+
+def _request(fields: dict[str, str]) -> Request:
+    return Request("POST", "/v1/heartbeat", json.dumps(fields).encode(), {"Content-Type": "application/json"})

@@ -4,37 +4,21 @@ import itertools
 import queue
 import threading
 import time
-from collections.abc import Callable, Generator, Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, closing, suppress
+from collections.abc import Callable, Generator, Iterator
+from contextlib import closing, suppress
 from dataclasses import dataclass
-from http.client import HTTPException
-from typing import Protocol
 
 from onevalue.client.event_stream import EVENTS, HEARTBEAT, StateFollower
-from onevalue.client.failover import Outcome, Request
-from onevalue.client.http import Link, reason_of
+from onevalue.client.http import reason_of
+from onevalue.client.mover import Moved, Mover
+from onevalue.client.moves import alternatives_to, asking_for_fitness
 from onevalue.client.receipts import Receipts
 from onevalue.client.reconnection import JitteredBackoff, hedge_delays
-from onevalue.client.responses import HostIdentity, Reading, Response, refusal
+from onevalue.client.responses import Reading
+from onevalue.client.stream_attempt import FAILURES, Attempt, Streams
 from onevalue.client.threads import start_thread
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.types import Rng
-
-_FAILURES = (ClientError, OSError, ValueError, HTTPException, RemoteProtocolError)
-
-
-class Streams(Protocol):
-    """The subset of `Nodes` that a watch needs. `Nodes` itself imports this module."""
-
-    urls: Sequence[str]
-    timeout_s: float
-    place: HostIdentity
-
-    def stream(self, url: str, request: Request, link: Link) -> AbstractContextManager[Response | Iterator[bytes]]:
-        """Open a stream from one node."""
-
-    def send(self, url: str, request: Request) -> Outcome:
-        """Send a request to one node."""
 
 
 @dataclass(frozen=True)
@@ -79,8 +63,9 @@ class Subscription:
         self._sleep = sleep or self._next_finished
         self._backoff = JitteredBackoff(rng)
         self._urls = list(nodes.urls)
-        self._attempts: list[_Attempt] = []
-        self._finished: queue.SimpleQueue[_Attempt | None] = queue.SimpleQueue()  # None only wakes the reader
+        self._attempts: list[Attempt] = []
+        self._finished: queue.SimpleQueue[Attempt | None] = queue.SimpleQueue()  # None only wakes the reader
+        self._mover: Mover | None = None
         self._is_closed = False
 
     def close(self) -> None:
@@ -89,35 +74,38 @@ class Subscription:
         self._finished.put(None)
         for attempt in list(self._attempts):
             attempt.link.interrupt()
+        if self._mover is not None:
+            self._mover.interrupt()
 
-    def __iter__(self) -> Iterator[Received | Disconnected]:
+    def __iter__(self) -> Iterator[Received | Moved | Disconnected]:
         try:
             while (attempt := (yield from self._connect())) is not None:
-                self._close_attempts(but=attempt)
-                disconnected = yield from self._read(attempt)
+                disconnected = yield from self._follow(attempt)
                 self._close_attempts()
                 if self._is_closed:
                     return
                 yield disconnected
-                start = self._urls.index(attempt.url) + 1
+                start = self._urls.index(disconnected.url) + 1
                 self._urls = self._urls[start:] + self._urls[:start]
                 self._sleep(self._backoff.next_s(self._follower.retry_s))
         finally:
             self._close_attempts()
 
-    def _connect(self) -> "Generator[Disconnected, None, _Attempt | None]":
+    def _connect(self) -> Generator[Disconnected, None, Attempt | None]:
         """Try the nodes in turn, and return the first attempt that gets a stream; None after `close`.
 
         A node that does not respond may be frozen or just slow, so the next one is tried while its attempt goes on.
         """
         requests = self._follower.requests(self._path)
+        if len(self._urls) > 1:
+            requests = asking_for_fitness(requests)
         delays_s = hedge_delays(len(self._urls))
         for url in itertools.cycle(self._urls):
             if self._is_closed:
                 break
             if not self._is_resolving(url):  # under gevent, lookups would fill the application's thread pool
-                self._attempts.append(_Attempt(url, self._finished.put))
-                self._attempts[-1].start(self._nodes, requests)
+                self._attempts.append(Attempt(self._nodes, url, self._finished.put))
+                self._attempts[-1].start(requests, alternatives_to(url, self._urls))
             next_attempt_s = time.monotonic() + next(delays_s)
             while (attempt := self._next_finished(next_attempt_s - time.monotonic())) is not None:
                 if attempt.error is None:
@@ -135,7 +123,7 @@ class Subscription:
     def _is_resolving(self, url: str) -> bool:
         return any(attempt.url == url and attempt.link.is_resolving for attempt in self._attempts)
 
-    def _next_finished(self, timeout_s: float) -> "_Attempt | None":
+    def _next_finished(self, timeout_s: float) -> Attempt | None:
         """Return the next open attempt that has a result; None after the timeout, or after `close`."""
         end_s = time.monotonic() + timeout_s
         with suppress(queue.Empty):
@@ -145,23 +133,47 @@ class Subscription:
                     return attempt
         return None
 
-    def _read(self, attempt: "_Attempt") -> Generator[Received, None, Disconnected]:
+    def _follow(self, attempt: Attempt) -> Generator[Received | Moved, None, Disconnected]:
+        """Read a stream, and each one that it moves to, until the connection is lost."""
+        self._close_attempts(but=attempt)
+        while True:
+            mover = Mover(self._nodes, self._follower, self._path, attempt, self._urls)
+            self._mover = mover
+            try:
+                disconnected = yield from self._read(attempt, mover)
+                moved = mover.finish()
+            finally:
+                mover.interrupt()
+            if moved is None:
+                return disconnected
+            attempt = moved.attempt
+            self._close_attempts(but=attempt)
+            if self._is_closed:
+                return disconnected
+            yield moved
+
+    def _read(self, attempt: Attempt, mover: Mover) -> Generator[Received, None, Disconnected]:
         follower = self._follower
         follower.begin()
         try:
             with closing(_ReceiptSender(self._nodes, attempt.url)) as sender:
                 for data in attempt.chunks:
                     self._backoff.reset()
-                    readings = follower.receive(data, time.monotonic())
+                    with mover.lock:
+                        if mover.moved is not None:
+                            break
+                        readings = follower.receive(data, time.monotonic())
                     attempt.link.silence_max_s = follower.silence_max_s
                     trouble = follower.trouble and f"{attempt.url}: {follower.trouble}"
                     yield Received(attempt.url, readings, trouble, is_heartbeat=data == HEARTBEAT)
                     sender.wake(follower.receipts)  # only now can the program read what the receipt confirms
-        except _FAILURES as error:
+                    if follower.unfit is not None:
+                        mover.search(follower.unfit)
+        except FAILURES as error:
             return _disconnected(attempt.url, error)
         return Disconnected(attempt.url, "the connection was closed")
 
-    def _close_attempts(self, but: "_Attempt | None" = None) -> None:
+    def _close_attempts(self, but: Attempt | None = None) -> None:
         for attempt in self._attempts:
             if attempt is not but:
                 attempt.close()
@@ -170,59 +182,11 @@ class Subscription:
 
 def _disconnected(url: str, error: Exception) -> Disconnected:
     """Describe a failed connection. Raise `error` if it is a bug instead."""
-    if not isinstance(error, _FAILURES):
+    if not isinstance(error, FAILURES):
         raise error
     if isinstance(error, ClientError) and not isinstance(error, RemoteProtocolError):
         return Disconnected(url, str(error), error if (error.status or 0) < 500 else None)
     return Disconnected(url, reason_of(error))
-
-
-class _Attempt:
-    """Opens one stream in a thread of its own, and then calls `finished` with either `chunks` or `error` set."""
-
-    def __init__(self, url: str, finished: "Callable[[_Attempt], object]") -> None:
-        self.url = url
-        self.link = Link()
-        self.chunks: Iterator[bytes] = iter(())
-        self.error: Exception | None = None
-        self._finished = finished
-        self._connection = ExitStack()
-        self._lock = threading.Lock()
-        self._is_opening = True
-
-    def start(self, nodes: Streams, requests: Sequence[Request]) -> None:
-        if not start_thread(lambda: self._run(nodes, requests)):
-            self.error = OSError("cannot start a thread")
-            self._finished(self)
-
-    def close(self) -> None:
-        """Close the connection. If the thread still uses it, interrupt the thread, which then closes it."""
-        with self._lock:
-            self.link.interrupt()
-            if not self._is_opening:
-                self._connection.close()
-
-    def _run(self, nodes: Streams, requests: Sequence[Request]) -> None:
-        try:
-            self.chunks = self._open(nodes, requests)
-        except Exception as error:  # noqa: BLE001  # the subscription reports or raises it
-            self.error = error
-        with self._lock:
-            self._is_opening = False
-            if self.link.is_interrupted:
-                self._connection.close()
-                return
-        self._finished(self)
-
-    def _open(self, nodes: Streams, requests: Sequence[Request]) -> Iterator[bytes]:
-        request, *fallbacks = requests
-        stream = self._connection.enter_context(nodes.stream(self.url, request, self.link))
-        if not isinstance(stream, Response):
-            return stream
-        self._connection.close()
-        if fallbacks and stream.status < 500:
-            return self._open(nodes, fallbacks)
-        raise refusal(stream)
 
 
 class _ReceiptSender:

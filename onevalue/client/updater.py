@@ -17,10 +17,12 @@ from functools import partial
 from onevalue.client.cache_file import REFRESH_INTERVAL_S, CacheFile
 from onevalue.client.event_stream import StateFollower
 from onevalue.client.held_state import ForeignState, Held
+from onevalue.client.mover import Moved
 from onevalue.client.observers import call_synchronously
 from onevalue.client.replica import Replica
 from onevalue.client.responses import TOKEN_ADVICE, Reading
-from onevalue.client.subscription import Disconnected, Received, Streams, Subscription
+from onevalue.client.stream_attempt import Streams
+from onevalue.client.subscription import Disconnected, Received, Subscription
 from onevalue.client.threads import Worker, start_thread, thread_kind
 from onevalue.client.usage.recorder import Recorder
 from onevalue.client.usage.reports import Reports
@@ -249,6 +251,10 @@ class Updater:
                 case Received():
                     self._received(event, follower)
                     is_streaming = follower.has_state
+                case Moved():
+                    _LOG.warning("%s", event.text)
+                    if self._report_sender is not None:
+                        self._report_sender.note_disconnection()
                 case Disconnected():
                     self.trouble = f"{event.url}: {_reason_with_advice(event)}"
                     if self._report_sender is not None:

@@ -6,6 +6,9 @@ from dataclasses import asdict, dataclass
 FITNESS_HEADER = "OneValue-Fitness"
 """A request with this header gets the node's `Fitness` in the same header of the response. Nodes of 0.9 omit it."""
 
+FITNESS_REQUIRED = "required"
+"""With this value in the header, a node that `may_be_stale` responds with status 412 instead of a stream."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fitness:
@@ -30,6 +33,19 @@ class Fitness:
     def lacks_majority(self) -> bool:
         """Whether the node is partitioned, or most of the others are down."""
         return self.has_majority is False
+
+    @property
+    def is_blank(self) -> bool:
+        """Whether the node has only its initial value, and cannot tell that the rest of its cluster has no more."""
+        return not self.has_document and (self.lacks_majority or not self.can_write)
+
+    @property
+    def may_be_stale(self) -> bool:
+        return self.lacks_majority or self.is_blank
+
+    def should_yield_reads_to(self, other: "Fitness") -> bool:
+        """Like `should_yield_to`, but any written document beats a program's defaults. See also moves.ts."""
+        return self.should_yield_to(other) or (self.is_blank and self.is_replaceable_by(other))
 
     def should_yield_to(self, other: "Fitness") -> bool:
         """Return whether a client should leave this node, because the other one is on the majority's side."""

@@ -2,6 +2,9 @@
 
 _SEPARATOR = "@member:"  # a script's own id may well contain a plain @
 
+MOVED = "moved"
+"""The `state` of a stream's last receipt, if its program now follows another node."""
+
 
 def addressed_id(token: str, member: str) -> str:
     return f"{token}{_SEPARATOR}{member}"

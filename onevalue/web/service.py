@@ -35,6 +35,7 @@ from onevalue.web.server.connection import LimitedChannel
 from onevalue.web.server.factory import CONNECTIONS_MAX, LimitedSite, callers_admitted
 from onevalue.web.server.request import LimitedRequest
 from onevalue.web.server.response_cache import ContactSample, ResponseCache
+from onevalue.web.unfit_notices import UnfitNotices
 from onevalue.web.views.stale_switches import StaleSwitches
 from onevalue.web.watch import ADDRESS_RESERVE_PERCENT, WATCHERS_PERCENT_MAX, Watchers
 from onevalue.web.writes import Writes
@@ -100,6 +101,7 @@ def make_site(
         context.store,
         context.programs,
         cursors,
+        UnfitNotices(reactor, context.health.fitness),
         traffic,
         lambda: gatherResults([extension.written() for extension in extensions], consumeErrors=True),
         lambda: context.replicator.learning or (context.has_join_targets and not context.store.current.count),

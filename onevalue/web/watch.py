@@ -27,6 +27,7 @@ from onevalue.web.requests import is_own_client, is_true
 from onevalue.web.responses import ProblemError
 from onevalue.web.server.request import LimitedRequest
 from onevalue.web.state_events import PATCHES_HEADER, FileStream, NewestState, PatchEvents, StateTopic, WrittenState
+from onevalue.web.unfit_notices import UnfitNotices
 
 WATCHERS_PERCENT_MAX = 80
 """The share of connections that may be watchers; further ones get 503. The rest is reserved for other requests."""
@@ -120,6 +121,7 @@ class Watchers:
         store: Store,
         programs: Programs,
         cursors: Cursors,
+        notices: UnfitNotices,
         traffic: Traffic,
         written: Callable[[], Deferred[Any]],
         is_outdated: Callable[[], bool],
@@ -129,6 +131,7 @@ class Watchers:
         self._store = store
         self._programs = programs
         self._cursors = cursors
+        self._notices = notices
         self._traffic = traffic
         self._written = written
         self._is_outdated = is_outdated
@@ -149,6 +152,7 @@ class Watchers:
 
     def watch(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
         """Stream the current state, unless Last-Event-ID shows that the client has it, and then each change."""
+        self._notices.check(request)
         newest = self._local if is_true(request.args, "local") else self._whole
         if newest is self._local and self._is_outdated():
             return _refused(request, ProblemError(503, "this node does not have its cluster's document yet; retry"), 1)
@@ -156,6 +160,7 @@ class Watchers:
 
     def follow(self, request: LimitedRequest, open_topic: OpenTopic) -> bytes | Deferred[bytes]:
         """Respond with a program's stream as `watch` does, but with a feature's events in place of the states."""
+        self._notices.check(request)
         return self._when_caught_up(request, lambda: self._begin_following(request, open_topic))
 
     def _when_caught_up(
@@ -174,6 +179,7 @@ class Watchers:
         stream = EventStream(request, named_event("receipts", program.id.encode()), [topic], [None])
         topic.place = program.begin(stream)
         self._program_heartbeats.add(stream, program.checking(partial(topic.beat, stream)))
+        self._notices.add(request, stream)
         return self._start(request, stream)
 
     def _begin_watch(self, request: LimitedRequest, newest: NewestState) -> bytes | Deferred[bytes]:
@@ -210,6 +216,7 @@ class Watchers:
         else:
             program.begin(stream)
             heartbeats.add(stream, program.checking(beat))
+        self._notices.add(request, stream)
         return self._start(request, stream)
 
     def _beat_unnamed(self, request: LimitedRequest, beat: Callable[[], None]) -> None:

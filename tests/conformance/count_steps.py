@@ -115,6 +115,19 @@ class Says:
 
 
 @step
+class HasNone:
+    """A member counts no program as connected, missing or disconnected, and raises no alarm."""
+
+    member: str
+
+    def run(self, world):
+        _expect(world, [world.members[self.member]], self._is_right, self)
+
+    def _is_right(self, sample):
+        return not (sample.total or sample.count["disconnected"] or sample.alarms)
+
+
+@step
 class SentAway:
     """A member has refused streams of the pods of these names because it is in the minority, and of no others."""
 

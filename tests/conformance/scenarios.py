@@ -10,6 +10,7 @@ from tests.conformance.balancers import Haproxy, Nat, TlsHaproxy
 from tests.conformance.document import BANNER, CHECKOUT, SEARCH, audience, trials
 from tests.conformance.programs import OUR_CLIENTS, PROGRAMS, PROVIDERS
 from tests.conformance.rules import evaluation_of_rules
+from tests.conformance.several_urls import NeverOn, ThreeUrls
 from tests.lab.releases import PREVIOUS, commit_of
 from tests.support.flags.audience_cases import TEAM, generate
 from tests.support.flags.company import CUSTOMERS, OUTSIDER
@@ -444,6 +445,43 @@ DIVERGED_MEMBERS = (
     ),
 )
 
+
+def with_three_urls(name, *steps, **options):
+    return Scenario("failure", f"{name}, with three URLs", steps, ThreeUrls, OUR_CLIENTS, **options)
+
+
+WITH_THREE_URLS = (
+    with_three_urls(
+        "a node is partitioned",
+        do.Partition("n1"),
+        do.StartClock(),
+        do.Write({CHECKOUT: False}),  # the majority lacks this write until the end
+        do.Write({SEARCH: False}, at="n2"),
+        do.Reads({CHECKOUT: False, SEARCH: False}, FAILOVER_S, measured=True),
+        count.HasNone("n1"),
+        do.StayedOff(CHECKOUT),
+        count.Launch(OUR_CLIENTS, "new"),
+        NeverOn(SEARCH, "new"),
+        count.HasNone("n1"),
+        do.Heal("n1"),
+    ),
+    with_three_urls(
+        "a partition without any majority",
+        do.Partition("n1"),
+        do.Freeze("n2"),
+        do.NoticesIsolation("n1"),
+        do.Idle(12),
+        *switch_off(CHECKOUT),
+        do.StartClock(),
+        do.Thaw("n2"),
+        do.Write({SEARCH: False}, at="n3"),
+        do.Reads({SEARCH: False}, 2 * FAILOVER_S, measured=True),
+        do.StayedOff(CHECKOUT),
+        do.Heal("n1"),
+        is_slow=True,
+    ),
+)
+
 UNREACHABLE_MEMBER = Scenario(
     "failure", "programs cannot reach their node", failover(do.BlockPrograms("n1")), is_slow=True
 )
@@ -674,6 +712,7 @@ SCENARIOS = (
     *map(behind_haproxy, SINGLE_FAILURES),
     *map(with_tls, SINGLE_FAILURES),
     *DIVERGED_MEMBERS,
+    *WITH_THREE_URLS,
     UNREACHABLE_MEMBER,
     SILENT_HOSTS,
     *OPERATION,

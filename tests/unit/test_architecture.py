@@ -102,6 +102,7 @@ PURE = (
     "common.problems",
     "common.usage_report",
     "client.lookup",
+    "client.moves",
     *(f"client.usage.{name}" for name in ("recorder", "contents", "reports")),
     *(f"features.usage.{name}" for name in ("records", "table", "messages", "readers", "lookup", "notes")),
     "features.usage.responses",

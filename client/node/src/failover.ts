@@ -1,7 +1,7 @@
 // Open a stream at the first node that responds.
-import type { IncomingMessage } from "node:http";
-import { post, type Request, StatusError } from "./http";
+import { type Request, StatusError } from "./http";
 import { reasonOf } from "./log";
+import { openBest, type Opened } from "./moves";
 import type { Settings } from "./options";
 
 /** How long to wait for a response before trying the next URL too. */
@@ -20,11 +20,6 @@ const UNKNOWN_AUTHORITY = [
   "UNABLE_TO_VERIFY_LEAF_SIGNATURE",
 ];
 
-export interface Opened {
-  url: string;
-  response: IncomingMessage;
-}
-
 /** Throws an error with the reason of each URL if none responds with a stream. The caller must close the result. */
 export async function openStream(
   settings: Settings,
@@ -41,9 +36,9 @@ export async function openStream(
     const controller = new AbortController();
     pending.add(controller);
     try {
-      const response = await post(settings, url, request, controller.signal);
-      if (opened) response.destroy();
-      else opened = { url, response };
+      const stream = await openBest(settings, urls, url, request, controller.signal);
+      if (opened) stream.response.destroy();
+      else opened = stream;
     } catch (error) {
       failures.set(url, reasonOf(error) + adviceFor(error));
     }

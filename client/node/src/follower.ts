@@ -3,9 +3,10 @@ import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { addAbortSignal } from "node:stream";
 import { CacheFile } from "./cache";
-import { type Opened, openStream } from "./failover";
-import { eventsOf, pause, type Request } from "./http";
+import { openStream } from "./failover";
+import { pause, type Request } from "./http";
 import { firstFew, reasonOf, Trouble, warn } from "./log";
+import { Mover, type Opened } from "./moves";
 import type { Settings } from "./options";
 import { cursorText, type FlagsEvent, type Place, wellFormed } from "./protocol";
 import { Receipts } from "./receipts";
@@ -85,21 +86,26 @@ export class Follower {
     const { signal } = this.#stopped;
     let { urls } = this.settings;
     const broken = new Map<string, string>(); // why each URL's stream ended before it had flags
+    let successor: Opened | undefined;
     while (!this.#isStopped()) {
       try {
-        const opened = await openStream(this.settings, urls, this.#request(), signal);
+        const opened = successor ?? (await openStream(this.settings, urls, this.#request(), signal));
         urls = [...urls.filter((url) => url !== opened.url), opened.url]; // the others come first once it fails
-        const failure = await this.#follow(opened);
+        const mover = new Mover(this.settings, opened, () => this.#request());
+        const failure = await this.#follow(opened, mover);
+        successor = await mover.finish();
         const isRepeated = broken.has(opened.url);
         if (failure) broken.set(opened.url, `${opened.url}: ${failure}`);
         else broken.clear();
         if (failure && isRepeated) this.#reportOutage([...broken.values()].join("; "));
+        if (successor) continue;
       } catch (error) {
         this.#reportOutage(reasonOf(error));
       }
       await pause((this.#retryMs * (1 + Math.random())) / 2, signal);
       this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MAX_MS);
     }
+    successor?.response.destroy();
   }
 
   #request(): Request {
@@ -129,17 +135,19 @@ export class Follower {
   }
 
   /** Reads a stream to its end. Returns why it had no flags, or an empty string if it had some. */
-  async #follow({ url, response }: Opened): Promise<string> {
+  async #follow({ url, address, response, events }: Opened, mover: Mover): Promise<string> {
     const ended = new AbortController();
-    const { remoteAddress } = response.socket;
     let receipts: Receipts | undefined;
     let hasFlags = false;
     let failure = "the response has no flags";
     this.store.beginStream();
     try {
       addAbortSignal(this.#stopped.signal, response.setTimeout(SILENCE_MAX_MS));
-      for await (const [kind, data] of eventsOf(response)) {
-        if (kind === "receipts") receipts = new Receipts(this.settings, url, remoteAddress, data, ended.signal);
+      for await (const [kind, data] of events) {
+        while (mover.handover) await mover.handover;
+        if (mover.hasMoved) break;
+        if (kind === "unfit") mover.search(data, receipts, ended.signal);
+        if (kind === "receipts") receipts = new Receipts(this.settings, url, address, data, ended.signal);
         if (kind === "place") this.#place = JSON.parse(data) as Place;
         if (kind === "probe") receipts?.repeat();
         if (kind === "flags") {

@@ -11,6 +11,8 @@ const BODY_LENGTH_MAX = 65_536;
 const LINE_LENGTH_MAX = 64 * 1024 * 1024;
 
 export interface Request {
+  /** POST by default. */
+  method?: string;
   path: string;
   body: string;
   headers?: Record<string, string>;
@@ -18,10 +20,13 @@ export interface Request {
   address?: string | undefined;
 }
 
+export type StreamEvent = [kind: string, data: string];
+
 export class StatusError extends Error {
   constructor(
     readonly status: number,
     detail: string,
+    readonly headers: http.IncomingHttpHeaders = {},
   ) {
     super(`status ${status}${detail && ` (${detail})`}`);
   }
@@ -32,18 +37,39 @@ export async function pause(ms: number, signal: AbortSignal): Promise<void> {
   await delay(ms, undefined, { ref: false, signal }).catch(() => undefined);
 }
 
+/** Returns undefined if the work fails. Its signal is aborted if it takes too long, but never after it has ended. */
+export async function within<T>(
+  ms: number,
+  outer: AbortSignal,
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T | undefined> {
+  if (outer.aborted) return undefined;
+  const controller = new AbortController();
+  const abort = () => controller.abort();
+  const timer = setTimeout(abort, ms).unref();
+  outer.addEventListener("abort", abort);
+  try {
+    return await work(controller.signal);
+  } catch {
+    return undefined;
+  } finally {
+    clearTimeout(timer);
+    outer.removeEventListener("abort", abort);
+  }
+}
+
 /** Returns a response with status 200, or throws. It fails once the connection is silent for too long. */
-export async function post(
+export async function send(
   { token, caFile }: Settings,
   url: string,
-  { path, body, headers, address }: Request,
+  { method = "POST", path, body, headers, address }: Request,
   signal: AbortSignal,
 ): Promise<http.IncomingMessage> {
   const isSecure = url.startsWith("https:");
   const protocol = isSecure ? https : http;
   const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
     const request = protocol.request(url + path, {
-      method: "POST",
+      method,
       headers: { "Content-Type": "application/json", "User-Agent": "onevalue", ...headers },
       // Neither the application's proxy, nor idle connections that would count against the node's limit.
       agent: new protocol.Agent(),
@@ -65,7 +91,7 @@ export async function post(
   });
   if (response.statusCode === 200) return response;
   const detail = await fieldOf(response, "detail").catch(() => ""); // a proxy's response is not JSON
-  throw new StatusError(response.statusCode ?? 0, typeof detail === "string" ? detail : "");
+  throw new StatusError(response.statusCode ?? 0, typeof detail === "string" ? detail : "", response.headers);
 }
 
 /** Returns one field of a short JSON response. */
@@ -79,7 +105,7 @@ export async function fieldOf(response: AsyncIterable<string>, name: string): Pr
 }
 
 /** Yields a node's server-sent events, whose data is always one line. A comment has the kind "heartbeat". */
-export async function* eventsOf(response: AsyncIterable<string>): AsyncGenerator<[kind: string, data: string]> {
+export async function* eventsOf(response: AsyncIterable<string>): AsyncGenerator<StreamEvent, void> {
   let kind = "";
   let line = "";
   for await (const piece of response) {

@@ -1,13 +1,15 @@
 // Confirm the states of one stream to its node, which counts the programs that have a change.
-import { fieldOf, pause, post, StatusError } from "./http";
+import { fieldOf, pause, send, StatusError, within } from "./http";
 import type { Settings } from "./options";
 
 const RETRY_MS = 2000;
 const REFUSED_RETRY_MS = 60_000;
 const MISDIRECTED_RETRY_MS = 50; // 409 comes from a node that cannot forward the receipt
 const MISDIRECTED_MAX = 50;
+const FAREWELL_TIME_MAX_MS = 1000;
 
 export class Receipts {
+  #tag = "";
   #body = "";
   #isDue = false;
   #isSending = false;
@@ -30,6 +32,7 @@ export class Receipts {
   confirm(tag: string, kept: string): void {
     const body = JSON.stringify({ id: this.id, tag, kept });
     if (body === this.#body) return;
+    this.#tag = tag;
     this.#body = body;
     this.repeat();
   }
@@ -38,6 +41,16 @@ export class Receipts {
   repeat(): void {
     this.#isDue = this.#body !== "";
     if (!this.#isSending) void this.#sendWhileDue();
+  }
+
+  /** Sends the last receipt before a move. Without it, the node would take the stream's end for an exit. */
+  async sendFarewell(): Promise<void> {
+    if (!this.#tag) return;
+    const body = JSON.stringify({ id: this.id, tag: this.#tag, state: "moved" });
+    const request = { path: "/v1/heartbeat", body, address: this.address };
+    await within(FAREWELL_TIME_MAX_MS, this.signal, async (signal) => {
+      (await send(this.settings, this.url, request, signal)).destroy();
+    });
   }
 
   async #sendWhileDue(): Promise<void> {
@@ -53,7 +66,7 @@ export class Receipts {
   async #send(): Promise<number> {
     const request = { path: "/v1/heartbeat", body: this.#body, address: this.#usesDns ? undefined : this.address };
     try {
-      const response = await post(this.settings, this.url, request, this.signal);
+      const response = await send(this.settings, this.url, request, this.signal);
       const seconds = await fieldOf(response, "pause_s");
       this.#failures = 0;
       return typeof seconds === "number" ? Math.min(1000 * seconds, RETRY_MS) : RETRY_MS;

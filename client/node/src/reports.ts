@@ -1,7 +1,7 @@
 // Report a program's checks to the node of one stream. A failed report affects nothing, and is not logged.
 import { contentsOf } from "./contents";
 import { beforeExit } from "./exit";
-import { pause, post, StatusError } from "./http";
+import { pause, send, StatusError } from "./http";
 import type { Settings } from "./options";
 import { wellFormed } from "./protocol";
 import type { Recorder } from "./recorder";
@@ -78,7 +78,7 @@ export class Reports {
     const connectedS = Math.floor((performance.now() - this.#connectedMs) / 1000);
     const body = `{"connected_s":${connectedS},${contents.slice(1)}`;
     try {
-      const response = await post(this.settings, this.url, { path: "/v1/usage", body }, signal);
+      const response = await send(this.settings, this.url, { path: "/v1/usage", body }, signal);
       response.destroy();
       return 200;
     } catch (error) {

@@ -35,6 +35,7 @@ from onevalue.cli.subcommand import Exit, Subcommand, UsageError, cell, json_tex
 from onevalue.cli.watch.heartbeat import Heartbeat
 from onevalue.cli.watch.own_writes import run_for_own_writes
 from onevalue.client.event_stream import AFTER_FILES, EVENTS, StateFollower
+from onevalue.client.mover import Moved
 from onevalue.client.nodes import Nodes
 from onevalue.client.replica import Replica
 from onevalue.client.responses import Reading
@@ -215,42 +216,65 @@ def states(
     """Yield the current state and each newer one, failing over to the next node on a disconnect.
 
     Args:
-        log: receives a message when the connection is lost or restored, and when a node's state stays ignored.
+        log: receives a message when the connection is lost, restored or moved, and when a node's state stays ignored.
         connected: called with a node's URL on the first connection, and after each reconnection.
         streaming: called with the URL and the member, or "" if that is unknown, whenever a stream sends data.
 
     Raises:
         ClientError: every node rejected the request.
     """
-    refusals = ignored = 0
-    lost = was_connected = False
+    refusals = 0
+    connection = _ConnectionLog(log)
     replica = Replica(nodes.place, socket.gethostname(), os.getpid, can_be_canary=False)
     follower = StateFollower(None, name, secrets.token_hex(8), nodes.place, replica, Declaration.NONE)
     for event in Subscription(nodes, follower, rng, path, sleep):
         match event:
             case Received():
                 refusals = 0
-                if lost or not was_connected:
+                if not connection.is_connected:
                     connected(event.url)
-                if lost:
-                    lost = False
-                    log(f"{'reconnected' if was_connected else 'connected'} to {event.url}")
-                was_connected = True
+                connection.received(event)
                 if follower.has_state:
                     streaming(event.url, member_of(follower.receipts.stream_id) if follower.receipts else "")
                 yield from map(Reading.copied, event.readings)  # a copy has sorted keys, unlike a patched value
-                ignored = ignored + 1 if event.trouble else 0
-                if ignored == 2:  # a node that merely lagged would have caught up by its next message
-                    log(f"{event.trouble}")
+            case Moved():
+                connected(event.attempt.url)
+                log(event.text)
             case Disconnected():
                 refusals = refusals + 1 if event.refusal else 0
-                ignored = 0
                 if event.refusal and refusals == len(nodes.urls):
                     raise event.refusal
-                if not lost:
-                    lost = True
-                    how = "lost the connection to" if was_connected else "cannot connect to"
-                    log(f"{how} {event.url}, retrying: {event.reason}")
+                connection.lost(event)
+
+
+class _ConnectionLog:
+    """Logs each outage, its end, and a node whose state stays ignored, once."""
+
+    def __init__(self, log: Callable[[str], None]) -> None:
+        self._log = log
+        self._was_connected = False
+        self._is_lost = False
+        self._ignored = 0
+
+    @property
+    def is_connected(self) -> bool:
+        return self._was_connected and not self._is_lost
+
+    def received(self, event: Received) -> None:
+        if self._is_lost:
+            self._log(f"{'reconnected' if self._was_connected else 'connected'} to {event.url}")
+        self._is_lost = False
+        self._was_connected = True
+        self._ignored = self._ignored + 1 if event.trouble else 0
+        if self._ignored == 2:  # a node that merely lagged would have caught up by its next message
+            self._log(f"{event.trouble}")
+
+    def lost(self, event: Disconnected) -> None:
+        if not self._is_lost:
+            how = "lost the connection to" if self._was_connected else "cannot connect to"
+            self._log(f"{how} {event.url}, retrying: {event.reason}")
+        self._is_lost = True
+        self._ignored = 0
 
 
 class Latest:

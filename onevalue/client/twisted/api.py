@@ -33,6 +33,7 @@ from twisted.web.iweb import IPolicyForHTTPS, IResponse
 
 from onevalue.client import failover
 from onevalue.client.failover import Lost, NotSent, Outcome, Plan, Request
+from onevalue.client.moves import raise_if_declined
 from onevalue.client.nodes import PROGRAM_READ_HEADERS, is_reporting, program_name, program_selector
 from onevalue.client.responses import RESPONSE_SIZE_MAX, HostIdentity, Reading, Response, reading, refusal
 from onevalue.client.twisted.resolving import ResolvingReactor, SharedLookups
@@ -41,6 +42,7 @@ from onevalue.client.twisted.watched_value import TwistedWatch
 from onevalue.client.write_request import plan_write
 from onevalue.common.deferreds import InFlight
 from onevalue.common.errors import RemoteProtocolError, UnreachableError
+from onevalue.common.fitness import FITNESS_HEADER, parse_fitness
 from onevalue.common.http_client import QuietPool, Url, read_body
 from onevalue.common.types import Rng
 from onevalue.document.values import Value
@@ -213,8 +215,7 @@ class Client:
             return NotSent(str(error))
         except _LOST as error:
             return Lost(_reason(error))
-        etags = response.headers.getRawHeaders("ETag")
-        return Response(response.code, etags[0] if etags else None, content)
+        return _response_of(response, content)
 
     def _send(self, agent: Agent, url: str, request: Request, time_s: float) -> Deferred[IResponse]:
         """Send a request. The Deferred fires with the response headers, or fails with ConnectError if unsent."""
@@ -240,9 +241,19 @@ class Client:
         if response.code == 200:
             return response
         content = await read_body(response, RESPONSE_SIZE_MAX).addTimeout(self._timeout_s, self._reactor)
+        refused = _response_of(response, content)
+        raise_if_declined(request, refused)
         if fallbacks and response.code < 500:
             return await self._open_stream(url, fallbacks)
-        raise refusal(Response(response.code, None, content))
+        raise refusal(refused)
+
+
+def _response_of(response: IResponse, content: bytes) -> Response:
+    def header(name: str) -> str | None:
+        texts = response.headers.getRawHeaders(name)
+        return texts[0] if texts else None
+
+    return Response(response.code, header("ETag"), content, parse_fitness(header(FITNESS_HEADER)))
 
 
 def _agent(reactor: Any, policy: IPolicyForHTTPS, timeout_s: float) -> Agent:

@@ -7,9 +7,9 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.python.failure import Failure
-from twisted.web.iweb import IResponse
 
 from onevalue.client.reconnection import JitteredBackoff, hedge_delays
+from onevalue.client.twisted.stream import Stream
 from onevalue.common.deferreds import InFlight
 
 
@@ -19,22 +19,22 @@ class Race:
     A node that does not respond may be frozen or just slow, so the next one is tried while its attempt goes on.
 
     Args:
-        open_stream: returns a URL's response, within a deadline.
+        open_stream: returns a stream for a URL, within a deadline.
         failed: called with the URL and the error of each failed attempt.
 
     Attributes:
-        won: fires with the URL and the response. Cancelling it ends all attempts.
+        won: fires with the stream. Cancelling it ends all attempts.
     """
 
     def __init__(
         self,
         reactor: Any,
         urls: Sequence[str],
-        open_stream: Callable[[str], Coroutine[Any, Any, IResponse]],
+        open_stream: Callable[[str], Coroutine[Any, Any, Stream]],
         backoff: JitteredBackoff,
         failed: Callable[[str, BaseException], None],
     ) -> None:
-        self.won: Deferred[tuple[str, IResponse]] = Deferred(lambda _: self._end())
+        self.won: Deferred[Stream] = Deferred(lambda _: self._end())
         self._reactor = reactor
         self._url_count = len(urls)
         self._urls = cycle(urls)
@@ -54,11 +54,11 @@ class Race:
     def _attempt(self) -> None:
         url = next(self._urls)
         attempt = self._attempts.add(Deferred.fromCoroutine(self._open_stream(url)))
-        attempt.addCallbacks(self._opened, self._not_opened, callbackArgs=(url,), errbackArgs=(url,))
+        attempt.addCallbacks(self._opened, self._not_opened, errbackArgs=(url,))
 
-    def _opened(self, response: IResponse, url: str) -> None:
+    def _opened(self, stream: Stream) -> None:
         self._end()
-        self.won.callback((url, response))
+        self.won.callback(stream)
 
     def _not_opened(self, failure: Failure, url: str) -> None:
         if self._has_ended:

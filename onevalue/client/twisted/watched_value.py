@@ -4,45 +4,37 @@ import math
 import os
 import secrets
 import socket
-import typing
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred, succeed
-from twisted.internet.protocol import Protocol, connectionDone
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
-from twisted.python.failure import Failure
-from twisted.web.client import ResponseDone
-from twisted.web.http import PotentialDataLoss
-from twisted.web.iweb import IResponse
 
 from onevalue.client.default_name import entry_point, this_command
-from onevalue.client.event_stream import HEARTBEAT, SILENCE_MAX_S, StateFollower
+from onevalue.client.event_stream import HEARTBEAT, StateFollower
 from onevalue.client.failover import Outcome, Request
 from onevalue.client.flags import FlagReader
+from onevalue.client.moves import move_text
 from onevalue.client.observers import TWISTED_ADVICE, call_synchronously
 from onevalue.client.reconnection import JitteredBackoff
 from onevalue.client.replica import Replica
 from onevalue.client.responses import HostIdentity, Reading
 from onevalue.client.twisted.dialling import Race
+from onevalue.client.twisted.mover import Mover, OpenStream
 from onevalue.client.twisted.report_sender import ReportSender
+from onevalue.client.twisted.stream import Stream
 from onevalue.client.usage.reports import Reports
 from onevalue.client.value_copies import ValueCopier
 from onevalue.common.caching import cached_property
 from onevalue.common.deferreds import Waiters
-from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.fitness import Fitness
 from onevalue.common.signals import Signal
 from onevalue.common.types import Rng
 from onevalue.common.usage_report import Declaration
 from onevalue.document.values import Value
-
-CLOSE_TIME_MAX_S = 2.0
-
-
-class OpenStream(typing.Protocol):
-    def __call__(self, url: str, requests: Sequence[Request]) -> Coroutine[Any, Any, IResponse]: ...
 
 
 class TwistedWatch(FlagReader):
@@ -94,7 +86,6 @@ class TwistedWatch(FlagReader):
         self._copier = ValueCopier(self._recorder.note_raw_read)
         self._failed_urls: set[str] = set()
         self._has_warned = False
-        self._open_stream = open_stream
         self._replica = Replica(place, socket.gethostname(), os.getpid, select, entry_point=entry_point(this_command()))
         self._backoff = JitteredBackoff(rng)
         process = secrets.token_hex(8)
@@ -106,11 +97,14 @@ class TwistedWatch(FlagReader):
             declaration = Declaration.REPORTS
         self._follower = StateFollower(None, name, process, place, self._replica, declaration)
         self._send = send
+        self._mover = Mover(reactor, self._follower, open_stream, send)
+        self._moving: Deferred[None] = succeed(None)
         self._confirming: Deferred[None] = succeed(None)
         self._observers: Signal[[Reading]] = Signal(lambda _: self._log.failure("an observer of the value failed"))
         self._waiting: Waiters[Reading] = Waiters()
         self._received_at = -math.inf
-        self._stream: _Stream | None = None
+        self._stream: Stream | None = None
+        self._successor: Stream | None = None  # read once `_stream` has ended
         self._stopping = False
         self._ended: Waiters[None] = Waiters()
         self._loop: Deferred[None] | None = None
@@ -160,6 +154,9 @@ class TwistedWatch(FlagReader):
         done = self._ended.wait()
         if not self._stopping:
             self._stopping = True
+            self._moving.cancel()
+            if self._successor is not None:
+                self._successor.close()
             if self._stream is not None:
                 self._stream.close()
             else:
@@ -179,15 +176,17 @@ class TwistedWatch(FlagReader):
 
     async def _follow(self) -> None:
         while True:
-            open_stream = partial(self._open_stream, requests=self._follower.requests())
-            url, response = await Race(self._reactor, self._urls, open_stream, self._backoff, self._failed).won
-            try:
-                await self._consume(url, response)
-            except Exception as error:  # noqa: BLE001  # fail over on any error
-                self.trouble = _described(url, error)
+            open_stream = partial(self._mover.open, self._urls)
+            stream = await Race(self._reactor, self._urls, open_stream, self._backoff, self._failed).won
+            error = await self._consume(stream)
+            while self._successor is not None:
+                stream = self._successor
+                self._successor = None
+                error = await self._consume(stream)
+            self.trouble = _described(stream.url, error)
             if self._stopping:
                 return
-            start = self._urls.index(url) + 1
+            start = self._urls.index(stream.url) + 1
             self._urls = self._urls[start:] + self._urls[:start]
             await deferLater(self._reactor, self._backoff.next_s(self._follower.retry_s), lambda: None)
 
@@ -202,17 +201,30 @@ class TwistedWatch(FlagReader):
             self._has_warned = True
             self._log.warn("{text}", text=text)
 
-    async def _consume(self, url: str, response: IResponse) -> None:
+    async def _consume(self, stream: Stream) -> BaseException:
+        """Read a stream, and return why it has ended."""
         self._follower.begin()
-        self._stream = _Stream(self._reactor, lambda data: self._receive(url, data))
-        response.deliverBody(self._stream)
+        self._stream = stream
         try:
-            await self._stream.ended
+            stream.read(partial(self._receive, stream))
+            return await stream.ended
+        except Exception as error:  # noqa: BLE001  # fail over on any error
+            stream.close()
+            return error
         finally:
             self._stream = None
+            self._moving.cancel()
             self._confirming.cancel()
             if self._report_sender is not None:
                 self._report_sender.note_disconnection()
+
+    async def _move(self, old: Stream, fitness: Fitness) -> None:
+        with suppress(CancelledError):
+            new = await self._mover.successor_of(old, self._urls, fitness)
+            if new is not None:
+                self._successor = new
+                self._log.warn("{text}", text=move_text(old.url, new.url, fitness))
+                await self._mover.leave(old)
 
     async def _confirm(self, url: str) -> None:
         while self._send:
@@ -225,9 +237,10 @@ class TwistedWatch(FlagReader):
             outcome = await self._send(url, request)
             await deferLater(self._reactor, receipts.pause_s(request, outcome))
 
-    def _receive(self, url: str, data: bytes) -> float:
+    def _receive(self, stream: Stream, data: bytes) -> float:
         """Handle data of the stream, and return its idle timeout."""
         follower = self._follower
+        url = stream.url
         self._received_at = self._reactor.seconds()
         self._backoff.reset()
         readings = follower.receive(data, self._received_at)
@@ -245,6 +258,9 @@ class TwistedWatch(FlagReader):
             self._show(self._replica.read(whole))
         if self._confirming.called and not self._stopping:  # after an error, the next data starts another attempt
             self._confirming = Deferred.fromCoroutine(self._confirm(url)).addErrback(lambda _: None)
+        if follower.unfit is not None and self._moving.called and not self._stopping:
+            self._moving = Deferred.fromCoroutine(self._move(stream, follower.unfit))
+            self._moving.addErrback(lambda failure: self._log.failure("moving the stream failed", failure))
         return follower.silence_max_s
 
     def _show(self, private: Reading) -> None:
@@ -263,56 +279,3 @@ class TwistedWatch(FlagReader):
 
 def _described(url: str, error: BaseException) -> str:
     return f"{url}: {str(error) or type(error).__name__}"
-
-
-class _Stream(Protocol):
-    """The body of one streaming response. It is closed on invalid data, or when it is idle for too long.
-
-    `receive` handles data, and returns the idle timeout.
-    """
-
-    def __init__(self, reactor: Any, receive: Callable[[bytes], float]) -> None:
-        self.ended: Deferred[None] = Deferred()
-        self._reactor = reactor
-        self._receive = receive
-        self._error = Failure(ConnectionError("the connection was closed"))
-        self._closing = False
-        self._silence_max_s = SILENCE_MAX_S
-        self._timer = reactor.callLater(SILENCE_MAX_S, self._timed_out)
-
-    def dataReceived(self, data: bytes) -> None:
-        if self._closing:
-            return
-        try:
-            self._silence_max_s = self._receive(data)
-        except RemoteProtocolError as error:
-            self.close(str(error))
-        if not self._closing:  # an observer may have stopped the watch
-            self._timer.reset(self._silence_max_s)
-
-    def _timed_out(self) -> None:
-        self.close(f"no data received for {self._silence_max_s:g} s")
-
-    def connectionLost(self, reason: Failure = connectionDone) -> None:
-        if not self._closing and not reason.check(ResponseDone, PotentialDataLoss):
-            self._error = reason
-        self._end()
-
-    def close(self, why: str = "closed") -> None:
-        """Close the connection. `ended` fires within CLOSE_TIME_MAX_S."""
-        if self._closing:
-            return
-        self._closing = True
-        self._error = Failure(ConnectionError(why))
-        if self._timer.active():  # inactive if the timer itself called this
-            self._timer.cancel()
-        self._timer = self._reactor.callLater(CLOSE_TIME_MAX_S, self._end)
-        if self.transport is not None:
-            self.transport.loseConnection()
-
-    def _end(self) -> None:
-        if self._timer.active():
-            self._timer.cancel()
-        self._closing = True
-        if not self.ended.called:
-            self.ended.errback(self._error)

@@ -6,7 +6,7 @@ from typing import Final
 from twisted.web.iweb import IRequest
 
 from onevalue.common.host_counts import program_address
-from onevalue.common.stream_ids import member_of
+from onevalue.common.stream_ids import MOVED, member_of
 from onevalue.features.receipts.forwarding import Forwarder
 from onevalue.features.receipts.heartbeats import (
     ANONYMOUS,
@@ -19,6 +19,7 @@ from onevalue.features.receipts.heartbeats import (
 from onevalue.programs.exec_watchers import NO_RUN
 from onevalue.programs.progress import STATES
 from onevalue.programs.registry import Programs
+from onevalue.programs.streams import Ending
 from onevalue.store.state import shortened
 from onevalue.web.access import Access
 from onevalue.web.requests import Body
@@ -63,6 +64,8 @@ class HeartbeatRoutes:
                 is_anonymous=heartbeat.sender == ANONYMOUS,
                 is_roaming=bool(heartbeat.address) and not member_of(heartbeat.id),
             )
+        elif heartbeat.state == MOVED:
+            programs.disconnect(heartbeat.id, Ending.DISMISSED)  # nodes of 0.9 could not parse a new kind of ending
         elif programs.confirm(heartbeat.id, heartbeat.tag):
             programs.note_kept(heartbeat.id, heartbeat.kept)
         else:
@@ -75,6 +78,8 @@ def _heartbeat_in(request: IRequest) -> Heartbeat:
     body = Body(request, ("id", "program", "state", "tag", "kept", "etag", "failure"))
     if body.has("tag"):
         heartbeat = Heartbeat(body.text("id"), tag=body.text("tag"), kept=body.optional("kept", (str,), ""))
+        if body.optional("state", (str,), "") == MOVED:
+            heartbeat = heartbeat._replace(state=MOVED)
     elif (state := body.text("state")) in STATES:
         address = program_address(request.getClientAddress(), request.getHost())
         heartbeat = Heartbeat(body.text("id"), program=body.text("program"), state=state, address=address)

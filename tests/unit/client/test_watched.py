@@ -15,7 +15,7 @@ from onevalue.client import Client, Reading
 from onevalue.client.event_stream import SILENCE_MAX_S
 from onevalue.client.reconnection import HEDGE_AFTER_S, RETRY_MAX_S, RETRY_MIN_S
 from onevalue.client.twisted.api import TIMEOUT_S
-from onevalue.client.twisted.watched_value import CLOSE_TIME_MAX_S
+from onevalue.client.twisted.stream import CLOSE_TIME_MAX_S
 from onevalue.document.values import Value
 from onevalue.store.stage import Stage, staged
 from tests.support.client.scripted_node import Net, event, state_json

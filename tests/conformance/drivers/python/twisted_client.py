@@ -17,7 +17,7 @@ def main(reactor):
     if ca_file := os.environ.get("ONEVALUE_CA_FILE"):
         tls = BrowserLikePolicyForHTTPS(Certificate.loadPEM(Path(ca_file).read_bytes()))
     token = os.environ.get("ONEVALUE_TOKEN") or None
-    flags = Client(reactor, [os.environ["ONEVALUE_URL"]], token=token, tls=tls).watch()
+    flags = Client(reactor, os.environ["ONEVALUE_URL"].split(","), token=token, tls=tls).watch()
 
     def evaluate(*question, **fields):
         return blockingCallFromThread(reactor, evaluate_with, flags, *question, **fields)
