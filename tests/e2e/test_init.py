@@ -14,7 +14,7 @@ from tests.support.waiting import ensure_deferred, eventually
 async def test_the_options_that_init_prints_secure_a_cluster(sandbox: Sandbox) -> None:
     hosts = [free_address(), free_address()]
     status, out, _ = await run(NOBODY, sandbox, "init", "--dir", str(sandbox.directory), "--join", ",".join(hosts))
-    start, write, create = (shlex.split(line) for line in out.splitlines() if line.startswith("    "))
+    start, export, write, create = (shlex.split(line) for line in out.splitlines() if line.startswith("    "))
     assert (status, start[:2], write[:2]) == (0, ["onevalue", "run"], ["onevalue", "set"])
     one, other = (sandbox.node(f"n{i}", host=host, options=start[2:]) for i, host in enumerate(hosts))
     one.spawn()
@@ -22,6 +22,7 @@ async def test_the_options_that_init_prints_secure_a_cluster(sandbox: Sandbox) -
     for node in (one, other):
         await eventually(node.is_ready, 20, f"{node.name} is ready")
         await node.sees({"n0": "alive", "n1": "alive"})
+    assert export == ["export", f"ONEVALUE_URL={one.url},{other.url}"]
     assert (await run(one, sandbox, *write[1:]))[0] == 0
 
     async def is_replicated() -> bool:

@@ -78,8 +78,8 @@ order to write. Run this on one host, and follow the printed steps. Existing fil
   onevalue init --digests --join 10.0.0.1,10.0.0.2,10.0.0.3     for a cluster: list all its nodes
   onevalue init                                                 for a single node
 
-To protect reads and encrypt HTTP too, add --read-token and --certificate, as docs/guides/production.md does. \
-For nodes behind a proxy, add --proxy."""
+To protect reads and encrypt HTTP too, add --read-token and --certificate. For nodes behind a central proxy, \
+add --proxy. docs/guides/production.md shows a complete set-up."""
     parser.add_argument(
         "--digests",
         action="store_true",
@@ -126,7 +126,7 @@ def init(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
             f"--cluster-name: invalid name {name!r}: use up to 64 letters, digits, spaces, '.', '-' or '_'"
         )
     hosts = [host for text in options.join for host in items(text)]
-    addresses = [_host_of(host) for host in hosts]
+    addresses = list(dict.fromkeys(map(_host_of, hosts)))
     family = _family_of(addresses)
     node_options = _proxy_options(options.proxy, hosts, family)
     is_root = hasattr(os, "geteuid") and os.geteuid() == 0  # Windows has no root
@@ -135,6 +135,8 @@ def init(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if options.certificate:
         made |= _create_certificate(files, addresses, options.proxy, err)
         node_options = _with_tls(node_options, files, family)
+    if host_names := _host_names(addresses, options.proxy):
+        node_options = {"host-names": ",".join(host_names), **node_options}
     made[files.key] = _create(files.key, encode_key(secrets.token_bytes(KEY_SIZE)) + "\n")
     made |= _create_tokens(files, options)
     keys = key_file(files.key).read()  # validates a file that already existed
@@ -156,7 +158,8 @@ def init(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     out.writelines(f"{'made' if new else 'kept'}  {path}\n" for path, new in made.items())
     steps = _copy_step(files, own, addresses, options)
     steps |= _start_steps(files, name, hosts, node_options, options)
-    steps |= _token_steps(files, own, family, options)
+    steps |= _url_step(files, addresses, family, options)
+    steps |= _token_steps(files, own, options)
     out.writelines("\n    ".join([f"\n{what}\n", *lines]) + "\n" for what, lines in steps.items() if lines)
     return Exit.DONE
 
@@ -212,7 +215,6 @@ def _with_tls(proxy_options: Mapping[str, str], files: Files, family: Family) ->
     if family is IPV6:
         options["http"] += f":interface={family.everywhere}"
     if proxy_options:
-        options["host-names"] = proxy_options["host-names"]
         options["flagd"] = f"ssl:8015:{pair}:interface={family.everywhere}"
         options["ofrep-public"] = f"ssl:8017:{pair}:interface={family.everywhere}"
     return options
@@ -227,11 +229,20 @@ def _proxy_options(proxy: str | None, hosts: list[str], family: Family) -> dict[
     if not hosts:
         raise UsageError("--proxy needs --join, with the hosts behind the proxy")
     return {
-        "host-names": proxy,
         "flagd": f"{family.everywhere}:8015",
         "flagd-proxied": f"{family.everywhere}:8016",
         "ofrep-public": f"{family.everywhere}:8017",
     }
+
+
+def _host_names(addresses: list[str], proxy: str | None) -> list[str]:
+    """Return the names by which browsers reach the nodes. A node accepts any IP address."""
+    from onevalue.common.addresses import is_numeric  # noqa: PLC0415  # rarely needed
+
+    names = [address for address in addresses if not is_numeric(address.strip("[]"))]
+    if proxy:
+        names.append(proxy)
+    return names
 
 
 def _digest_entry(path: Path) -> str:
@@ -296,6 +307,8 @@ def _start_steps(
         service.append(f"echo ONEVALUE_{option.upper().replace('-', '_')}={quote(text)} >> /etc/default/onevalue")
     service.append("systemctl restart onevalue")
     start = "Start the node on every host with this command. First stop any nodes that run without the key:"
+    if len(hosts) > 1:  # they may be only the seeds of a larger fleet
+        start = f"If the cluster has no other nodes, add --cluster-size {len(hosts)} to the options below.\n{start}"
     if options.certificate:  # the service's user cannot read the private key without a drop-in file
         return {
             f"For the systemd service, follow docs/guides/production.md instead of this step.\n{start}": [join(run)]
@@ -306,13 +319,24 @@ def _start_steps(
     return steps
 
 
-def _token_steps(files: Files, own: Path, family: Family, options: argparse.Namespace) -> Steps:
-    steps = {}
+def _url_step(files: Files, addresses: list[str], family: Family, options: argparse.Namespace) -> Steps:
+    if len(addresses) > 1 and not options.proxy:
+        step = "Give commands and programs all nodes, so that they can avoid one that fails:"
+    elif options.certificate:
+        step = "Commands and programs must use HTTPS, and trust the certificate:"
+        addresses = [family.loopback]
+    else:
+        return {}
+    scheme = "https" if options.certificate else "http"
+    urls = ",".join(f"{scheme}://{address}:8080" for address in addresses)
+    command = f"export ONEVALUE_URL={quote(urls)}"
     if options.certificate:
-        url = f"https://{family.loopback}:8080"
-        steps["Commands and programs must use HTTPS, and trust the certificate:"] = [
-            f"export ONEVALUE_URL={quote(url)} ONEVALUE_CA_FILE={quote(str(files.certificate))}"
-        ]
+        command += f" ONEVALUE_CA_FILE={quote(str(files.certificate))}"
+    return {step: [command]}
+
+
+def _token_steps(files: Files, own: Path, options: argparse.Namespace) -> Steps:
+    steps = {}
     write = f"onevalue set .example=1 --token-file {quote(str(own))}"
     if options.read_token:
         read = f"onevalue get --token-file {quote(str(files.read_token))}"

@@ -166,9 +166,16 @@ class InitTests(CommandTestCase):
             f"scp -p {files} '192.0.2.77:{directory}/'",
             f"scp -p {files} '[2001:db8::7]:{directory}/'",
             f"{run} --cluster-name 'eu shop' --join '127.0.0.1:7947,192.0.2.77,[2001:db8::7]:1'",
+            "export ONEVALUE_URL='http://127.0.0.1:8080,http://192.0.2.77:8080,http://[2001:db8::7]:8080'",
             f"onevalue set .example=1 --token-file '{directory}/onevalue.tokens'",
             f"onevalue token create ann --write .shop --token-file '{directory}/onevalue.tokens'",
         ]
+
+    def test_clients_and_browsers_can_use_each_node(self):
+        out = self.init("--certificate", "--join", "localhost,192.0.2.77")
+        assert "ONEVALUE_URL=https://localhost:8080,https://192.0.2.77:8080 ONEVALUE_CA_FILE=" in out
+        assert "--host-names localhost --" in out
+        assert "--cluster-size 2" in out
 
     def test_the_service_needs_no_options_for_files_in_etc(self) -> None:
         arguments = ("--join", "10.0.0.1,10.0.0.2", "--cluster-name", "shop")
