@@ -25,9 +25,9 @@ NEEDED = {
     "docs/extras/serf.md": ["serf"],
     "docs/operations/proxies.md": ["nginx"],
     "docs/extras/redis.md": ["redis-cli"],
-    "docs/recipes/haproxy.md": ["haproxy", "socat"],
-    "docs/recipes/nginx.md": ["nginx"],
-    "docs/recipes/release.md": ["systemctl"],
+    "docs/recipes/haproxy.md": ["haproxy", "socat", "jq"],
+    "docs/recipes/nginx.md": ["nginx", "jq"],
+    "docs/recipes/release.md": ["systemctl", "jq"],
 }
 """Programs that a page starts, and that this machine may lack."""
 
@@ -50,6 +50,21 @@ def test_documented_commands_produce_the_documented_output(page: str, tmp_path: 
     for line in done.stderr.splitlines():
         if line.startswith(page_runner.SKIPPED):
             warnings.warn(f"{page}: a block was {line}", stacklevel=1)
+
+
+@pytest.mark.parametrize(("recipe", "reloader"), [("nginx", "nginx"), ("haproxy", "socat")])
+@pytest.mark.parametrize(("failures", "status"), [(3, 0), (4, 1)])
+def test_a_recipe_retries_a_failed_reload(
+    recipe: str, reloader: str, failures: int, status: int, tmp_path: Path
+) -> None:
+    skip_if_missing(None if shutil.which("jq") else "install Debian's package jq")
+    [code] = [block.code for block in blocks_of(f"docs/recipes/{recipe}.md") if "cat > apply.sh" in block.code]
+    stand_ins = f"sleep() {{ :; }}; {reloader}() {{ echo >> attempts; test $(wc -l < attempts) -gt {failures}; }}"
+    script = f"{code}\n{stand_ins}\n. ./apply.sh"
+    done = subprocess.run(["sh", "-c", script], input=b'{"checkout": false}', cwd=tmp_path, check=False)
+    assert done.returncode == status
+    [switches] = tmp_path.glob("*.map")
+    assert "false" in switches.read_text()
 
 
 # The first example of docs/operations/backup.md in release 0.4, and the test of a token in docs/operations/tokens.md.

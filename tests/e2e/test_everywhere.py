@@ -110,7 +110,7 @@ async def all_see_the_switch(sandbox: Sandbox, node: Node, programs: Sequence[Pr
 
 @ensure_deferred
 async def test_a_switch_reaches_every_kind_of_program(sandbox: Sandbox) -> None:
-    missing = [each for each in ("redis-cli", "haproxy", "socat", "node") if shutil.which(each) is None]
+    missing = [each for each in ("redis-cli", "haproxy", "socat", "jq", "node") if shutil.which(each) is None]
     skip_if_missing(f"install Debian's packages for {' '.join(missing)}" if missing else None)
     require_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
     (sandbox.directory / "node_modules").symlink_to(node_modules())

@@ -120,7 +120,8 @@ def start(node, name, *command, **variables):
 
 @pytest.fixture(scope="module")
 def script_facts(node, executable):
-    with start(node, "script", executable) as script:
+    dead_node_first = f"http://{reserve_address()}:8080, {node.url}/"
+    with start(node, "script", executable, ONEVALUE_URL=dead_node_first) as script:
         script.close_input()
         assert script.wait(TIME_MAX_S) == 0, script.output
     until(lambda: facts_by_name(node, "script"), TIME_MAX_S, "the node has a report")
