@@ -24,7 +24,7 @@ spec:
   ports:
     - {name: http-browsers, port: 8017}
 ---
-# For joining: gives each pod the name onevalue-N.onevalue-members.
+# For joining, and for clients that take a list of nodes: gives each pod the name onevalue-N.onevalue-members.
 apiVersion: v1
 kind: Service
 metadata:

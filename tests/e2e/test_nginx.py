@@ -7,7 +7,6 @@ from contextlib import ExitStack, suppress
 
 import pytest
 
-from tests.lab.nodes import ONEVALUE
 from tests.lab.proxies import KINDS_OF_UPSTREAMS, NGINX
 from tests.support.client.blocking_client import PATIENCE_S, Member, wait_until
 from tests.support.client.scripted_node import scripted_node
@@ -33,7 +32,7 @@ def stack():
 
 
 def start_nginx(stack, directory, node_url, directives=""):
-    """Return a function that opens a stream, and returns whether it comes from the node."""
+    """Return a function that opens a stream, and returns whether it comes from the node, still unbuffered."""
     port = reserve_port()
     directives += "".join(f"\n{kind}_temp_path {directory};" for kind in KINDS_OF_UPSTREAMS)
     text = block_with("cat > nginx.conf").partition("\n")[2].partition("\nEND")[0]
@@ -47,7 +46,8 @@ def start_nginx(stack, directory, node_url, directives=""):
         with suppress(ConnectionError):
             tab = stack.enter_context(socket.create_connection(("127.0.0.1", port), PATIENCE_S))
             tab.sendall(b"GET /ofrep/v1/events HTTP/1.1\r\nHost: flags\r\n\r\n")
-            return b"Served-By: node" in tab.recv(4096)
+            head = tab.recv(4096)
+            return b"Served-By: node" in head and b"X-Accel-Buffering: no" in head
         return False
 
     return is_served
@@ -60,8 +60,8 @@ def test_it_holds_more_tabs_than_nginx_does_by_default(stack, tmp_path):
 
 
 def test_its_tls_settings_accept_the_certificate_of_the_production_guide(stack, tmp_path):
-    command = block_with("onevalue init", "docs/guides/production.md").split()
-    subprocess.run([*ONEVALUE, *command[1:], "--dir", tmp_path], check=True)
+    for words in ("-out ca.pem", "/CN=nodes"):
+        subprocess.run(["sh", "-ec", block_with(words, "docs/operations/security.md")], cwd=tmp_path, check=True)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "onevalue.crt", tmp_path / "onevalue.tls-key")
     node = stack.enter_context(scripted_node(Member(STREAM), context))

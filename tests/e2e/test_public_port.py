@@ -1,4 +1,4 @@
-"""`--ofrep-public` with real processes. The site is that of docs/guides/ofrep.md, in front of deploy/haproxy.cfg."""
+"""`--ofrep-public` with real processes. The site is that of docs/guides/ofrep.md, with its own HAProxy."""
 
 import shutil
 import socket
@@ -67,7 +67,7 @@ def secured_node(sandbox, authority, name, **keywords):
     tokens = token_file(sandbox, f"write {ADMIN}", f"read {READER}")
     options = ["--token-file", str(tokens), "--ca-file", str(authority.file)]
     node = tls_node(sandbox, authority, name, options=options, **keywords)
-    node.options += ["--ofrep-public", authority.pair(f"{name}-public", node.host).endpoint(node.host, 8017)]
+    node.options += ["--ofrep-public", authority.pair(f"{name}-public", "*.flags.example").endpoint(node.host, 8017)]
     return node
 
 
@@ -77,34 +77,34 @@ async def switch(node, *, on):
     assert response.status == 200, response.body
 
 
-class Site:
-    """nginx with the page, and HAProxy between it and the nodes."""
+def with_addresses(text, addresses):
+    for number, address in enumerate(addresses, 1):
+        text = text.replace(f"n{number}.flags.example", address)
+    return text
 
-    def __init__(self, stack, directory, authority, nodes):
+
+class Site:
+    """nginx with the page, and HAProxy between it and the nodes. `backups` has the addresses that nginx also knows."""
+
+    def __init__(self, stack, directory, authority, nodes, backups):
         self._stack = stack
         self._directory = directory
         self._host = free_address()
         self.url = f"http://{self._host}:8000"
-        self._configure_proxy(authority, nodes)
-        self._start_nginx(authority)
+        self._configure_proxy(nodes)
+        self._start_nginx(authority, backups)
 
-    def _configure_proxy(self, authority, nodes):
-        text = (DEPLOY / "haproxy.cfg").read_text().replace("/etc/onevalue.crt", str(authority.file))
-        for number, node in enumerate(nodes, 1):
-            text = text.replace(f"10.0.0.{number}:", f"{node.host}:")
-        assert " 10.0.0." not in text
-        text = text.replace("bind :", f"bind {self._host}:").replace("8080", "8443")
-        (self._directory / "haproxy.cfg").write_text(text)
-        pair = authority.pair("proxy", "flags.example")
-        (self._directory / "proxy.pem").write_bytes(pair.certificate.read_bytes() + pair.key.read_bytes())
+    def _configure_proxy(self, nodes):
+        text = (DEPLOY / "haproxy-local.cfg").read_text().replace("127.0.0.1", self._host).replace("8080", "8443")
+        (self._directory / "haproxy.cfg").write_text(with_addresses(text, [node.host for node in nodes]))
 
-    def _start_nginx(self, authority):
+    def _start_nginx(self, authority, backups):
         root = self._directory / "site"
         root.mkdir()
         (root / "node_modules").symlink_to(node_modules())
         recipe = block_with("new OFREPWebProvider").replace("10000", "1000")
         (root / "index.html").write_text(WEB_IMPORTS + PAGE.replace("RECIPE", recipe))
-        text = block_with("upstream").replace("flags.example:", f"{self._host}:")
+        text = with_addresses(block_with("upstream").replace("127.0.0.1", self._host), backups)
         text = text.replace("# your site's other settings", f"listen {self._host}:8000; root {root};")
         text = text.replace("/etc/ssl/certs/ca-certificates.crt", str(authority.file))
         text += "".join(f"{kind}_temp_path {kind};" for kind in KINDS_OF_UPSTREAMS)
@@ -114,7 +114,7 @@ class Site:
         self._run(NGINX, "-p", str(self._directory), "-c", "nginx.conf")
 
     def _run(self, *command):
-        environ = environment(self._directory) | {"ONEVALUE_PROXY_PEM": "proxy.pem"}
+        environ = environment(self._directory)
         return self._stack.enter_context(closing(Process(command[0], command, environ, self._directory)))
 
     async def start_proxy(self):
@@ -152,7 +152,7 @@ async def test_every_visitor_gets_a_kill_switch_within_one_poll(sandbox, stack):
     others = [secured_node(sandbox, authority, name, join=[first.host]) for name in ("n2", "n3")]
     await at_once(*(node.start() for node in others))
     await switch(first, on=True)
-    site = Site(stack, sandbox.directory, authority, [first, *others])
+    site = Site(stack, sandbox.directory, authority, [first, *others], backups=[free_address()] * 3)
     proxy = await site.start_proxy()
     browser = stack.enter_context(closing(Browser(sandbox.directory / "chromium")))
 
@@ -183,6 +183,25 @@ async def test_every_visitor_gets_a_kill_switch_within_one_poll(sandbox, stack):
         assert await shown_after_one_poll(browser, tab, recovered_s) == "false"
     await visit("returns-after", "false")
     assert set(browser.script("return shown")) == {"false"}
+
+
+@pytest.mark.clients
+@ensure_deferred
+async def test_the_site_serves_flags_without_its_haproxy_and_two_nodes(sandbox, stack):
+    skip_if_missing(None if NGINX else "install Debian's package nginx")
+    authority = Authority.new(sandbox.directory / "tls")
+    node = await secured_node(sandbox, authority, "n3").start()
+    await switch(node, on=True)
+    frozen = free_address()
+    stack.enter_context(socket.create_server((frozen, 8017)))
+    site = Site(stack, sandbox.directory, authority, [], backups=[free_address(), frozen, node.host])
+
+    async def has_started():
+        return (sandbox.directory / "nginx.pid").exists()
+
+    await eventually(has_started, TIMEOUT_S, "nginx has started")
+    for _ in range(3):
+        assert (await request("POST", site.url + FLAGS)).status == 200
 
 
 @ensure_deferred

@@ -16,7 +16,7 @@ import pytest
 from tests.lab.certificates import Authority
 from tests.lab.namespaces import PATH
 from tests.lab.network import Network, why_not
-from tests.support.manual.production import APPLICATIONS, NODES, OPERATOR, PROXY_ADDRESS, Production, block
+from tests.support.manual.production import ADDRESSES, APPLICATIONS, NODES, OPERATOR, PROXY, Production, block
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import until
 
@@ -40,35 +40,49 @@ LIST_TOKENS = step("token list")
 REMOVE_TOKEN = step("refuses()")
 CHANGE_KEY = step("keys install")
 REPLACE_KEY_FILE = step("put new.key")
-SELF_SIGN = step("init --certificate")
-CREATE_CA = block("operations/security.md", "-out ca.pem")
-SIGN = step("/CN=nodes")
 TRUST_BOTH = step("cat >> /etc/onevalue.crt")
 CHANGE_CERTIFICATES = step("change()")
-DISTRUST_OLD = step("--cacert trusted.crt")
+DISTRUST_OLD = step("--cacert ca.pem")
 RENEW = step("renewed.crt")
 CHANGE_PROXY_CERTIFICATE = step("proxy.key")
-CHOOSE_NEW_NODE = step("NEW_NODE=10")
-ANNOUNCE_NODE = step("ONEVALUE_JOIN")
+CHOOSE_NEW_NODE = step("NEW_NODE=n4")
+ANNOUNCE_NODE = step("CLUSTER_SIZE")
 START_NODE = step("tar -xC")
 
 FORGET_A_NODE = f"NODES='{NODES[0]} {NODES[1]}'"
+WRITE_AS_THE_WEB_UI = """
+for node in $NODES; do
+    curl -fsS --cacert ca.pem -A Mozilla/5.0 -H "Origin: https://$node:8080" -H "Sec-Fetch-Site: same-origin" \
+        --oauth2-bearer "$(cat ann.token)" -X PATCH -d '{"shop": {"banner": "Hello"}}' https://$node:8080/v1/value
+done
+"""
+
+with_proxy = pytest.mark.parametrize("has_proxy", [True], ids=["proxy"])
+without_proxy = pytest.mark.parametrize("has_proxy", [False], ids=["direct"])
+with_and_without_proxy = pytest.mark.parametrize("has_proxy", [False, True], ids=["direct", "proxy"])
 
 
 @pytest.fixture
-def site(tmp_path: Path) -> Iterator[Production]:
+def site(tmp_path: Path, has_proxy: bool) -> Iterator[Production]:
     skip_if_missing(why_not())
     for program in ("haproxy", "prometheus", "npm"):
         skip_if_missing(None if shutil.which(program, path=PATH) else f"install {program}")
     with closing(Network()) as network, ExitStack() as cleanup:
-        production = Production(tmp_path, network, cleanup)
-        production.run(PREPARE)
+        production = Production(tmp_path, network, cleanup, has_proxy=has_proxy)
+        production.run(PREPARE.replace("PROXY=", f"PROXY={PROXY}") if has_proxy else PREPARE)
         yield production
 
 
 def follow(site: Production, *steps: str) -> None:
     for code in steps:
         site.run(code)
+
+
+def introduce_new_ca(site: Production) -> None:
+    ca_file = site.issue_node_certificate()
+    follow(site, TRUST_BOTH)
+    if not site.has_proxy:
+        site.trust(ca_file, OPERATOR, *APPLICATIONS.values())
 
 
 def refusal(site: Production, code: str) -> str:
@@ -120,22 +134,25 @@ def assert_undisturbed(site: Production) -> None:
             assert flip <= first or arrived_s - written_s <= BEHIND_MAX_S, f"{name} got flip {flip} late"
 
 
+@with_and_without_proxy
 def test_replacing_every_secret_and_a_node_disturbs_no_program_and_pages_nobody(site: Production) -> None:
     # An administrator has left.
     follow(site, CHANGE_KEY, REPLACE_KEY_FILE)
     follow(site, CHOOSE_ADMIN_TOKEN, ADD_TOKEN, HAND_OUT_TOKEN, LIST_TOKENS, REMOVE_TOKEN)
-    follow(site, SELF_SIGN, TRUST_BOTH, CHANGE_CERTIFICATES, DISTRUST_OLD)
-    site.trust(site.issue_proxy_certificate("second-year"), OPERATOR, *APPLICATIONS.values())
-    follow(site, CHANGE_PROXY_CERTIFICATE, CHOOSE_READ_TOKEN, ADD_TOKEN, HAND_OUT_TOKEN)
+    introduce_new_ca(site)
+    follow(site, CHANGE_CERTIFICATES, DISTRUST_OLD)
+    if site.has_proxy:
+        site.trust(site.issue_proxy_certificate("second-year"), OPERATOR, *APPLICATIONS.values())
+        follow(site, CHANGE_PROXY_CERTIFICATE)
+    follow(site, CHOOSE_READ_TOKEN, ADD_TOKEN, HAND_OUT_TOKEN)
     for name in APPLICATIONS:
         site.deploy(name)
     until(lambda: not users_of_the_old_read_token(site), NOTICE_TIME_MAX_S, "the old token is unused")
     follow(site, REMOVE_TOKEN)
     wait_until_healthy(site)
 
-    # The company gets a CA, and a fourth node.
-    follow(site, CHOOSE_NEW_NODE, CREATE_CA, SIGN, TRUST_BOTH, CHANGE_CERTIFICATES, DISTRUST_OLD)
-    follow(site, ANNOUNCE_NODE, START_NODE)
+    # The company gets a fourth node.
+    follow(site, CHOOSE_NEW_NODE, ANNOUNCE_NODE, START_NODE, WRITE_AS_THE_WEB_UI)
     renewed = site.run(RENEW)
     expiry = site.run('date -u +%F -d "$(openssl x509 -in renewed.crt -noout -enddate | cut -d= -f2)"').strip()
     assert renewed.count(expiry) == 4
@@ -152,12 +169,23 @@ def test_replacing_every_secret_and_a_node_disturbs_no_program_and_pages_nobody(
     assert site.query('count_over_time(ALERTS{severity="page", alertstate="firing"}[1h])') == []
 
 
+@without_proxy
+def test_a_program_without_the_new_ca_is_named_and_recovers_without_a_restart(site: Production) -> None:
+    ca_file = site.issue_node_certificate()
+    site.trust(ca_file, OPERATOR, APPLICATIONS["node-app"])
+    follow(site, TRUST_BOTH)
+    assert f"{APPLICATIONS['python-app']} keeps rejecting" in refusal(site, CHANGE_CERTIFICATES)
+    site.trust(ca_file, APPLICATIONS["python-app"])
+    wait_for_a_flip(site)
+
+
+@with_proxy
 def test_a_forgotten_program_is_named(site: Production) -> None:
-    authority = site.issue_proxy_certificate("second-year")
-    site.trust(authority, OPERATOR, APPLICATIONS["node-app"])
+    ca_file = site.issue_proxy_certificate("second-year")
+    site.trust(ca_file, OPERATOR, APPLICATIONS["node-app"])
     follow(site, CHANGE_PROXY_CERTIFICATE)
     wait_for_alarm(site, "python-app")
-    site.trust(authority, APPLICATIONS["python-app"])
+    site.trust(ca_file, APPLICATIONS["python-app"])
     wait_until_healthy(site)
 
     follow(site, CHOOSE_READ_TOKEN, ADD_TOKEN, HAND_OUT_TOKEN)
@@ -167,11 +195,13 @@ def test_a_forgotten_program_is_named(site: Production) -> None:
     wait_for_alarm(site, "node-app.*token|token.*node-app")
 
 
+@without_proxy
 def test_a_forgotten_node_is_named_before_any_harm(site: Production) -> None:
     follow(site, FORGET_A_NODE, CHOOSE_READ_TOKEN, ADD_TOKEN)
     wait_for_alarm(site, "token file on n3 differs")
 
-    follow(site, SELF_SIGN, TRUST_BOTH, CHANGE_CERTIFICATES)
+    introduce_new_ca(site)
+    follow(site, CHANGE_CERTIFICATES)
     assert f"{NODES[2]}:8080/readyz\ncurl: (60)" in refusal(site, DISTRUST_OLD)
 
     site.run("systemctl stop onevalue", NODES[2])
@@ -179,22 +209,28 @@ def test_a_forgotten_node_is_named_before_any_harm(site: Production) -> None:
     assert_undisturbed(site)
 
 
+@with_proxy
 def test_a_forgotten_proxy_is_named_while_two_nodes_still_serve(site: Production) -> None:
-    follow(site, SELF_SIGN)
-    assert f"{PROXY_ADDRESS} keeps rejecting the certificate of n1" in refusal(site, CHANGE_CERTIFICATES)
+    site.issue_node_certificate()
+    follow(site, f"(PROXY=; {TRUST_BOTH})")
+    assert f"{ADDRESSES[PROXY]} keeps rejecting the certificate of n1" in refusal(site, CHANGE_CERTIFICATES)
     follow(site, TRUST_BOTH, CHANGE_CERTIFICATES, DISTRUST_OLD)
     assert_undisturbed(site)
 
 
+@with_and_without_proxy
 def test_an_expired_certificate_is_explained_and_can_be_replaced(site: Production) -> None:
-    Authority.new(site.directory / OPERATOR, "old").pair("expired", *NODES, "127.0.0.1", days=-1)
-    follow(site, "cp old.pem trusted.crt", TRUST_BOTH)
+    authority = Authority.new(site.directory / OPERATOR, "old")
+    authority.pair("expired", "*.flags.example", days=-1)
+    site.trust(authority.file, OPERATOR)
+    follow(site, "cp old.pem ca.pem", TRUST_BOTH)
     follow(site, "each put expired.crt /etc/onevalue.crt", "each put expired.key /etc/onevalue.tls-key")
     follow(site, "each ssh systemctl restart onevalue")
-    wait_for_alarm(site, "proxy.*certificate has expired")
+    wait_for_alarm(site, "proxy.*certificate has expired" if site.has_proxy else "certificate has expired")
     assert "certificate has expired" in refusal(site, "onevalue flag .shop.checkout off")
     assert "rotation.md#an-expired-certificate" in refusal(site, "at $FIRST status")
 
-    follow(site, SELF_SIGN, TRUST_BOTH, CHANGE_CERTIFICATES, DISTRUST_OLD)
+    introduce_new_ca(site)
+    follow(site, CHANGE_CERTIFICATES, DISTRUST_OLD)
     wait_for_a_flip(site)
     wait_until_healthy(site)

@@ -21,10 +21,12 @@ from tests.lab.programs import LIKE_SYSTEMD_S, Program
 from tests.support.manual.blocks import ROOT, code_of
 from tests.support.waiting import until
 
-NODES = ("10.0.0.1", "10.0.0.2", "10.0.0.3")
-SPARE = "10.0.0.4"
+NODES = ("n1.flags.example", "n2.flags.example", "n3.flags.example")
+SPARE = "n4.flags.example"
+LOOPBACK = "local.flags.example"
+MONITOR = "monitor.example"
 PROXY = "flags.example"
-PROXY_ADDRESS = "10.0.0.10"
+ADDRESSES = {name: f"10.0.0.{number}" for number, name in enumerate([*NODES, SPARE, MONITOR, PROXY], 1)}
 OPERATOR = "10.0.0.20"
 APPLICATIONS = {"python-app": "10.0.0.31", "node-app": "10.0.0.32"}
 STEP_TIME_MAX_S = 240
@@ -58,8 +60,10 @@ _FLIPPING = """
 for ((flips = 1; ; flips++)); do
     sleep 1 &
     ((flips % 2)) && checkout=false || checkout=true
-    curl -fsS -m 3 -o /dev/null --cacert trusted.pem --oauth2-bearer "$(cat ann.token)" -X PATCH \
-        -d '{"shop": {"checkout": '$checkout', "flips": '$flips'}}' https://flags.example:8080/v1/value && echo $flips
+    for url in ${URLS//,/ }; do
+        curl -fsS -m 3 -o /dev/null --cacert trusted.pem --oauth2-bearer "$(cat ann.token)" -X PATCH \
+            -d '{"shop": {"checkout": '$checkout', "flips": '$flips'}}' $url/v1/value && echo $flips && break
+    done
     wait
 done
 """
@@ -92,13 +96,14 @@ class Counter(Program):
 
 
 class Production:
-    """Three nodes behind a proxy, two applications, and a switch that flips every second.
+    """Three nodes with or without a central proxy, two applications, and a switch that flips every second.
 
     Attributes:
         runs: the successive processes of each application.
     """
 
-    def __init__(self, directory: Path, network: Network, cleanup: ExitStack) -> None:
+    def __init__(self, directory: Path, network: Network, cleanup: ExitStack, *, has_proxy: bool) -> None:
+        self.has_proxy = has_proxy
         self.directory = directory
         self.runs: dict[str, list[Counter]] = {name: [] for name in APPLICATIONS}
         self._network = network
@@ -108,7 +113,10 @@ class Production:
         self._environ = environment(directory) | {"PATH": path, "HOSTS": str(directory)}
         self._create_hosts()
         self._follow_the_guide()
-        self.writer = self._start_counter("writer", OPERATOR, _FLIPPING)
+        if has_proxy:
+            self._add_proxy()
+        self._urls = self.run("echo $ONEVALUE_URL").strip()
+        self.writer = self._start_counter("writer", OPERATOR, f"URLS={self._urls}{_FLIPPING}")
         for name in APPLICATIONS:
             self.deploy(name)
 
@@ -123,7 +131,7 @@ class Production:
 
     def attempt(self, code: str) -> Outcome:
         """Run code in the operator's session, which keeps its variables and functions."""
-        variables = "NODES FIRST PROXY NEW_NODE RIGHT FILE ${!ONEVALUE_@}"
+        variables = "NODES FIRST MONITOR PROXY NEW_NODE RIGHT FILE ${!ONEVALUE_@}"
         save = f"{{ declare -f; umask -p; declare -p {variables} || true; }} > session 2> /dev/null"
         return self.ssh(OPERATOR, f". ./session; trap '{save}' EXIT\n{code}")
 
@@ -136,27 +144,33 @@ class Production:
         """Start an application with the current read token, and then stop its previous process."""
         token = (self.directory / OPERATOR / "etc/onevalue-read.token").read_text().strip()
         interpreter, source = _READERS[name]
-        variables = f"ONEVALUE_URL=https://{PROXY}:8080 ONEVALUE_CA_FILE=trusted.pem ONEVALUE_TOKEN={token}"
+        variables = f"ONEVALUE_URL={self._urls} ONEVALUE_CA_FILE=trusted.pem ONEVALUE_TOKEN={token}"
         run = self._start_counter(name, APPLICATIONS[name], f"{variables} exec {interpreter} {shlex.quote(source)}")
         if self.runs[name]:
             self.runs[name][-1].stop(grace_s=5)
         self.runs[name].append(run)
 
-    def issue_proxy_certificate(self, name: str) -> Authority:
-        """Give the operator proxy.crt and proxy.key, from a new CA."""
+    def issue_proxy_certificate(self, name: str) -> Path:
+        """Give the operator proxy.crt and proxy.key, from a new CA. Return the CA's file."""
         authority = Authority.new(self.directory / OPERATOR, name)
         authority.pair("proxy", PROXY)
-        return authority
+        return authority.file
 
-    def trust(self, authority: Authority, *hosts: str) -> None:
+    def issue_node_certificate(self) -> Path:
+        """Give the operator onevalue.crt and onevalue.tls-key, from a new CA. Return the CA's file."""
+        for words in ("-out ca.pem", "/CN=nodes"):
+            self.run(block("operations/security.md", words), OPERATOR)
+        return self.directory / OPERATOR / "ca.pem"
+
+    def trust(self, ca_file: Path, *hosts: str) -> None:
         for host in hosts:
             with (self.directory / host / "trusted.pem").open("a") as file:
-                file.write(authority.file.read_text())
+                file.write(ca_file.read_text())
 
     def lose_disk(self, host: str) -> None:
         """Kill a node, and leave its host as if the package had just been installed."""
         self.run("rm onevalue.wanted onevalue.pid", host)
-        self._services[host, "onevalue"].process.close()
+        self._services[ADDRESSES[host], "onevalue"].process.close()
         home = self.directory / host
         for name in ("data", "credentials", "etc/systemd/system/onevalue.service.d"):
             shutil.rmtree(home / name)
@@ -164,7 +178,7 @@ class Production:
             path.unlink()
 
     def query(self, expression: str) -> list[dict]:
-        return json.loads(self.run(f"promtool query instant -o json http://127.0.0.1:9090 '{expression}'", PROXY))
+        return json.loads(self.run(f"promtool query instant -o json http://127.0.0.1:9090 '{expression}'", MONITOR))
 
     def _start_counter(self, name: str, host: str, code: str) -> Counter:
         counter = Counter(name, ["ssh", host, code], self._environ, self.directory)
@@ -174,10 +188,12 @@ class Production:
         return counter
 
     def _create_hosts(self) -> None:
-        for number, address in enumerate([*NODES, SPARE], 1):
-            self._create_host(address, f"n{number}", "onevalue")
-        (self.directory / PROXY).symlink_to(PROXY_ADDRESS)
-        self._create_host(PROXY_ADDRESS, "proxy", "haproxy", "prometheus")
+        for name, address in ADDRESSES.items():
+            (self.directory / name).symlink_to(address)
+        for name in [*NODES, SPARE]:
+            self._create_host(ADDRESSES[name], name.partition(".")[0], "onevalue")
+        self._create_host(ADDRESSES[MONITOR], "monitor", "prometheus")
+        self._create_host(ADDRESSES[PROXY], "proxy", "haproxy")
         self._create_host(OPERATOR, "laptop")
         for name, address in APPLICATIONS.items():
             self._create_host(address, name.replace("app", "host"))
@@ -191,7 +207,8 @@ class Production:
         host.run("env", "-C", "/etc", "cp", "-a", "--parents", *_SYSTEM_FILES, str(home / "etc"))
         shutil.copy(ROOT / "deploy/onevalue.service", home / "etc/systemd/system")
         (home / "etc/hostname").write_text(f"{name}\n")
-        (home / "etc/hosts").write_text(f"127.0.0.1 localhost\n{address} {name}\n{PROXY_ADDRESS} {PROXY}\n")
+        records = "".join(f"{target} {dns_name}\n" for dns_name, target in ADDRESSES.items())
+        (home / "etc/hosts").write_text(f"127.0.0.1 localhost {LOOPBACK}\n{address} {name}\n{records}")
         (home / "net").symlink_to(host.path)
         (home / "deploy").symlink_to(ROOT / "deploy")
         for service in services:
@@ -203,17 +220,23 @@ class Production:
 
     def _follow_the_guide(self) -> None:
         guide = "guides/production.md"
-        for words in ("onevalue init", "LoadCredential", "for host in"):
+        self.trust(self.issue_node_certificate(), OPERATOR, *APPLICATIONS.values())
+        self.run(f"cp ../{OPERATOR}/onevalue.{{crt,tls-key}} .", NODES[0])
+        for words in ("onevalue init", "for host in"):
             self.run(block(guide, words), NODES[0])
         start = shlex.quote(block(guide, "daemon-reload"))
         self.run(f"for node in {' '.join(NODES)}; do ssh $node {start} & done; wait", OPERATOR)
         self.run(f"mv /etc/onevalue-*.token ../{OPERATOR}/etc", NODES[0])
-        self.trust(self.issue_proxy_certificate("first-year"), OPERATOR, *APPLICATIONS.values())
-        self.run(f"cat ../{OPERATOR}/proxy.{{crt,key}} > /etc/haproxy/onevalue.pem", PROXY)
-        self.run(block(guide, "restart haproxy"), PROXY)
-        self.run(block(guide, "restart prometheus"), PROXY)
         self.run("echo export ONEVALUE_CA_FILE=trusted.pem > session", OPERATOR)
         self.run(block(guide, "export ONEVALUE_URL"))
         until(lambda: self.attempt("onevalue status --check").status == 0, START_TIME_MAX_S, "the cluster is healthy")
         self.run("onevalue set .shop.checkout=true .shop.flips=0")
         self.run(block(guide, "token create ann"))
+        self.run(f"cp ../{OPERATOR}/{{ca.pem,prometheus.token}} .", MONITOR)
+        self.run(block(guide, "restart prometheus").replace("/etc/ssl/certs/ca-certificates.crt", "ca.pem"), MONITOR)
+
+    def _add_proxy(self) -> None:
+        self.trust(self.issue_proxy_certificate("first-year"), OPERATOR, *APPLICATIONS.values())
+        self.run(f"cp ../{OPERATOR}/{{ca.pem,proxy.crt,proxy.key}} .", PROXY)
+        self.run(block("operations/proxies.md", "restart haproxy"), PROXY)
+        self.run(f"export ONEVALUE_URL=https://{PROXY}:8080")

@@ -105,7 +105,7 @@ def _send(method: str, path: str, body: Any, headers: dict[str, str]) -> tuple[i
 
 def _connection() -> HTTPConnection:
     """Connect to port 8080 of this host. If the page has given it TLS, use the name in its certificate."""
-    scheme, _, address = os.environ.get("ONEVALUE_URL", "").partition("://")
+    scheme, _, address = os.environ.get("ONEVALUE_URL", "").split(",")[0].partition("://")
     if scheme == "https":
         return HTTPSConnection(address, timeout=PATIENCE_S)
     return HTTPConnection("127.0.0.1", 8080, timeout=PATIENCE_S)
