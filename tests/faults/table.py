@@ -101,7 +101,7 @@ FAULTS = (
     ),
     Fault("the nodes' certificate is renewed", ARRIVES, ARRIVES, inject=do.renew_certificate),
     Fault("the nodes' certificate expires", EXPIRED, EXPIRED, inject=do.expire_certificate),
-    Fault("the proxy lacks the nodes' new CA", REJECTED, REJECTED, SILENT_WATCHER, inject=do.change_authority),
+    Fault("the proxy lacks the nodes' new CA", MISSING, REJECTED, inject=do.change_authority),
     Fault(
         "the proxy's certificate expires under open connections",
         Arrives(may_be_named=True),  # each receipt needs a new connection
@@ -118,7 +118,7 @@ FAULTS = (
         before=do.give_proxy_expired_certificate,
     ),
     Fault("the proxy restarts", ARRIVES, ARRIVES, inject=do.restart_proxy),
-    Fault("the proxy dies", MISSING, CUT_OFF_TAB, SILENT_WATCHER, inject=do.kill_proxy),
+    Fault("the proxy dies", MISSING, CUT_OFF_TAB, inject=do.kill_proxy),
     Fault("DNS goes silent under open connections", ARRIVES, ARRIVES, inject=do.silence_dns, is_sampled=True),
     Fault("DNS is silent from the start", NEVER_CONNECTED, CUT_OFF_TAB, before=do.silence_dns),
     Fault("DNS takes 9 s", ARRIVES, ARRIVES, before=do.slow_down_dns),
