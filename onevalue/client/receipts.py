@@ -1,7 +1,7 @@
 """Confirm the states of one stream to its node, without I/O. A node asks for that by giving the stream an id."""
 
 import json
-from dataclasses import replace
+from collections.abc import Callable, Mapping
 
 from onevalue.client.failover import Outcome, Request
 from onevalue.client.responses import Response
@@ -14,16 +14,34 @@ MISDIRECTED_RETRY_S = 0.05  # 409 comes from a member that cannot forward the re
 
 
 class Receipts:
-    """One sender posts `pending`, passes the outcome to `pause_s`, and waits that long. Another thread may `hold`."""
+    """One sender posts `pending`, passes the outcome to `pause_s`, and waits that long.
+
+    Other threads may call `hold`, `repeat` and `note_run`. Each attribute has only one writer, so there is no lock.
+
+    Attributes:
+        wake_sender: called when a receipt becomes pending without any event from the stream.
+    """
 
     def __init__(self, stream_id: str) -> None:
         self.stream_id = stream_id
+        self.wake_sender: Callable[[], object] = lambda: None
+        self._held: Mapping[str, str] = {}
+        self._last_run: Mapping[str, str] = {}
+        self._repeats = 0
+        self._built_from: tuple[Mapping[str, str], int] = ({}, 0)
         self._newest: Request | None = None
         self._confirmed: Request | None = None
         self._failures = 0
 
     @property
     def pending(self) -> Request | None:
+        if not self._held:
+            return None
+        fields = {**self._held, **self._last_run}
+        wanted = fields, self._repeats
+        if wanted != self._built_from:
+            self._built_from = wanted
+            self._newest = _request(fields)
         return None if self._newest is self._confirmed else self._newest
 
     def hold(self, tag: str, kept: str = "") -> None:
@@ -31,9 +49,12 @@ class Receipts:
         fields = {"id": self.stream_id, "tag": tag}
         if kept:
             fields["kept"] = kept
-        receipt = _request(fields)
-        if receipt != self._newest:
-            self._newest = receipt
+        self._held = fields
+
+    def note_run(self, last_run: Mapping[str, str]) -> None:
+        """Add the result of a watcher's last run to the current receipt, and to later ones."""
+        self._last_run = last_run
+        self.wake_sender()
 
     def farewell(self, tag: str) -> Request:
         """Return the last receipt before a move. Without it, the node would take the stream's end for an exit."""
@@ -41,8 +62,7 @@ class Receipts:
 
     def repeat(self) -> None:
         """Send the last receipt again, to show that the program still responds."""
-        if self._newest is not None:
-            self._newest = replace(self._newest)
+        self._repeats += 1
 
     def pause_s(self, request: Request, outcome: Outcome) -> float:
         if isinstance(outcome, Response) and outcome.status == 200:

@@ -202,6 +202,7 @@ class _ReceiptSender:
     def wake(self, receipts: Receipts | None) -> None:
         self._woken.set()
         if receipts is not None and not self._is_started:
+            receipts.wake_sender = self._woken.set
             self._is_started = start_thread(lambda: self._send(receipts))
 
     def close(self) -> None:

@@ -11,6 +11,7 @@ from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.common.wording import abridged, counted, plural
 from onevalue.gossip.swim.unreadable import OTHER_LABEL
 from onevalue.health.hosts import Hosts
+from onevalue.programs.script_runs import RUN_AGAIN
 
 RESTART_TIME_MAX_S = 60.0
 """A host that left less than this long ago may just be restarting. After that it counts as missing."""
@@ -123,7 +124,9 @@ def _host_problems(name: str, hosts: Hosts) -> Iterator[Problem]:
     yield from _summarized(disks, "the disks of {} nodes are not writable", "free disk space on them")
     failing = [_failure_problem(host, why, here=host == name) for host, why in hosts.failing.items()]
     yield from _summarized(
-        failing, "programs on {} nodes failed to apply the document", f"check their logs. {_UNDO_THE_CAUSE}"
+        failing,
+        "programs on {} nodes failed to apply the document",
+        f"check their logs. {RUN_AGAIN}. {_UNDO_THE_CAUSE}",
     )
     yield from _summarized(
         [Problem(text, f"for details, run on {host}: onevalue status") for host, text in hosts.warnings.items()],
@@ -186,7 +189,7 @@ def _failure_problem(host: str, why: str, *, here: bool) -> Problem:
     text = f"a program on {host} failed to apply the document"
     if why:
         text += f": {_clause(why)}"
-    return Problem(text, f"check its log on that host. {_UNDO_THE_CAUSE}", here=here)
+    return Problem(text, f"check its log on that host. {RUN_AGAIN}. {_UNDO_THE_CAUSE}", here=here)
 
 
 def _check(host: str) -> str:

@@ -151,7 +151,12 @@ def _optional_fields(
     is_urgent = any(watcher.is_awaited or watcher.is_failing for watcher in watchers)
     if is_urgent:
         yield listed
-    for name, text in (("gap", programs.gap), ("slowest", programs.slowest), ("unseen", programs.unseen)):
+    for name, text in (
+        ("gap", programs.gap),
+        ("slowest", programs.slowest),
+        ("unseen", programs.unseen),
+        ("unapplied", programs.unapplied),
+    ):
         if text:
             yield {name: shortened(text, CLAUSE_SIZE_MAX)}
     if losses is not None:
@@ -229,6 +234,7 @@ def _tally(response: Mapping[str, object]) -> Tally:
         missing_have=missing_have,
         unseen=_clause(response.get("unseen")),
         gap=_clause(response.get("gap")),
+        unapplied=_clause(response.get("unapplied")),
     )
 
 

@@ -40,7 +40,7 @@ def _encode_stream(stream: Stream, now: float) -> list[object]:
 
 def _encode_details(stream: Stream, now: float) -> list[object]:
     silence_s = None if stream.silent_s == inf else _age(stream.silent_s, now)
-    return [stream.traits, silence_s, stream.is_frozen, stream.failed_trial, stream.is_dismissed]
+    return [stream.traits, silence_s, stream.is_frozen, stream.failed_trial, stream.is_dismissed, stream.failure]
 
 
 def _age(time_s: float, now: float) -> float:
@@ -107,8 +107,9 @@ def _add_details(stream: Stream, details: object, now: float) -> None:
         case _:
             raise RemoteProtocolError("the details of a stream must be a list of four fields")
     match details:
-        case [_, _, _, _, bool(is_dismissed), *_]:  # since release 0.10
+        case [_, _, _, _, bool(is_dismissed), failure, *_]:  # since release 0.10
             stream.is_dismissed = is_dismissed
+            stream.failure = escape_controls(_string(failure))
 
 
 def _parse_traits(fields: object) -> Traits:

@@ -19,9 +19,9 @@ from onevalue.programs.dismissals import Alarm, dismiss_command
 from onevalue.programs.exec_watchers import ExecWatchers, Watcher
 from onevalue.programs.refusals import REFUSAL_SHOWN_S, Refusals
 from onevalue.programs.reports import Report
+from onevalue.programs.script_runs import ScriptRuns
 from onevalue.programs.stream_table import StreamTable
 from onevalue.programs.streams import (
-    HOSTNAME_SIZE_MAX,
     NAME_SIZE_MAX,
     NO_TRAITS,
     REFUSED,
@@ -34,7 +34,6 @@ from onevalue.programs.streams import (
     Stream,
     Traits,
     Version,
-    bounded_selector,
     program_name,
 )
 from onevalue.programs.tally import OVERDUE_AFTER_S, Tally
@@ -81,6 +80,7 @@ class Programs:
         self.version = Version()
         self.table = StreamTable()
         self.refusals = Refusals(seconds, wall_clock, self.table)
+        self.scripts = ScriptRuns(store)
         self.changed: Signal[[Stream]] = Signal(store.on_error)
         self.unnamed_read: Signal[[]] = Signal(store.on_error)
         self._seconds = seconds
@@ -158,7 +158,7 @@ class Programs:
             address=address,
             process=shortened(escape_controls(process), NAME_SIZE_MAX),
             began_s=self._seconds(),
-            traits=_bounded(traits),
+            traits=traits.bounded(),
             token=token,
         )
 
@@ -220,6 +220,12 @@ class Programs:
             stream.kept = shortened(escape_controls(kept), KEPT_SIZE_MAX)
             stream.kept_since_s = min(stream.kept_since_s, self._seconds()) if kept else inf
 
+    def note_run(self, key: object, last_run: Report) -> None:
+        """Record the result of a watcher's last run, which came with a receipt."""
+        stream = self._open.get(key)
+        if stream is not None and self.scripts.record(stream, last_run):
+            self.amend(stream)
+
     def keeps_stalled(self, key: object) -> bool:
         """Return whether a server should keep a stream whose program does not read. It must ask again periodically.
 
@@ -240,6 +246,7 @@ class Programs:
         _remove_from(self._open_by_kind, (stream.application, stream.declaration), key)
         _remove_from(self._open_by_token, stream.token, key)
         self._dismissed.discard(stream)
+        self.scripts.forget(stream)
         self._addresses[stream.address] -= 1
         if not self._addresses[stream.address]:
             del self._addresses[stream.address]
@@ -360,7 +367,7 @@ class Programs:
             if slowest is None or version.superseded_s < since_s:
                 slowest = stream
                 since_s = version.superseded_s
-        return Tally(
+        receipts = Tally(
             connected=have + lacking,
             have=have,
             overdue=overdue,
@@ -368,6 +375,7 @@ class Programs:
             slowest="" if slowest is None else slowest.program,
             gap=self.gap(),
         )
+        return receipts + self.scripts.correction(self.version, now)
 
     def gap(self) -> str:
         """Return why some of this node's programs may be uncounted; "" if all are counted."""
@@ -412,14 +420,6 @@ class Programs:
             others = and_more(len(ahead) - 1, ", and {} more programs are ahead")
             text = f"program {ahead[0].program} keeps newer values of {ahead[0].kept} than this node has{others}"
             yield Problem(text, _WRITE_AGAIN, here=True)
-
-
-def _bounded(traits: Traits) -> Traits:
-    return traits._replace(
-        selector=bounded_selector(traits.selector),
-        hostname=shortened(escape_controls(traits.hostname), HOSTNAME_SIZE_MAX),
-        entry_point=shortened(escape_controls(traits.entry_point), NAME_SIZE_MAX),
-    )
 
 
 def _remove_from(groups: dict[_V, dict[object, OwnStream]], group: _V, key: object) -> None:

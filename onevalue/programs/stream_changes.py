@@ -104,7 +104,7 @@ class ChangeLog:
         batch: list[tuple[int, Stream]] = []
         size = 0
         for revision, stream in reversed(newer):
-            size += len(json.dumps([stream.name, stream.process, stream.traits]))
+            size += len(json.dumps([stream.name, stream.process, stream.traits, stream.failure]))
             if len(batch) == BATCH_LENGTH_MAX or size > BATCH_SIZE_MAX:
                 break
             batch.append((revision, stream))

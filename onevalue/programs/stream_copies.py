@@ -91,6 +91,7 @@ class Copies:
             known.is_frozen = new.is_frozen
             known.failed_trial = new.failed_trial
             known.is_dismissed |= new.is_dismissed
+            known.failure = new.failure
         if known.ending is None:
             copy.open[known.id] = known
         else:

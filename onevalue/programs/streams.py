@@ -92,6 +92,14 @@ class Traits(NamedTuple):
         """Whether it is a Python client of release 0.6. Only watches send a pid."""
         return self.can_be_canary and bool(self.pid) and not self.entry_point
 
+    def bounded(self) -> "Traits":
+        """Return these traits with all that the client has said as bounded text."""
+        return self._replace(
+            selector=bounded_selector(self.selector),
+            hostname=shortened(escape_controls(self.hostname), HOSTNAME_SIZE_MAX),
+            entry_point=shortened(escape_controls(self.entry_point), NAME_SIZE_MAX),
+        )
+
 
 NO_TRAITS: Final = Traits()
 
@@ -133,6 +141,7 @@ class Stream:
         is_frozen: whether it has ignored them for so long that it has failed (probes.py).
         failed_trial: the change that it had when it failed, if that was then rolled back (`Trial.digest`).
         is_dismissed: whether an operator has confirmed that the program of this closed stream has exited.
+        failure: why the last run of a `watch --exec` failed; "" if it did not.
         refused_s: when this node first sent the program's next stream away (minority.py). It is not shared.
     """
 
@@ -150,6 +159,7 @@ class Stream:
     is_frozen: bool = False
     failed_trial: str = ""
     is_dismissed: bool = False
+    failure: str = ""
     refused_s: float = inf
 
     @property

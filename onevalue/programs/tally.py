@@ -12,12 +12,13 @@ class Tally:
 
     Attributes:
         connected: the programs with an open stream. `have` of them have the value.
-        overdue: the connected programs that have been behind for OVERDUE_AFTER_S.
+        overdue: the connected programs that have been behind for OVERDUE_AFTER_S, or whose scripts have failed.
         disconnected: the programs that recently closed their streams, and have not returned.
         slowest: the connected program that has been behind the longest, which is for `behind_s`.
         missing: the programs that lost their streams, and have not returned. `missing_have` of them have the value.
         unseen: a clause about one of the missing programs.
         gap: a clause that says why programs may be uncounted; "" if the member knows of no reason.
+        unapplied: a clause about a `watch --exec` that has received the value, but has not applied it.
     """
 
     connected: int = 0
@@ -30,6 +31,7 @@ class Tally:
     missing_have: int = 0
     unseen: str = ""
     gap: str = ""
+    unapplied: str = ""
 
     def __add__(self, other: "Tally") -> "Tally":
         behind_s, slowest = max((self.behind_s, self.slowest), (other.behind_s, other.slowest))
@@ -47,6 +49,7 @@ class Tally:
             missing_have=self.missing_have + other.missing_have,
             unseen=unseen,
             gap=self.gap or other.gap,
+            unapplied=self.unapplied or other.unapplied,
         )
 
     @property

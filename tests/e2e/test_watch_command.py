@@ -49,6 +49,22 @@ async def has_lines(command: Command, count: int) -> bool:
 
 
 @ensure_deferred
+async def test_a_watcher_has_the_value_only_while_its_script_succeeds(sandbox: Sandbox) -> None:
+    [node] = await sandbox.cluster(1)
+    watching = Command(node.url, sandbox.directory, "watch", "--exec", "grep", "true")
+
+    async def status_says(text: str) -> bool:
+        _, output, _ = await run(node.url, sandbox, "status", "--json")
+        return text in json.loads(output)["programs"]["text"]
+
+    for value, text in [("true", "1 of 1 have the value"), ("false", "failed to apply it")]:
+        await run(node.url, sandbox, "set", value)
+        await eventually(partial(status_says, text), 30, f"the count says {text!r}")
+    watching.signal("TERM")
+    assert await watching.ended() == 0
+
+
+@ensure_deferred
 async def test_watch_runs_a_command_and_the_latest_state_wins(sandbox: Sandbox) -> None:
     seen, go = sandbox.directory / "seen", sandbox.directory / "go"
     os.mkfifo(go)

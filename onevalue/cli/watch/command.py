@@ -37,11 +37,11 @@ from onevalue.cli.watch.own_writes import run_for_own_writes
 from onevalue.client.event_stream import AFTER_FILES, EVENTS, StateFollower
 from onevalue.client.mover import Moved
 from onevalue.client.nodes import Nodes
+from onevalue.client.receipts import Receipts
 from onevalue.client.replica import Replica
 from onevalue.client.responses import Reading
 from onevalue.client.subscription import Disconnected, Received, Subscription
 from onevalue.common.errors import UnreachableError
-from onevalue.common.stream_ids import member_of
 from onevalue.common.types import Rng
 from onevalue.common.usage_report import Declaration
 from onevalue.programs.progress import STUCK_AFTER_S, Progress
@@ -141,7 +141,7 @@ def watch(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
             def follow() -> Iterator[Reading]:
                 rng = secrets.SystemRandom()
                 return states(
-                    nodes, rng, time.sleep, log, reports.connected, AFTER_FILES, heartbeat.name, heartbeat.connected
+                    nodes, rng, time.sleep, log, reports.connected, AFTER_FILES, heartbeat.name, heartbeat.streaming
                 )
 
             _run_program(nodes, runner, follow)
@@ -211,14 +211,14 @@ def states(
     connected: Callable[[str], object] = lambda _: None,
     path: str = EVENTS,
     name: str | None = None,
-    streaming: Callable[[str, str], object] = lambda _url, _member: None,
+    streaming: Callable[[str, Receipts | None], object] = lambda _url, _receipts: None,
 ) -> Iterator[Reading]:
     """Yield the current state and each newer one, failing over to the next node on a disconnect.
 
     Args:
         log: receives a message when the connection is lost, restored or moved, and when a node's state stays ignored.
         connected: called with a node's URL on the first connection, and after each reconnection.
-        streaming: called with the URL and the member, or "" if that is unknown, whenever a stream sends data.
+        streaming: called with the URL and the stream's receipts, if it has any, whenever a stream sends data.
 
     Raises:
         ClientError: every node rejected the request.
@@ -235,7 +235,7 @@ def states(
                     connected(event.url)
                 connection.received(event)
                 if follower.has_state:
-                    streaming(event.url, member_of(follower.receipts.stream_id) if follower.receipts else "")
+                    streaming(event.url, follower.receipts)
                 yield from map(Reading.copied, event.readings)  # a copy has sorted keys, unlike a patched value
             case Moved():
                 connected(event.attempt.url)

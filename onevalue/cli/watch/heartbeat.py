@@ -9,8 +9,9 @@ from pathlib import PurePath
 from typing import NamedTuple
 
 from onevalue.client.nodes import Nodes, variable
+from onevalue.client.receipts import Receipts
 from onevalue.common.errors import UnreachableError
-from onevalue.common.stream_ids import addressed_id
+from onevalue.common.stream_ids import addressed_id, member_of
 from onevalue.programs.progress import INTERVAL_S, Progress
 
 TICK_S = 1.0
@@ -39,6 +40,8 @@ class Heartbeat:
         self._progress = progress
         self._reports_runs = reports_runs
         self._last_run = {"etag": ""}
+        self._receipts: Receipts | None = None
+        self._receipts_lock = threading.Lock()
         self._stopped = threading.Event()
         self._thread: threading.Thread | None = None
 
@@ -50,9 +53,22 @@ class Heartbeat:
             thread.start()
             self._thread = thread
 
+    def streaming(self, url: str, receipts: Receipts | None) -> None:
+        """Like `connected`. Also add each run's result to the stream's receipts, for the count of programs."""
+        self.connected(url, member_of(receipts.stream_id) if receipts else "")
+        if receipts is not self._receipts:
+            self._receipts = receipts
+            self._update_receipts()
+
     def ended(self, etag: str, why: str | None) -> None:
         """Note a finished run. `why` is the reason for its failure, or None."""
         self._last_run = {"etag": etag, "failure": why or ""}
+        self._update_receipts()
+
+    def _update_receipts(self) -> None:
+        with self._receipts_lock:
+            if receipts := self._receipts:
+                receipts.note_run(self._last_run)
 
     def sign_off(self) -> None:
         """Report that the watcher was stopped on purpose."""

@@ -68,6 +68,8 @@ class HeartbeatRoutes:
             programs.disconnect(heartbeat.id, Ending.DISMISSED)  # nodes of 0.9 could not parse a new kind of ending
         elif programs.confirm(heartbeat.id, heartbeat.tag):
             programs.note_kept(heartbeat.id, heartbeat.kept)
+            if last_run := heartbeat.last_run:
+                programs.note_run(heartbeat.id, last_run)
         else:
             return None
         return len(programs) / RECEIPTS_PER_S
@@ -83,10 +85,10 @@ def _heartbeat_in(request: IRequest) -> Heartbeat:
     elif (state := body.text("state")) in STATES:
         address = program_address(request.getClientAddress(), request.getHost())
         heartbeat = Heartbeat(body.text("id"), program=body.text("program"), state=state, address=address)
-        if body.has("etag"):
-            heartbeat = heartbeat._replace(etag=_etag_in(body), failure=body.optional("failure", (str,), ""))
     else:
         raise ProblemError(400, f"state must be one of {', '.join(STATES)}")
+    if body.has("etag"):
+        heartbeat = heartbeat._replace(etag=_etag_in(body), failure=body.optional("failure", (str,), ""))
     return Heartbeat(*(shortened(field, FIELD_SIZE_MAX) for field in heartbeat))
 
 

@@ -371,7 +371,7 @@ def _bodies() -> Part:
     }
     event_name: Part = {**NAME, "not": {"const": EVENT_NAME}, "description": f"{EVENT_NAME} is reserved"}
     return {
-        "Heartbeat": {"anyOf": [progress, fields({"id": NAME, "tag": NAME}, {"kept": TEXT})]},
+        "Heartbeat": {"anyOf": [progress, fields({"id": NAME, "tag": NAME}, {**last_run, "kept": TEXT})]},
         "Query": {**fields({"name": NAME}, question), "not": both_payloads},
         "Patch": {**OBJECT, "description": "RFC 7396: the keys to change; null removes one"},
         "Event": {**fields({"name": event_name}, {**payload, "coalesce": FLAG}), "not": both_payloads},

@@ -48,6 +48,34 @@ class ReceiptTests(WatchTestCase):
     def problems(self):
         return [each.text for each in self.node.health.here().problems]
 
+    def finish_run(self, stream, follower, failure=""):
+        follower.receipts.note_run({"etag": self.node.store.current.value_tag, "failure": failure})
+        self.confirm(stream, follower)
+
+    def test_a_write_waits_for_the_script_of_a_watcher(self):
+        watcher = self.connect()
+        self.finish_run(*watcher)
+        self.change(1)
+        self.confirm(*watcher)
+        assert not self.tally().is_settled
+        assert self.tally().unapplied == "api on 10.2.0.7 is still applying it"
+        self.finish_run(*watcher)
+        assert self.tally() == Tally(connected=1, have=1)
+
+    def test_a_slow_script_is_neither_awaited_nor_a_problem(self):
+        watcher = self.connect()
+        self.finish_run(*watcher)
+        self.change(1)
+        self.confirm(*watcher)
+        self.clock.advance(OVERDUE_AFTER_S + 1)
+        assert self.tally().is_settled
+        assert self.problems() == []
+
+    def test_a_watcher_whose_script_has_failed_lacks_the_value(self):
+        self.finish_run(*self.connect(), "status 1")
+        assert self.tally().have == 0
+        assert self.tally().is_settled
+
     def test_a_program_is_a_problem_from_5_s_after_a_change_until_it_confirms(self):
         program = self.connect()
         self.confirm(*program)

@@ -8,6 +8,7 @@ from onevalue.health.missing_programs import ALARM_AFTER_S
 from onevalue.programs.dismissals import QUERY_NAME, Dismissal, encode_fields
 from onevalue.programs.refusals import PROVIDER_TIMING
 from onevalue.programs.registry import FROZEN_AFTER_S
+from onevalue.programs.reports import Report
 from onevalue.programs.runs import runs_of
 from onevalue.programs.stream_table import StreamTable
 from onevalue.programs.streams import Ending, Stream, Traits
@@ -231,6 +232,16 @@ class ListTests(ClusterTestCase):
         self.cluster.run_for(FROZEN_AFTER_S)
         assert self.lacking("host", "pid", "why") == [("web-1", 41, FROZEN), ("n00000", 42, FROZEN)]
         assert self.cluster.status(2)["applications"][0]["have"] == 0
+
+    def test_every_member_names_a_failed_script_with_the_remedy(self):
+        watcher = self.cluster.connect(0, "reload")
+        parts = self.cluster.parts(0)
+        parts.programs.note_run(watcher.key, Report(parts.store.current.value_tag, ok=False, reason="status 1"))
+        for index in (0, 2):
+            status = self.cluster.status(index)
+            assert status["text"].startswith("0 of 1 have the value; reload on 10.2.0.7 failed to apply it. To run")
+            assert [row["why"] for row in status["lacking"]] == ["failed to apply the value (status 1)"]
+            assert status["applications"][0]["have"] == 0
 
     def test_a_disconnected_program_is_named_once_it_lacks_a_write(self):
         self.close(self.cluster.connect(0), self.cluster.connect(0, address=""))
