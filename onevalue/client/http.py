@@ -324,5 +324,18 @@ class _DeadlineReader(io.RawIOBase):
 
     def readinto(self, buffer: Any) -> int:
         self._sock.settimeout(self.deadline.left_s())
-        count: int = self._sock.recv_into(buffer)
+        try:
+            count: int = self._sock.recv_into(buffer)
+        except OSError:
+            _clear_tls_errors()
+            raise
         return count
+
+
+def _clear_tls_errors() -> None:
+    """Empty this thread's queue of OpenSSL errors, which Python does whenever it raises an SSLError.
+
+    Python 3.14 leaves a system error such as EPIPE there, and then raises it again for the thread's next connection.
+    """
+    with suppress(ssl.SSLError):
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).set_ciphers("no such cipher")
