@@ -19,6 +19,7 @@ PACKAGES = (
     "@openfeature/ofrep-web-provider@0.4.3",
     "express@5.3.0",
     "ioredis@6.2.0",
+    "prom-client@15.1.3",
     "redis@6.4.0",
 )
 WEB_IMPORTS = """<!doctype html>
