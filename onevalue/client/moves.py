@@ -1,20 +1,23 @@
-"""How a stream avoids a node that may be stale, for all clients and without I/O (docs/internals/streams.md#moves)."""
+"""How a reader avoids a node that may be stale, for all clients and without I/O (docs/internals/streams.md#moves)."""
 
 from collections.abc import Sequence
 from dataclasses import replace
 
+from onevalue.client import failover
 from onevalue.client.event_stream import EVENTS
-from onevalue.client.failover import Outcome, Request
+from onevalue.client.failover import Outcome, Plan, Request
 from onevalue.client.responses import Response
 from onevalue.client.sse import EVENT_SIZE_MAX, EventParser
 from onevalue.common.errors import InvalidResponseError
 from onevalue.common.fitness import FITNESS_HEADER, FITNESS_REQUIRED, Fitness
+from onevalue.common.usage_report import USAGE_HEADER, Declaration
 
 FITNESS_QUERY = Request("HEAD", EVENTS, headers={FITNESS_HEADER: "true"})
 """It opens no stream, so no node of any release counts it as a program."""
 
 QUERY_TIME_MAX_S = 2.0
 OPENING_QUERY_TIME_MAX_S = 1.0  # shorter, because the program has no stream meanwhile
+BLANK_QUERY_TIME_MAX_S = 4.0  # longer, because a blank node would only give the program its defaults
 OPENING_QUERIES_MAX = 3
 DELIVERY_TIME_MAX_S = 4.0  # how long the old stream goes unread, waiting for the first state of the new one
 FAREWELL_TIME_MAX_S = 1.0
@@ -54,11 +57,46 @@ def alternatives_to(url: str, urls: Sequence[str]) -> Sequence[str]:
     return later[:OPENING_QUERIES_MAX]
 
 
+def opening_query_time_s(declined: Fitness | None) -> float:
+    if declined is not None and declined.is_blank:
+        return BLANK_QUERY_TIME_MAX_S
+    return OPENING_QUERY_TIME_MAX_S
+
+
 def is_better(outcome: Outcome, ours: Fitness | None) -> bool:
     """Return whether to read from the node that has responded like this to FITNESS_QUERY."""
     if ours is None or not isinstance(outcome, Response) or outcome.fitness is None:
         return False
     return ours.should_yield_reads_to(outcome.fitness)
+
+
+def program_read(urls: Sequence[str]) -> Plan:
+    """Like `failover.read`, but take a blank node's initial value only if no later node has the document."""
+    tried: list[tuple[str, Outcome]] = []
+    for index, url in enumerate(urls):
+        outcome = yield url
+        if not isinstance(outcome, Response) or outcome.status >= 500:
+            tried.append((url, outcome))
+        elif outcome.fitness is not None and outcome.fitness.is_blank:
+            return (yield from _read_past_blank(urls[index:], outcome.fitness))
+        else:
+            return outcome
+    raise failover.unreachable(tried)
+
+
+def _read_past_blank(urls: Sequence[str], blank: Fitness) -> Plan:
+    for url in urls[1:]:
+        outcome = yield url
+        if isinstance(outcome, Response) and outcome.status < 400 and is_better(outcome, blank):
+            return outcome
+    return (yield from failover.read(urls))  # again, because a client goes on with the node that it tried last
+
+
+def program_read_headers(urls: Sequence[str]) -> dict[str, str]:
+    headers = {USAGE_HEADER: Declaration.NONE.value}
+    if len(urls) > 1:
+        headers[FITNESS_HEADER] = "true"
+    return headers
 
 
 def move_text(old_url: str, new_url: str, fitness: Fitness) -> str:

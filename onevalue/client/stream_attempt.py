@@ -92,7 +92,7 @@ class Attempt:
             return self._open(self.url, moves.requiring_fitness(requests))
         except moves.UnfitNodeError as error:
             fitness = error.fitness
-        for url in better_urls(self._nodes, alternatives, fitness, moves.OPENING_QUERY_TIME_MAX_S):
+        for url in better_urls(self._nodes, alternatives, fitness, moves.opening_query_time_s(fitness)):
             with suppress(*FAILURES):
                 return self._open(url, requests)
         return self._open(self.url, requests)

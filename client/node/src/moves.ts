@@ -12,6 +12,7 @@ const FITNESS_QUERY = { method: "HEAD", path: "/v1/watch", body: "", headers: { 
 
 const QUERY_TIME_MAX_MS = 2000;
 const OPENING_QUERY_TIME_MAX_MS = 1000; // shorter, because the program has no stream meanwhile
+const BLANK_QUERY_TIME_MAX_MS = 4000; // longer, because a blank node would only give the program its defaults
 const OPENING_QUERIES_MAX = 3;
 const DELIVERY_TIME_MAX_MS = 4000; // how long the old stream goes unread, waiting for the flags of the new one
 const DELIVERY_EVENTS_MAX = 100;
@@ -93,7 +94,8 @@ export async function openBest(
     if (!(error instanceof StatusError) || error.status !== 412) throw error;
     fitness = parseFitness(error.headers[FITNESS_HEADER]);
   }
-  for await (const other of betterUrls(settings, alternatives, fitness, OPENING_QUERY_TIME_MAX_MS, signal)) {
+  const ms = isBlank(fitness) ? BLANK_QUERY_TIME_MAX_MS : OPENING_QUERY_TIME_MAX_MS;
+  for await (const other of betterUrls(settings, alternatives, fitness, ms, signal)) {
     const opened = await open(settings, other, asking, signal).catch(() => undefined);
     if (opened) return opened;
   }

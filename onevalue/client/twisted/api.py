@@ -31,10 +31,9 @@ from twisted.web.client import (
 from twisted.web.http_headers import Headers
 from twisted.web.iweb import IPolicyForHTTPS, IResponse
 
-from onevalue.client import failover
 from onevalue.client.failover import Lost, NotSent, Outcome, Plan, Request
-from onevalue.client.moves import raise_if_declined
-from onevalue.client.nodes import PROGRAM_READ_HEADERS, is_reporting, program_name, program_selector
+from onevalue.client.moves import program_read, program_read_headers, raise_if_declined
+from onevalue.client.nodes import is_reporting, program_name, program_selector
 from onevalue.client.responses import RESPONSE_SIZE_MAX, HostIdentity, Reading, Response, reading, refusal
 from onevalue.client.twisted.resolving import ResolvingReactor, SharedLookups
 from onevalue.client.twisted.tls import Endpoints
@@ -173,8 +172,8 @@ class Client:
         return DeferredList([watch.stop() for watch in watched])
 
     async def _get(self) -> Reading:
-        request = Request("GET", "/v1/value", headers=PROGRAM_READ_HEADERS)
-        result = await self._execute(failover.read(self._urls), request, self._timeout_s)
+        request = Request("GET", "/v1/value", headers=program_read_headers(self._urls))
+        result = await self._execute(program_read(self._urls), request, self._timeout_s)
         return self._identity.read(reading(result)).copied()
 
     async def _write(self, *arguments: Any) -> Reading:

@@ -41,7 +41,7 @@ class Mover:
         except moves.UnfitNodeError as error:
             fitness = error.fitness
         for other in alternatives:
-            outcome = await self._send_within(other, moves.FITNESS_QUERY, moves.OPENING_QUERY_TIME_MAX_S)
+            outcome = await self._send_within(other, moves.FITNESS_QUERY, moves.opening_query_time_s(fitness))
             if moves.is_better(outcome, fitness) and (stream := await _unless_failed(self._open(other, requests))):
                 return stream
         return await self._open(url, requests)
