@@ -450,6 +450,8 @@ def with_three_urls(name, *steps, **options):
     return Scenario("failure", f"{name}, with three URLs", steps, ThreeUrls, OUR_CLIENTS, **options)
 
 
+NOBODY_MOVES = (do.Partition("n1"), do.NoticesIsolation("n1"), do.Idle(12), *switch_off(CHECKOUT), do.Heal("n1"))
+
 WITH_THREE_URLS = (
     with_three_urls(
         "a node is partitioned",
@@ -475,11 +477,14 @@ WITH_THREE_URLS = (
         do.StartClock(),
         do.Thaw("n2"),
         do.Write({SEARCH: False}, at="n3"),
-        do.Reads({SEARCH: False}, 2 * FAILOVER_S, measured=True),
+        do.Reads({SEARCH: False}, 2 * FAILOVER_S),
         do.StayedOff(CHECKOUT),
         do.Heal("n1"),
         is_slow=True,
     ),
+    with_three_urls("a node is frozen", *failover(do.Freeze("n1")), do.Thaw("n1"), is_slow=True),
+    with_three_urls("nodes of 0.9 are partitioned", *NOBODY_MOVES, older_release=commit_of("0.9"), is_slow=True),
+    with_three_urls("a partition, and clients of 0.9", *NOBODY_MOVES, client_release=commit_of("0.9"), is_slow=True),
 )
 
 UNREACHABLE_MEMBER = Scenario(

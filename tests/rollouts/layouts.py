@@ -9,6 +9,7 @@ from tests.support.project.manifests import DEPLOY
 class Layout(StrEnum):
     HOSTS = "a node on every host"
     NAT = "NAT"
+    THREE_URLS = "three URLs"
     HAPROXY = "HAProxy"
     HTTP2_PROXY = "an HTTP/2 proxy"
 

@@ -8,6 +8,7 @@ from tests.lab.nodes import ONEVALUE
 from tests.rollouts.applications import FLAG, Application, tree
 
 EARLIER_RUNS = 4
+JUDGING_TIME_S = 8  # long enough for a member to act on what it takes for exits
 
 
 @step
@@ -138,6 +139,19 @@ class RestartMember:
         time.sleep(self.down_s)
         member.is_upgraded = True
         world.start_members([member])
+
+
+@step
+class PartitionUntilProgramsMove:
+    """Partition n1, which has all programs and the command, from the other members. Heal it once they have left it."""
+
+    def run(self, world):
+        first, *others = world.members.values()
+        first.machine.drop_packets([member.host for member in others])
+        programs = world.services()
+        require(lambda: "moved to" in programs[0].log.read_text("utf-8"), "a program moves")
+        time.sleep(JUDGING_TIME_S)
+        first.machine.drop_packets([])
 
 
 @step

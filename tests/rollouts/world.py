@@ -71,6 +71,8 @@ class World:
         self.token = ADMIN_TOKEN
         self.timeline = []
         self.address_for_programs = "127.0.0.1" if scenario.layout is Layout.HOSTS else ROUTER
+        if scenario.layout is Layout.THREE_URLS:
+            self.address_for_programs = ",".join(MEMBERS.values())
         self._began = time.monotonic()
         self._pod_numbers = count()
         self._network = cleanup.enter_context(closing(Network()))

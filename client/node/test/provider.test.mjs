@@ -1,7 +1,8 @@
 // The provider against scripted nodes. OneValue's end-to-end tests run it against real ones.
 import assert from "node:assert/strict";
-import { once } from "node:events";
+import { EventEmitter, once } from "node:events";
 import http, { createServer } from "node:http";
+import { json } from "node:stream/consumers";
 import { afterEach, beforeEach, mock, test } from "node:test";
 import { OpenFeature, ProviderEvents } from "@openfeature/server-sdk";
 import { OneValueProvider } from "onevalue-provider";
@@ -60,6 +61,75 @@ for (const [name, fail] of Object.entries(FAILURES)) {
     assert.equal(await client.getNumberValue("limit", 0), 1);
   });
 }
+
+const GOOD = { can_write: true, has_majority: true, has_document: true, cluster_name: "", founded: 1 };
+const PARTITIONED = { ...GOOD, has_majority: false };
+const UNFIT = `event: unfit\ndata: ${JSON.stringify(PARTITIONED)}\n\n`;
+
+/** A node that emits each stream's response as "stream", and each receipt as "receipt". */
+async function nodeWith(fitness) {
+  const scripted = new EventEmitter();
+  scripted.url = await node(async (response, request) => {
+    if (fitness) response.setHeader("OneValue-Fitness", JSON.stringify(fitness));
+    const isDeclined = fitness === PARTITIONED && request.headers["onevalue-fitness"] === "required";
+    if (request.url === "/v1/flags" && !isDeclined) return scripted.emit("stream", response);
+    if (request.url === "/v1/heartbeat") scripted.emit("receipt", await json(request));
+    response.writeHead(isDeclined ? 412 : 200).end();
+  });
+  return scripted;
+}
+
+async function startAt(first, ...others) {
+  const started = start(first.url, ...others.map(({ url }) => url));
+  const [stream] = await once(first, "stream");
+  stream.write("event: receipts\ndata: s1\n\n");
+  send(stream, 1);
+  await started;
+  return stream;
+}
+
+test("a stream moves once the new one delivers, and takes nothing from the old one meanwhile", async () => {
+  const [first, older, good] = [await nodeWith(GOOD), await nodeWith(undefined), await nodeWith(GOOD)];
+  const states = [];
+  first.on("receipt", ({ state }) => states.push(state));
+  const old = await startAt(first, older, good);
+  const closed = once(old, "close");
+  const changed = next(ProviderEvents.ConfigurationChanged);
+  old.write(UNFIT);
+  const [stream] = await once(good, "stream");
+  send(old, 3);
+  send(stream, 2);
+  await changed;
+  assert.equal(await client.getNumberValue("limit", 0), 2);
+  await closed;
+  assert.ok(states.includes("moved"));
+  assert.equal(warnings.length, 1);
+});
+
+test("the old stream goes on if the new one ends without flags", async () => {
+  const good = await nodeWith(GOOD);
+  const old = await startAt(await nodeWith(GOOD), good);
+  old.write(UNFIT);
+  const [stream] = await once(good, "stream");
+  send(old, 3);
+  stream.end(":\n\n");
+  await next(ProviderEvents.ConfigurationChanged);
+  assert.equal(await client.getNumberValue("limit", 0), 3);
+  assert.deepEqual(warnings, []);
+});
+
+test("a program starts past a partitioned node", async () => {
+  const partitioned = (await nodeWith(PARTITIONED)).on("stream", (stream) => send(stream, 1));
+  const good = (await nodeWith(GOOD)).on("stream", (stream) => send(stream, 2));
+  await start(partitioned.url, good.url);
+  assert.equal(await client.getNumberValue("limit", 0), 2);
+});
+
+test("a program starts at the last survivor", async () => {
+  await startAt(await nodeWith(PARTITIONED), { url: await node(() => undefined) });
+  assert.equal(await client.getNumberValue("limit", 0), 1);
+  assert.deepEqual(warnings, []);
+});
 
 async function startWithSelector(select) {
   const url = await node((response) => send(response, 1));
