@@ -42,10 +42,10 @@ def _text(tally: Tally, gaps: Sequence[str]) -> str:
         clauses.append(_missing(tally))
     if tally.disconnected:
         clauses.append(f"{tally.disconnected} recently disconnected")
-    if reasons := [gap for gap in gaps if gap != SAMPLED]:
-        clauses.append(f"there may be more, because {' and '.join(reasons)}")
     if tally.unapplied:
         clauses.append(tally.unapplied)
+    if reasons := [gap for gap in gaps if gap != SAMPLED]:
+        clauses.append(f"there may be more, because {' and '.join(reasons)}")
     return "; ".join(clauses)
 
 
