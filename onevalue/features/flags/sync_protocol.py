@@ -207,11 +207,11 @@ class SyncConnection:
             if not self._server.may_read(call.authorization):
                 self._refuse_token(call, now)
 
-    def close(self, now: float) -> None:
+    def close(self, now: float, ending: Ending = Ending.ENDED) -> None:
         """End all calls with a status that clients retry, and close the connection."""
         for call in list(self.calls.values()):
-            self._end(call, Status.UNAVAILABLE, "the node is closing this connection", now)
-        self._go_away(ErrorCodes.NO_ERROR, now)
+            self._end(call, Status.UNAVAILABLE, "the node is closing this connection", now, ending)
+        self._go_away(ErrorCodes.NO_ERROR, now, ending)
 
     def connection_lost(self, ending: Ending, now: float, silence_s: float = 0.0) -> None:
         self.is_closed = True
@@ -404,8 +404,8 @@ class SyncConnection:
         self._server.report(event, self._peer, why, status)
         self._end(call, status, why, now)
 
-    def _end(self, call: Call, status: Status, why: str, now: float) -> None:
-        self._remove(call, Ending.DROPPED if status is Status.DEADLINE_EXCEEDED else Ending.ENDED, now)
+    def _end(self, call: Call, status: Status, why: str, now: float, ending: Ending = Ending.ENDED) -> None:
+        self._remove(call, Ending.DROPPED if status is Status.DEADLINE_EXCEEDED else ending, now)
         if call.unsent:  # Trailers must not follow half a message. After CANCEL, .NET's provider would never reconnect.
             self._h2.reset_stream(call.stream_id, ErrorCodes.INTERNAL_ERROR)
         else:

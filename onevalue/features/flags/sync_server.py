@@ -317,7 +317,7 @@ class Connection(ClientConnection):
             self.flush()
 
     def close_when_flushed(self) -> None:
-        self._sync.close(self._service.reactor.seconds())
+        self._sync.close(self._service.reactor.seconds(), Ending.STOPPED)
         self.flush()
 
     def abort(self) -> None:

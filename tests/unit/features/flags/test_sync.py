@@ -25,6 +25,7 @@ from onevalue.features.flags.sync_protocol import (
 from onevalue.features.flags.sync_server import HOST_CHECK_INTERVAL_S
 from onevalue.programs import registry
 from onevalue.programs.refusals import REFUSAL_SHOWN_S
+from onevalue.programs.streams import Ending
 from onevalue.programs.tally import Tally
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.stage import Stage, staged
@@ -237,6 +238,13 @@ class DocumentTests(SyncTestCase):
             self.write({"number": number})
             client.send(frame(WINDOW_UPDATE, b"\0\0\0\x20") * 8)
         assert len(client.documents()) == 251
+
+    def test_a_stopping_node_records_why_its_streams_end(self):
+        self.stream()
+        self.service.stopService()
+        self.reactor.turn()
+        [stream] = self.service.programs.table
+        assert stream.ending is Ending.STOPPED
 
     def test_a_stopping_node_ends_streams_with_a_status_that_is_retried(self):
         client = self.stream()
