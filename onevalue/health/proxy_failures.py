@@ -6,7 +6,6 @@ host is scaled in, its own proxy and several applications go, but those applicat
 
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import Final
 
 from onevalue.common.problems import NAMED_MAX, Problem, SharedProblem
 from onevalue.common.wording import first_few
@@ -14,8 +13,6 @@ from onevalue.health.missing_programs import Missing
 from onevalue.programs.dismissals import dismiss_command
 from onevalue.programs.stream_table import StreamTable
 from onevalue.programs.streams import Ending
-
-_NOT_HOSTS: Final = {"", "127.0.0.1", "::1"}  # a proxy on a program's own host forwards a loopback address
 
 
 def blaming_dead_proxies(missing: Sequence[Missing], table: StreamTable) -> list[Missing]:
@@ -61,7 +58,7 @@ def _closed_by_address(missing: Sequence[Missing]) -> dict[str, list[Missing]]:
 
 def _have_several_hosts(programs: Sequence[Missing]) -> bool:
     hostnames = {program.stream.traits.hostname for program in programs}
-    return len(hostnames - _NOT_HOSTS) > 1
+    return len(hostnames - {""}) > 1
 
 
 def _vanished_applications(programs: Sequence[Missing], table: StreamTable) -> set[str]:

@@ -18,6 +18,7 @@ from zope.interface import implementer
 
 from onevalue.common.addresses import http_at
 from onevalue.common.early_ports import EarlyPorts
+from onevalue.common.host_counts import remote_host
 from onevalue.common.services import STOP_GRACE_S, ListeningService, readable_address
 from onevalue.common.types import Address
 from onevalue.features.flags.sync_server import Connection, SyncService
@@ -96,10 +97,12 @@ class _ProxiedConnection(Connection):
         self.abort()
 
     def _client_host(self) -> str:
-        """Return the IP address in the header; "" if it has none."""
+        """Return the IP address in the header; "" if it has none, or the program runs on a remote proxy's own host."""
         client = self.transport.getPeer()
         if client != self._proxy:
             with suppress(ValueError):
                 address = ip_address(getattr(client, "host", ""))
-                return str(getattr(address, "ipv4_mapped", None) or address)
+                address = getattr(address, "ipv4_mapped", None) or address
+                if not address.is_loopback or remote_host(self._proxy) is None:
+                    return str(address)
         return ""

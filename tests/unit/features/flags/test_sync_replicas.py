@@ -117,6 +117,10 @@ class ProxyProtocolTests(ReplicaTestCase):
         assert self.newest().host == "10.2.0.7"
         assert self.newest().address == "10.0.0.9"
 
+    def test_a_program_on_the_host_of_its_proxy_is_named_after_that_host(self):
+        self.connect(b"PROXY TCP4 127.0.0.1 127.0.0.1 40000 8015\r\n").call()
+        assert self.newest().host == "10.0.0.9"
+
     def test_the_host_in_a_provider_id_wins(self):
         self.connect(b"PROXY TCP4 10.2.0.7 10.0.0.9 40000 8015\r\n").call(request=message(provider_id="api@web-3"))
         assert self.newest().program == "api on web-3"

@@ -137,7 +137,7 @@ class ProxyAlarmTests(ClusterTestCase):
         for name in ("api", "search"):
             self.cluster.connect(0, name, "10.2.0.8")
         client = self.cluster.connect(0, "api", hostname="web-1")
-        self.close(client, self.cluster.connect(1, "search", hostname="127.0.0.1"))
+        self.close(client, self.cluster.connect(1, "api"), self.cluster.connect(2, "search"))
         status = self.status_after_a_write()
         assert status["problems"] == []
         assert status["warnings"] == []
