@@ -70,7 +70,12 @@ class Writes:
     ) -> bytes:
         state = await written
         confirmed = await self._confirmed(state, quorum, until)
-        return self._respond(request, state, base, _ack_fields(state, confirmed, self._committed_fields(state)))
+        fields = _ack_fields(state, confirmed, self._committed_fields(state), has_disk=self._has_disk)
+        return self._respond(request, state, base, fields)
+
+    @property
+    def _has_disk(self) -> bool:
+        return self._context.journal.durable is not None
 
     def _committed_fields(self, state: State) -> dict[str, object]:
         """Return the fields of an error response to a write that is committed nevertheless."""
@@ -91,7 +96,7 @@ class Writes:
                 by_all=quorum.by_all,
                 until=until,
                 done=later,
-                durable=self._context.journal.durable is not None,
+                durable=self._has_disk,
             )
         except BusyError as error:
             raise ProblemError(
@@ -110,7 +115,9 @@ class Writes:
         return respond_json_bytes(request, state_text(state, {**facts, **more}))
 
 
-def _ack_fields(state: State, confirmed: Confirmed, error_fields: dict[str, object]) -> dict[str, object]:
+def _ack_fields(
+    state: State, confirmed: Confirmed, error_fields: dict[str, object], *, has_disk: bool
+) -> dict[str, object]:
     """Return the response fields about acknowledgements.
 
     Raises:
@@ -121,9 +128,14 @@ def _ack_fields(state: State, confirmed: Confirmed, error_fields: dict[str, obje
         detail = f"a concurrent write won generation {state.generation}: {confirmed.winner.tag}"
         raise ProblemError(409, detail, extras={"winner": confirmed.winner, **error_fields})
     if confirmed.held < confirmed.needed:
-        detail = (
-            f"{confirmed.held} of {confirmed.needed} nodes have the write so far; it is committed and still replicating"
-        )
+        count = f"{confirmed.held} of {confirmed.needed} nodes have the write on disk"
+        if has_disk:
+            detail = f"{count} so far; it is committed and still replicating"
+        else:
+            detail = (
+                f"{count}. Nodes without a disk never count, and this node runs with --no-journal. "
+                "The write is applied and replicates as usual; omit ack, or give the nodes a --data-dir"
+            )
         raise ProblemError(504, detail, extras={"acks": acks, **error_fields})
     if confirmed.superseded_by is None:
         return {"acks": acks}

@@ -116,6 +116,15 @@ class AckTests(SynchronousTestCase):
         body = encode_sync_message(SyncMessage("n2", learning=False, state=State(Generation(3), 30), confirm=True))
         assert not decode_sync_message(node.request("POST", "/notify", body).body).durable
 
+    def test_a_node_without_a_journal_says_why_too_few_nodes_count(self) -> None:
+        cluster = Cluster("n2", journal=MemoryJournal())
+        wire = cluster.put("?ack=all&timeout=1")
+        cluster.respond()
+        cluster.wait(1.1)
+        response = only(wire)
+        assert response.status == 504
+        assert "--no-journal" in response.json["detail"]
+
     def test_shutdown_reports_partial_acknowledgements(self) -> None:
         cluster = Cluster("n2")
         wire = cluster.put("?ack=2")
