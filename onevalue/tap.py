@@ -28,7 +28,7 @@ def makeService(options: Options, reactor: Reactor = None) -> Node:
     store = StoreService(config, world)  # the value and its generation
     parts = assemble(config, world, store, gossip)  # the writer, the LoopingCall broadcaster and the features
     web = make_web(config, world, parts)  # the Klein resource
-    value = EmbeddedValue(parts)  # get, set and observe, for an application in the same process
+    value = EmbeddedValue(parts)  # get, set, patch and observe, for an application in the same process
     return service_tree(store, parts, [web], [*host_services(config, world, parts, web), value])
 
 

@@ -202,9 +202,12 @@ def reading(response: Response) -> Reading:
 
 def refusal(response: Response) -> ClientError:
     """Return the exception for a response whose status is not 200."""
-    document = problem_of(response)
-    detail = explanation(response)
-    match response.status:
+    return client_error(response.status, explanation(response), problem_of(response))
+
+
+def client_error(status: int, detail: str, document: Document) -> ClientError:
+    """Return the exception for a node's problem document (RFC 9457). `detail` becomes its message."""
+    match status:
         case 401:
             error = RefusedError(detail, 401, document)
             error.add_note(TOKEN_ADVICE)  # for tracebacks; the command prints the message with advice of its own
@@ -216,7 +219,7 @@ def refusal(response: Response) -> ClientError:
         case 504 if "written" in document:
             return UnconfirmedError(detail, 504, document)
         case _:
-            return RefusedError(detail, response.status, document)
+            return RefusedError(detail, status, document)
 
 
 def problem_of(response: Response) -> Document:
@@ -234,8 +237,12 @@ def explanation(response: Response) -> str:
         return f"{response.status} with an HTML page, from a proxy or from a server that is not a OneValue node"
     if not isinstance(detail, str):
         detail = response.body[:DETAIL_SHOWN_MAX].decode("utf-8", "replace").strip()
+    return error_line(response.status, detail)
+
+
+def error_line(status: int, detail: str) -> str:
     line = blanked(detail[:DETAIL_SHOWN_MAX])
-    return f"{response.status} {line}".strip()
+    return f"{status} {line}".strip()
 
 
 def _refuse_constant(name: str) -> NoReturn:

@@ -25,6 +25,10 @@ class InputError(OneValueError):
     """A person has asked for a change that is mistyped, or that the key cannot take. Nothing was written."""
 
 
+class PatchError(OneValueError):
+    """A merge patch does not fit the current value, although no condition has failed. Nothing was written."""
+
+
 class JournalError(OneValueError):
     """The journal cannot be opened, read or written. The message names the file, which is unchanged.
 

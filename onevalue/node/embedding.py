@@ -1,13 +1,14 @@
 """The value, for an application that embeds a node. Results and errors are those of the Twisted client."""
 
-from collections.abc import Callable
+import json
+from collections.abc import Awaitable, Callable, Mapping
 
 from twisted.application.service import Service
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from onevalue.client.observers import TWISTED_ADVICE, call_synchronously
-from onevalue.client.responses import Reading, Response, refusal
+from onevalue.client.responses import Reading, client_error, error_line
 from onevalue.client.write_request import text_of
 from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import OneValueError, UnreachableError
@@ -20,13 +21,13 @@ from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX, State
 from onevalue.store.store import Condition
 from onevalue.store.write_options import WriteOptions
 from onevalue.web.requests import checked_note
-from onevalue.web.responses import ProblemError, facts_of, problem_body, problem_of_error
+from onevalue.web.responses import ProblemError, facts_of, problem_of_error
 
 EMBEDDING_APPLICATIONS = UnlistedReader("applications that embed a node")
 
 
 class EmbeddedValue(Service):
-    """Implements `get`, `set` and `observe` of a `Node`."""
+    """Implements `get`, `set`, `patch` and `observe` of a `Node`."""
 
     name = "value"
     _log = Logger(namespace="onevalue")
@@ -57,22 +58,35 @@ class EmbeddedValue(Service):
         return self._current().copied()
 
     async def set(self, value: Value, if_match: str | None, author: str, message: str) -> Reading:
+        return await self._write(self._parts.writer.write, value, if_match, author, message)
+
+    async def patch(self, changes: Mapping[str, Value], if_match: str | None, author: str, message: str) -> Reading:
+        return await self._write(self._parts.writer.patch, dict(changes), if_match, author, message)
+
+    async def _write(
+        self,
+        operation: Callable[[State, WriteOptions], Awaitable[State]],
+        value: Value,
+        if_match: str | None,
+        author: str,
+        message: str,
+    ) -> Reading:
         text = text_of(value)  # at once, because the caller may modify the value later
         await self._until_ready()
-        writer = self._parts.writer
         condition = None
         if if_match is not None and if_match != "*":
             condition = Condition.of(if_match)
         try:
             author = checked_note(author, "author", AUTHOR_SIZE_MAX)
             message = checked_note(message, "message", MESSAGE_SIZE_MAX)
-            state = await writer.write(writer.drafts.read(text), WriteOptions(condition, author, message))
+            draft = self._parts.writer.drafts.read(text)
+            state = await operation(draft, WriteOptions(condition, author, message))
         except (OneValueError, ProblemError) as error:
             problem = problem_of_error(error, self._parts.store)
             if problem is None:
                 raise
-            _, body = problem_body(b"/v1/value", problem)
-            raise refusal(Response(problem.status, None, body)) from None
+            document = json.loads(problem.as_json())  # a copy, which shares nothing with the store
+            raise client_error(problem.status, error_line(problem.status, problem.detail), document) from None
         return self._reading(state).copied()
 
     def observe(self, observer: Callable[[Reading], object]) -> Callable[[], None]:
@@ -86,7 +100,7 @@ class EmbeddedValue(Service):
         return bool(self.running) and not self._parts.replicator.learning
 
     async def _until_ready(self) -> None:
-        """Wait for the start and the initial sync, which takes at most --join-timeout."""
+        """Wait for the start and the initial sync."""
         if not self._is_ready and not self._has_stopped:
             await self._waiters.wait()
         if self._has_stopped:

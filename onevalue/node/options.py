@@ -61,6 +61,7 @@ class Options(usage.Options):
     debug_interval_s: ClassVar[float] = 5.0  # the default of --debug-interval
 
     def __init__(self, environ: Mapping[str, str] | None = None) -> None:
+        """Read variables from `environ`, by default the process's. A test passes {}, to ignore ONEVALUE_JOIN."""
         super().__init__()
         self._environ = os.environ if environ is None else environ
         self._variables: dict[str, str] = {}  # the variable that supplied each option

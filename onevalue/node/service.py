@@ -2,7 +2,7 @@
 
 import errno
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, NoReturn
 
@@ -15,9 +15,11 @@ from twisted.python.failure import Failure
 
 from onevalue.client.responses import Reading
 from onevalue.common.errors import JournalError
+from onevalue.common.types import host_port
 from onevalue.document.values import Value
 from onevalue.node.assembly import Parts
 from onevalue.node.embedding import EmbeddedValue
+from onevalue.web.service import WebService
 
 STOP_TIME_MAX_S = 1.0
 """The grace period for a service to stop, on top of its own `stop_time_s`. Shutdown then continues without it."""
@@ -48,7 +50,7 @@ class StartError(SystemExit, Exception):
 class Node(MultiService):
     """A MultiService that stops its children one at a time, each within a deadline. It runs only once.
 
-    `get`, `set` and `observe` are promised to applications that embed a node (docs/guides/twisted.md).
+    Its methods and properties, except `add`, are promised to applications that embed a node (docs/guides/twisted.md).
 
     Attributes:
         stop_order: the children to stop first, and functions to call between them. The other children stop after
@@ -75,9 +77,36 @@ class Node(MultiService):
         """Write the value as `Client.set` does, once the node has started and finished its initial sync."""
         return Deferred.fromCoroutine(self._value.set(value, if_match, author or "", message or ""))
 
+    def patch(
+        self,
+        changes: Mapping[str, Value],
+        *,
+        if_match: str | None = None,
+        author: str | None = None,
+        message: str | None = None,
+    ) -> Deferred[Reading]:
+        """Write some keys as `Client.patch` does, once the node has started and finished its initial sync."""
+        return Deferred.fromCoroutine(self._value.patch(changes, if_match, author or "", message or ""))
+
     def observe(self, observer: Callable[[Reading], object]) -> Callable[[], None]:
         """Call `observer` when the value changes, logging its errors. Return a function that unsubscribes."""
         return self._value.observe(observer)
+
+    @property
+    def url(self) -> str:
+        """The URL for a client on this host. Raises RuntimeError before the node listens."""
+        web: WebService = self.getServiceNamed(WebService.name)
+        if not web.url:
+            raise RuntimeError("the node has no URL yet: call startService() first")
+        return web.url.removesuffix("/")
+
+    @property
+    def gossip_address(self) -> str:
+        """The HOST:PORT for another node's `--join`. Raises RuntimeError before the node is a member."""
+        for member in self.parts.membership.members():
+            if member.name == self.parts.name:
+                return host_port(member.address, member.port)
+        raise RuntimeError("the node has no gossip address yet: call startService(), and wait for get()")
 
     @property
     def _value(self) -> EmbeddedValue:

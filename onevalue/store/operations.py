@@ -5,9 +5,11 @@ from dataclasses import replace
 
 from twisted.internet.defer import Deferred
 
-from onevalue.common.errors import ConflictError
+from onevalue.common.errors import ConflictError, PatchError
 from onevalue.common.types import Generation
-from onevalue.document.paths import Path
+from onevalue.document.json_patch import NO_JSON_PATCH, is_json_patch
+from onevalue.document.key_tags import KeyTag
+from onevalue.document.paths import Path, leaves, patched, path_text
 from onevalue.document.values import Value
 from onevalue.store.crdt.local_writes import PERMANENT, SETS_STAGE, Intent, after_expiry
 from onevalue.store.crdt.stamps import Timer
@@ -25,7 +27,8 @@ class Operations:
     """The write operations of a `Writer`, or of its dry run.
 
     Attributes:
-        drafts: checks the size of values. A caller that has parsed a client's JSON passes its draft to `write`.
+        drafts: checks the size of values. A caller that has parsed a client's JSON passes its draft to `write` or
+            `patch`.
     """
 
     def __init__(self, store: Store, drafts: Drafts, commit: Callable[[ClientWrite], Deferred[State]]) -> None:
@@ -60,6 +63,38 @@ class Operations:
         return self._commit(
             ClientWrite(make=lambda _: draft, options=options, size=size, intent=intent, is_whole_value=True)
         )
+
+    async def patch(self, draft: State, options: WriteOptions = DEFAULTS, key_tags: Collection[KeyTag] = ()) -> State:
+        """Apply a JSON merge patch (RFC 7396) to the newest value, as `change` does.
+
+        Each key that the patch names counts as written, even if it has that value already.
+
+        Raises:
+            ConflictError: the condition in `options` failed, or one of `key_tags` does not match.
+            PatchError: the patch or the value is not an object, or a patch without conditions met a conflict.
+            WriteRefusedError, TooLargeError, RemoteProtocolError: as for `write`.
+        """
+        patch = draft.whole
+        if is_json_patch(patch):
+            raise PatchError(NO_JSON_PATCH)
+        _require_object(patch, "the patch")
+        named = [path for path, _ in leaves(patch)]
+
+        def compute(value: Value) -> Value:
+            current = self._store.current
+            if not (current.is_placeholder and value is current.value):
+                _require_object(value, "the value")
+            for tag in key_tags:
+                if not tag.matches(value):
+                    raise ConflictError(f"{path_text(tag.path)} has changed since it was read")
+            return patched(value, patch)
+
+        try:
+            return await self.change(compute, options, named, len(draft.text))
+        except ConflictError as error:
+            if options.condition is not None or key_tags:
+                raise
+            raise PatchError(str(error)) from None
 
     async def change(
         self,
@@ -137,3 +172,8 @@ class Operations:
         if size is None:
             size = len(self._store.current.without_stage.text)
         return await self._commit(ClientWrite(make=make, options=options, size=size, intent=intent, retries=retries))
+
+
+def _require_object(found: Value, what: str) -> None:
+    if not isinstance(found, dict):
+        raise PatchError(f"{what} is not a JSON object; use PUT")

@@ -28,6 +28,7 @@ from onevalue.common.errors import (
     NoJsonError,
     NotDurableError,
     NotReadyError,
+    PatchError,
     RemoteProtocolError,
     SchemaError,
     TooLargeError,
@@ -130,13 +131,17 @@ class ProblemError(Exception):
         self.headers = headers or {}
         self.extras = extras or {}
 
+    def as_json(self) -> bytes:
+        """Encode the problem document (RFC 9457)."""
+        document = {"type": "about:blank", "title": self.title, "status": self.status, "detail": self.detail}
+        return object_text({**document, **self.extras})
+
 
 def problem_body(path: bytes, problem: ProblemError) -> tuple[bytes, bytes]:
     """Return the content type and body of an error response to a request for `path`."""
     if path != b"/v1" and not path.startswith(b"/v1/"):
         return TEXT, problem.detail.encode("utf-8", "replace") + b"\n"
-    document = {"type": "about:blank", "title": problem.title, "status": problem.status, "detail": problem.detail}
-    return PROBLEM_JSON, object_text({**document, **problem.extras})
+    return PROBLEM_JSON, problem.as_json()
 
 
 def respond_problem(request: IRequest, problem: ProblemError) -> bytes:
@@ -198,6 +203,8 @@ def problem_of_error(error: BaseException | None, store: Store) -> ProblemError 
             return error
         case NotReadyError():
             return ProblemError(503, str(error), {"Retry-After": str(max(1, math.ceil(error.retry_after_s)))})
+        case PatchError():
+            return ProblemError(409, str(error), extras={"current": store.current})
         case ConflictError() | SchemaError():
             return _rejected_write(error, store.current)
         case _:

@@ -7,12 +7,11 @@ from functools import partial
 from twisted.internet.defer import Deferred
 from twisted.web.iweb import IRequest
 
-from onevalue.common.errors import ConflictError, RemoteProtocolError
+from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.limits import STALE_MAX_S, WAIT_MAX_S
 from onevalue.common.members import Status
 from onevalue.common.voters import NO_CONSISTENT_READS
-from onevalue.document.json_patch import NO_JSON_PATCH, is_json_patch
-from onevalue.document.paths import PathError, leaves, patched, path_of_pointer, path_text, value_at_path
+from onevalue.document.paths import PathError, path_of_pointer, value_at_path
 from onevalue.document.values import Value
 from onevalue.store.operations import Operations
 from onevalue.store.state import GENERATION_MAX, State
@@ -177,41 +176,13 @@ class ValueRoutes:
         if key_tags and condition is not None:  # clients also send If-Match, for nodes that ignore if_key
             condition = replace(condition, match=None)
         draft = writer.drafts.read(request.content.read(), force=force)
-        patch = draft.whole
-        if is_json_patch(patch):
-            raise ProblemError(409, NO_JSON_PATCH, extras={"current": self._context.store.current})
-        self._require_object(patch, "the patch")
-        named = [path for path, _ in leaves(patch)]
-        for_s = self._ttl_s(request)
-
-        def compute(value: Value) -> Value:
-            current = self._context.store.current
-            if not (current.is_placeholder and value is current.value):
-                self._require_object(value, "the value")
-            for tag in key_tags:
-                if not tag.matches(value):
-                    raise ConflictError(f"{path_text(tag.path)} has changed since it was read")
-            return patched(value, patch)
-
-        async def write(options: WriteOptions) -> State:
-            try:
-                return await writer.change(compute, options, named, len(draft.text))
-            except ConflictError as error:
-                if condition is not None or key_tags:
-                    raise
-                raise ProblemError(409, str(error), extras={"current": self._context.store.current}) from None
-
-        return write, WriteOptions(condition, force=force, for_s=for_s)
+        options = WriteOptions(condition, force=force, for_s=self._ttl_s(request))
+        return partial(writer.patch, draft, key_tags=key_tags), options
 
     def _ttl_s(self, request: IRequest) -> float:
         context = self._context
         strict = context.writer.voters is not None or context.store.current.is_strict
         return ttl_of(request, strict=strict)
-
-    def _require_object(self, found: Value, what: str) -> None:
-        if not isinstance(found, dict):
-            current = self._context.store.current
-            raise ProblemError(409, f"{what} is not a JSON object; use PUT", extras={"current": current})
 
 
 def _awaited_write(request: IRequest) -> WriteId | None:

@@ -1,4 +1,4 @@
-"""`get`, `set` and `observe` of an embedded node, its life cycle, and its free port."""
+"""The methods of an embedded node, its life cycle, and its free port."""
 
 import json
 import socket
@@ -8,9 +8,13 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.python.usage import UsageError
 
-from onevalue.client import ConditionFailedError, Reading, RefusedError, UnfitValueError, UnreachableError
+from onevalue.client import Client, ConditionFailedError, Reading, RefusedError, UnfitValueError, UnreachableError
+from onevalue.common.types import Generation
 from onevalue.node.embedding import EMBEDDING_APPLICATIONS
-from tests.support.node.whole_node import WholeNodeTestCase, build_node, configured
+from onevalue.store.stage import Stage, staged
+from onevalue.store.state import State
+from onevalue.store.store import Source
+from tests.support.node.whole_node import WholeNodeTestCase, build_node, configured, reactor
 
 HOST = "127.0.0.1"
 ANY_PORT = f"--bind={HOST}:0"
@@ -38,6 +42,49 @@ class EmbeddingTests(WholeNodeTestCase):
         (await writing).value["users"].append("written")
         (await node.get()).value["users"].append("read")
         assert node.parts.store.current.value == {"users": ["ann"]}
+
+    async def test_concurrent_patches_keep_each_others_keys(self) -> None:
+        node = self.node()
+        await node.set({"shop": {"open": True, "old": 1}})
+        first = node.patch({"shop": {"open": False}})
+        written = await node.patch({"shop": {"old": None}, "limit": 5}, author="ann")
+        await first
+        assert written.value == {"shop": {"open": False}, "limit": 5}
+        assert written.state.author == "ann"
+
+    async def test_a_canarys_patch_neither_promotes_nor_ends_the_rollout(self) -> None:
+        node = self.node()
+        await node.get()
+        stage = Stage(("n",), {"limit": 2, "open": True}, id="0123456789abcdef")
+        node.parts.store.merge(State(Generation(1), staged({"limit": 1, "open": True}, stage), "other"), Source.EVENT)
+        await node.patch({"open": False})
+        assert (await node.get()).value == {"limit": 2, "open": False}
+        assert node.parts.store.current.value == {"limit": 1, "open": False}
+
+    async def test_a_patch_fails_exactly_as_the_clients_does(self) -> None:
+        node = self.node()
+        client = Client(reactor, [node.url])
+        self.addCleanup(client.stop)
+        outdated = await node.get()
+        await node.set(7)
+        for if_match, kind in ((None, RefusedError), (outdated.tag, ConditionFailedError)):
+            with pytest.raises(kind) as embedded:
+                await node.patch({"open": False}, if_match=if_match)
+            with pytest.raises(kind) as remote:
+                await client.patch({"open": False}, if_match=if_match)
+            assert str(embedded.value) == str(remote.value)
+            assert embedded.value.document == remote.value.document
+
+    async def test_a_node_joins_the_port_that_another_chose(self) -> None:
+        first = self.node()
+        await first.patch({"open": True})
+        second = self.start("second", ANY_PORT, f"--join={first.gossip_address}", host=HOST)
+        assert (await second.get()).value == {"open": True}
+
+    def test_a_node_has_no_url_before_it_starts(self) -> None:
+        node = build_node(configured("--no-journal", host=HOST))
+        with pytest.raises(RuntimeError, match="startService"):
+            _ = node.url
 
     async def test_an_outdated_tag_is_refused(self) -> None:
         node = self.node()
