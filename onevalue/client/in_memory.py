@@ -114,15 +114,28 @@ class Watched(FlagReader):
         self._restart()
         return monotonic() - self._updater.copy.received_s
 
-    def observe(self, observer: Callable[[Reading], object]) -> Callable[[], None]:
-        """Call `observer` in a background thread for each new value, logging errors. Return an unsubscriber."""
+    def observe(self, observer: Callable[[Reading], object], *, initial: bool = False) -> Callable[[], None]:
+        """Call `observer` in a background thread for each new value, logging errors. Return an unsubscriber.
+
+        With `initial`, it begins with the current value, even if the watch has received that value already.
+        """
+        token = object()
         if self._is_for_workers():
             reading = self._copy().reading
             if reading is not None and not self._is_stopped:
                 call_observer(observer, reading)
-        token = object()
+        elif initial and not self._is_stopped:
+            self._setup.awaiting_initial.add(token)
         self._setup.observers[token] = observer
-        return self._keep_running(lambda: self._setup.observers.pop(token, None))
+
+        def disconnect() -> None:
+            self._setup.observers.pop(token, None)
+            self._setup.awaiting_initial.discard(token)
+
+        unsubscribe = self._keep_running(disconnect)
+        if initial:
+            self._updater.send_initial()
+        return unsubscribe
 
     def _listen(self, listener: Callable[[Value, str | None], object]) -> Callable[[], None]:
         """Call `listener` after each contact with a node and each failure of all. Return an unsubscriber.

@@ -74,12 +74,11 @@ class Worker:
         self._is_closed = False
 
     def submit(self, task: Callable[[], object]) -> None:
-        """Queue a task. Only one thread may call this."""
         with self._changed:
             self._tasks.append(task)
             self._changed.notify_all()
-        if not self._is_started:
-            self._is_started = start_thread(self._run)
+            if not self._is_started:
+                self._is_started = start_thread(self._run)
 
     def wait_until_idle(self, timeout_s: float) -> None:
         with self._changed:

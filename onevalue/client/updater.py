@@ -54,6 +54,7 @@ class Setup:
     Attributes:
         recorder: the checks to report; None if reports are turned off.
         observers: by the token that `observe` made for each.
+        awaiting_initial: the tokens of the observers that asked for the current value, and have had no call yet.
         wakers: notified of each change, and of the end of the watch.
         listeners: see `Watched._listen`. They run in the observers' thread.
     """
@@ -65,6 +66,7 @@ class Setup:
     has_default: bool
     recorder: Recorder | None = None
     observers: dict[object, Callable[[Reading], object]] = field(default_factory=dict)
+    awaiting_initial: set[object] = field(default_factory=set)
     wakers: Signal[[]] = field(default_factory=lambda: Signal(lambda _: None))  # a waker raises if its loop has closed
     listeners: Signal[[str | None]] = field(default_factory=lambda: Signal(_log_failure))
 
@@ -129,6 +131,7 @@ class Updater:
         self._is_stopped = False
         self.stopped_s = -math.inf
         self._has_ended = False
+        self._has_tried_nodes = False  # until then, `copy` may be an old one from a file or a parent process
         self._subscription: Subscription | None = None
         self._known = threading.Event()
         self.wait_until_s = time.monotonic() + setup.nodes.timeout_s
@@ -209,6 +212,19 @@ class Updater:
 
     def release_readers(self) -> None:
         self._known.set()
+
+    def send_initial(self) -> None:
+        """Queue the current value for the observers that await it. Any thread may call this.
+
+        Before the first contact or outage, this does nothing, and the updater calls it again then.
+        """
+        # List the observers before reading the value, so that each also gets every later change.
+        tokens = [token for token in list(self._setup.observers) if token in self._setup.awaiting_initial]
+        if not tokens or not self._has_tried_nodes or self._is_stopped:
+            return
+        reading = self.copy.reading
+        if reading is not None:
+            self._observing.submit(partial(self._notify_initial, tokens, reading))
 
     def flush(self) -> None:
         self._is_flushing.set()
@@ -294,9 +310,13 @@ class Updater:
         else:
             self.copy = replace(self.copy, held=held, current_at=time.time())
             self._save(held)
-        self._notify_listeners(None)
+        self._report_outcome(None)
 
-    def _notify_listeners(self, outage: str | None) -> None:
+    def _report_outcome(self, outage: str | None) -> None:
+        """Notify those who wait for a contact with a node, or for the failure of all nodes."""
+        if not self._has_tried_nodes:
+            self._has_tried_nodes = True
+            self.send_initial()
         if self._setup.listeners:
             self._observing.submit(partial(self._setup.listeners.send, outage))
 
@@ -351,7 +371,7 @@ class Updater:
         self._warn_offline(reason)
         self._show(self.copy)
         self._known.set()
-        self._notify_listeners(reason)
+        self._report_outcome(reason)
 
     def _warn_offline(self, reason: str) -> None:
         """Say once per outage what the program reads, and why."""
@@ -383,10 +403,15 @@ class Updater:
         if self._setup.observers:
             self._observing.submit(partial(self._notify, list(self._setup.observers), reading))
 
+    def _notify_initial(self, tokens: list[object], reading: Reading) -> None:
+        # A change may have overtaken this call, and an older value must not follow it.
+        self._notify([token for token in tokens if token in self._setup.awaiting_initial], reading)
+
     def _notify(self, tokens: list[object], reading: Reading) -> None:
         for token in tokens:
             observer = self._setup.observers.get(token)
             if observer is not None and not self._is_stopped:
+                self._setup.awaiting_initial.discard(token)
                 call_observer(observer, reading)
 
 

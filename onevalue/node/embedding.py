@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 
 from twisted.application.service import Service
 from twisted.internet.interfaces import IDelayedCall
@@ -34,7 +35,8 @@ class EmbeddedValue(Service):
 
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
-        self._observers: Signal[[Reading]] = Signal(lambda _: self._log.failure("an observer of the value failed"))
+        self._observers = self._new_signal()
+        self._awaiting_initial = self._new_signal()  # the observers that need a call even if nothing changes
         self._waiters: Waiters[None] = Waiters()
         self._notification: IDelayedCall | None = None
         self._observed_text = b""
@@ -89,11 +91,25 @@ class EmbeddedValue(Service):
             raise client_error(problem.status, error_line(problem.status, problem.detail), document) from None
         return self._reading(state).copied()
 
-    def observe(self, observer: Callable[[Reading], object]) -> Callable[[], None]:
+    def observe(self, observer: Callable[[Reading], object], *, initial: bool) -> Callable[[], None]:
         self._parts.readers.add(EMBEDDING_APPLICATIONS)
         if self._is_ready and not self._observers:
             self._observed_text = self._parts.store.here.text
-        return self._observers.connect(lambda reading: call_synchronously(observer, reading, TWISTED_ADVICE))
+        call = partial(call_synchronously, observer, advice=TWISTED_ADVICE)
+        disconnect = self._observers.connect(call)
+        if not initial:
+            return disconnect
+        cancel_initial = self._awaiting_initial.connect(call)
+        self._notify_soon()
+
+        def unsubscribe() -> None:
+            disconnect()
+            cancel_initial()
+
+        return unsubscribe
+
+    def _new_signal(self) -> Signal[[Reading]]:
+        return Signal(lambda _: self._log.failure("an observer of the value failed"))
 
     @property
     def _is_ready(self) -> bool:
@@ -116,9 +132,12 @@ class EmbeddedValue(Service):
         if not self._is_ready:
             return
         reading = self._current()
+        recipients = self._awaiting_initial
+        self._awaiting_initial = self._new_signal()
         if reading.state.text != self._observed_text:
             self._observed_text = reading.state.text
-            self._observers.send(reading.copied())
+            recipients = self._observers
+        recipients.send(reading.copied())
         self._waiters.fire(None)
 
     def _current(self) -> Reading:

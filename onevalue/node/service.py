@@ -88,9 +88,12 @@ class Node(MultiService):
         """Write some keys as `Client.patch` does, once the node has started and finished its initial sync."""
         return Deferred.fromCoroutine(self._value.patch(changes, if_match, author or "", message or ""))
 
-    def observe(self, observer: Callable[[Reading], object]) -> Callable[[], None]:
-        """Call `observer` when the value changes, logging its errors. Return a function that unsubscribes."""
-        return self._value.observe(observer)
+    def observe(self, observer: Callable[[Reading], object], *, initial: bool = False) -> Callable[[], None]:
+        """Call `observer` when the value changes, logging its errors. Return a function that unsubscribes.
+
+        With `initial`, it begins with the current value, even if the node has already finished its initial sync.
+        """
+        return self._value.observe(observer, initial=initial)
 
     @property
     def url(self) -> str:

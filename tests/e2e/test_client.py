@@ -367,7 +367,7 @@ async def test_the_example_of_the_documentation_runs(sandbox: Sandbox) -> None:
     tag = state_json(6, 43)["tag"]
     written, changed, kept = process.output.splitlines()
     value, generation, staleness_s = kept.split()
-    assert (written, changed, value, generation) == (f"43 {tag}", "changed to 43", "43", "6")
+    assert (written, changed, value, generation) == (f"43 {tag}", "the value is 43", "43", "6")
     assert 0 <= float(staleness_s) < 10
 
 

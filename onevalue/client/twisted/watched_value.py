@@ -132,8 +132,11 @@ class TwistedWatch(FlagReader):
         """Return a Deferred that fires with the next state that changes the value. `stop` cancels it."""
         return self._waiting.wait()
 
-    def observe(self, observer: Callable[[Reading], object]) -> Callable[[], None]:
-        """Call `observer` for each new value, logging its errors. Return a function that unsubscribes."""
+    def observe(self, observer: Callable[[Reading], object], *, initial: bool = False) -> Callable[[], None]:
+        """Call `observer` for each new value, logging its errors. Return a function that unsubscribes.
+
+        With `initial`, it begins with the current value: before this method returns, if the watch has one.
+        """
 
         def guarded(reading: Reading) -> None:
             try:
@@ -141,7 +144,11 @@ class TwistedWatch(FlagReader):
             except (SystemExit, GeneratorExit) as error:  # `Signal` lets these through, and they would end the stream
                 raise RuntimeError("an observer tried to exit") from error
 
-        return self._observers.connect(guarded)
+        unsubscribe = self._observers.connect(guarded)
+        if initial and self.reading is not None and not self._stopping:
+            just_connected = self._observers.observers[-1]  # unlike `guarded`, it logs errors
+            just_connected(self.reading)
+        return unsubscribe
 
     def stop(self) -> Deferred[None]:
         """Stop watching, and keep the last value. The Deferred fires when the connections are closed."""

@@ -105,6 +105,10 @@ class ForkTests(SynchronousTestCase):
         before = "seen = queue.SimpleQueue(); watched.observe(lambda new: new.generation == 4 or seen.put(new.value))"
         assert self.fork("print(seen.get())", before).stdout.read() == "after the fork\n"
 
+    def test_the_initial_value_of_an_observer_is_not_the_inherited_one(self):
+        child = "seen = queue.SimpleQueue(); watched.observe(seen.put, initial=True); print(seen.get().value)"
+        assert self.fork(child).stdout.read() == "after the fork\n"
+
     def test_a_stopped_watch_stays_stopped(self):
         assert self.fork("print(watched.value)", "watched.stop()").stdout.read() == "before the fork\n"
         assert len(self.node.requests) == 1

@@ -111,6 +111,34 @@ class ObserverTests(ThreadTestCase):
         assert seen.get(timeout=PATIENCE_S).value == 3
         assert unwanted == []
 
+    def test_only_an_observer_with_initial_gets_the_value_that_came_before_it(self):
+        changes = Queue()
+        seen = Queue()
+        self.watched.observe(changes.put)
+        self.watched.observe(seen.put, initial=True)
+        assert seen.get(timeout=PATIENCE_S).value == 1
+        self.node.send(event(2, 2))
+        assert seen.get(timeout=PATIENCE_S).value == 2
+        assert changes.get(timeout=PATIENCE_S).value == 2
+
+    def test_an_early_observer_gets_the_initial_value_once(self):
+        node = self.member(stream_of(1, 1))
+        seen = Queue()
+        self.watch(node.url).observe(seen.put, initial=True)
+        assert seen.get(timeout=PATIENCE_S).value == 1
+        node.send(event(2, 2))
+        assert seen.get(timeout=PATIENCE_S).value == 2
+
+    def test_the_initial_value_comes_before_later_changes(self):
+        released = self.block_observers()
+        seen = Queue()
+        self.watched.observe(seen.put, initial=True)
+        self.node.send(event(3, 3))
+        wait_until(lambda: self.watched.value == 3)
+        released.set()
+        assert seen.get(timeout=PATIENCE_S).value == 2
+        assert seen.get(timeout=PATIENCE_S).value == 3
+
     def test_an_observer_that_exits_ends_nothing(self):
         seen = Queue()
         self.watched.observe(sys.exit)

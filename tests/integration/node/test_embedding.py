@@ -123,6 +123,33 @@ class EmbeddingTests(WholeNodeTestCase):
         await node.stopService()
         assert self.flushLoggedErrors(ZeroDivisionError)
 
+    async def test_with_initial_early_and_late_observers_get_the_same_values(self) -> None:
+        early: list[Reading] = []
+        late: list[Reading] = []
+        changes: list[Reading] = []
+        node = self.node("--initial=1")
+        node.observe(early.append, initial=True)
+        await self.until(lambda: early, "the early observer has the value")
+        node.observe(changes.append)
+        node.observe(late.append, initial=True)
+        await self.until(lambda: late, "the late observer has the value")
+        await node.set(2)
+        await self.until(lambda: changes, "the change is observed")
+        assert [reading.value for reading in late] == [1, 2]
+        assert early == late
+        assert [reading.value for reading in changes] == [2]
+
+    async def test_unsubscribing_cancels_the_initial_call(self) -> None:
+        node = self.node()
+        await node.get()
+        unwanted: list[Reading] = []
+        observed: Deferred[Reading] = Deferred()
+        unsubscribe = node.observe(unwanted.append, initial=True)
+        node.observe(observed.callback, initial=True)
+        unsubscribe()
+        await observed
+        assert unwanted == []
+
     async def test_a_reading_application_counts_as_a_user_of_flags(self) -> None:
         node = self.node()
         assert not node.parts.readers

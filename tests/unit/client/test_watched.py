@@ -128,6 +128,25 @@ class WatchedTests(SynchronousTestCase):
         assert seen == [1, 3]
         assert len(logged_errors(self, ZeroDivisionError)) == 3
 
+    def test_with_initial_early_and_late_observers_get_the_same_values(self) -> None:
+        early: list[Reading] = []
+        late: list[Reading] = []
+        changes: list[Reading] = []
+        self.watched.observe(early.append, initial=True)
+        peer = self.net.accept()
+        peer.stream(event(5, 1))
+        self.watched.observe(changes.append)
+        self.watched.observe(late.append, initial=True)
+        peer.send("", event(6, 2))
+        assert [reading.value for reading in late] == [1, 2]
+        assert early == late
+        assert [reading.value for reading in changes] == [2]
+
+    def test_an_error_for_the_initial_value_is_logged(self) -> None:
+        self.net.accept().stream(event(5, 1))
+        self.watched.observe(lambda _: 1 / 0, initial=True)
+        assert len(logged_errors(self, ZeroDivisionError)) == 1
+
     def test_observers_are_not_called_for_an_unchanged_value(self) -> None:
         seen: list[Any] = []
         self.watched.observe(lambda reading: seen.append(reading.value))
