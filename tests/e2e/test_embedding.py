@@ -2,14 +2,15 @@
 
 import json
 import os
-import re
+import signal
 import subprocess
 import sys
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
+from onevalue import Nodes
 from tests.lab.nodes import TWISTD
 from tests.lab.processes import Process, environment
 from tests.support.manual.blocks import ROOT
@@ -38,14 +39,11 @@ before = process()
 AFTER = """
 from twisted.application.service import IServiceCollection
 
-counted = defer.Deferred()
-node.observe(lambda reading: "shop_starts" in reading.value and counted.callback(None))
-
 async def shop():
     url = f"http://{os.environ['ONEVALUE_HTTP']}/v1/value"
-    await counted
-    await (await treq.put(url, json={"open": True})).content()
     [node] = IServiceCollection(application)
+    await node.get()
+    await (await treq.put(url, json={"open": True})).content()
     value = await (await treq.get(f"{url}.json")).json()
     with open("result.json", "w") as file:
         json.dump({"value": value, "names": [*node.namedServices], "before": before, "after": process()}, file)
@@ -53,27 +51,57 @@ async def shop():
 reactor.callWhenRunning(lambda: defer.ensureDeferred(shop()).addErrback(old_log.err).addBoth(lambda _: reactor.stop()))
 """
 
+KILL_ON_SIGNAL = """
+import signal
+from twisted.internet import defer, reactor
 
-def example() -> str:
+signal.signal(signal.SIGUSR2, lambda *_: reactor.callFromThread(defer.ensureDeferred, kill_checkout("payments fail")))
+"""
+
+
+def example(index: int = 0) -> str:
     page = (ROOT / "docs/guides/twisted.md").read_text("utf-8")
-    return page.partition("```python\n")[2].partition("```")[0]
+    blocks = page.split("```python\n")[1:]
+    return blocks[index].partition("```")[0]
 
 
-def start_shop(directory: Path, join: str = "") -> Process:
+def free_address() -> str:
+    return f"127.0.0.1:{reserve_port()}"
+
+
+def start_shop(directory: Path, bind: str, *, join: str = "", http: str = "tcp:0:interface=127.0.0.1") -> Process:
     directory.mkdir()
-    (directory / "shop.tac").write_text(example())
-    options = {"ONEVALUE_BIND": "127.0.0.1:0", "ONEVALUE_HTTP": "tcp:0:interface=127.0.0.1", "ONEVALUE_JOIN": join}
+    (directory / "shop.tac").write_text(example() + KILL_ON_SIGNAL)
+    options = {"ONEVALUE_BIND": bind, "ONEVALUE_HTTP": http, "ONEVALUE_JOIN": join}
     return Process(directory.name, [TWISTD, "-ny", "shop.tac"], environment(directory) | options, directory)
 
 
-def test_two_applications_read_write_and_observe_one_value(tmp_path: Path) -> None:
-    with closing(start_shop(tmp_path / "first")) as first:
-        until(lambda: "the value is {'shop_starts': 1}" in first.output, 60, "the first observes its write")
-        [address] = re.findall(r"reachable at ([\d.:]+)", first.output)
-        with closing(start_shop(tmp_path / "second", address)) as second:
-            until(lambda: "the value is {'shop_starts': 2}" in second.output, 60, "the second adds to what it read")
-            until(lambda: "the value is {'shop_starts': 2}" in first.output, 60, "the first observes that")
-    assert "Traceback" not in first.output + second.output
+def test_three_applications_that_start_together_obey_one_kill_switch(tmp_path: Path) -> None:
+    addresses = {name: free_address() for name in ("first", "second", "third")}
+    shops = []
+    with ExitStack() as stack:
+        for name, address in addresses.items():
+            shop = start_shop(tmp_path / name, address, join=",".join(addresses.values()))
+            shops.append(stack.enter_context(closing(shop)))
+        until(lambda: "checkout is on" in shops[0].output, 60, "the first applies the default")
+        os.kill(shops[0].pid, signal.SIGUSR2)
+        until(lambda: all("checkout is off" in shop.output for shop in shops), 60, "all apply the switch")
+    for shop in shops:
+        assert "checkout is on" not in shop.output.partition("checkout is off")[2]
+        assert "Traceback" not in shop.output
+
+
+def test_the_guides_test_leaves_the_cluster_in_its_environment_alone(tmp_path: Path) -> None:
+    (tmp_path / "test_shop.py").write_text(example(1))
+    gossip = free_address()
+    http = free_address()
+    with closing(start_shop(tmp_path / "real", gossip, http=http)) as real:
+        until(lambda: "checkout is on" in real.output, 60, "the real node is ready")
+        environ = environment(tmp_path) | {"ONEVALUE_JOIN": gossip}
+        trial = [sys.executable, "-m", "twisted.trial", "./test_shop.py"]
+        done = subprocess.run(trial, cwd=tmp_path, env=environ, capture_output=True, text=True, timeout=60, check=False)
+        assert "PASSED (successes=1)" in done.stdout, done.stdout + done.stderr
+        assert Nodes([f"http://{http}"]).get().value == {}
 
 
 def test_an_application_embeds_a_node(tmp_path: Path) -> None:
