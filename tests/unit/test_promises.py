@@ -11,6 +11,7 @@ from onevalue.cli.cluster import commands as cluster
 from onevalue.cli.subcommand import Subcommand
 from onevalue.client.nodes import Nodes
 from onevalue.node.config import OPTIONS
+from onevalue.node.service import Node
 from tests.support.features.metrics_node import full_node
 from tests.support.project import promises
 from tests.support.web.node import WebNode
@@ -85,12 +86,31 @@ class RemovalTests(SynchronousTestCase):
         with patch.object(Nodes, "set", Nodes.get):
             gone = self.gone(before, {*promises.python(page)})
         assert {"python onevalue.Nodes.set takes message = None", "python onevalue.set takes 1: value"} <= gone
-        assert "python onevalue.Nodes.set" in self.gone(before, {*promises.python("")})
+        with patch.object(Nodes, "set", None):
+            assert "python onevalue.Nodes.set" in self.gone(before, {*promises.python("")})
 
     def test_a_moved_column_is_detected(self) -> None:
         before = {*promises.prints("members", "NAME  ADDRESS  STATUS\nn1  10.0.0.1  alive\n")}
         gone = self.gone(before, {*promises.prints("members", "NAME  STATUS  ADDRESS\n")})
         assert gone == {"onevalue members prints 2: ADDRESS", "onevalue members prints 3: STATUS"}
+
+
+class CompletenessTests(SynchronousTestCase):
+    def test_the_full_node_has_a_sample_of_every_metric_in_the_code(self) -> None:
+        assert promises.unsampled_metrics(full_node().get("/metrics").body.decode()) == set()
+
+    def test_an_empty_or_absent_metric_is_detected(self) -> None:
+        unsampled = promises.unsampled_metrics(WebNode().get("/metrics").body.decode())
+        assert "onevalue_expiry_timestamp_seconds" in unsampled
+        assert "onevalue_flags_file_healthy" in unsampled
+
+    def test_a_new_method_of_the_embedded_node_is_detected(self) -> None:
+        with patch.object(Node, "undo", Node.get, create=True):
+            assert "python onevalue.tap.makeService().undo" in {*promises.embedding()}
+
+    def test_a_new_method_of_a_client_is_detected_even_if_undocumented(self) -> None:
+        with patch.object(Nodes, "undo", Nodes.get, create=True):
+            assert "python onevalue.Nodes.undo" in {*promises.python("")}
 
 
 class DifferenceTests(SynchronousTestCase):

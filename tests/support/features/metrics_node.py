@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from onevalue.common.expiry import Expiry
 from onevalue.common.types import Generation
 from onevalue.features.redis.server import RedisService
 from onevalue.gossip.reports import figures_of
@@ -34,5 +35,7 @@ def full_node() -> WebNode:
     node.membership.set_members(make_member("n1"), make_member("n2", suspect=True))
     node.membership.contact_s = 0.25
     node.store.merge(State(Generation(1), 43, "n2", WALL_TIME_S), Source.EVENT)
+    certificate = Expiry(kind="certificate", subject="n1", begins=0.0, expires=2 * WALL_TIME_S, remedy="renew it")
+    node.health.expiry_sources.append(lambda: [certificate])
     node.get("/get")
     return node

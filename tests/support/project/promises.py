@@ -16,6 +16,8 @@ from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any
 
+from prometheus_client.parser import text_string_to_metric_families
+
 import onevalue
 from onevalue import client
 from onevalue.cli import main
@@ -26,6 +28,7 @@ from onevalue.gossip.agent.rpc import REQUESTS as RPC_COMMANDS
 from onevalue.node.config import OPTIONS
 from onevalue.node.options import Options
 from onevalue.node.service import Node
+from onevalue.tap import makeService
 from onevalue.web.openapi.components import ANYWHERE
 
 ROOT = Path(__file__).parents[3]
@@ -46,8 +49,14 @@ INTERNAL_ROUTES = (
 )
 """Routes that only nodes, their page and the command use."""
 
-FUNCTIONS = ("get", "set", "patch", "watch")
-"""Functions of `onevalue` and `onevalue.aio`."""
+INTERNAL_METHODS = {
+    "Node": {"add", "log"},
+    "Nodes": {"ask", "find", "post", "read", "send", "stream", "whole", "write"},
+    "Reading": {"at", "copied", "on", "without_rollout"},
+    "TwistedWatch": {"changed"},
+    "Watched": {"reading"},
+}
+"""By class, the public methods and properties that the manual does not offer. All others are promised."""
 
 HEAD = "# What programs rely on: docs/reference/guarantees.md. `make promises` adds new lines. None may go.\n"
 
@@ -208,6 +217,15 @@ def metrics(scraped: str) -> Iterator[str]:
         yield from (f"metric {name} label {label}" for label in re.findall(r'(\w+)="', labels))
 
 
+def unsampled_metrics(scraped: str) -> set[str]:
+    """Return the metrics that the code declares, and that `metrics` would miss because the response has no sample."""
+    families = list(text_string_to_metric_families(scraped))
+    declared = {family.name for family in families}  # including those whose names are computed
+    for path in (ROOT / "onevalue" / "features").rglob("*.py"):
+        declared.update(re.findall(r'"(onevalue_\w+)"', path.read_text(encoding="utf-8")))
+    return declared - {family.name for family in families if family.samples}
+
+
 def protocols() -> Iterator[str]:
     """Yield the commands of Serf's RPC and of the Redis protocol."""
     yield from (f"rpc {name}" for name in RPC_COMMANDS)
@@ -259,12 +277,13 @@ def _reads(method: str, document: Mapping[str, Any]) -> str:
 
 
 def python(page: str) -> Iterator[str]:
-    """Yield the importable names with their parameters, and the documented members of classes."""
+    """Yield the importable names with their parameters, the methods of classes, and their documented attributes."""
     loaded_later = re.findall(r"import (\w+) as \1$", inspect.getsource(onevalue), re.MULTILINE)
     errors = [name for name in client.__all__ if name.endswith("Error")]
+    functions = import_module("onevalue.aio").__all__
     modules = {
-        "onevalue": (*FUNCTIONS, *loaded_later),
-        "onevalue.aio": FUNCTIONS,
+        "onevalue": (*functions, *loaded_later),
+        "onevalue.aio": functions,
         "onevalue.client": client.__all__,
         "onevalue.errors": errors,
         "onevalue.openfeature": ("Provider",),
@@ -284,11 +303,29 @@ def python(page: str) -> Iterator[str]:
 
 
 def embedding() -> Iterator[str]:
-    """Yield the members of an embedded node, with their parameters."""
-    for member in (Node.get, Node.set, Node.observe):
-        name = f"python onevalue.tap.makeService().{member.__name__}"
-        yield name
-        yield from _parameters(name, member)
+    """Yield what an application needs to embed a node, and the node's methods."""
+    yield from _parameters("python onevalue.tap.Options", Options)
+    yield from _parameters("python onevalue.tap.makeService", makeService)
+    for member in _methods(Node):
+        yield from _member("python onevalue.tap.makeService()", Node, member)
+
+
+def _methods(kind: type) -> set[str]:
+    """Return the public methods and properties that OneValue defines for a class, except the internal ones."""
+    names = set()
+    for base in kind.__mro__:
+        if not base.__module__.startswith("onevalue"):
+            continue
+        for name, member in vars(base).items():
+            if not name.startswith("_") and (inspect.isroutine(member) or isinstance(member, property)):
+                names.add(name)
+    return names - INTERNAL_METHODS.get(kind.__name__, set())
+
+
+def _member(name: str, kind: type, member: str) -> Iterator[str]:
+    yield f"{name}.{member}"
+    if inspect.isfunction(found := getattr(kind, member, None)):
+        yield from _parameters(f"{name}.{member}", found)
 
 
 def _members(name: str, kind: type, page: str) -> Iterator[str]:
@@ -298,10 +335,9 @@ def _members(name: str, kind: type, page: str) -> Iterator[str]:
     # A class does not know the attributes that its `__init__` sets, nor the fields of a dataclass.
     attributes = re.findall(r"^ {4}(?: {4}self\.)?(\w+)(?::| =) ", inspect.getsource(kind), re.MULTILINE)
     shown = {*re.findall(r"\.(\w+)", page), "__iter__", "__aiter__"}
-    for member in shown & {*dir(kind), *attributes}:
-        yield f"{name}.{member}"
-        if inspect.isfunction(found := getattr(kind, member, None)):
-            yield from _parameters(f"{name}.{member}", found)
+    documented = shown & {*dir(kind), *attributes}
+    for member in documented | _methods(kind):
+        yield from _member(name, kind, member)
 
 
 def _parameters(name: str, function: Any) -> Iterator[str]:
