@@ -10,8 +10,9 @@ Nothing here changes the process, so any Twisted application can embed a node. d
 from twisted.application.service import Service
 
 from onevalue.common.types import Reactor
-from onevalue.node.assembly import Parts, assemble, make_gossip
+from onevalue.node.assembly import Parts, assemble
 from onevalue.node.embedding import EmbeddedValue
+from onevalue.node.gossip_engine import make_gossip
 from onevalue.node.host import host_services, make_web, open_world
 from onevalue.node.options import Options
 from onevalue.node.service import Node

@@ -23,8 +23,9 @@ from onevalue.gossip.swim.members import KnownMembers, MemberRecord, to_bytes
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.gossip.wire.memberlist_messages import NodeStatus
 from onevalue.gossip.wire.serf_messages import encode_tags
-from onevalue.node.assembly import Embedded, Parts, assemble, embed
+from onevalue.node.assembly import Parts, assemble
 from onevalue.node.config import NodeConfig
+from onevalue.node.gossip_engine import BuiltinGossip, make_builtin_gossip
 from onevalue.node.lag import LagProbe
 from onevalue.node.service import Node
 from onevalue.node.store_service import StoreService
@@ -78,7 +79,7 @@ class SimNode:
     clock: NodeClock
     endpoint: Endpoint
     parts: Parts
-    embedded: Embedded
+    embedded: BuiltinGossip
     service: Node
     started_at: float
 
@@ -183,7 +184,7 @@ class Cluster:
             lag=LagProbe(cast("Reactor", clock)),
         )
         config = self._config(host, join)
-        embedded = embed(config, world)
+        embedded = make_builtin_gossip(config, world)
         store = StoreService(config, world)
         parts = assemble(config, world, store, embedded.service)
         endpoint.http = partial(_notify, parts, signer, journal, clock)
