@@ -6,11 +6,11 @@ import sys
 import tempfile
 import time
 import traceback
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.conformance.programs import OUR_CLIENTS, command_of
+from tests.conformance.programs import TAB, command_of
 from tests.faults.deployment import Deployment
 from tests.faults.node_faults import NODE_FAULTS
 from tests.faults.runner import run
@@ -47,7 +47,7 @@ def groups_of(faults, readers):
         if fault.runs_apart:
             yield from ((fault, [reader]) for reader in readers)
         elif fault.has_all_urls:
-            yield fault, [reader for reader in readers if reader in OUR_CLIENTS]
+            yield fault, [reader for reader in readers if reader != TAB]
         else:
             yield fault, readers
 
@@ -71,7 +71,11 @@ def main():
     with ThreadPoolExecutor(arguments.jobs) as pool:
         list(pool.map(command_of, readers))  # builds the drivers
         began_s = time.monotonic()
-        runs = [pool.submit(passes, fault, group, arguments.quick) for fault, group in groups_of(faults, readers)]
+        runs = []
+        for fault, group in groups_of(faults, readers):
+            if fault.switch and len(runs) % arguments.jobs == 0:
+                wait(runs)  # timed rows start together, so that no deployment starts during a measurement
+            runs.append(pool.submit(passes, fault, group, arguments.quick))
     results = [each.result() for each in runs]
     print(f"\nfinished in {time.monotonic() - began_s:.0f} s")
     print(f"faults: {results.count(True)} passed, {results.count(False)} failed")

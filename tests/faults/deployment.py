@@ -9,7 +9,7 @@ from subprocess import PIPE
 
 from tests.conformance.balancers import POD_ADDRESSES, Haproxy, Nat, start_haproxy
 from tests.conformance.document import CHECKOUT, document
-from tests.conformance.programs import Driver
+from tests.conformance.programs import PROVIDERS, Driver
 from tests.conformance.world import MEMBERS, SETUP_TIME_MAX_S, TOKEN, require, settings_of
 from tests.lab.certificates import Authority
 from tests.lab.dns import DnsServer
@@ -21,6 +21,7 @@ from tests.support.project.manifests import DEPLOY
 
 NAME = "flags.test"
 NODE_NAMES = {f"{name}.{NAME}": address for name, address in MEMBERS.items()}
+LOCAL_NAME = f"local.{NAME}"
 OPERATOR_ADDRESS = "10.0.0.10"
 READ_TOKEN = "read-token-of-tests"
 VALID_DAYS = 365
@@ -91,7 +92,7 @@ class Deployment:
         self.cleanup = cleanup
         self.network = cleanup.enter_context(closing(Network()))
         self.dns = cleanup.enter_context(closing(DnsServer(self.network.router, directory)))
-        self.dns.addresses = NODE_NAMES
+        self.dns.addresses = NODE_NAMES | {LOCAL_NAME: "127.0.0.1"}
         self.urls = [f"https://{name}:8080" for name in NODE_NAMES]
         self._operator_urls = [f"https://{NAME}:8080"]
         self._operator_host = self.network.host(OPERATOR_ADDRESS)
@@ -121,7 +122,7 @@ class Deployment:
     def _node(self, name, address, pair):
         self.write_secret(f"{name}.gossip-key", KEY)
         options = ["--key-file", f"{name}.gossip-key", "--token-file", "tokens", "--cluster-size", "3"]
-        options += ["--host-names", ",".join([NAME, *NODE_NAMES])]
+        options += ["--host-names", ",".join([NAME, LOCAL_NAME, *NODE_NAMES])]
         options += ["--ca-file", str(self.authority.file)]
         for option, port in PORTS.items():
             options += [option, pair.endpoint(address, port)]
@@ -136,7 +137,7 @@ class Deployment:
         self.write_secret("tokens", f"write {TOKEN}\nread {token}\n")
 
     def certify_nodes(self, authority, days=VALID_DAYS):
-        return authority.pair("nodes", NAME, *NODE_NAMES, *MEMBERS.values(), days=days)
+        return authority.pair("nodes", NAME, LOCAL_NAME, *NODE_NAMES, *MEMBERS.values(), days=days)
 
     def certify_proxy(self, days=VALID_DAYS):
         pair = self.authority.pair("proxy", NAME, days=days)
@@ -157,6 +158,7 @@ class Deployment:
 
     def use_all_urls(self):
         self._operator_urls = self.urls
+        self.variables["FLAGD_HOST"] = LOCAL_NAME
         self.variables["ONEVALUE_URL"] = ",".join(f"https://{node.name}.{NAME}:8080" for node in self.nodes)
 
     def start_readers(self, names):
@@ -165,6 +167,8 @@ class Deployment:
             environ["ONEVALUE_PROGRAM"] = program_name(name)
             environ["FLAGD_PROVIDER_ID"] = environ["FLAGD_SOURCE_PROVIDER_ID"] = f"{program_name(name)}@{name}-host"
             host = self.network.host(address, f"{name}-host")
+            if name in PROVIDERS and environ["FLAGD_HOST"] == LOCAL_NAME:
+                self._start_local_proxy(host)
             reader = Driver(name, [CHECKOUT], environ, self.directory, host)
             reader.command = [*self.dns.prefix, *reader.command]
             if name == "exec":  # it exits when it is refused
@@ -172,6 +176,19 @@ class Deployment:
                 self.cleanup.callback(reader.stop)
             reader.start()
             self.readers.append(reader)
+
+    def _start_local_proxy(self, host):
+        """The shipped file gets our names, and sends the provider to the first node."""
+        text = (DEPLOY / "haproxy-local.cfg").read_text("utf-8")
+        text = re.sub(r"balance \S+", "balance first", text)
+        for listed, node in zip(MEMBERS, self.nodes, strict=True):
+            text = text.replace(f"{listed}.flags.example", f"{node.name}.{NAME}")
+        configuration = self.directory / f"haproxy-{host.address}.cfg"
+        configuration.write_text(text, "utf-8")
+        command = [*self.dns.prefix, "haproxy", "-db", "-f", str(configuration)]
+        log = configuration.with_suffix(".log")
+        Process("haproxy", command, environment(self.directory), self.directory, machine=host, stdout=log)
+        require(lambda: host.reaches("127.0.0.1", PORTS["--flagd"]), "the local proxy listens")
 
     def write(self, method, value):
         response = self.nodes[-1].request(method, "/v1/value", value)

@@ -26,7 +26,7 @@ class Fault:
         inject: runs once they all have their flags. Without it, they need not get any.
         switch: types the switch, and the delivery is timed. By default, the test writes at the last node.
         afterwards: runs once the readers have their outcomes.
-        has_all_urls: whether readers and the operator get the three nodes' URLs. Only our clients take them.
+        has_all_urls: whether our clients and the operator get three URLs, and flagd's providers a local HAProxy.
         has_proxy: False puts the nodes behind NAT, which closes no connection.
         may_fail_check: whether the check may fail although no outcome is an alarm, as when a node is down.
         runs_apart: whether each reader gets its own deployment, because `status` would name only one.
