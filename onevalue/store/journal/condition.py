@@ -12,6 +12,8 @@ _TEXTS = {
     Damage.CONTEXT: "a damaged causal context, so temporary overrides may have become permanent",
     Damage.STAMPS: "damaged stamps, so a merge may prefer an older value",
     Damage.HISTORY: "a damaged history, so `history` and `undo` lack some versions",
+    Damage.ROWS: "damaged records, so a token that no other node knows may be refused",
+    Damage.COUNTDOWN: "a damaged countdown, so temporary overrides may expire late",
 }
 _REMEDY = 'check the disk, and see "A damaged journal" in docs/operations/incidents.md'
 

@@ -35,7 +35,7 @@ def open_journal(directory: Path, reactor: Reactor, history_max: int = HISTORY_M
     except BaseException:
         os.close(lock)
         raise
-    storage = FileStorage(path, reactor, history_max, contents.state)
+    storage = FileStorage(path, reactor, history_max, contents.state, contents.damage)
     return Journal(
         storage,
         reactor,

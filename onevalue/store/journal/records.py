@@ -113,6 +113,8 @@ class Damage(Enum):
     CONTEXT = auto()
     STAMPS = auto()
     HISTORY = auto()
+    ROWS = auto()
+    COUNTDOWN = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,6 +194,11 @@ class Transaction:
     writes: Sequence[OwnWrite] = ()
     dropped: int = 0
     hooks: Sequence[Hook] = field(default=(), compare=False)
+
+    @property
+    def is_essential(self) -> bool:
+        """Whether it has data that a client or a voter relies on, unlike a probe or a list of peers."""
+        return bool(self.entries or self.rows) or self.vote is not None
 
     @property
     def is_empty(self) -> bool:

@@ -1,20 +1,21 @@
 """The queries that read and write the journal's tables. sqlite_file.py owns the file and its transactions."""
 
+import json
 import sqlite3
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 
+from onevalue.store.journal.checksums import checked, with_checksum
+from onevalue.store.journal.feature_rows import read_feature_rows, write_feature_rows
 from onevalue.store.journal.records import PEERS_MAX, Contents, Damage, HistoryEntry, LamportClocks, Peer, Transaction
 from onevalue.store.journal.sqlite_rows import (
     credits_in,
     from_blob,
     has_table,
     header_in,
-    read_feature_rows,
     to_blob,
     write_annotations,
     write_credits,
-    write_feature_rows,
 )
 from onevalue.store.journal.stored_context import with_stored_context, write_context
 from onevalue.store.journal.stored_history import (
@@ -31,6 +32,8 @@ from onevalue.store.store import Source
 TEXT_TABLES = ("vote", "home", "countdown", "enforced")
 """The Transaction fields that are each stored as one string in a table of their own, which is created on demand."""
 
+CHECKED_TABLES = ("vote", "countdown")  # those of TEXT_TABLES whose content reaches other nodes
+
 COPIED = "CREATE TABLE IF NOT EXISTS copied (one INTEGER PRIMARY KEY CHECK (one = 1), last INTEGER NOT NULL)"
 """Table for the id of the last history entry from a copied journal. Set when a lower state replaces the copied one."""
 
@@ -46,6 +49,8 @@ def read_contents(connection: sqlite3.Connection) -> Contents:
         state = with_stored_context(connection, credits_in(connection)(state, state.tag), damage.append)
     if has_unreadable_patch(connection):
         damage.append(Damage.HISTORY)
+    rows = read_feature_rows(connection, damage.append)
+    countdown = _read_countdown(connection, damage.append)
     return Contents(
         state=state,
         peers=tuple(
@@ -55,9 +60,22 @@ def read_contents(connection: sqlite3.Connection) -> Contents:
         changed=changed,
         format=connection.execute("PRAGMA user_version").fetchone()[0],
         damage=tuple(damage),
-        rows=read_feature_rows(connection),
-        **{name: _read_text(connection, name) for name in TEXT_TABLES},
+        rows=rows,
+        vote=checked(_read_text(connection, "vote")),  # a voter must not start without its promises
+        home=_read_text(connection, "home"),
+        countdown=countdown,
+        enforced=_read_text(connection, "enforced"),
     )
+
+
+def _read_countdown(connection: sqlite3.Connection, on_damage: Callable[[Damage], None]) -> str:
+    try:
+        text = checked(_read_text(connection, "countdown"))
+        json.loads(text or "{}")  # a flip may have broken the checksum's own field
+    except ValueError:
+        on_damage(Damage.COUNTDOWN)
+        return "{}"  # each TTL starts over, until a peer reports its remainder
+    return text
 
 
 def _read_text(connection: sqlite3.Connection, name: str) -> str:
@@ -98,6 +116,8 @@ def write_tables(connection: sqlite3.Connection, transaction: Transaction, histo
     write_feature_rows(connection, transaction.rows)
     for name in TEXT_TABLES:
         if (text := getattr(transaction, name)) is not None:
+            if name in CHECKED_TABLES:
+                text = with_checksum(text)
             columns = f"one INTEGER PRIMARY KEY CHECK (one = 1), {name} TEXT NOT NULL"
             connection.execute(f"CREATE TABLE IF NOT EXISTS {name} ({columns})")
             connection.execute(f"INSERT OR REPLACE INTO {name} VALUES (1, ?)", (text,))  # noqa: S608  # a constant

@@ -2,10 +2,13 @@
 
 Before each transaction the thread checks that the file is still in place. SQLite would keep writing to a deleted file,
 and the data would be lost when the process exits.
+
+After a crash, SQLite takes a damaged page in its write-ahead log for the log's end, and silently drops all later
+commits. So an idle journal checkpoints the log into the main file, where damage is noticed.
 """
 
 import sqlite3
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -17,11 +20,13 @@ from twisted.internet.threads import deferToThreadPool
 from onevalue.common.disk_threads import daemon_thread_pool
 from onevalue.common.types import Reactor
 from onevalue.store.journal import sqlite_file
-from onevalue.store.journal.records import Transaction
+from onevalue.store.journal.records import Damage, Transaction
 from onevalue.store.journal.sqlite_rows import JournalConnection
 from onevalue.store.state import State
 
 T = TypeVar("T")
+
+IDLE_S = 2.0  # this long after the last essential transaction, the next probe of the disk checkpoints the log
 
 RESTART = "Restart the node: it then learns the value from its cluster"  # the advice to the operator after a GoneError
 _REMOVED = (0, 0)  # The device and inode that stand for a missing file. No real file has them.
@@ -49,13 +54,24 @@ class FileStorage:
 
     Args:
         path: a file that `sqlite_file.open_file` has accepted.
-        reactor: provides IReactorCore and IReactorFromThreads.
+        reactor: provides IReactorCore, IReactorTime and IReactorFromThreads.
         current: the state that the file holds, which saves reading it again.
+        damage: what `open_file` found.
     """
 
-    def __init__(self, path: Path, reactor: Reactor, history_max: int, current: State | None = None) -> None:
+    def __init__(
+        self,
+        path: Path,
+        reactor: Reactor,
+        history_max: int,
+        current: State | None = None,
+        damage: Collection[Damage] = (),
+    ) -> None:
         self.history_max = history_max
         self._current = current
+        self._damage = damage
+        self._last_essential_s = reactor.seconds()
+        self._needs_checkpoint = True  # a crash may have left a log; only the thread uses this
         self._path = path
         self._reactor = reactor
         self._open_files = OpenFiles(path)
@@ -64,7 +80,11 @@ class FileStorage:
         reactor.callWhenRunning(self._start)
 
     def write(self, transaction: Transaction) -> Deferred[None]:
-        return self.read(partial(self._write, transaction))
+        now = self._reactor.seconds()
+        if transaction.is_essential:
+            self._last_essential_s = now
+        is_idle = now - self._last_essential_s > IDLE_S
+        return self.read(partial(self._write, transaction, is_idle=is_idle))
 
     def read(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
         return deferToThreadPool(self._reactor, self._pool, self._run, reading)
@@ -86,6 +106,7 @@ class FileStorage:
             self._open_files.remember()
             self._connection = sqlite_file.connect(self._path)
             self._connection.current, self._current = self._current, None
+            sqlite_file.repair(self._connection, self._damage)
         try:
             return call(self._connection)
         except Exception:
@@ -93,8 +114,21 @@ class FileStorage:
                 self._connection.rollback()
             raise
 
-    def _write(self, transaction: Transaction, connection: sqlite3.Connection) -> None:
+    def _write(self, transaction: Transaction, connection: sqlite3.Connection, *, is_idle: bool) -> None:
         self._open_files.check()
+        if is_idle and self._needs_checkpoint:
+            self._needs_checkpoint = not sqlite_file.checkpoint(connection)
+        follows_probes = transaction.is_essential and not self._needs_checkpoint
+        self._needs_checkpoint |= transaction.is_essential
+        try:
+            self._commit(transaction, connection)
+        except sqlite3.Error as error:
+            # On a full disk, probes succeed while they use up the log's space. The write that they promised needs it.
+            if not (follows_probes and sqlite_file.is_full(error) and sqlite_file.checkpoint(connection)):
+                raise
+            self._commit(transaction, connection)
+
+    def _commit(self, transaction: Transaction, connection: sqlite3.Connection) -> None:
         sqlite_file.write(connection, transaction, self.history_max)
         sqlite_file.commit(connection)
 

@@ -13,9 +13,9 @@ from onevalue.features.tokens import routes
 from onevalue.features.tokens.feature import load_ledger
 from onevalue.features.tokens.grants import Grant
 from onevalue.gossip.wire.encryption import Envelope
+from onevalue.store.journal.feature_rows import read_feature_rows
 from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.records import Row
-from onevalue.store.journal.sqlite_rows import read_feature_rows
 from onevalue.web.access import Access
 from tests.support.cli.command_in_memory import CommandTestCase
 from tests.support.fakes import make_member
