@@ -8,6 +8,7 @@ from pathlib import Path
 from tests.drills.exercise import Exercise, Pace
 from tests.drills.report import Report
 from tests.drills.scenes.audit import audit
+from tests.drills.scenes.blackout import blackout
 from tests.drills.scenes.canary import canary
 from tests.drills.scenes.clock import clock, clock_skip_reason
 from tests.drills.scenes.crash import crash
@@ -56,6 +57,7 @@ DRILLS = (
     Drill("port", "a node starts while its port is in use", ports),
     Drill("partition", "the network is partitioned, then heals", partition, network.why_not),
     Drill("power", "a member loses power during a kill switch", power, network.why_not),
+    Drill("blackout", "all nodes lose power, and all unsynced data", blackout, disks.failing_disk_skip_reason),
     Drill("folder", "a running node's data directory is removed", folder),
     Drill("restore", "every disk of a secured cluster is lost, then a backup is restored", restore),
     Drill("canary", "a staged value crashes its readers", canary),

@@ -5,9 +5,11 @@ convergence, durability of acknowledged writes, monotonic reads and availability
 """
 
 import os
+import shutil
 import signal
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -15,6 +17,7 @@ import pytest
 from tests.drills.catalogue import DRILLS, run
 from tests.drills.exercise import QUICK
 from tests.lab import network
+from tests.lab.nodes import NodeProcess
 from tests.support.skips import skip_if_missing
 
 pytestmark = pytest.mark.clients
@@ -77,6 +80,22 @@ def test_after_a_partition_the_later_write_wins() -> None:
 @pytest.mark.extended
 def test_status_names_the_program_that_a_power_loss_keeps_from_a_kill_switch() -> None:
     assert broken_by("power") == []
+
+
+def test_acknowledged_writes_survive_a_power_cut_of_all_nodes() -> None:
+    assert broken_by("blackout") == []
+
+
+@pytest.mark.extended
+def test_the_power_cut_exposes_a_journal_that_does_not_sync(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for package in ("onevalue", "twisted"):
+        shutil.copytree(ROOT / package, tmp_path / package)
+    source = tmp_path / "onevalue/store/journal/sqlite_file.py"
+    source.write_text(source.read_text().replace("synchronous=FULL", "synchronous=NORMAL"))
+    monkeypatch.setattr(
+        "tests.drills.exercise.NodeProcess", partial(NodeProcess, environ={"PYTHONPATH": str(tmp_path)})
+    )
+    assert any("which is not on its disk" in fault for fault in broken_by("blackout"))
 
 
 def test_a_node_whose_data_directory_was_removed_acknowledges_nothing() -> None:

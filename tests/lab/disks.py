@@ -1,4 +1,4 @@
-"""Small disks for one node: one that can fill up, and one that the kernel remounts read-only. Both need root.
+"""Small disks: one that can fill up, one that the kernel remounts read-only, and one that loses power. All need root.
 
 The second is an ext4 image that becomes read-only as a real disk does after an error, so writes to open files fail too.
 `mount -o remount,ro` would not work, because the kernel refuses it while files are open for writing.
@@ -84,9 +84,7 @@ class FailingDisk:
         self._image = image
         self.directory = directory
         directory.mkdir()
-        with image.open("wb") as file:
-            file.truncate(EXT4_SIZE)
-        LOCAL.run("mkfs.ext4", "-q", "-F", str(image))
+        _create_ext4(image)
         self.mount()
 
     def mount(self) -> None:
@@ -125,6 +123,44 @@ class FailingDisk:
     def close(self) -> None:
         if self.directory.is_mount():
             _unmount(self.directory)
+
+
+class VolatileDisk:
+    """An ext4 image, mounted at `directory`, that loses all unsynced data when its power is cut.
+
+    That data is still in the page cache of the mounted file system, so a copy of the image lacks it.
+    """
+
+    def __init__(self, image: Path, directory: Path) -> None:
+        self._image = image
+        self.directory = directory
+        directory.mkdir()
+        _create_ext4(image)
+        self._mount()
+
+    def cut_power(self) -> None:
+        """Mount what has reached the disk so far. Kill its writers first."""
+        content = self._image.read_bytes()
+        while (again := self._image.read_bytes()) != content:  # the kernel wrote meanwhile
+            content = again
+        self.close()
+        self._image.unlink()  # the unmount flushes into the old file
+        self._image.write_bytes(content)
+        self._mount()
+
+    def close(self) -> None:
+        if self.directory.is_mount():
+            _unmount(self.directory)
+
+    def _mount(self) -> None:
+        # By default, ext4 hides a missing fsync: it commits every 5 s, and flushes a file that replaces another.
+        LOCAL.run("mount", "-o", "loop,commit=600,noauto_da_alloc", str(self._image), str(self.directory))
+
+
+def _create_ext4(image: Path) -> None:
+    with image.open("wb") as file:
+        file.truncate(EXT4_SIZE)
+    LOCAL.run("mkfs.ext4", "-q", "-F", str(image))
 
 
 def _unmount(directory: Path) -> None:
