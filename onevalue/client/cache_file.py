@@ -17,7 +17,7 @@ from typing import NamedTuple
 from onevalue.client.held_state import Held
 from onevalue.client.patching import whole_reading
 from onevalue.client.responses import decode
-from onevalue.common.atomic_files import creating, replacing, unique_temporary
+from onevalue.common.atomic_files import creating, make_directory, replacing, unique_temporary
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.values import canonical, object_text, tag_of
 from onevalue.store.crdt.registers import patch_from_json, patch_to_json
@@ -166,7 +166,7 @@ class CacheFile:
 
     def _write(self, data: bytes, current_at: float | None) -> None:
         _require_no_takeover(self.path)
-        self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        make_directory(self.path.parent, must_sync=False)
         with replacing(self.path, unique_temporary(self.path)) as temporary:
             with creating(temporary) as file:
                 file.write(data)

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 PRIVATE_MODE = 0o600
+PRIVATE_DIRECTORY_MODE = 0o700
 UMASK_MODE = 0o666  # leaves the permissions to the umask
 
 
@@ -33,11 +34,10 @@ def replacing(path: Path, temporary: Path | None = None, *, must_sync: bool = Fa
         with suppress(OSError):  # report the first error, not this one
             temporary.unlink()
         raise
-    try:
+    if must_sync:
         sync_directory(path.parent)
-    except OSError:
-        if must_sync:
-            raise
+    else:
+        sync_name(path)
 
 
 @contextmanager
@@ -57,6 +57,22 @@ def fixed_temporary(path: Path) -> Path:
 def unique_temporary(path: Path) -> Path:
     """Name a temporary file that concurrent writers do not share."""
     return path.with_name(f".{path.name}.{os.urandom(6).hex()}.tmp")
+
+
+def make_directory(directory: Path, *, must_sync: bool = True) -> None:
+    """Create a private directory and its missing parents, durably. `must_sync` is as in `replacing`."""
+    new = [path for path in (directory, *directory.parents) if not path.exists()]
+    directory.mkdir(mode=PRIVATE_DIRECTORY_MODE, parents=True, exist_ok=True)
+    ignored = PermissionError if must_sync else OSError  # a writable directory may be unreadable
+    for path in new:
+        with suppress(ignored):
+            sync_directory(path.parent)
+
+
+def sync_name(path: Path) -> None:
+    """Make a new or renamed entry of a directory durable, if the system can. A file's own sync does not promise it."""
+    with suppress(OSError):
+        sync_directory(path.parent)
 
 
 def sync_directory(directory: Path) -> None:

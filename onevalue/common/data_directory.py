@@ -12,12 +12,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from onevalue.common.atomic_files import sync_directory
+from onevalue.common.atomic_files import make_directory
 from onevalue.common.errors import JournalError
 from onevalue.common.logs import reason
 
 LOCK_NAME = "lock"
-DIRECTORY_MODE = 0o700
 FILE_MODE = 0o600
 
 OTHER_WRITERS = stat.S_IWGRP | stat.S_IWOTH  # permission bits that would let other users replace the journal
@@ -27,15 +26,6 @@ USABLE = "Nothing was changed. Check its permissions for the user running oneval
 class Owner(NamedTuple):
     uid: int
     gid: int
-
-
-def make_directory(directory: Path) -> None:
-    """Create a directory and its missing parents, durably. Raise OSError if that fails."""
-    new = [path for path in (directory, *directory.parents) if not path.exists()]
-    directory.mkdir(mode=DIRECTORY_MODE, parents=True, exist_ok=True)
-    for path in new:
-        with suppress(PermissionError):  # a writable directory may be unreadable
-            sync_directory(path.parent)
 
 
 def make_directory_for(directory: Path, owner: Owner) -> None:

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Generic, TypeVar
 
-from onevalue.common.atomic_files import creating, replacing
-from onevalue.common.data_directory import make_directory, owner_of, unusable
+from onevalue.common.atomic_files import creating, make_directory, replacing
+from onevalue.common.data_directory import owner_of, unusable
 from onevalue.common.errors import ConfigError, LocalProtocolError, OptionError
 from onevalue.common.key_text import KEY_SIZES, KEYS_MAX, decode_key, encode_key, fingerprint
 from onevalue.common.logs import reason

@@ -5,7 +5,7 @@
 import { createHash, randomUUID } from "node:crypto";
 import { constants, type Stats } from "node:fs";
 import * as fs from "node:fs/promises";
-import { basename, dirname, join } from "node:path";
+import { basename, dirname, join, resolve } from "node:path";
 import { reasonOf, Trouble, warn } from "./log";
 import type { Settings } from "./options";
 import { generationOf } from "./protocol";
@@ -129,16 +129,16 @@ export class CacheFile {
     if (owner && process.geteuid?.() === 0) {
       throw new Error(`it belongs to user ${owner}. Run as that user, or use another directory`);
     }
-    await fs.mkdir(dirname(this.path), { recursive: true, mode: 0o700 });
+    await makeDirectory(resolve(dirname(this.path)));
     const temporary = `${this.path}.${randomUUID()}.tmp`;
     try {
-      await fs.writeFile(temporary, text, { mode: 0o600, flag: "wx", flush: true });
-      await fs.utimes(temporary, new Date(), new Date(this.#currentAtMs));
+      await createSynced(temporary, text, new Date(this.#currentAtMs));
       await fs.rename(temporary, this.path);
     } catch (error) {
       await fs.rm(temporary, { force: true });
       throw error;
     }
+    await syncName(this.path);
   }
 
   async #removeAbandoned(): Promise<void> {
@@ -148,6 +148,33 @@ export class CacheFile {
       const path = join(directory, name);
       if (Date.now() - (await fs.stat(path)).ctimeMs > ABANDONED_AFTER_MS) await fs.unlink(path);
     }
+  }
+}
+
+async function createSynced(path: string, text: string, modified: Date): Promise<void> {
+  const file = await fs.open(path, "wx", 0o600);
+  try {
+    await file.writeFile(text);
+    await file.utimes(new Date(), modified);
+    await file.sync();
+  } finally {
+    await file.close();
+  }
+}
+
+async function makeDirectory(absolute: string): Promise<void> {
+  const outermost = await fs.mkdir(absolute, { recursive: true, mode: 0o700 });
+  if (outermost === undefined) return;
+  for (let path = absolute; path.startsWith(outermost); path = dirname(path)) await syncName(path);
+}
+
+/** Makes a new or renamed entry of a directory survive a power failure. */
+async function syncName(path: string): Promise<void> {
+  try {
+    const directory = await fs.open(dirname(path));
+    await directory.sync().finally(() => directory.close());
+  } catch {
+    // Not every system can sync a directory.
   }
 }
 

@@ -15,6 +15,7 @@ from typing import TextIO
 
 from onevalue.cli.nodes import read_token_file, token_in
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, path_in
+from onevalue.common.atomic_files import creating, make_directory, sync_name
 from onevalue.common.key_text import encode_key
 from onevalue.common.option_text import items
 
@@ -266,14 +267,13 @@ def _exists(path: Path) -> bool:
 
 def _create(path: Path, text: str) -> bool:
     """Create a file that only its owner can read. If it already exists, leave it and return False."""
-    from onevalue.common.data_directory import DIRECTORY_MODE, FILE_MODE  # noqa: PLC0415  # it loads Twisted
-
     try:
         if path.exists():
             return False
-        path.parent.mkdir(mode=DIRECTORY_MODE, parents=True, exist_ok=True)
-        with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE), "w") as file:
-            file.write(text)
+        make_directory(path.parent, must_sync=False)
+        with creating(path) as file:
+            file.write(text.encode())
+        sync_name(path)
     except OSError as error:
         raise CommandError(f"cannot create {path}: {error.strerror}. Choose another directory with --dir") from None
     return True

@@ -17,7 +17,7 @@ from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
-from onevalue.common.atomic_files import replace_file
+from onevalue.common.atomic_files import replace_file, sync_name
 from onevalue.common.disk_threads import daemon_thread_pool
 from onevalue.common.errors import JournalError
 from onevalue.common.logs import LimitedLog, reason
@@ -218,6 +218,8 @@ def _append_durably(path: Path, lines: bytes) -> os.stat_result:
             os.fsync(file.fileno())
         except OSError as error:
             raise NotSyncedError(*error.args) from None
+        if not opened.st_size:
+            sync_name(path)
         return opened
 
 

@@ -18,7 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from onevalue.common.atomic_files import sync_directory
+from onevalue.common.atomic_files import sync_directory, sync_name
 from onevalue.document.sharing import Incremental
 from onevalue.document.values import Value, bare_text
 from onevalue.node.value_file import (
@@ -116,12 +116,15 @@ def replace_files(directory: Path, files: Mapping[str, bytes]) -> None:
     if not directory.is_dir():
         directory.mkdir()
         directory.chmod(DIRECTORY_MODE)  # regardless of the umask
+        sync_name(directory)
     missing = _missing_links(directory, files)
     present = _files_in(directory / DATA)
     if present != files:
         _move_data(directory, _make_dated(directory, files, present or {}))
     for name in missing:
         (directory / name).symlink_to(f"{DATA}/{name}")
+    if missing or present != files:
+        sync_name(directory / DATA)  # before the old version is removed
     _remove_old(directory, files)
 
 

@@ -7,7 +7,7 @@ from unittest import mock
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.data_directory import make_directory
+from onevalue.common.atomic_files import make_directory
 
 
 class MakeTests(SynchronousTestCase):
