@@ -42,9 +42,9 @@ def choose(urls: Sequence[str], read: Callable[[str], Outcome]) -> Choice:
             break
     if best is None:
         raise unreachable([*tried.items()])
-    untried = [url for url in urls if url not in tried]
-    skipped = [url for url in tried if url != best_url]
-    return Choice(best, [best_url, *untried, *skipped], _partitioned_from(best, tried))
+    others = sorted(urls, key=lambda url: url in tried)
+    others.remove(best_url)  # only once: a balancer's URL may be repeated, for a second attempt
+    return Choice(best, [best_url, *others], _partitioned_from(best, tried))
 
 
 def _is_good(response: Response) -> bool:
