@@ -291,3 +291,16 @@ class EndTests(SynchronousTestCase):
         rig.node.run(5.0)
         assert len(rig.results) == CONFIRMATIONS_MAX
         assert rig.node.replicator.confirms
+
+
+class NamedStateTests(SynchronousTestCase):
+    def test_a_higher_generation_alone_confirms_no_write(self) -> None:
+        rig = AckRig([member("b")])
+        rig.write(1, 2)
+        concurrent = write(write(EMPTY, {"x": 1}, "b"), {"x": 2}, "b")
+        message = SyncMessage(
+            "b", learning=False, state=None, named=concurrent.tag, named_digest=concurrent.digest, durable=True
+        )
+        rig.node.replicator.responded(rig.node.under_way.pop("b"), message, rig.node.now)
+        rig.node.run(5.0)
+        assert rig.only.held == 1

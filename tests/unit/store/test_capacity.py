@@ -4,7 +4,7 @@ import json
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.document.values import ITEMS_MAX, SMALL_SIZE_MAX, VALUE_SIZE_DEFAULT, canonical
+from onevalue.document.values import ITEMS_MAX, SMALL_SIZE_MAX, VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, canonical
 from onevalue.health.document import key_count_problems, size_problems
 from onevalue.replication.delta_bases import KnownBases, basis_fields, basis_from_json
 from onevalue.store.crdt.merging import merge
@@ -119,6 +119,15 @@ class LimitTests(SynchronousTestCase):
         assert node.change({"on": False}).status == 200
         assert node.state.newest == {**node.state.value, "on": False, "release": 2}
         assert received(node.state).text == canonical(node.state.whole)
+
+    def test_a_write_cannot_take_the_room_that_turning_a_flag_off_needs(self):
+        node = Node(value_size_max=VALUE_SIZE_MAX)
+        flag = {"state": "ENABLED", "variants": {"on": True}, "defaultVariant": "on"}
+        assert node.change({"checkout": flag, "fill": ""}).status == 200
+        room = VALUE_SIZE_MAX - len(node.state.text)
+        response = node.add("fill", room - 8)  # enough for booleans, but not for the variant "off"
+        assert response.status == 413
+        assert b"with every flag turned off" in response.body
 
     def test_the_number_of_keys_and_elements_is_bounded(self):
         node = Node()

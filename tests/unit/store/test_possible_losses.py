@@ -157,3 +157,21 @@ class DismissalTests(SynchronousTestCase):
         assert (len(context.possible_losses), context.possibly_lost) == (POSSIBLE_LOSSES_MAX, ["2-x"])
         with pytest.raises(RemoteProtocolError):
             context_from_json({"possible_losses": {"x" * 100: False}})
+
+
+class HorizonTests(SynchronousTestCase):
+    def test_a_removed_key_stays_removed_after_a_merge_with_a_node_that_pruned_nothing(self):
+        others = numbered(TOMBSTONES_MAX, 1)
+        base = writes.write(FIRST, {"x": 1})
+        pruned = writes.write(base, {"x": None}, time=2.0)
+        pruned = writes.write(pruned, others, time=3.0)
+        pruned = writes.write(pruned, dict.fromkeys(others), time=4.0)
+        pruned = writes.write(pruned, {"a": None}, time=4.0)  # the newest removal does not count towards the limit
+        assert ("x",) not in context_of(pruned).stamps
+        offline = write(base, "c", {"c": 1}, time=5.0)
+        for write_count in (1, 9):  # a lower and a higher generation than that of `pruned`
+            unpruned = FIRST
+            for number in range(write_count):
+                unpruned = write(unpruned, "b", {"b": number + 1}, time=5.0)
+            merged = merge(pruned, unpruned)
+            assert "x" not in merge(merged, offline).value
