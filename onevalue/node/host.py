@@ -3,7 +3,6 @@
 import random
 import secrets
 import time
-from dataclasses import replace
 from functools import partial
 
 from twisted.application.service import Service
@@ -20,7 +19,7 @@ from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.node.assembly import Parts, join_targets
 from onevalue.node.certificate_monitor import certificate_monitors
 from onevalue.node.config import NodeConfig
-from onevalue.node.copied_directory import identity_of
+from onevalue.node.copied_directory import forget_copied_peers, identity_of
 from onevalue.node.disk_probe import DiskProbe
 from onevalue.node.http_endpoint import endpoint_of
 from onevalue.node.lag import LagProbe
@@ -152,8 +151,7 @@ def _open_journal(config: NodeConfig, reactor: Reactor) -> Journal:
     if config.user is not None:
         make_directory_for(config.data_dir, config.user)
     journal = open_journal(config.data_dir, reactor, config.history_max)
-    if config.join and identity_of(config).differences(journal.contents.home):
-        journal.contents = replace(journal.contents, peers=())  # they may belong to another cluster
+    forget_copied_peers(config, journal)
     warning = restrict_writes(config.data_dir)
     warn([] if warning is None else [warning])
     return journal

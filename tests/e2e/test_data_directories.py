@@ -9,8 +9,9 @@ import pytest
 from onevalue.document.paths import value_at_path
 from tests.data.folders.make import abridged
 from tests.lab.command_process import printed
+from tests.lab.network import Network
 from tests.lab.releases import PREVIOUS, code_of
-from tests.lab.sandbox import Sandbox
+from tests.lab.sandbox import Node, Sandbox
 from tests.support.waiting import ensure_deferred
 
 DIRECTORIES = Path(__file__).parents[1] / "data" / "folders"
@@ -55,6 +56,59 @@ async def test_a_host_from_an_image_learns_the_value(sandbox: Sandbox) -> None:
     history = (await host.call("GET", "/v1/history")).json()["history"]
     assert [each["value"] for each in history if each["source"] == "copy"] == [3, 2, 1]
     assert "this data directory was last used by image: " in host.output
+
+
+@ensure_deferred
+async def test_a_copy_under_another_name_joins_only_when_told_to(sandbox: Sandbox) -> None:
+    production, original = await sandbox.cluster(2)
+    assert (await original.call("PUT", "/v1/value?ack=all", json=7)).status == 200
+    await original.stop()
+    rehearsal = sandbox.node("rehearsal")
+    shutil.copytree(original.data_dir, rehearsal.data_dir)
+    for value in (8, 9):
+        await rehearsal.start()
+        assert rehearsal.lines("joining no peers")
+        await rehearsal.set(value)
+        await rehearsal.kill()
+    assert await production.get() == "7"
+
+    [advice] = rehearsal.lines("restart with --join", all_runs=True)
+    rehearsal.join = [advice.split()[-1]]
+    await rehearsal.start()
+    assert await production.get() == "9"
+
+
+class Container(Node):
+    """A node that is named after its host."""
+
+    def command(self) -> list[str]:
+        words = super().command()
+        position = words.index("--name")
+        return words[:position] + words[position + 2 :]
+
+
+@pytest.mark.extended
+@ensure_deferred
+async def test_a_container_with_a_new_host_name_runs_alone_but_accepts_peers(
+    sandbox: Sandbox, network: Network
+) -> None:
+    async def start_container(hostname: str, volume: str, join: list[str]) -> Node:
+        host = network.host(hostname=hostname)
+        node = Container(volume, host.address, sandbox.directory, join=join, machine=host)
+        sandbox.nodes.append(node)
+        return await node.start()
+
+    peer = await start_container("peer", "peer", [])
+    old = await start_container("0123456789ab", "volume", [peer.host])
+    await old.stop()
+    new = await start_container("ba9876543210", "volume", [])
+    assert new.lines("joining no peers")
+    assert new.lines(f"restart with --join {peer.host}:7946")
+    await new.set(7)
+    await peer.stop()
+    peer.join = [new.host]
+    await peer.start()
+    assert await peer.get() == "7"
 
 
 @ensure_deferred
