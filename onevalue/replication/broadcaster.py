@@ -215,7 +215,12 @@ class Broadcaster(Service):
     def _exchange(self, exchange: Exchange, sync_message: SyncMessage) -> "Deferred[SyncMessage | None]":
         """Exchange states with a member. This is cancelled at its deadline, or when the service stops."""
         deadline = ExchangeDeadline(self._reactor)
-        started = maybeDeferred(self._exchange_states, exchange, sync_message, deadline.note_transfer)
+
+        def note_transfer(size: int) -> None:
+            deadline.note_transfer(size)
+            self._replicator.transferred(exchange, size)
+
+        started = maybeDeferred(self._exchange_states, exchange, sync_message, note_transfer)
         return self._in_flight.add(deadline.enforce(started))
 
     def _log_ready(self) -> None:

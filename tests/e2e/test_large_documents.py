@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical
+from onevalue.replication.bootstrap import OVERTIME_MAX_S
 from tests.lab.command_process import printed
 from tests.lab.processes import Process
 from tests.lab.sandbox import SEEN_WITHIN_S, Node
@@ -139,3 +140,26 @@ async def test_a_new_member_gets_the_document_over_a_slow_link(sandbox, network)
     shaping = "qdisc add dev eth0 root tbf rate 2mbit burst 16kb latency 200ms"
     fleet.hosts["n1"].run("tc", *shaping.split())
     await has_everywhere(await fleet.start("n2", join=[one]), company())
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("size", [1, 3])
+@ensure_deferred
+async def test_an_empty_node_is_not_ready_before_a_slow_transfer_ends(sandbox, network, size):
+    (sandbox.directory / "company.json").write_bytes(canonical(company()))
+    fleet = Company(sandbox, network)
+    one = await fleet.start("n1")
+    await fleet.command(one, "set", "@company.json")
+    for number in range(1, size):
+        await fleet.start(f"n{number + 1}", join=[one])
+    host = network.host()
+    network.router.run("tc", *f"qdisc add dev {host.link} root tbf rate 800kbit burst 16kb latency 200ms".split())
+    new = sandbox.node("new", join=[one], host=host.address, machine=host)
+    await new.start(ready=False)
+
+    async def explains_the_wait():
+        return "waits beyond --join-timeout" in (await new.call("GET", "/readyz")).text
+
+    await eventually(explains_the_wait, SEEN_WITHIN_S, "/readyz explains the wait")
+    await eventually(new.is_ready, 2 * OVERTIME_MAX_S, "the new node is ready")
+    assert new.first_line("ready for writes").endswith(" responded")

@@ -18,6 +18,7 @@ from onevalue.common.errors import (
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.replication.admission import GENERATION_LEAP_MAX
+from onevalue.replication.bootstrap import OVERTIME_MAX_S
 from onevalue.simulation.clock import NodeClock
 from onevalue.simulation.cluster import Cluster, Host, Settings, SimNode
 from onevalue.simulation.network import LATENCIES, Link
@@ -184,7 +185,8 @@ class Clients:
         for node in self._cluster.nodes:
             if node.parts.replicator.learning and node.service.running:
                 waited_s = now - max(node.started_at, node.clock.stalled_until)
-                self._require(waited_s <= most_s, f"{node.name} has taken no writes for {waited_s:g} s")
+                overtime_s = OVERTIME_MAX_S if node.parts.replicator.awaited_member else 0.0
+                self._require(waited_s <= most_s + overtime_s, f"{node.name} has taken no writes for {waited_s:g} s")
 
     def _changed(self, node: SimNode, change: Change) -> None:
         self._sees(node, change.new)

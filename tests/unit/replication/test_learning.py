@@ -4,8 +4,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.admission import PULLED_GENERATION_MAX
-from onevalue.replication.bootstrap import PARALLEL_MAX, PAUSE_S
-from onevalue.store.state import GENERATION_MAX
+from onevalue.replication.bootstrap import DOCUMENT_TRANSFER_SIZE_MIN, OVERTIME_MAX_S, PARALLEL_MAX, PAUSE_S
+from onevalue.replication.sync_messages import SyncMessage
+from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Source
 from tests.support.replication.node import Node, member, members, state
 
@@ -367,3 +368,114 @@ class QueryTests(SynchronousTestCase):
         node.turn()
         node.run(ReplicationSettings().tie_patience_s)
         assert [one for _, one in node.raised] == [state(3, 30)]
+
+
+class OvertimeTests(SynchronousTestCase):
+    """An empty node waits beyond the timeout for a member that has a document."""
+
+    def join(self, initial: State | None = None) -> Node:
+        node = Node(initial=initial)
+        node.start()
+        node.set_peers(member("b"), member("c"), member("d"), member("agent", None))
+        node.replicator.addresses_tried(node.now, no_peers=False)
+        return node
+
+    def ack(self, node: Node, name: str, held: State) -> None:
+        node.replicator.compare(name, Node(name, initial=held).replicator.ack_digest)
+        node.turn()
+
+    def in_overtime(self) -> Node:
+        node = self.join()
+        self.ack(node, "b", state(7, 70))
+        node.run(TIMEOUT_S)
+        assert node.replicator.awaited_member == "b"
+        return node
+
+    def test_it_waits_for_a_transfer(self) -> None:
+        node = self.join()
+        node.replicator.transferred(node.under_way["b"], DOCUMENT_TRANSFER_SIZE_MIN)
+        node.run(2 * TIMEOUT_S)
+        assert node.replicator.learning
+        node.respond("b", state(7, 70))
+        assert node.replicator.ready_because == "b responded"
+        assert node.replicator.awaited_member is None
+
+    def test_unanswered_requests_are_not_a_transfer(self) -> None:
+        node = self.join()
+        for _ in range(3):
+            node.replicator.transferred(node.under_way["b"], DOCUMENT_TRANSFER_SIZE_MIN // 2)
+            node.fail("b")
+            node.run(PAUSE_S)
+        node.run(TIMEOUT_S)
+        assert not node.replicator.learning
+
+    def test_only_the_request_of_a_ready_member_with_a_written_document_extends_the_wait(self) -> None:
+        for generation, is_starting, waits in (7, False, True), (7, True, False), (0, False, False):
+            node = self.join()
+            request = SyncMessage("b", is_starting, None, named=state(generation, 70).tag)
+            node.replicator.receive_sync_message(request, node.now)
+            node.run(TIMEOUT_S)
+            assert node.replicator.learning == waits
+
+    def test_acks_of_agents_and_of_empty_or_starting_nodes_do_not_extend_the_wait(self) -> None:
+        node = self.join()
+        self.ack(node, "agent", state(7, 70))
+        self.ack(node, "b", state(0, 42))
+        node.replicator.compare("c", b"")
+        node.run(TIMEOUT_S)
+        assert not node.replicator.learning
+
+    def test_a_node_with_a_written_document_does_not_wait(self) -> None:
+        node = self.join(state(1, 10))
+        self.ack(node, "b", state(7, 70))
+        node.run(TIMEOUT_S)
+        assert not node.replicator.learning
+
+    def test_the_wait_is_bounded(self) -> None:
+        node = self.in_overtime()
+        node.run(OVERTIME_MAX_S - 0.01)
+        assert node.replicator.learning
+        node.run(0.02)
+        assert not node.replicator.learning
+
+    def test_it_ends_when_the_holder_is_gone(self) -> None:
+        node = self.in_overtime()
+        node.set_peers(member("c"))
+        assert not node.replicator.learning
+
+    def test_it_ends_when_gossip_has_brought_the_same_document(self) -> None:
+        node = self.in_overtime()
+        node.store.merge(state(7, 70), Source.EVENT)
+        self.ack(node, "b", state(7, 70))
+        assert not node.replicator.learning
+
+    def test_a_replayed_old_state_does_not_end_it(self) -> None:
+        node = self.in_overtime()
+        node.store.merge(state(1, 10), Source.EVENT)
+        self.ack(node, "b", state(7, 70))
+        assert node.replicator.learning
+
+    def test_an_empty_member_does_not_end_it(self) -> None:
+        node = self.in_overtime()
+        node.respond("c", state(0, 42))
+        assert node.replicator.learning
+
+    def test_other_new_nodes_do_not_hide_a_slow_holder(self) -> None:
+        node = self.join()
+        node.set_peers(member("b"), member("c"))
+        self.ack(node, "b", state(7, 70))
+        for _ in range(2):
+            node.fail("b")
+            node.respond("c", state(0, 42), learning=True)
+            node.run(PAUSE_S)
+        assert node.replicator.learning
+
+    def test_members_are_queried_one_at_a_time_and_in_turn(self) -> None:
+        node = self.in_overtime()
+        for name in "bcd":
+            node.fail(name)
+        for name in "bcdb":
+            node.run(2.0)
+            node.round()
+            assert list(node.under_way) == [name]
+            node.fail(name)
