@@ -1,0 +1,57 @@
+"""What a causal context proves about the writes in its state."""
+
+from dataclasses import replace
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.store.crdt.causal import CausalContext
+from onevalue.store.crdt.cursor import Cursor
+from onevalue.store.crdt.merging import is_ancestor, is_bare, is_intact
+from onevalue.store.crdt.stamps import Stamp
+from onevalue.store.state import with_context
+from tests.support.store.writes import EMPTY, write
+
+FIRST = write(EMPTY, {"x": 1})
+
+
+class AncestryTests(SynchronousTestCase):
+    def test_a_state_is_bare_until_it_is_written(self):
+        assert is_bare(EMPTY)
+        assert is_bare(with_context(FIRST.changed(context=None)))
+        assert not is_bare(FIRST)
+
+    def test_a_pruned_state_is_the_ancestor_of_its_next_write(self):
+        second = write(FIRST, {"x": 2})
+        second = second.changed(context=replace(second.context, versions_floor=1))
+        assert is_ancestor(second, write(second, {"x": 3}))
+
+    def test_without_contexts_a_later_write_of_another_node_counts_as_overwriting(self):
+        written = FIRST.changed(context=None)
+        assert is_intact(written, "a", write(FIRST, {"y": 1}, "a"))
+        assert not is_intact(written, "a", write(FIRST, {"y": 1}, "b"))
+
+    def test_a_write_of_an_unknown_writer_is_known_once_all_its_candidates_are(self):
+        holder = CausalContext(versions={"a": 9, "c": 4})
+        stamp = Stamp(1.0, 7, "")
+        assert CausalContext(versions={"a": 7, "c": 4}).knows(stamp, holder)
+        assert not CausalContext(versions={"a": 6, "c": 4}).knows(stamp, holder)
+
+    def test_a_write_counts_only_for_its_own_node(self):
+        context = CausalContext(versions={"b~run1": 5})
+        assert [host for host in "abc" if context.has_write_of(host, 5)] == ["b"]
+        assert not context.has_write_of("b", 6)
+
+
+class CursorTests(SynchronousTestCase):
+    def test_a_member_covers_a_cursor_once_it_has_the_last_write(self):
+        second = Cursor.of(write(FIRST, {"x": 2}))
+        assert second.is_covered_by(second)
+        assert not second.is_covered_by(Cursor.of(FIRST))
+
+    def test_only_a_member_with_other_writers_is_unrelated(self):
+        assert Cursor.of(FIRST).is_unrelated(Cursor.of(write(EMPTY, {"x": 1}, "b", time=2.0)))
+        assert not Cursor.of(FIRST).is_unrelated(Cursor.of(EMPTY))
+
+    def test_a_member_that_has_pruned_the_common_writers_is_still_related(self):
+        pruned = FIRST.changed(context=replace(FIRST.context, versions={"b": 9}, versions_floor=5))
+        assert not Cursor.of(FIRST).is_unrelated(Cursor.of(pruned))
