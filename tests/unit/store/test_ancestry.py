@@ -6,12 +6,20 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.store.crdt.causal import CausalContext
 from onevalue.store.crdt.cursor import Cursor
-from onevalue.store.crdt.merging import is_ancestor, is_bare, is_intact
+from onevalue.store.crdt.merging import contains, is_ancestor, is_bare, is_intact, merge
+from onevalue.store.crdt.overrides import seems_expired
+from onevalue.store.crdt.stamp_table import StampTable
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import with_context
 from tests.support.store.writes import EMPTY, write
 
 FIRST = write(EMPTY, {"x": 1})
+
+
+def pruned_at(time):
+    """Return a state of generation 3, whose version vector is pruned up to generation 2."""
+    state = write(write(FIRST, {"y": 1}), {"y": 2}, time=time)
+    return state.changed(context=replace(state.context, versions_floor=2))
 
 
 class AncestryTests(SynchronousTestCase):
@@ -30,6 +38,23 @@ class AncestryTests(SynchronousTestCase):
         assert is_intact(written, "a", write(FIRST, {"y": 1}, "a"))
         assert not is_intact(written, "a", write(FIRST, {"y": 1}, "b"))
 
+    def test_without_contexts_a_state_contains_itself_and_lower_generations(self):
+        second = write(FIRST, {"x": 2}).changed(context=None)
+        assert contains(second, FIRST, "a")
+        assert contains(second, second, "a")
+        assert not contains(FIRST, second, "a")
+
+    def test_a_state_without_a_context_replaces_the_writes_up_to_its_generation(self):
+        adopted = with_context(write(write(FIRST, {"x": 2}), {"x": 3}).changed(context=None))
+        offline = FIRST
+        for key in ("second", "third", "fourth"):
+            offline = write(offline, {key: 1}, "b", time=2.0)
+        assert merge(write(adopted, {"x": 4}, time=3.0), offline).value == {"x": 4, "fourth": 1}
+
+    def test_tables_differ_in_the_stamps_that_only_one_of_them_has(self):
+        stamp = Stamp(1.0, 1, "a")
+        assert StampTable({("x",): stamp}).differences(StampTable({("y",): stamp})) == {("x",), ("y",)}
+
     def test_a_write_of_an_unknown_writer_is_known_once_all_its_candidates_are(self):
         holder = CausalContext(versions={"a": 9, "c": 4})
         stamp = Stamp(1.0, 7, "")
@@ -40,6 +65,23 @@ class AncestryTests(SynchronousTestCase):
         context = CausalContext(versions={"b~run1": 5})
         assert [host for host in "abc" if context.has_write_of(host, 5)] == ["b"]
         assert not context.has_write_of("b", 6)
+
+
+class PrunedWriterTests(SynchronousTestCase):
+    def test_writes_up_to_the_floor_count_as_seen(self):
+        context = CausalContext(versions_floor=5)
+        assert [number for number in (4, 5, 6) if context.has_seen(Stamp(1.0, number, "a"))] == [4, 5]
+
+    def test_an_override_seems_expired_only_after_its_deadline(self):
+        overridden = write(FIRST, {"x": 2}, "b", time=2.0, for_s=60.0)
+        [override] = overridden.context.overrides
+        assert seems_expired(override, overridden.view, pruned_at(63.0).view)
+        assert not seems_expired(override, overridden.view, pruned_at(61.0).view)
+
+    def test_a_write_that_changes_no_value_still_advances_the_merge(self):
+        fleet = pruned_at(2.0)
+        merged = merge(fleet, write(FIRST, {"x": 1}, "b", time=3.0))
+        assert merged.generation > fleet.generation
 
 
 class CursorTests(SynchronousTestCase):

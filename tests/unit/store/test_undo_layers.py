@@ -28,3 +28,6 @@ class UndoTests(SynchronousTestCase):
         merged = merge(ENDED, write(OVERRIDDEN, {"other": 1}, "b", time=3.0))
         layers = before_newest(OVERRIDDEN, merged, merged.context.latest, {"limit": 1, "other": 1})
         assert layers.overrides == OVERRIDDEN.context.overrides
+
+    def test_a_write_that_ends_an_override_can_be_undone(self):
+        assert changes_overrides(OVERRIDDEN, ENDED, ENDED)
