@@ -25,6 +25,7 @@ from onevalue.common.errors import OneValueError as OneValueError
 from onevalue.common.errors import OptionError as OptionError
 from onevalue.common.errors import OutcomeOpenError as OutcomeOpenError
 from onevalue.common.errors import OvertakenError as OvertakenError
+from onevalue.common.errors import PatchError as PatchError
 from onevalue.common.errors import RefusedError as RefusedError
 from onevalue.common.errors import RemoteProtocolError as RemoteProtocolError
 from onevalue.common.errors import SchemaError as SchemaError
