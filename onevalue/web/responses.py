@@ -45,6 +45,10 @@ if TYPE_CHECKING:
 TEXT = b"text/plain; charset=utf-8"
 JSON = b"application/json"
 
+LARGE_RESPONSE_SIZE = 128 * 1024
+"""From this size on, clients share one copy of what they are sent. 900 long polls could otherwise take 900 MiB."""
+
+_STATE_START = b'{"value": '
 _SORTED = json.JSONEncoder(allow_nan=False, sort_keys=True)  # like a state's value, so that the two can be diffed
 
 
@@ -64,13 +68,29 @@ def respond_json_bytes(request: IRequest, body: bytes) -> bytes:
     return body
 
 
+def respond_state(request: IRequest, state: State, more: Mapping[str, object]) -> bytes:
+    """Respond with `state_text`. Set all other headers first: a large value is written at once, to avoid a copy."""
+    if len(state.text) < LARGE_RESPONSE_SIZE:
+        return respond_json_bytes(request, state_text(state, more))
+    end = _state_end(state, more)
+    request.setHeader(b"Content-Type", JSON)
+    request.setHeader(b"Content-Length", b"%d" % (len(_STATE_START) + len(state.text) + len(end)))
+    request.write(_STATE_START)
+    request.write(state.text)
+    return end
+
+
 def state_text(state: State, more: Mapping[str, object] | None = None) -> bytes:
     """Encode a state as a JSON object, followed by the fields of `more`.
 
     The store's encoding of the value is reused, because encoding hundreds of kilobytes again takes 20 ms.
     """
+    return b"".join((_STATE_START, state.text, _state_end(state, more)))
+
+
+def _state_end(state: State, more: Mapping[str, object] | None) -> bytes:
     rest = b"" if not more else b", " + object_text(more)[1:-1]
-    return b'{"value": %b, %b%b}' % (state.text, state.facts_text, rest)
+    return b", %b%b}" % (state.facts_text, rest)
 
 
 def object_text(fields: Mapping[str, object]) -> bytes:

@@ -14,7 +14,7 @@ from onevalue.store.state import State
 from onevalue.store.write_options import DEFAULTS, WriteOptions
 from onevalue.web.context import Context
 from onevalue.web.requests import is_own_client
-from onevalue.web.responses import ProblemError, respond_json, respond_json_bytes, state_text
+from onevalue.web.responses import ProblemError, respond_json, respond_state
 from onevalue.web.reviews import Reviews
 from onevalue.web.views.overrides import serialize_timer_changes
 from onevalue.web.write_request import Quorum, quorum_of, with_client
@@ -112,7 +112,7 @@ class Writes:
         more = {"write_id": self._context.write_id_of(state), **more, **self.reviews.of_write(base, state)}
         if (changes := self._context.writer.timer_changes.get(state)) is not None:
             more = {**more, "timers": serialize_timer_changes(changes, self._context.countdown)}
-        return respond_json_bytes(request, state_text(state, {**facts, **more}))
+        return respond_state(request, state, {**facts, **more})
 
 
 def _ack_fields(

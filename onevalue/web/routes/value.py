@@ -21,7 +21,7 @@ from onevalue.web.context import Context
 from onevalue.web.extension import Extension
 from onevalue.web.program_streams import note_unnamed_read
 from onevalue.web.requests import MERGE_PATCH, client_has, includes, integer, require_json, seconds, tags_of, text
-from onevalue.web.responses import ProblemError, respond_json_bytes, state_text
+from onevalue.web.responses import ProblemError, respond_json_bytes, respond_state
 from onevalue.web.server.connection import RESPONSE_TIME_MAX_S
 from onevalue.web.server.request import LimitedRequest
 from onevalue.web.server.response_cache import ContactSample, mark_cacheable
@@ -62,7 +62,7 @@ class ValueRoutes:
         request.setHeader(b"Cache-Control", b"no-store")
         if known:
             return b""
-        return respond_json_bytes(request, state_text(state, self._facts()))
+        return respond_state(request, state, self._facts())
 
     def _facts(self) -> dict[str, object]:
         return {"node": self._context.name, "last_contact_s": self._contact.last_contact_s()}

@@ -23,7 +23,7 @@ from twisted.web.http_headers import Headers
 from twisted.web.server import Request
 from zope.interface import implementer
 
-from onevalue.web.responses import ProblemError, problem_body
+from onevalue.web.responses import LARGE_RESPONSE_SIZE, ProblemError, problem_body
 from onevalue.web.server.factory import LimitedSite
 from onevalue.web.server.request import ANY_PATH, LimitedRequest
 
@@ -63,6 +63,12 @@ LINGER_TIME_MAX_S = 2.0
 Otherwise the kernel would reset the connection, and the client could lose the response.
 """
 
+RESPONSE_PIECE_SIZE = 65537
+"""How much of a large response a connection copies at a time: just enough to fill the transport's write buffer."""
+
+WHOLE_COPIES_MAX = 8
+"""How many connections may hold a whole copy of a large response. Sending it in pieces takes a tenth more CPU time."""
+
 _HOST = re.compile(rb"[A-Za-z0-9._~%!$&'()*+,;=:\[\]-]*")
 _ABSOLUTE_TARGET = re.compile(rb"(?i:https?)://([^/?]+)(.*)", re.DOTALL)
 _LATER_VERSIONS = tuple(b" HTTP/1.%d" % minor for minor in range(2, 10))
@@ -100,12 +106,14 @@ class LimitedChannel(HTTPChannel):
     _waits = False  # buffered requests are queued for a later turn of the reactor
     _is_watching = False  # the current request is a stream or a long poll
     _is_backlogged = False  # the transport's write buffer is full
+    _closes_when_sent = False  # `loseConnection` is waiting for `_unsent`
 
     # Lifecycle ------------------------------------------------------------------------------------------------------
 
     def connectionMade(self) -> None:
         super().connectionMade()
         self._turn = self.site.write_time
+        self._unsent: list[memoryview] = []  # output that waits for the transport; empty unless `_is_backlogged`
         self._address: IAddress = super().getHost()
         self._peer: IAddress = super().getPeer()
         self._is_secure: bool = super().isSecure()
@@ -126,6 +134,10 @@ class LimitedChannel(HTTPChannel):
         for request in self.requests:
             if isinstance(request, LimitedRequest):
                 request.release()
+        self._unsent.clear()
+        self.site.copy_holders.discard(self)
+        if self._is_secure:
+            self.transport.unregisterProducer()  # this reference cycle would keep the write buffer
         super().connectionLost(reason)
         self._enter(Phase.CLOSING, math.inf)
         self.site.channel_closed(self)
@@ -170,7 +182,7 @@ class LimitedChannel(HTTPChannel):
     def readConnectionLost(self) -> None:
         """Handle a half-close: the client may still read the responses to its requests."""
         self.is_half_closed = True
-        if self.phase is Phase.CLOSING:
+        if self.phase is Phase.CLOSING and not self._unsent:
             self.transport.loseConnection()
         if self._is_watching:  # a watcher half-closes only when it goes away
             self.abort()
@@ -189,7 +201,9 @@ class LimitedChannel(HTTPChannel):
         """Close the connection once the client has read what was written, at the latest at the deadline."""
         if self.phase is not Phase.CLOSING:
             self._enter(Phase.CLOSING, RESPONSE_TIME_MAX_S)
-        super().loseConnection()
+        self._closes_when_sent = bool(self._unsent)
+        if not self._closes_when_sent:
+            super().loseConnection()
 
     def expire(self) -> None:
         """Handle a timeout in the connection's current phase."""
@@ -262,7 +276,12 @@ class LimitedChannel(HTTPChannel):
         # First, because a stream writes at once, and may pause again.
         self.paused = self._waits
         self._is_backlogged = False
-        super().resumeProducing()
+        self.site.copy_holders.discard(self)
+        self._send_pieces()
+        if not self._is_backlogged:
+            super().resumeProducing()
+        if self._closes_when_sent:
+            self.loseConnection()
         if not self.paused:
             self._handle_buffered()
 
@@ -284,6 +303,29 @@ class LimitedChannel(HTTPChannel):
         merged = _default_headers(int(self.site.wall_clock())) | dict(headers.getAllRawHeaders())
         lines = [b"%b: %b\r\n" % (name, value) for name, values in merged.items() for value in values]
         self.write(b"%b %b %b\r\n%b\r\n" % (version, code, reason, b"".join(lines)))
+
+    def send(self, data: bytes) -> None:
+        """Write to the transport, which copies the data. If many clients await large responses, write in pieces."""
+        if self._unsent:
+            self._unsent.append(memoryview(data))
+        elif len(data) < LARGE_RESPONSE_SIZE:
+            self.transport.write(data)
+        elif len(self.site.copy_holders) < WHOLE_COPIES_MAX:
+            self.site.copy_holders.add(self)
+            self.transport.write(data)
+        else:
+            self._unsent.append(memoryview(data))
+            self._send_pieces()
+
+    def _send_pieces(self) -> None:
+        while self._unsent and not self._is_backlogged:
+            data = self._unsent.pop(0)
+            if len(data) > RESPONSE_PIECE_SIZE:
+                self._unsent.insert(0, data[RESPONSE_PIECE_SIZE:])
+            self.transport.write(bytes(data[:RESPONSE_PIECE_SIZE]))
+
+    def write(self, data: bytes) -> None:
+        self.send(data)
 
     def writeSequence(self, iovec: Iterable[bytes]) -> None:
         """Pass all output through `write`, which `CachingChannel` overrides."""

@@ -72,6 +72,7 @@ class LimitedSite(Site):
         large_requests: limits large requests to half of the reactor's time.
         dense_requests: admits dense bodies one at a time, so that the others wait as bytes rather than as objects.
         bodies_size: total bytes of the bodies of unanswered requests, at most `request.BODIES_SIZE_MAX`.
+        copy_holders: the connections whose transport holds a whole large response.
     """
 
     noisy = False
@@ -110,6 +111,7 @@ class LimitedSite(Site):
         self.large_requests = Scheduler(reactor)
         self.dense_requests = DeferredLock()
         self.bodies_size = 0
+        self.copy_holders: set[Channel] = set()
         self.end_waiting = end_waiting
         self.headers_for_sites = headers_for_sites
         self._channels: dict[Channel, str | None] = {}  # each with its key in `_hosts`

@@ -4,7 +4,9 @@ The sockets are on loopback. The reactor is the test's own, and turns only when 
 """
 
 import gc
+import json
 import socket
+import tracemalloc
 import weakref
 
 from twisted.internet.address import IPv4Address
@@ -14,10 +16,13 @@ from twisted.internet.tcp import Server
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.web.server.connection import RESPONSE_PIECE_SIZE, RESPONSE_TIME_MAX_S, WHOLE_COPIES_MAX
 from tests.fuzz.fuzz_reads import GET, VALUE
-from tests.support.web.node import WebNode
+from tests.support.web.node import PausingWire, WebNode, Wire
 
 NONE = b"GET /none HTTP/1.1\r\nHost: n1\r\n\r\n"
+LAST_VALUE = b"GET /v1/value HTTP/1.1\r\nHost: n1\r\nConnection: close\r\n\r\n"
+LARGE = "".join(map(str, range(150_000)))
 REQUESTS = 1800
 """Requests whose responses exceed Twisted's limit plus the kernel's buffers."""
 
@@ -142,6 +147,72 @@ class SendingTests(SynchronousTestCase):
         self.turns.turn()
         assert self.client.recv(4096) == b""
         assert self.node.site.traffic.connections == 0
+
+    def add_slow_client(self) -> None:
+        wire = self.node.connect(kind=PausingWire)
+        self.node.send(wire, b"GET /v1/value?wait=0 HTTP/1.1\r\nHost: n1\r\n\r\n")
+        assert wire.value().startswith(b"HTTP/1.1 200 ")
+
+    def request_large_value(self, requests: bytes) -> None:
+        """Send the requests after other clients have taken all whole copies."""
+        self.node.put(json.dumps(LARGE).encode())
+        for _ in range(WHOLE_COPIES_MAX):
+            self.add_slow_client()
+        self.client.sendall(requests)
+        self.turns.turn()
+
+    def bodies_until_closed(self) -> list[bytes]:
+        self.client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)
+        self.transport.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 20)
+        received = Wire(self.turns, "127.0.0.1")
+        while True:
+            self.turns.turn()
+            self.turns.turn()
+            data = self.client.recv(1 << 16)
+            if not data:
+                return [response.body for response in received.take_responses()]
+            received.write(data)
+
+    def test_a_client_that_does_not_read_holds_one_piece_of_a_large_response(self) -> None:
+        self.request_large_value(VALUE)
+        assert 0 < len(self.transport.dataBuffer) + self.transport._tempDataLen < RESPONSE_PIECE_SIZE + 4096
+
+    def test_large_responses_arrive_whole_and_in_order_also_from_the_cache(self) -> None:
+        self.request_large_value(VALUE + NONE + VALUE + LAST_VALUE)
+        first, missing, cached, last = self.bodies_until_closed()
+        assert json.loads(first)["value"] == LARGE
+        assert missing == b"no such path\n"
+        assert first == cached == last
+        assert self.count == 1
+
+    def test_a_half_close_does_not_truncate_a_large_response(self) -> None:
+        self.request_large_value(LAST_VALUE)
+        self.client.shutdown(socket.SHUT_WR)
+        [body] = self.bodies_until_closed()
+        assert json.loads(body)["value"] == LARGE
+
+    def test_a_stopping_node_completes_a_large_response(self) -> None:
+        self.request_large_value(VALUE)
+        stopped = self.node.site.stop(1)
+        [body] = self.bodies_until_closed()
+        assert json.loads(body)["value"] == LARGE
+        self.turns.advance(1)
+        self.successResultOf(stopped)
+        assert not self.node.site.copy_holders
+
+    def test_an_unread_large_response_is_dropped_at_its_deadline(self) -> None:
+        self.request_large_value(LAST_VALUE)
+        self.turns.advance(RESPONSE_TIME_MAX_S)
+        assert not self.transport.connected
+
+    def test_slow_clients_share_one_copy_of_a_large_value(self) -> None:
+        self.request_large_value(VALUE)
+        tracemalloc.start()
+        self.addCleanup(tracemalloc.stop)
+        for _ in range(10):
+            self.add_slow_client()
+        held_size, _ = tracemalloc.get_traced_memory()
+        assert held_size < len(LARGE)
 
     def test_a_rejected_client_gets_its_response_while_still_sending(self) -> None:
         """The server keeps reading, because a reset would discard the response in flight."""
