@@ -21,6 +21,9 @@ RUN python -m venv --without-pip /opt/onevalue \
     && /opt/onevalue/bin/twistd --help > /dev/null
 
 FROM python:${PYTHON}-slim
+# The base image has no bytecode, and the node's user cannot write any, so each command would compile its imports again.
+RUN python -m compileall -q -x '/(site-packages|tests?|idlelib|lib2to3|tkinter|turtledemo)/' \
+    "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
 RUN useradd --uid 7946 --user-group --no-create-home --home-dir /data --shell /usr/sbin/nologin onevalue \
     && install -d -o onevalue -g onevalue -m 0700 /data
 COPY --from=build /opt/onevalue /opt/onevalue
