@@ -71,8 +71,10 @@ BENCHMARKS: dict[str, Callable[..., str]] = {
 
 def machine() -> str:
     """Describe the hardware and the software versions."""
-    model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
-    hardware = f"{os.cpu_count()} cores ({model[1] if model else platform.machine()})"
+    processors = Path("/proc/cpuinfo").read_text()
+    model = re.search(r"model name\s*: (.*)", processors)
+    sha = "with" if re.search(r"\b(sha_ni|sha2)\b", processors) else "without"  # each write hashes the document
+    hardware = f"{os.cpu_count()} cores ({model[1] if model else platform.machine()}, {sha} SHA instructions)"
     memory = f"{os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGE_SIZE') / 2**30:.0f} GiB"
     software = [platform.system(), f"Python {platform.python_version()}", *peers.versions()]
     return ", ".join([f"{datetime.now(UTC):%Y-%m-%d}", hardware, memory, *software])
