@@ -1,6 +1,7 @@
 """Entry point of the `onevalue` command: dispatch to a subcommand, and turn errors into messages and exit statuses."""
 
 import argparse
+import atexit
 import errno
 import gc
 import io
@@ -144,7 +145,7 @@ EPILOG = "See `onevalue help` for the exit statuses.\n"
 HELP_WIDTH = 100
 
 OBJECTS_PER_COLLECTION = 100_000
-"""By default, the garbage collector would scan a large document many times while it is parsed, and find no cycle."""
+"""By default, the garbage collector would scan the modules and a large document many times, and find no cycle."""
 
 _NEGATIVE_NUMBER = re.compile(r"-[0-9]+(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?$|-\.[0-9]+$")
 
@@ -181,6 +182,8 @@ class Parser(argparse.ArgumentParser):
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
+    if arguments is None:  # the command owns the process, whose exit needs no search for garbage
+        atexit.register(gc.freeze)
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(encoding="utf-8", errors="backslashreplace")  # JSON is UTF-8, whatever the locale
@@ -212,6 +215,9 @@ def _dispatch(chosen: str, words: Sequence[str]) -> int:
         meant = "".join(f" A similar one is `{similar}`." for similar in close)
         return _fail(f"unknown command {chosen!r}.{meant}\n`onevalue help` lists all commands.", Exit.USAGE)
     module, name, _ = SUBCOMMANDS[chosen]
+    thresholds = gc.get_threshold()
+    if chosen != RUN:
+        gc.set_threshold(OBJECTS_PER_COLLECTION)
     try:
         found = getattr(import_module(module), name)
         status = int(found(words)) if chosen == RUN else _run_subcommand(chosen, found, words)
@@ -228,6 +234,8 @@ def _dispatch(chosen: str, words: Sequence[str]) -> int:
         return _fail(f"`onevalue {chosen}` {_missing_module_advice(error)}", Exit.ERROR)
     except KeyboardInterrupt:
         return Exit.INTERRUPTED
+    finally:
+        gc.set_threshold(*thresholds)
     return status
 
 
@@ -237,8 +245,6 @@ def _run_subcommand(name: str, subcommand: Subcommand, words: Sequence[str]) -> 
         sys.stdout = os.fdopen(os.open(os.devnull, os.O_RDONLY), "w", encoding="utf-8")
     parser = _parser(name, subcommand)
     options = parser.parse(words, ABBREVIATIONS.get(name, {}))
-    thresholds = gc.get_threshold()
-    gc.set_threshold(OBJECTS_PER_COLLECTION)
     try:
         with nullcontext() if name in LONG_RUNNING else showing_progress():
             return subcommand.run(options, sys.stdout, sys.stderr)
@@ -250,8 +256,6 @@ def _run_subcommand(name: str, subcommand: Subcommand, words: Sequence[str]) -> 
         return _fail(f"{error}{_hint_for(error, options)}", _exit_status(error))
     except (CommandError, InputError, RemoteProtocolError) as error:
         return _fail(error, Exit.ERROR)
-    finally:
-        gc.set_threshold(*thresholds)
 
 
 def _parser(name: str, subcommand: Subcommand) -> Parser:

@@ -186,7 +186,7 @@ def token_in(text: str, *, writes: bool) -> str | None:
 
     A line is `write TOKEN`, `read TOKEN`, or a bare TOKEN, which counts as both. Digests are skipped.
     """
-    from onevalue.common.tokens import is_digest  # noqa: PLC0415  # it loads Twisted
+    from onevalue.common.tokens import is_digest  # noqa: PLC0415  # only for --token-file
 
     for line in text.splitlines():
         words = line.split()
@@ -210,7 +210,7 @@ def _check_ca_file(path: str) -> None:
 
 def read_token_file(path: Path) -> str:
     """Read a token file. As on a node, it must be readable only by its owner."""
-    from onevalue.common.secret_files import named, read_secrets  # noqa: PLC0415  # it loads Twisted
+    from onevalue.common.secret_files import named, read_secrets  # noqa: PLC0415  # only for --token-file
     from onevalue.common.tokens import TOKEN_FILE_SIZE_MAX  # noqa: PLC0415
 
     with named(f"--token-file {path}"):

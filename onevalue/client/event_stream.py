@@ -12,7 +12,7 @@ from onevalue.client.patching import WrongPatchError, patched_reading, whole_rea
 from onevalue.client.receipts import Receipts
 from onevalue.client.replica import Replica, place_of, quoted
 from onevalue.client.responses import HostIdentity, Reading, decode
-from onevalue.client.sse import EventParser, ServerSentEvent
+from onevalue.client.sse import EVENTS, SILENCE_MAX_S, EventParser, ServerSentEvent
 from onevalue.common.errors import InvalidResponseError
 from onevalue.common.fitness import Fitness, parse_fitness
 from onevalue.common.usage_report import USAGE_HEADER, Declaration
@@ -23,14 +23,11 @@ from onevalue.document.values import Value
 from onevalue.store.crdt.registers import Patch, patch_from_json
 from onevalue.store.stage import Place
 
-EVENTS = "/v1/watch"
-
 AFTER_FILES = "/v1/watch?files=true"
 """The route whose events are sent only after the value files are updated. Older nodes ignore the parameter."""
 
 HEARTBEAT = b":\n\n"
-SILENCE_MAX_S = 45.0  # the idle timeout of a stream that does not announce its heartbeats; they come every 15 s
-SILENT_HEARTBEATS_MAX = 2.4  # the idle timeout of any other stream, in heartbeat intervals
+SILENT_HEARTBEATS_MAX = 2.4  # the idle timeout of a stream with announced heartbeats, in heartbeat intervals
 CURSOR_HEADER_SIZE_MAX = 4096  # A longer cursor is sent as a request body. Proxies often limit headers to 8 KiB.
 KEPT_KEYS_NAMED_MAX = 5
 WRONG_PATCHES_MAX = 2  # after this many in a row, the next stream asks for whole states

@@ -21,9 +21,9 @@ from pathlib import Path
 from typing import Any, cast
 from urllib.parse import urlsplit
 
-from onevalue.client.event_stream import SILENCE_MAX_S
 from onevalue.client.failover import CLOSED, TIMED_OUT, Lost, NotSent, Outcome, Request
 from onevalue.client.responses import RESPONSE_SIZE_MAX, Response
+from onevalue.client.sse import SILENCE_MAX_S
 from onevalue.common.fitness import FITNESS_HEADER, parse_fitness
 from onevalue.common.text_files import certificates_in
 

@@ -4,10 +4,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from onevalue.client import failover
-from onevalue.client.event_stream import EVENTS
 from onevalue.client.failover import Outcome, Plan, Request
 from onevalue.client.responses import Response
-from onevalue.client.sse import EVENT_SIZE_MAX, EventParser
+from onevalue.client.sse import EVENT_SIZE_MAX, EVENTS, EventParser
 from onevalue.common.errors import InvalidResponseError
 from onevalue.common.fitness import FITNESS_HEADER, FITNESS_REQUIRED, Fitness
 from onevalue.common.usage_report import USAGE_HEADER, Declaration

@@ -9,6 +9,9 @@ from dataclasses import dataclass
 from onevalue.common.errors import InvalidResponseError
 from onevalue.document.values import WHOLE_SIZE_MAX
 
+EVENTS = "/v1/watch"
+SILENCE_MAX_S = 45.0  # the idle timeout of a stream that does not announce its heartbeats; they come every 15 s
+
 EVENT_SIZE_MAX = 4 * WHOLE_SIZE_MAX
 """The most bytes of a line, and of an event's data. A `cursor` event can hold a value, and its overrides four times."""
 

@@ -8,13 +8,14 @@ from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass
 
-from onevalue.client.event_stream import EVENTS, HEARTBEAT, StateFollower
+from onevalue.client.event_stream import HEARTBEAT, StateFollower
 from onevalue.client.http import reason_of
 from onevalue.client.mover import Moved, Mover
 from onevalue.client.moves import alternatives_to, asking_for_fitness
 from onevalue.client.receipts import Receipts
 from onevalue.client.reconnection import JitteredBackoff, hedge_delays
 from onevalue.client.responses import Reading
+from onevalue.client.sse import EVENTS
 from onevalue.client.stream_attempt import FAILURES, Attempt, Streams
 from onevalue.client.threads import start_thread
 from onevalue.common.errors import ClientError, RemoteProtocolError

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from onevalue.common.atomic_files import make_directory
 from onevalue.common.errors import JournalError
-from onevalue.common.logs import reason
+from onevalue.common.log_text import reason
 
 LOCK_NAME = "lock"
 FILE_MODE = 0o600

@@ -9,12 +9,10 @@ from typing import Any
 from twisted.logger import Logger, LogLevel
 from twisted.python.failure import Failure
 
-from onevalue.common.escaping import escape_controls
+from onevalue.common.log_text import shown
 
 LINES_MAX = 200  # The default number of lines per period. Further lines are only counted.
 PERIOD_S = 10.0
-
-SHOWN_MAX = 200  # the maximum length of an untrusted string in a log line: enough for the message attached to a write
 
 
 class LimitedLog:
@@ -68,15 +66,3 @@ class LimitedLog:
             self._lines = 0
         self._lines += 1
         return self._lines <= self._lines_max
-
-
-def shown(text: str) -> str:
-    """Return the first SHOWN_MAX characters of an untrusted string, escaped for one log line."""
-    return escape_controls(text[:SHOWN_MAX])
-
-
-def reason(error: BaseException | None) -> str:
-    """Return the reason of an SQLite or OS error, as one line without a full stop."""
-    name = getattr(error, "sqlite_errorname", None)
-    text = (error.strerror if isinstance(error, OSError) else None) or str(error)
-    return f"{text} ({name})" if name else text

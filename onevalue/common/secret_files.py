@@ -17,7 +17,7 @@ from onevalue.common.atomic_files import creating, make_directory, replacing
 from onevalue.common.data_directory import owner_of, unusable
 from onevalue.common.errors import ConfigError, LocalProtocolError, OptionError
 from onevalue.common.key_text import KEY_SIZES, KEYS_MAX, decode_key, encode_key, fingerprint
-from onevalue.common.logs import reason
+from onevalue.common.log_text import reason
 from onevalue.common.text_files import text_of
 
 T = TypeVar("T")

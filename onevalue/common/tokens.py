@@ -8,7 +8,7 @@ from enum import Enum
 from hashlib import sha256
 from pathlib import Path
 
-from onevalue.common.logs import shown
+from onevalue.common.log_text import shown
 from onevalue.common.secret_files import SecretFile, content_lines
 
 TOKENS_MAX = 64  # The most tokens in a file. Each request is compared with all of them.

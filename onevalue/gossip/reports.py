@@ -4,7 +4,8 @@ from collections.abc import Iterator, Sequence
 
 from onevalue.common.addresses import source_towards
 from onevalue.common.key_text import fingerprint
-from onevalue.common.logs import LimitedLog, shown
+from onevalue.common.log_text import shown
+from onevalue.common.logs import LimitedLog
 from onevalue.common.members import EVENT_NAME, TOO_OLD_REMEDY, MemberEvent, is_too_old, too_old_text
 from onevalue.common.membership import EngineFigures
 from onevalue.common.types import Address, host_port

@@ -20,7 +20,7 @@ from onevalue import __version__
 from onevalue.common.addresses import ANY_PORT, choose_addresses, http_at, is_numeric
 from onevalue.common.data_directory import Owner
 from onevalue.common.errors import ConfigError, LocalProtocolError, OptionError
-from onevalue.common.logs import reason
+from onevalue.common.log_text import reason
 from onevalue.common.members import CALLS_AT_GOSSIP, HTTP_TAG, MERGES_BY_KEY, VERSION_TAG
 from onevalue.common.option_text import unabbreviated
 from onevalue.common.secret_files import SecretFile

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import LoopingCall
 
-from onevalue.common.logs import shown
+from onevalue.common.log_text import shown
 from onevalue.common.services import RepeatingService
 from onevalue.node.assembly import Parts
 

@@ -24,7 +24,7 @@ from onevalue.common.atomic_files import creating, replacing
 from onevalue.common.backoff import Backoff
 from onevalue.common.deferreds import Waiters
 from onevalue.common.disk_threads import daemon_thread_pool
-from onevalue.common.logs import reason
+from onevalue.common.log_text import reason
 from onevalue.common.problems import Problem
 from onevalue.common.scheduler import cancel
 from onevalue.common.types import Reactor

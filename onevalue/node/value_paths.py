@@ -8,7 +8,7 @@ from itertools import product
 from pathlib import Path
 
 from onevalue.common.errors import OptionError
-from onevalue.common.logs import reason
+from onevalue.common.log_text import reason
 from onevalue.node.option import Option
 
 

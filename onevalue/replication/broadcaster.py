@@ -16,7 +16,8 @@ from twisted.python.failure import Failure
 
 from onevalue.common.deferreds import InFlight
 from onevalue.common.errors import ConflictError, UndecipherableError, WriteRefusedError
-from onevalue.common.logs import LimitedLog, shown
+from onevalue.common.log_text import shown
+from onevalue.common.logs import LimitedLog
 from onevalue.common.members import UserEvent
 from onevalue.common.membership import IMembership
 from onevalue.common.scheduler import AfterDelivery, cancel

@@ -21,7 +21,7 @@ from zope.interface import implementer
 
 from onevalue.common.certificate_chains import Chain
 from onevalue.common.errors import OptionError, UndecipherableError
-from onevalue.common.logs import reason
+from onevalue.common.log_text import reason
 from onevalue.common.text_files import certificates_in
 
 CA_FILE_SIZE_MAX = 1 << 20  # the maximum size of the `--ca-file`, in bytes

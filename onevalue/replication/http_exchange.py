@@ -23,7 +23,7 @@ from zope.interface import implementer
 
 from onevalue.common.errors import RemoteProtocolError, UndecipherableError
 from onevalue.common.http_client import QuietPool, Url, ignore_transfer, read_body
-from onevalue.common.logs import shown
+from onevalue.common.log_text import shown
 from onevalue.gossip.wire.encryption import ENVELOPE_SIZE_MAX, Envelope
 from onevalue.replication import Replicator
 from onevalue.replication.certificates import Authorities

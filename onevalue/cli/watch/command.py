@@ -34,12 +34,13 @@ from onevalue.cli.processes.program_runner import (
 from onevalue.cli.subcommand import Exit, Subcommand, UsageError, cell, json_text, path_in, seconds, utc
 from onevalue.cli.watch.heartbeat import Heartbeat
 from onevalue.cli.watch.own_writes import run_for_own_writes
-from onevalue.client.event_stream import AFTER_FILES, EVENTS, StateFollower
+from onevalue.client.event_stream import AFTER_FILES, StateFollower
 from onevalue.client.mover import Moved
 from onevalue.client.nodes import Nodes
 from onevalue.client.receipts import Receipts
 from onevalue.client.replica import Replica
 from onevalue.client.responses import Reading
+from onevalue.client.sse import EVENTS
 from onevalue.client.subscription import Disconnected, Received, Subscription
 from onevalue.common.errors import UnreachableError
 from onevalue.common.types import Rng

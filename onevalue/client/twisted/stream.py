@@ -10,8 +10,8 @@ from twisted.web.client import ResponseDone
 from twisted.web.http import PotentialDataLoss
 from twisted.web.iweb import IResponse
 
-from onevalue.client.event_stream import SILENCE_MAX_S
 from onevalue.client.moves import Delivery
+from onevalue.client.sse import SILENCE_MAX_S
 from onevalue.common.errors import RemoteProtocolError
 
 CLOSE_TIME_MAX_S = 2.0

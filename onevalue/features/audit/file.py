@@ -20,7 +20,8 @@ from twisted.logger import Logger
 from onevalue.common.atomic_files import replace_file, sync_name
 from onevalue.common.disk_threads import daemon_thread_pool
 from onevalue.common.errors import JournalError
-from onevalue.common.logs import LimitedLog, reason
+from onevalue.common.log_text import reason
+from onevalue.common.logs import LimitedLog
 from onevalue.common.problems import Problem
 from onevalue.common.services import RepeatingService
 from onevalue.common.types import Reactor

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from twisted.internet.defer import Deferred, DeferredList, DeferredSemaphore, TimeoutError  # noqa: A004  # Twisted's own
 
 from onevalue.common.errors import JournalError
-from onevalue.common.logs import reason
+from onevalue.common.log_text import reason
 from onevalue.common.members import HAS_LEFT, HTTP_TAG, Member, Status
 from onevalue.common.tokens import Right
 from onevalue.features.audit.changes import change_of

@@ -10,7 +10,8 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from onevalue.common.deferreds import InFlight
-from onevalue.common.logs import LimitedLog, shown
+from onevalue.common.log_text import shown
+from onevalue.common.logs import LimitedLog
 from onevalue.common.services import RepeatingService
 from onevalue.features.receipts.progress import HEARTBEAT_INTERVAL_S, TICK_S, ReceiverProgress
 from onevalue.health.program_count import ProgramCount

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import ConflictError, OneValueError
-from onevalue.common.logs import shown
+from onevalue.common.log_text import shown
 from onevalue.common.scheduler import next_turn
 from onevalue.common.tokens import Right, digest_of
 from onevalue.document.values import Value, bare_text

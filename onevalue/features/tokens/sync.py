@@ -15,7 +15,8 @@ from twisted.python.failure import Failure
 
 from onevalue.common.deferreds import InFlight
 from onevalue.common.errors import NotReadyError, RemoteProtocolError
-from onevalue.common.logs import LimitedLog, shown
+from onevalue.common.log_text import shown
+from onevalue.common.logs import LimitedLog
 from onevalue.document.values import canonical
 from onevalue.features.tokens.ledger import Entries, parse_entries
 from onevalue.features.tokens.registry import FEATURE, Registry

@@ -16,7 +16,8 @@ from twisted.logger import Logger
 
 from onevalue.common.deferreds import InFlight
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.logs import LimitedLog, shown
+from onevalue.common.log_text import shown
+from onevalue.common.logs import LimitedLog
 from onevalue.features.usage.messages import (
     parse_age,
     parse_oldest_streams,

@@ -18,7 +18,8 @@ from zope.interface import implementer
 
 from onevalue.common.addresses import is_loopback
 from onevalue.common.errors import AgentError, AwayError, LocalProtocolError
-from onevalue.common.logs import LimitedLog, shown
+from onevalue.common.log_text import shown
+from onevalue.common.logs import LimitedLog
 from onevalue.common.members import (
     CLUSTER_TAG,
     EVENT_NAME,

@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred, fail
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import JournalError
-from onevalue.common.logs import reason
+from onevalue.common.log_text import reason
 from onevalue.common.types import Reactor
 from onevalue.store.journal.condition import JournalCondition
 from onevalue.store.journal.records import Damage

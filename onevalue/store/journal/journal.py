@@ -19,7 +19,7 @@ from twisted.python.failure import Failure
 from onevalue.common.backoff import Backoff
 from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import JournalError
-from onevalue.common.logs import reason
+from onevalue.common.log_text import reason
 from onevalue.common.metrics import Histogram
 from onevalue.common.scheduler import AfterDelivery, cancel
 from onevalue.common.signals import Signal

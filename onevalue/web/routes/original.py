@@ -8,7 +8,8 @@ from twisted.logger import Logger
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import UndecipherableError
-from onevalue.common.logs import LimitedLog, shown
+from onevalue.common.log_text import shown
+from onevalue.common.logs import LimitedLog
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_MAX, VALUE_MIN
 from onevalue.replication.http_exchange import handle_sync_request

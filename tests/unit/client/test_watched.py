@@ -12,8 +12,8 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.client import Client, Reading
-from onevalue.client.event_stream import SILENCE_MAX_S
 from onevalue.client.reconnection import HEDGE_AFTER_S, RETRY_MAX_S, RETRY_MIN_S
+from onevalue.client.sse import SILENCE_MAX_S
 from onevalue.client.twisted.api import TIMEOUT_S
 from onevalue.client.twisted.stream import CLOSE_TIME_MAX_S
 from onevalue.document.values import Value

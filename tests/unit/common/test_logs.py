@@ -5,7 +5,8 @@ from twisted.logger import Logger, LogLevel
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.logs import LINES_MAX, PERIOD_S, SHOWN_MAX, LimitedLog, shown
+from onevalue.common.log_text import SHOWN_MAX, shown
+from onevalue.common.logs import LINES_MAX, PERIOD_S, LimitedLog
 
 
 class LogLinesTests(SynchronousTestCase):

@@ -147,6 +147,12 @@ class AudienceTests(FlagTestCase):
             [warning] = self.run_("set", argument)[2].splitlines()
             assert "drops the audience of .shop.nav, unlike `onevalue flag .shop.nav off`" in warning
 
+    def test_a_switch_with_a_token_file_imports_neither_twisted_nor_the_stream_client(self):
+        program = "import sys, onevalue.cli.flags.command, onevalue.common.tokens; print(*sys.modules)"
+        modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+        assert "twisted" not in modules
+        assert "onevalue.client.event_stream" not in modules
+
     def test_the_evaluator_is_imported_lazily(self):
         program = "import sys, onevalue.cli.flags.command; sys.exit(bool({'openfeature', 'twisted'} & {*sys.modules}))"
         subprocess.run([sys.executable, "-c", program], check=True)
