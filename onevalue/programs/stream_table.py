@@ -46,6 +46,7 @@ class StreamTable:
         self._closed: OrderedDict[str, Stream] = OrderedDict()  # these two are roughly in the order of ending
         self._lost: OrderedDict[str, Stream] = OrderedDict()
         self._unreplaced: dict[Label, list[Unreplaced]] = {}
+        self._exited: dict[Label, list[Stream]] = {}  # apart, because a deployment leaves thousands
         self._outdated: set[Label] = set()
 
     def __iter__(self) -> Iterator[Stream]:
@@ -113,6 +114,7 @@ class StreamTable:
             del self._by_label[stream.label]
             self._outdated.discard(stream.label)
             self._unreplaced.pop(stream.label, None)
+            self._exited.pop(stream.label, None)
         process = self._processes.get((stream.name, stream.process))
         if process is not None and process.last is stream:
             del self._processes[stream.name, stream.process]
@@ -128,12 +130,20 @@ class StreamTable:
                 self.remove(oldest)
 
     def unreplaced(self, now: float) -> list[Unreplaced]:
-        """Return the ended streams whose programs have not returned to any member."""
+        """Return the ended streams whose programs may still run, and have not returned to any member."""
+        self._refresh(now)
+        results = (result for group in self._unreplaced.values() for result in group)
+        return [result for result in results if now - result.stream.ended_s < REMEMBERED_S]
+
+    def exited(self, now: float, within_s: float) -> list[Stream]:
+        """Return the streams that their own programs have recently closed, and that no later stream has replaced."""
+        self._refresh(now)
+        return [stream for group in self._exited.values() for stream in group if now - stream.ended_s < within_s]
+
+    def _refresh(self, now: float) -> None:
         self.prune(now)
         for label in list(self._outdated):
             self._replay(label)
-        results = (result for group in self._unreplaced.values() for result in group)
-        return [result for result in results if now - result.stream.ended_s < REMEMBERED_S]
 
     def _replay(self, label: Label) -> None:
         self._outdated.discard(label)
@@ -149,8 +159,12 @@ class StreamTable:
             if stream.ending is not None and (process is None or process.last is stream):
                 ended.append(stream)
         self._unreplaced.pop(label, None)
-        if results := unreplaced(begun, ended):
-            self._unreplaced[label] = results
+        self._exited.pop(label, None)
+        for result in unreplaced(begun, ended):
+            if result.stream.ending is Ending.CLOSED and not self.joint_endings.includes(result.stream):
+                self._exited.setdefault(label, []).append(result.stream)
+            else:
+                self._unreplaced.setdefault(label, []).append(result)
 
     def _add_to_process(self, stream: Stream) -> None:
         process = self._processes.setdefault((stream.name, stream.process), _Process(stream, stream))
@@ -162,7 +176,7 @@ class StreamTable:
             process.last = stream
 
     def _index(self, stream: Stream) -> None:
-        self.joint_endings.add(stream)
+        self._outdated |= self.joint_endings.add(stream)
         self.unconfirmed.add(stream)
         self._outdated.add(stream.label)
         if stream.ending is None:
@@ -175,7 +189,7 @@ class StreamTable:
             self._lost[stream.id] = stream
 
     def _unindex(self, stream: Stream) -> None:
-        self.joint_endings.remove(stream)
+        self._outdated |= self.joint_endings.remove(stream)
         self.unconfirmed.remove(stream)
         self._outdated.add(stream.label)
         self._closed.pop(stream.id, None)

@@ -1,12 +1,13 @@
 """Which ended streams count as replaced."""
 
 from math import inf
+from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.programs import stream_table
 from onevalue.programs.stream_table import StreamTable
-from onevalue.programs.streams import REMEMBERED_S, Ending, Stream
+from onevalue.programs.streams import REMEMBERED_S, Ending, Stream, Traits
 
 FAILED, CLOSED = Ending.FAILED, Ending.CLOSED
 
@@ -73,3 +74,32 @@ class TableTests(SynchronousTestCase):
         for number in range(10):
             self.add(f"job{number}", 2, CLOSED, 3, name="cron")
         assert (self.missing(), len(list(self.table)), self.table.overflowed_s) == ({"lost": False}, 4, 100)
+
+
+class ExitTests(SynchronousTestCase):
+    def setUp(self):
+        self.table = StreamTable()
+
+    def close(self, name, ended_s):
+        """Close the only stream of an application, which has a host of its own behind a proxy."""
+        fields = {"member": "n1", "address": "10.2.0.7", "began_s": 0, "traits": Traits(hostname=name)}
+        stream = Stream(id=name, name=name, ending=CLOSED, ended_s=ended_s, **fields)
+        self.table.add(stream)
+        return stream
+
+    def test_an_exit_is_listed_apart_while_it_is_recent(self):
+        stream = self.close("api", 50)
+        assert self.table.unreplaced(100) == []
+        assert self.table.exited(100, within_s=51) == [stream]
+        assert self.table.exited(100, within_s=50) == []
+
+    def test_the_endings_of_other_applications_decide_what_is_an_exit(self):
+        rng = Random(0)
+        streams = []
+        for number in range(300):
+            streams.append(self.close(f"app{number}", rng.uniform(1, 5)))
+            if len(streams) > 5:
+                self.table.remove(streams.pop(rng.randrange(len(streams))))
+            joint = set(filter(self.table.joint_endings.includes, streams))
+            assert {stream for stream, _ in self.table.unreplaced(10)} == joint
+            assert set(self.table.exited(10, within_s=10)) == set(streams) - joint
