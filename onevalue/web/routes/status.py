@@ -92,15 +92,15 @@ class StatusRoutes:
 
         The parameters `majority` and `writable` each add a requirement.
         """
-        here = self._context.health.here()
+        context = self._context
         unmet = self._unmet_requirement(request)
-        if why := here.not_ready or unmet:
+        if why := context.writer.not_ready or unmet:
             request.setResponseCode(503)
             return respond_text(request, f"{why}\n".encode())
-        if here.disk is not None:  # still 200: most clients only read, and this node can serve them
-            return respond_text(request, f"ready, but writes are refused: {here.disk}\n".encode())
-        if here.missed is not None:
-            return respond_text(request, f"ready, but {here.missed}\n".encode())
+        if disk := context.journal.problem:  # still 200: most clients only read, and this node can serve them
+            return respond_text(request, f"ready, but writes are refused: {disk}\n".encode())
+        if missed := context.health.missed():
+            return respond_text(request, f"ready, but {missed}\n".encode())
         return respond_text(request, b"ready\n")
 
     def _unmet_requirement(self, request: IRequest) -> str | None:
