@@ -5,13 +5,15 @@ a node reports only switches whose write it saw itself.
 """
 
 import sqlite3
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from math import inf
 from typing import NamedTuple
 
+from onevalue.document.diffs import differences
 from onevalue.document.paths import Path, find, leaves
 from onevalue.document.values import Value
 from onevalue.flags.shapes import is_browser_entry
+from onevalue.store.crdt.causal import CausalContext
 from onevalue.store.crdt.registers import is_within, register_of, value_at
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.journal.sqlite_rows import from_blob, has_table, skipping_damage
@@ -30,27 +32,51 @@ class SwitchOff(NamedTuple):
     message: str = ""
 
 
-def stale_switches_in(state: State, now: float) -> dict[Stamp, list[Path]]:
-    """Return the keys that have been false for STALE_AGE_MIN_S to STALE_AGE_MAX_S, by the write that last set them.
+class FalseKeys:
+    """The keys that are false, by the write that last set them. A key that a rollout is turning on is not false."""
 
-    Two kinds of key are excluded: keys with an override, which expires anyway, and keys that a rollout is turning on.
-    """
-    context = context_of(state)
-    found: dict[Stamp, list[Path]] = {}
-    overridden = {override.path for override in context.overrides}
+    def __init__(self) -> None:
+        self._document: Value = None
+        self._context = CausalContext()
+        self._stamps: dict[Path, Stamp] = {}
+        self._paths: dict[Stamp, set[Path]] = {}
 
-    def is_in_period(stamp: Stamp) -> bool:
-        return STALE_AGE_MIN_S <= now - stamp.wall_time < STALE_AGE_MAX_S
+    def update(self, state: State) -> None:
+        """Visit the keys whose value or stamp has changed since the last call."""
+        context = context_of(state)
+        changed = {difference.path for difference in differences(self._document, state.newest)}
+        if () not in changed:
+            changed |= context.stamps.differences(self._context.stamps)
+        outermost = (path for path in changed if not (path and is_within(path[:-1], changed)))
+        for root in outermost:
+            for path in _false_keys(self._document, root):
+                self._remove(path)
+            for path in _false_keys(state.newest, root):
+                self._add(path, context.stamps.nearest(register_of(state.value, path)))
+        self._document = state.newest
+        self._context = context
 
-    written = {path for path, stamp in context.stamps.items() if is_in_period(stamp)}
-    outermost = (path for path in written if not (path and is_within(path[:-1], written)))
-    for root in outermost:
-        for path, value in leaves(value_at(state.newest, root), root):
-            if value is False and not is_within(path, overridden) and not is_browser_entry(path):
-                stamp = context.stamps.nearest(register_of(state.value, path))
-                if is_in_period(stamp):
-                    found.setdefault(stamp, []).append(path)
-    return found
+    def stale_writes(self, now: float) -> list[Stamp]:
+        return [stamp for stamp in self._paths if STALE_AGE_MIN_S <= now - stamp.wall_time < STALE_AGE_MAX_S]
+
+    def set_by(self, stamp: Stamp) -> frozenset[Path]:
+        return frozenset(self._paths.get(stamp, ()))
+
+    def _add(self, path: Path, stamp: Stamp) -> None:
+        self._stamps[path] = stamp
+        self._paths.setdefault(stamp, set()).add(path)
+
+    def _remove(self, path: Path) -> None:
+        stamp = self._stamps.pop(path)
+        self._paths[stamp].remove(path)
+        if not self._paths[stamp]:
+            del self._paths[stamp]
+
+
+def _false_keys(document: Value, root: Path) -> Iterator[Path]:
+    for path, value in leaves(value_at(document, root), root):
+        if value is False and not is_browser_entry(path):
+            yield path
 
 
 def switch_offs(connection: sqlite3.Connection, wanted: Mapping[Stamp, Collection[Path]]) -> dict[Stamp, SwitchOff]:

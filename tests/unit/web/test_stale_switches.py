@@ -129,3 +129,19 @@ class StaleSwitchTests(SynchronousTestCase):
         assert (response.status, response.json["left_off"]) == (200, [])
         self.journal.hangs = False
         assert self.paths() == [".checkout"]
+
+    def test_a_switch_that_was_thrown_again_between_two_requests_starts_over(self) -> None:
+        for _ in range(2):
+            self.write({"shop": {"checkout": True}})
+            self.write({"shop": {"checkout": False}})
+            assert self.paths() == []
+            self.later(STALE_AGE_MIN_S)
+            assert self.paths() == [".shop.checkout"]
+
+    def test_a_switch_goes_with_its_group(self) -> None:
+        self.write({"shop": {"checkout": True}})
+        self.write({"shop": {"checkout": False}})
+        self.later(STALE_AGE_MIN_S)
+        assert self.paths() == [".shop.checkout"]
+        self.write({"shop": False})
+        assert self.paths() == []
