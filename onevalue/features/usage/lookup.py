@@ -1,5 +1,6 @@
 """Find who checks a flag, and who could read it without reporting that. Nodes and the command share this."""
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
@@ -288,11 +289,15 @@ def unknown_names(
     """Return the checks of missing flags, the newest of each application first. A missing setting is not listed."""
     found = []
     for application, record in records.items():
-        own = []
+        names_by_facts = defaultdict(list)
         for name in filterfalse(exists, record.checks):
-            facts = of_running_processes(record.checks[name], restarts_s.get(application))
-            is_flag = WantedType.BOOLEAN in times_of(facts, TYPE) or name.endswith(VARIANT_SUFFIX)
-            if facts and is_flag and now_s - last_check_s(facts) <= UNKNOWN_KEPT_S:
-                own.append(UnknownName(name, application, last_check_s(facts)))
-        found += sorted(own, key=lambda unknown: (-unknown.time_s, unknown.name))[:UNKNOWN_PER_APPLICATION_MAX]
+            names_by_facts[record.checks[name]].append(name)
+        own: list[tuple[int, str]] = []  # each name after its age
+        for all_facts, names in names_by_facts.items():
+            facts = of_running_processes(all_facts, restarts_s.get(application))
+            if facts and (age_s := now_s - last_check_s(facts)) <= UNKNOWN_KEPT_S:
+                is_boolean = WantedType.BOOLEAN in times_of(facts, TYPE)
+                own += [(age_s, name) for name in names if is_boolean or name.endswith(VARIANT_SUFFIX)]
+        for age_s, name in sorted(own)[:UNKNOWN_PER_APPLICATION_MAX]:
+            found.append(UnknownName(name, application, now_s - age_s))
     return found
