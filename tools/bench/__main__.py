@@ -19,6 +19,7 @@ from functools import partial
 from pathlib import Path
 
 from tools.bench import (
+    age,
     browsers,
     capacity,
     checks,
@@ -47,6 +48,7 @@ BENCHMARKS: dict[str, Callable[..., str]] = {
     "watch": main_job.main_job,
     "writers": writers.writers,
     "day": day,
+    "age": age.age,
     "reads": throughput.reads,
     "flags": throughput.flags,
     "browsers": browsers.browsers,

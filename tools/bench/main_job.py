@@ -78,7 +78,7 @@ class OneValue(System):
         self._stream = patch_stream(self._watcher)
 
     def receive(self, text: str) -> None:
-        _read_until(self._stream, text)
+        read_until(self._stream, text)
 
 
 class Etcd(System):
@@ -96,7 +96,7 @@ class Etcd(System):
         self._stream = self._watcher.getresponse()
 
     def receive(self, text: str) -> None:
-        _read_until(self._stream, _base64(text))
+        read_until(self._stream, _base64(text))
 
 
 class Consul(System):
@@ -146,7 +146,7 @@ def patch_stream(connection: HTTPConnection) -> HTTPResponse:
     """Watch a node as our clients do, and skip the first event, which has the whole document."""
     connection.request("GET", "/v1/watch", headers={"OneValue-Patches": "1"})
     stream = connection.getresponse()
-    _read_until(stream, "data:")
+    read_until(stream, "data:")
     return stream
 
 
@@ -219,7 +219,7 @@ def _other_writes(system: System) -> Iterator[None]:
         writing.result()
 
 
-def _read_until(stream: HTTPResponse, text: str) -> None:
+def read_until(stream: HTTPResponse, text: str) -> None:
     if not any(text.encode() in line for line in stream):
         raise ConnectionError(f"a stream ended before {text}")
 
