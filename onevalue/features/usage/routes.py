@@ -1,6 +1,7 @@
 """Receive reports, and serve the table to the command and the page."""
 
-from collections import Counter
+from collections import defaultdict
+from itertools import islice, zip_longest
 from typing import Any, Final
 
 from twisted.internet.interfaces import IReactorTime
@@ -19,7 +20,6 @@ from onevalue.flags.audiences.buckets import USER
 from onevalue.flags.export import Export
 from onevalue.flags.listing import SETTLED_AFTER_S
 from onevalue.flags.shapes import GROUP, VARIANT, VARIANT_SUFFIX, kind_of
-from onevalue.programs.streams import Application
 from onevalue.web.requests import require_json, text
 from onevalue.web.responses import ProblemError, respond_json
 
@@ -95,17 +95,22 @@ class UsageRoutes:
 
 def listed_unknown(usage: Usage) -> list[dict[str, Any]]:
     """Return each name with its programs and its age. Applications take turns, so that none can fill the list."""
-    positions: Counter[Application] = Counter()
-    ranks: dict[str, int] = {}
-    programs: dict[str, set[str]] = {}
-    times_s: dict[str, int] = {}
-    for name, application, time_s in usage.unknown:
-        times_s[name] = max(time_s, times_s.get(name, time_s))
-        positions[application] += 1
-        ranks[name] = min(positions[application], ranks.get(name, positions[application]))
-        programs.setdefault(name, set()).add(application.name)
-    first = sorted(programs, key=lambda name: (ranks[name], name))[:UNKNOWN_LISTED_MAX]
-    return [{"name": name, "programs": sorted(programs[name]), "age_s": usage.now_s - times_s[name]} for name in first]
+    names_by_application = defaultdict(list)
+    checks_by_name = defaultdict(list)
+    for unknown in usage.unknown:
+        names_by_application[unknown.application].append(unknown.name)
+        checks_by_name[unknown.name].append(unknown)
+    names: dict[str, None] = {}
+    for turn in zip_longest(*names_by_application.values()):
+        names |= dict.fromkeys(sorted(set(turn) - {None}))
+        if len(names) >= UNKNOWN_LISTED_MAX:
+            break
+    listed = []
+    for name in islice(names, UNKNOWN_LISTED_MAX):
+        programs = {check.application.name for check in checks_by_name[name]}
+        time_s = max(check.time_s for check in checks_by_name[name])
+        listed.append({"name": name, "programs": sorted(programs), "age_s": usage.now_s - time_s})
+    return listed
 
 
 def _creatable(name: str, flags: Export) -> str | None:
