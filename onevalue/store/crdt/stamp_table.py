@@ -10,6 +10,7 @@ from typing import Any
 from onevalue.common.caching import cached_property
 from onevalue.document.paths import ABSENT, Path
 from onevalue.document.values import Value
+from onevalue.store.crdt.layered_map import LayeredMap
 from onevalue.store.crdt.registers import value_at
 from onevalue.store.crdt.stamps import NO_STAMP, Stamp
 
@@ -19,7 +20,7 @@ _CHECKSUM_SIZE = 8
 _MODULUS = 1 << 8 * _CHECKSUM_SIZE
 
 
-class StampTable(dict[Path, Stamp]):
+class StampTable(LayeredMap[Path, Stamp]):
     """The last permanent write of each key. A table is immutable: `updated` and `stamped` return copies.
 
     An existing key without an entry inherits the stamp of its parent. A stamp without a writer stands for an unknown
@@ -40,31 +41,32 @@ class StampTable(dict[Path, Stamp]):
 
     def stamped(self, stamps: Mapping[Path, Stamp], permanent: Value) -> "StampTable":
         """Return the table in which these keys have these stamps. Keys that `permanent` lacks become tombstones."""
-        draft = StampTable(self)
         changes = dict[Path, Stamp | None]()
         gone = set[Path]()
         for path in sorted(stamps, key=len):  # parents first: an entry that would be inherited anyway is omitted
             stamp = stamps[path]
-            old = draft.pop(path, None)
+            old = self.get(path)
             is_gone = value_at(permanent, path) is ABSENT
             if is_gone:
                 gone.add(path)
-            implied = NO_STAMP if is_gone else draft.nearest(path[:-1])
-            if stamp[:3] != implied[:3]:
-                draft[path] = stamp
-            if draft.get(path) != old or (old is not None and is_gone != (path in self.removed)):
-                changes[path] = draft.get(path)
+            implied = NO_STAMP if is_gone else self._inherited(path, changes)
+            new = None if stamp[:3] == implied[:3] else stamp
+            if new != old or (old is not None and is_gone != (path in self.removed)):
+                changes[path] = new
         return self.updated(changes, gone)
+
+    def _inherited(self, path: Path, changes: Mapping[Path, Stamp | None]) -> Stamp:
+        """Return the entry of a key's nearest ancestor that has one after these changes."""
+        while path:
+            path = path[:-1]
+            if found := changes.get(path, self.get(path)):
+                return found
+        return NO_STAMP
 
     def updated(self, changes: Mapping[Path, Stamp | None], tombstones: Collection[Path] = ()) -> "StampTable":
         if not changes:
             return self
-        table = StampTable(self)
-        for path, stamp in changes.items():
-            if stamp is None:
-                table.pop(path, None)
-            else:
-                table[path] = stamp
+        table: StampTable = self.with_changes(changes)
         gone = {path for path in changes if path in tombstones and path in table}
         is_same = not gone and self.removed.isdisjoint(changes)
         table.removed = self.removed if is_same else self.removed.difference(changes) | gone
@@ -106,7 +108,9 @@ class StampTable(dict[Path, Stamp]):
         """Return the paths whose entries differ. This is fast if the table was recently derived from the other."""
         paths = self.changed_since(earlier.checksum) if self._log else None
         if paths is None:
-            return {path for path, stamp in self.items() if earlier.get(path) != stamp} | (earlier.keys() - self.keys())
+            old = earlier.flat()
+            new = self.flat()
+            return {path for path, stamp in new.items() if old.get(path) != stamp} | (old.keys() - new.keys())
         return {path for path in paths if earlier.get(path) != self.get(path)}
 
     def paths_to_update(self, earlier: "StampTable") -> set[Path]:
