@@ -5,7 +5,7 @@ from dataclasses import replace
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.store.crdt.causal import CausalContext
-from onevalue.store.crdt.cursor import Cursor
+from onevalue.store.crdt.cursor import Cursor, update_for
 from onevalue.store.crdt.merging import contains, is_ancestor, is_bare, is_intact, merge
 from onevalue.store.crdt.overrides import seems_expired
 from onevalue.store.crdt.stamp_table import StampTable
@@ -61,6 +61,12 @@ class AncestryTests(SynchronousTestCase):
         assert CausalContext(versions={"a": 7, "c": 4}).knows(stamp, holder)
         assert not CausalContext(versions={"a": 6, "c": 4}).knows(stamp, holder)
 
+    def test_every_state_knows_the_stamp_of_a_key_that_was_never_written(self):
+        assert EMPTY.context.knows(FIRST.view.stamp(("missing",)), FIRST.context)
+
+    def test_without_contexts_an_equal_state_of_another_node_overwrites_nothing(self):
+        assert is_intact(FIRST.changed(context=None), "a", FIRST.changed(origin="b"))
+
     def test_a_write_counts_only_for_its_own_node(self):
         context = CausalContext(versions={"b~run1": 5})
         assert [host for host in "abc" if context.has_write_of(host, 5)] == ["b"]
@@ -97,3 +103,10 @@ class CursorTests(SynchronousTestCase):
     def test_a_member_that_has_pruned_the_common_writers_is_still_related(self):
         pruned = FIRST.changed(context=replace(FIRST.context, versions={"b": 9}, versions_floor=5))
         assert not Cursor.of(FIRST).is_unrelated(Cursor.of(pruned))
+
+    def test_the_changes_of_a_cursor_omit_its_unchanged_fields(self):
+        assert Cursor.of(FIRST).changes_to(Cursor.of(write(FIRST, {"x": 2}))) == {"@a": 2}
+
+    def test_a_cursor_keeps_a_rollout_that_the_member_has_not_seen(self):
+        cursor = replace(Cursor.of(write(FIRST, {"x": 2})), rollout=(2, "a"))
+        assert update_for(cursor, FIRST).cursor.rollout == (2, "a")

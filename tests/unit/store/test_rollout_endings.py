@@ -1,0 +1,33 @@
+"""Which writes and merges end a rollout."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.types import Generation
+from onevalue.document.values import SMALL_SIZE_MAX
+from onevalue.store.crdt.local_writes import SETS_STAGE, apply_write
+from onevalue.store.crdt.merging import merge
+from onevalue.store.crdt.rebasing import ends_rollout
+from onevalue.store.stage import Stage, staged
+from onevalue.store.state import State
+from tests.support.store.writes import EMPTY, write
+
+FIRST = write(EMPTY, {"x": 1})
+
+
+def rolled_out(base, *hosts):
+    whole = staged(base.value, Stage(hosts, {"x": 2}), SMALL_SIZE_MAX)
+    return apply_write(base, State(Generation(base.generation + 1), whole), "b", SETS_STAGE)
+
+
+class EndingTests(SynchronousTestCase):
+    def test_a_write_beside_a_rollout_does_not_end_it(self):
+        stage = Stage(("a",), {"x": 2, "y": 1}, id="r1")
+        old = {"x": 1, "y": 1}
+        assert not ends_rollout(stage, old, {"x": 1, "y": 2})
+        assert not ends_rollout(stage, old, old, named=[("y",)])
+
+    def test_the_end_of_a_rollout_without_an_id_beats_concurrent_stages(self):
+        started = rolled_out(FIRST, "a")
+        advanced = rolled_out(rolled_out(started, "a", "b"), "a", "b", "c")
+        assert advanced.stage is not None
+        assert merge(write(started, {}), advanced).stage is None
