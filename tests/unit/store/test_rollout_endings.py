@@ -7,6 +7,7 @@ from onevalue.document.values import SMALL_SIZE_MAX
 from onevalue.store.crdt.local_writes import SETS_STAGE, apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.rebasing import ends_rollout
+from onevalue.store.crdt.stamps import TICK_S
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from tests.support.store.writes import EMPTY, write
@@ -31,3 +32,11 @@ class EndingTests(SynchronousTestCase):
         advanced = rolled_out(rolled_out(started, "a", "b"), "a", "b", "c")
         assert advanced.stage is not None
         assert merge(write(started, {}), advanced).stage is None
+
+    def test_a_rollback_and_a_promotion_are_backdated_by_fixed_amounts(self):
+        # Each receiver derives these stamps itself, so all releases must agree on them.
+        stage = Stage(("a",), {"x": 2}, id="r1", start=FIRST.context.latest)
+        started = apply_write(FIRST, State(Generation(2), staged(FIRST.value, stage, SMALL_SIZE_MAX)), "a", SETS_STAGE)
+        for value, delay_s in ((FIRST.value, TICK_S / 2), (stage.next, TICK_S / 4)):
+            ended = apply_write(started, State(Generation(3), value, "a", 9.0), "a", SETS_STAGE)
+            assert ended.view.stamp(("x",)).time == FIRST.time + delay_s
