@@ -40,9 +40,9 @@ class LimitTests(SynchronousTestCase):
         assert layers.excess(2 * MERGED_SIZE_MAX) > 0
 
     def test_overrides_count_towards_the_size_of_the_document(self):
-        layers = Layers({"x": "x" * 70}, frozenset([override_of("y", b"1" * 30)]))
+        layers = Layers({"x": "x" * 25}, frozenset([override_of("y", b"1" * 30)]))
         size = layers.excess(0)
-        assert size > 70 + 30
+        assert size > 25 + 30
         for size_max in range(size + 1):
             assert layers.excess(size_max) == size - size_max
 
