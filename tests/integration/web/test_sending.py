@@ -11,10 +11,12 @@ import weakref
 
 from twisted.internet.address import IPv4Address
 from twisted.internet.error import ConnectionDone
+from twisted.internet.interfaces import ISSLTransport
 from twisted.internet.task import Clock
 from twisted.internet.tcp import Server
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
+from zope.interface import implementer
 
 from onevalue.web.server.connection import RESPONSE_PIECE_SIZE, RESPONSE_TIME_MAX_S, WHOLE_COPIES_MAX
 from tests.fuzz.fuzz_reads import GET, VALUE
@@ -63,6 +65,14 @@ class Turns(Clock):
             else:
                 self.removeWriter(transport)
                 transport.connectionLost(Failure(why))
+
+
+@implementer(ISSLTransport)
+class TlsWire(PausingWire):
+    """A slow client that the server takes for a TLS connection."""
+
+    def setTcpNoDelay(self, _enabled: bool) -> None:
+        pass
 
 
 class SendingTests(SynchronousTestCase):
@@ -213,6 +223,19 @@ class SendingTests(SynchronousTestCase):
             self.add_slow_client()
         held_size, _ = tracemalloc.get_traced_memory()
         assert held_size < len(LARGE)
+
+    def test_a_cached_large_response_is_encrypted_in_pieces(self) -> None:
+        self.request_large_value(VALUE)
+        self.node.send(self.node.connect(kind=TlsWire), VALUE)
+        wire = self.node.connect(kind=TlsWire)
+        self.node.send(wire, VALUE)
+        assert self.count == 1
+        assert len(wire.value()) == RESPONSE_PIECE_SIZE
+
+    def test_a_lost_tls_transport_does_not_refer_back_to_its_connection(self) -> None:
+        wire = self.node.connect(kind=TlsWire)
+        wire.lose()
+        assert wire.producer is None
 
     def test_a_rejected_client_gets_its_response_while_still_sending(self) -> None:
         """The server keeps reading, because a reset would discard the response in flight."""
