@@ -72,10 +72,14 @@ def respond_state(request: IRequest, state: State, more: Mapping[str, object]) -
     """Respond with `state_text`. Set all other headers first: a large value is written at once, to avoid a copy."""
     if len(state.text) < LARGE_RESPONSE_SIZE:
         return respond_json_bytes(request, state_text(state, more))
-    end = _state_end(state, more)
     request.setHeader(b"Content-Type", JSON)
-    request.setHeader(b"Content-Length", b"%d" % (len(_STATE_START) + len(state.text) + len(end)))
-    request.write(_STATE_START)
+    return _respond_around(request, _STATE_START, state, _state_end(state, more))
+
+
+def _respond_around(request: IRequest, start: bytes, state: State, end: bytes) -> bytes:
+    """Write `start` and the store's own encoding of the value, and return `end`."""
+    request.setHeader(b"Content-Length", b"%d" % (len(start) + len(state.text) + len(end)))
+    request.write(start)
     request.write(state.text)
     return end
 
@@ -157,21 +161,32 @@ class ProblemError(Exception):
         return object_text({**document, **self.extras})
 
 
+def _has_json_errors(path: bytes) -> bool:
+    return path == b"/v1" or path.startswith(b"/v1/")
+
+
 def problem_body(path: bytes, problem: ProblemError) -> tuple[bytes, bytes]:
     """Return the content type and body of an error response to a request for `path`."""
-    if path != b"/v1" and not path.startswith(b"/v1/"):
+    if not _has_json_errors(path):
         return TEXT, problem.detail.encode("utf-8", "replace") + b"\n"
     return PROBLEM_JSON, problem.as_json()
 
 
 def respond_problem(request: IRequest, problem: ProblemError) -> bytes:
-    content_type, body = problem_body(request.path, problem)
     request.setResponseCode(problem.status, problem.title.encode())  # Twisted has no reason phrase for 421 or 422
-    request.setHeader(b"Content-Type", content_type)
-    request.setHeader(b"Content-Length", b"%d" % len(body))
     request.setHeader(b"X-Content-Type-Options", b"nosniff")  # the detail may quote the request
     for name, value in problem.headers.items():
         request.setHeader(name.encode(), value.encode())
+    extras = dict(problem.extras)
+    current = extras.pop("current", None)
+    if isinstance(current, State) and len(current.text) >= LARGE_RESPONSE_SIZE and _has_json_errors(request.path):
+        others = ProblemError(problem.status, problem.detail, extras=extras).as_json()
+        start = b'%b, "current": %b' % (others.removesuffix(b"}"), _STATE_START)
+        request.setHeader(b"Content-Type", PROBLEM_JSON)
+        return _respond_around(request, start, current, _state_end(current, None) + b"}")
+    content_type, body = problem_body(request.path, problem)
+    request.setHeader(b"Content-Type", content_type)
+    request.setHeader(b"Content-Length", b"%d" % len(body))
     return body
 
 

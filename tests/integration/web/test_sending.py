@@ -224,6 +224,19 @@ class SendingTests(SynchronousTestCase):
         held_size, _ = tracemalloc.get_traced_memory()
         assert held_size < len(LARGE)
 
+    def test_errors_share_that_copy_too(self) -> None:
+        too_early = LAST_VALUE.replace(b"/v1/value", b"/v1/value?min_generation=99")
+        self.request_large_value(too_early)
+        tracemalloc.start()
+        self.addCleanup(tracemalloc.stop)
+        for _ in range(5):
+            self.node.send(self.node.connect(kind=PausingWire), too_early)
+        held_size, _ = tracemalloc.get_traced_memory()
+        assert held_size < len(LARGE)
+        [problem] = map(json.loads, self.bodies_until_closed())
+        assert problem["status"] == 504
+        assert problem["current"]["value"] == LARGE
+
     def test_a_cached_large_response_is_encrypted_in_pieces(self) -> None:
         self.request_large_value(VALUE)
         self.node.send(self.node.connect(kind=TlsWire), VALUE)
