@@ -64,9 +64,11 @@ class Link:
         silence_max_s: the idle timeout for the next read.
         is_resolving: whether it waits for DNS.
         address: the IP address of its peer, once it is connected.
+        known_address: the IP address to connect to, without DNS.
     """
 
     def __init__(self) -> None:
+        self.known_address: str | None = None
         self.silence_max_s = SILENCE_MAX_S
         self.is_interrupted = False
         self.is_resolving = False
@@ -132,6 +134,7 @@ def _exchange(url: str, request: Request, timeout_s: float, ca_file: str | None,
         return NotSent(reason_of(error))
     with sock:
         try:
+            peer = sock.getpeername()[0]
             response = send_request(sock, deadline, url, request)
             body = response.read(RESPONSE_SIZE_MAX + 1)
             if len(body) > RESPONSE_SIZE_MAX:
@@ -139,7 +142,7 @@ def _exchange(url: str, request: Request, timeout_s: float, ca_file: str | None,
             if response.length:  # truncated body, which http.client does not report
                 return Lost(TRUNCATED)
             fitness = parse_fitness(response.getheader(FITNESS_HEADER))
-            return Response(response.status, response.getheader("ETag"), body, fitness)
+            return Response(response.status, response.getheader("ETag"), body, fitness, peer)
         except (OSError, HTTPException) as error:
             return Lost(reason_of(error))
 
@@ -156,7 +159,7 @@ def streaming(
     """
     link.is_resolving = True
     try:
-        addresses = _resolve(url)
+        addresses = _resolve(url, link.known_address)
     finally:
         link.is_resolving = False
     deadline = Deadline(timeout_s)

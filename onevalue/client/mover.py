@@ -68,21 +68,22 @@ class Mover:
 
     def _search(self, fitness: Fitness) -> None:
         try:
-            for url in better_urls(self._nodes, self._other_urls, fitness, QUERY_TIME_MAX_S):
+            for url, address in better_urls(self._nodes, self._other_urls, fitness, QUERY_TIME_MAX_S):
                 with self.lock:
                     if self._has_ended:
                         return
-                    if new := self._open(url):
+                    if new := self._open(url, address):
                         self.moved = Moved(new, move_text(self._old.url, url, fitness))
                         self._leave()
                         return
         finally:
             self._is_searching = False
 
-    def _open(self, url: str) -> Attempt | None:
+    def _open(self, url: str, address: str | None) -> Attempt | None:
         """Return a stream that has delivered a state in time."""
         finished = threading.Event()
         new = Attempt(self._nodes, url, lambda _: finished.set())
+        new.link.known_address = address  # a lookup could take longer than the whole delivery may
         self._new = new
         new.start_until_delivery(asking_for_fitness(self._follower.requests(self._path)))
         if finished.wait(DELIVERY_TIME_MAX_S) and new.error is None and not self._has_ended:

@@ -42,6 +42,7 @@ class Response:
     etag: str | None
     body: bytes
     fitness: Fitness | None = None
+    address: str | None = field(default=None, compare=False)  # the IP address that sent it, if known
 
 
 @dataclass(frozen=True)

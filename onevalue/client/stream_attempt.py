@@ -32,11 +32,14 @@ class Streams(Protocol):
         """Send a request to one node."""
 
 
-def better_urls(nodes: Streams, urls: Sequence[str], ours: Fitness | None, time_s: float) -> Iterator[str]:
-    """Query these nodes in turn, for at most `time_s` each, and yield those that a reader should prefer."""
+def better_urls(
+    nodes: Streams, urls: Sequence[str], ours: Fitness | None, time_s: float
+) -> Iterator[tuple[str, str | None]]:
+    """Query these nodes in turn, for at most `time_s` each. Yield the URL and IP address of each better one."""
     for url in urls:
-        if moves.is_better(nodes.send(url, moves.FITNESS_QUERY, time_s - nodes.timeout_s), ours):
-            yield url
+        outcome = nodes.send(url, moves.FITNESS_QUERY, time_s - nodes.timeout_s)
+        if isinstance(outcome, Response) and moves.is_better(outcome, ours):
+            yield url, outcome.address
 
 
 class Attempt:
@@ -92,7 +95,7 @@ class Attempt:
             return self._open(self.url, moves.requiring_fitness(requests))
         except moves.UnfitNodeError as error:
             fitness = error.fitness
-        for url in better_urls(self._nodes, alternatives, fitness, moves.opening_query_time_s(fitness)):
+        for url, _ in better_urls(self._nodes, alternatives, fitness, moves.opening_query_time_s(fitness)):
             with suppress(*FAILURES):
                 return self._open(url, requests)
         return self._open(self.url, requests)

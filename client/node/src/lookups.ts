@@ -7,8 +7,9 @@ import { isIP, type LookupFunction } from "node:net";
 import { setImmediate, setTimeout } from "node:timers";
 import { promisify } from "node:util";
 
-/** The attempts that waited for a slower lookup may have ended, so its result stays this long for the next one. */
-const SLOW_MS = 3000;
+/** The attempts that waited for a slower lookup may have ended, so its result stays for the next one. */
+const SLOW_MS = 1000;
+const KEPT_MS = 5000; // an unfit node prompts a query this often
 
 export class Lookups {
   readonly #shared = new Map<string, Promise<LookupAddress[]>>();
@@ -30,7 +31,7 @@ export class Lookups {
       const addresses = await (this.#failing.has(host) ? this.#retry(host) : this.resolve(host));
       this.#failing.delete(host);
       if (performance.now() - beganMs < SLOW_MS) forget();
-      else setTimeout(forget, SLOW_MS).unref();
+      else setTimeout(forget, KEPT_MS).unref();
       return addresses;
     } catch (error) {
       this.#failing.add(host);

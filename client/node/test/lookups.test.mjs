@@ -29,6 +29,16 @@ test("the result of a slow lookup serves the next attempt", async (context) => {
   assert.deepEqual(await lookups.addressesOf("n1"), ADDRESSES);
 });
 
+test("a lookup that outlasts a fitness query serves the next query", async (context) => {
+  const first = lookups.addressesOf("n1");
+  const laterMs = performance.now() + 2000;
+  context.mock.method(performance, "now", () => laterMs);
+  started[0].resolve(ADDRESSES);
+  await first;
+  lookups.addressesOf("n1");
+  assert.equal(started.length, 1);
+});
+
 test("failing names take turns, and do not delay another name", async () => {
   const tryBoth = () => Promise.allSettled([lookups.addressesOf("n1"), lookups.addressesOf("n2")]);
   const hosts = () => started.map(({ host }) => host);

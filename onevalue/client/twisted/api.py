@@ -32,7 +32,7 @@ from twisted.web.http_headers import Headers
 from twisted.web.iweb import IPolicyForHTTPS, IResponse
 
 from onevalue.client.failover import Lost, NotSent, Outcome, Plan, Request
-from onevalue.client.moves import program_read, program_read_headers, raise_if_declined
+from onevalue.client.moves import FITNESS_QUERY, program_read, program_read_headers, raise_if_declined
 from onevalue.client.nodes import is_reporting, program_name, program_selector
 from onevalue.client.responses import RESPONSE_SIZE_MAX, HostIdentity, Reading, Response, reading, refusal
 from onevalue.client.twisted.resolving import ResolvingReactor, SharedLookups
@@ -91,6 +91,7 @@ class Client:
         policy = tls or BrowserLikePolicyForHTTPS()
         self._agent = _agent(ResolvingReactor(reactor, lookups.resolve), policy, timeout_s)
         self._agent_without_dns = _agent(ResolvingReactor(reactor, lookups.recall), policy, timeout_s)
+        self._query_agent = _agent(ResolvingReactor(reactor, lookups.recall_and_refresh), policy, timeout_s)
         self._cooperator = Cooperator(scheduler=lambda call: reactor.callLater(0, call))  # not the global reactor
         self._in_flight = InFlight()
         self._watched: list[TwistedWatch] = []
@@ -198,8 +199,9 @@ class Client:
             return result
 
     async def _exchange_for_stream(self, url: str, request: Request) -> Outcome:
-        """Send a receipt or a report. It needs DNS only if the node's last addresses accept no connection."""
-        outcome = await self._exchange(self._agent_without_dns, url, request, self._timeout_s)
+        """Send a receipt, report or query. It waits for DNS only if the node's last addresses accept no connection."""
+        agent = self._query_agent if request is FITNESS_QUERY else self._agent_without_dns
+        outcome = await self._exchange(agent, url, request, self._timeout_s)
         if isinstance(outcome, NotSent):
             return await self._exchange(self._agent, url, request, self._timeout_s)
         return outcome
@@ -233,17 +235,18 @@ class Client:
         )
         return _cancellable(sent.addTimeout(time_s, self._reactor, _classify_timeout))
 
-    async def _open_stream(self, url: str, requests: Sequence[Request]) -> IResponse:
+    async def _open_stream(self, url: str, requests: Sequence[Request], *, uses_dns: bool = True) -> IResponse:
         """Return the response with status 200. `requests` are those of `StateFollower.requests`."""
         request, *fallbacks = requests
-        response = await self._send(self._agent, url, request, self._timeout_s)
+        agent = self._agent if uses_dns else self._agent_without_dns
+        response = await self._send(agent, url, request, self._timeout_s)
         if response.code == 200:
             return response
         content = await read_body(response, RESPONSE_SIZE_MAX).addTimeout(self._timeout_s, self._reactor)
         refused = _response_of(response, content)
         raise_if_declined(request, refused)
         if fallbacks and response.code < 500:
-            return await self._open_stream(url, fallbacks)
+            return await self._open_stream(url, fallbacks, uses_dns=uses_dns)
         raise refusal(refused)
 
 

@@ -16,7 +16,9 @@ Send = Callable[[str, Request], Awaitable[Outcome]]
 
 
 class OpenStream(Protocol):
-    def __call__(self, url: str, requests: Sequence[Request]) -> Coroutine[Any, Any, IResponse]: ...
+    def __call__(
+        self, url: str, requests: Sequence[Request], *, uses_dns: bool = True
+    ) -> Coroutine[Any, Any, IResponse]: ...
 
 
 class Mover:
@@ -73,7 +75,9 @@ class Mover:
         return Stream(self._reactor, url, await self._open_stream(url, requests))
 
     async def _open_until_delivery(self, url: str) -> Stream:
-        stream = await self._open(url, moves.asking_for_fitness(self._follower.requests()))
+        """Use the addresses of the query, because a lookup could take longer than the whole delivery may."""
+        requests = moves.asking_for_fitness(self._follower.requests())
+        stream = Stream(self._reactor, url, await self._open_stream(url, requests, uses_dns=False))
         await stream.delivered()
         return stream
 

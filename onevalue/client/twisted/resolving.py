@@ -61,6 +61,11 @@ class SharedLookups:
         """Deliver the last addresses, without a lookup."""
         _deliver(self._found.get((host, port), []), receiver)
 
+    def recall_and_refresh(self, receiver: IResolutionReceiver, host: str, port: int) -> None:
+        """Like `recall`, but also start a lookup for the next call. A node's old address may be silent."""
+        self.recall(receiver, host, port)
+        self.resolve(_Lookup(self._reactor.seconds(), lambda _: None), host, port)
+
 
 class ResolvingReactor:
     """A reactor with another resolver, for `HostnameEndpoint`, which takes none as an argument."""

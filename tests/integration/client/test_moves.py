@@ -2,6 +2,7 @@
 
 import json
 import random
+import socket
 import threading
 import time
 from contextlib import closing
@@ -87,6 +88,20 @@ class MoveTests(BlockingClientTestCase):
         good.send(covering_state(2, "new"), index=1)
         wait_until(lambda: "new" in self.values)
         assert self.values == ["first", "new"]
+
+    def test_the_new_stream_needs_no_lookup(self):
+        hosts = []
+        getaddrinfo = socket.getaddrinfo
+
+        def resolve(host, port, **options):
+            hosts.append(host)
+            return getaddrinfo("127.0.0.1", port, **options)
+
+        good = self.member(fitness_response(GOOD), NEW)
+        self.patch(socket, "getaddrinfo", resolve)
+        self.begin_move(good.url.replace("127.0.0.1", "localhost"))
+        wait_until(lambda: "new" in self.values)
+        assert hosts.count("localhost") == 1
 
     def test_the_old_stream_is_read_during_a_query(self):
         frozen = self.member(FROZEN)

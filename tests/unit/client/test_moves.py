@@ -5,6 +5,7 @@ import random
 from dataclasses import replace
 from unittest import mock
 
+from twisted.internet.address import IPv4Address
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.client import Client, moves
@@ -133,6 +134,25 @@ class MoveTests(ThreeUrlsTestCase):
         self.respond(GOOD)
         self.finish_move(self.stream())
         assert self.net.attempts[2:] == [82, 83, 83, 81]
+
+    def test_the_new_stream_needs_no_lookup(self):
+        self.net.nameResolver.resolveHostName = lambda *_, **__: None
+        self.respond(GOOD)
+        self.finish_move(self.stream())
+        assert self.values == ["new"]
+
+    def test_queries_follow_a_node_whose_old_address_is_silent(self):
+        def resolve(receiver, _host, portNumber):
+            receiver.addressResolved(IPv4Address("TCP", "127.0.0.2", portNumber))
+            receiver.resolutionComplete()
+
+        self.respond(PARTITIONED)
+        self.respond(PARTITIONED)
+        self.net.nameResolver.resolveHostName = resolve
+        for _ in range(2):
+            self.old.send("", UNFIT)
+            self.net.pump([0.5] * 10)
+        assert ("127.0.0.2", 82) in [attempt[:2] for attempt in self.net.tcpClients]
 
     def test_the_old_stream_is_read_during_a_query(self):
         self.net.accept()
