@@ -57,10 +57,10 @@ class ChoosingNodes(_CommandNodes):
     """Chooses one of several nodes at the first read, and sends later requests there.
 
     Attributes:
-        credential_options: the options that another command needs for these nodes.
+        repeated_options: the credentials and the message, for a command that repeats the write at another node.
     """
 
-    credential_options: Sequence[str] = ()
+    repeated_options: Sequence[str] = ()
     _choice: Choice | None = None
 
     @property
@@ -171,9 +171,8 @@ def nodes_for_change(options: argparse.Namespace, *, is_dry_run: bool = False) -
     if len(nodes.urls) == 1:
         return nodes
     choosing = ChoosingNodes(nodes.urls, nodes.token, nodes.timeout_s, nodes.ca_file)
-    for option, file in (("--token-file", options.token_file), ("--ca-file", options.ca_file)):
-        if file is not None:
-            choosing.credential_options = [*choosing.credential_options, option, str(file)]
+    arguments = {"--token-file": options.token_file, "--ca-file": options.ca_file, "--message": options.message}
+    choosing.repeated_options = [f"{option}={argument}" for option, argument in arguments.items() if argument]
     return choosing
 
 

@@ -32,7 +32,7 @@ def suggest_for_skipped_nodes(nodes: Nodes, command: str | None, err: TextIO) ->
         return
     for url in nodes.partitioned:
         err.write(f"onevalue: skipped {url}, which is partitioned. Programs there may lack this write.\n")
-        connection = shlex.join(["--url", url, *nodes.credential_options])
+        connection = shlex.join(["--url", url, *nodes.repeated_options])
         if command is None:
             err.write(printable(f"  To write a key there too: onevalue set .KEY=VALUE {connection}") + "\n")
         else:

@@ -165,6 +165,10 @@ class SuggestionTests(ChoiceTestCase):
             words = self.suggestion_after("flag", ".checkout", "off", "--for", "1h")
             assert words == ["set", ".checkout=false", "--for", "3600s", "--url", FIRST]
 
+    def test_the_suggested_command_keeps_the_reason(self):
+        self.succeed(*self.suggestion_after("flag", ".checkout", "off", "-m", "INC-412, again"))
+        assert self.nodes[FIRST].store.current.message == "INC-412, again"
+
     def test_an_undo_is_suggested_by_its_effect(self):
         self.succeed("set", ".limit=2")
         self.succeed("set", ".limit=3")
