@@ -59,7 +59,7 @@ ARRIVES = Arrives()
 UNKNOWN = Alarm("refuses an unknown program", "redeploy", "OneValueUnknownProgramRefused")
 NAMELESS_JAVA = {"java": replace(UNKNOWN, names_program=False)}  # its first call, GetMetadata, has no id
 BEHIND = Alarm("behind (frozen)", "resume", "OneValueProgramBehind")
-EXPIRED = Alarm("certificate has expired", "rotation.md", "OneValueHostUnhealthy", names_program=False)
+EXPIRED = Alarm("certificate has expired", "rotation.md", "OneValueProgramMissing", names_program=False)
 SILENT_WATCHER = {"exec": Alarm("is frozen or was killed", "restart", "OneValueHostUnhealthy")}
 UNMATCHED = Alarm("selects shpo", "correct", "OneValueHostUnhealthy")
 UNMATCHED_AT_FLAGD = Alarm("flagd selector shpo", "correct", "OneValueHostUnhealthy", names_program=False)
