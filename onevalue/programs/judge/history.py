@@ -122,12 +122,19 @@ class History:
 
     def shortage(self, whole: set[str]) -> int:
         """Return by how many these replicas fall short of those before the stage. New ones make up for others."""
-        began_s = self.terms.began_s
-        size = len(self.whole_at(began_s))
-        earlier = len(self.whole_at(began_s - self.terms.patience_s))
+        before_s = self._last_running_s()
+        size = len(self.whole_at(before_s))
+        earlier = len(self.whole_at(before_s - self.terms.patience_s))
         if earlier:
             size = min(size, earlier)  # a deployment adds replicas for a while
         return max(0, max(1, size) - len(whole))
+
+    def _last_running_s(self) -> float:
+        """Return the start of the stage, or the application's last exit if it was down then."""
+        # Three replicas stop, the stage begins, and two of them return. One is missing, though none ran at the start.
+        began_s = self.terms.began_s
+        ends_s = [run.ended_s for run in self.runs if run.began_s <= began_s]
+        return min(began_s, max(ends_s, default=inf))
 
     def lasting_shortage(self) -> int:
         """Return how many replicas the application has lacked for the whole patience."""

@@ -95,6 +95,12 @@ class SuddenExitTests(SynchronousTestCase):
             assert symptom(runs, due_s - 0.1, every_s=every_s) is None
             assert symptom(runs, due_s, every_s=every_s) is Symptom.LOSS
 
+    def test_an_application_that_was_restarting_at_the_start_is_compared_with_its_former_size(self):
+        for stopped_s in (-2, -4, -30):
+            stopped = [old(name, ended_s=stopped_s) for name in "abc"]
+            runs = [*stopped, new("a", 2, 3), old("b", 2), old("c", 2)]
+            assert symptom(runs, 70) is Symptom.LOSS
+
     def test_a_new_replica_makes_up_for_it(self):
         assert symptom([new("a", ended_s=1), new("b", 50), *many(new, "web", 4)], 70) is None
 
