@@ -2,12 +2,28 @@
 
 import re
 from collections import Counter
-from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-ROOT = Path(__file__).parents[2]
-PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").glob("**/*.md"))]
+from tests.support.manual.blocks import PAGES, ROOT
+
+PRINTED_BY_RELEASES = """
+docs/extras/consensus.md
+docs/guides/feature-flags.md
+docs/guides/production.md
+docs/guides/providers.md
+docs/operations/backup.md
+docs/operations/incidents.md
+docs/operations/layouts.md
+docs/operations/rotation.md#an-expired-certificate
+docs/operations/security.md
+docs/operations/systemd.md
+docs/operations/tokens.md
+docs/operations/upgrading.md
+docs/reference/flags.md
+docs/reference/http.md
+"""
+"""The paths in the messages of release 0.7 and later."""
 
 
 def anchors(page: str) -> set[str]:
@@ -20,15 +36,23 @@ def anchors(page: str) -> set[str]:
     return anchors
 
 
+def resolves(link, page):
+    path, _, anchor = link.partition("#")
+    target = page.parent / path if path else page
+    if not target.exists():
+        return False
+    return not anchor or anchor in anchors(target.read_text(encoding="utf-8"))
+
+
 class LinkTests(SynchronousTestCase):
+    def test_the_paths_that_released_programs_print_resolve(self):
+        assert [path for path in PRINTED_BY_RELEASES.split() if not resolves(path, ROOT / "README.md")] == []
+
     def test_links_lead_to_files_and_headings(self) -> None:
         broken = []
-        for page in PAGES:
-            for link in re.findall(r"\]\((?!https?:)([^)\s]+)\)", page.read_text(encoding="utf-8")):
-                path, _, anchor = link.partition("#")
-                target = page.parent / path if path else page
-                if not target.exists() or (anchor and anchor not in anchors(target.read_text(encoding="utf-8"))):
-                    broken.append(f"{page.relative_to(ROOT)}: {link}")
+        for page in map(ROOT.joinpath, PAGES):
+            links = re.findall(r"\]\((?!https?:)([^)\s]+)\)", page.read_text(encoding="utf-8"))
+            broken += [f"{page.relative_to(ROOT)}: {link}" for link in links if not resolves(link, page)]
         assert broken == []
 
     def test_the_index_lists_every_page(self) -> None:

@@ -9,6 +9,7 @@ Each mark is followed by the first line of its block, indented. Entries are in t
 
     run                      run the block in the language that it names, or with bash; it must exit with status 0
     run: with OPTIONS        the same, with these options added at the end
+    run: fails               a transcript whose last command must exit with another status
     run: exports             run it, and keep the variables that it exports for all later blocks
     run: until "TEXT"        repeat it until it prints TEXT, a regular expression
     run: up to "TEXT"        start it, wait until it prints TEXT, and end it
@@ -25,6 +26,12 @@ tests/data/pages/setups/SETUP.txt, which has whole blocks below its marks. `with
 all later nodes; at first they have every option that can stand together. `says: TEXT`, after a block, is the last line
 that the block must print. Lines that begin with # are comments.
 
+A `console` block is a transcript, whose output is compared (transcripts.py). Its commands run one by one at a terminal,
+and keep their exports. A command that does not write is repeated until it prints what is shown. `varies: WORD WORD`,
+after the block, lists words of the output that may differ, such as the author and the generation.
+
+The README of an example runs among copies of the files beside it.
+
 A page's node has the keys of other teams (teams.py), and each block must leave them alone. A block that replaces
 the whole value on purpose is followed by the line `replaces the whole value`. The first paragraph of its section must
 then warn the reader in bold (tests/unit/test_harmless_examples.py).
@@ -36,7 +43,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
-PAGES = [str(path.relative_to(ROOT)) for path in sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])]
+PAGE_PATTERNS = ("*.md", "docs/**/*.md", "deploy/*.md", "examples/*/README.md")
+PAGES = sorted(str(path.relative_to(ROOT)) for pattern in PAGE_PATTERNS for path in ROOT.glob(pattern))
 MARKS = ROOT / "tests" / "data" / "pages"
 
 ALONE = ("afresh:", "without:")
@@ -51,7 +59,7 @@ _CODE = re.compile(
 )
 _MARK = re.compile(
     r"(?P<how>(?:run: (?:with|until|up to|background|hosts|stops)|(?:dry run|not run|afresh|without):)(?= )"
-    r"|(?:run|run: background|run: exports|no command)$)"
+    r"|(?:run|run: background|run: exports|run: fails|no command)$)"
     r'(?: "?(?P<what>.+?)"?)?'
 )
 
@@ -70,6 +78,7 @@ class Block:
         code: the block; empty for a mark that stands alone.
         language: the language of fenced code; empty for bash.
         says: the last line that the block must print; None: any.
+        varying_words: the words of a transcript's output that may differ.
         replaces_value: whether the block is marked as one that replaces the whole value.
         introduction: the first paragraph of the block's section, if that comes before any code.
     """
@@ -79,6 +88,7 @@ class Block:
     code: str = ""
     language: str = ""
     says: str | None = None
+    varying_words: tuple[str, ...] = ()
     replaces_value: bool = False
     introduction: str = ""
 
@@ -141,10 +151,8 @@ def marked(marks: str) -> list[Block]:
             if not found or found[-1].how in ALONE:
                 raise PageError(f"no mark stands above: {line.strip()}")
             found[-1] = replace(found[-1], code=f"{found[-1].code}{line[4:]}\n")
-        elif line.startswith("says: ") and found:
-            found[-1] = replace(found[-1], says=line.removeprefix("says: "))
-        elif line == REPLACES_VALUE and found:
-            found[-1] = replace(found[-1], replaces_value=True)
+        elif found and (details := _details(line)):
+            found[-1] = replace(found[-1], **details)
         elif line:
             mark = _MARK.fullmatch(line)
             if mark is None:
@@ -154,6 +162,17 @@ def marked(marks: str) -> list[Block]:
         if not block.code and block.how not in ALONE:
             raise PageError(f"no block stands below the mark: {block.how} {block.what}")
     return found
+
+
+def _details(line: str) -> dict[str, object]:
+    """Return the fields that a line after a block sets."""
+    if line.startswith("says: "):
+        return {"says": line.removeprefix("says: ")}
+    if line.startswith("varies: "):
+        return {"varying_words": tuple(line.split()[1:])}
+    if line == REPLACES_VALUE:
+        return {"replaces_value": True}
+    return {}
 
 
 def code_of(page: str) -> Iterator[Block]:

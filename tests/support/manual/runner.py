@@ -6,24 +6,26 @@ mounts and leave processes behind, so run this program in its own namespaces.
 
 import os
 import re
+import shlex
 import shutil
 import signal
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 
 from tests.support.manual.blocks import Block, PageError, blocks_of, setup
 from tests.support.manual.teams import OtherTeams
+from tests.support.manual.transcripts import Exchange, exchanges_of, first_missing
 from tests.support.manual.writes import writes
 
 SKIPPED = "skipped: "
 """The beginning of a line that says why a block was not run."""
 
-PATIENCE_S = 120.0
+PATIENCE_S = float(os.environ.get("PAGE_PATIENCE_S", "120"))  # lower it while you write a page
 COMPILE_TIME_MAX_S = 400.0  # with an empty cache, Go compiles its standard library too
 POLL_S = 0.1
 POLL_MAX_S = 1.0
@@ -121,6 +123,8 @@ class Reader:
         missing = _missing_program(block.language)
         if missing and block.how.startswith("run"):
             sys.stderr.write(f"{SKIPPED}no `{missing}` on this machine\n")
+        elif block.how == "run: fails" or (block.how == "run" and block.language == "console"):
+            _run_transcript(block)
         else:
             self._do_as_marked(block)
 
@@ -131,7 +135,8 @@ class Reader:
             case "run: with":
                 _run(block, options=block.what)
             case "run: exports":
-                _run_and_keep_exports(block)
+                with _exports_kept(block.code) as code:
+                    _run(replace(block, code=code))
             case "run: until":
                 _repeat(block)
             case "run: up to":
@@ -174,12 +179,42 @@ def _run(block: Block, *, options: str = "", environ: dict[str, str] | None = No
         raise PageError(f"it says {done.stdout!r}, not {block.says!r}")
 
 
-def _run_and_keep_exports(block: Block) -> None:
+@contextmanager
+def _exports_kept(code: str) -> Iterator[str]:
+    """Yield the code to run instead. Afterwards, this process has the variables that the code exported."""
     with tempfile.NamedTemporaryFile("r") as exported:
-        _run(replace(block, code=f"{block.code}env -0 > {exported.name}\n"))
+        yield f"{code}\nenv -0 > {exported.name}\n"
         for variable in exported.read().split("\0")[:-1]:
             name, _, text = variable.partition("=")
             os.environ[name] = text
+
+
+def _run_transcript(block: Block) -> None:
+    *first, last = exchanges_of(block.code)
+    for exchange in first:
+        _run_exchange(exchange, block.varying_words, fails=False)
+    _run_exchange(last, block.varying_words, fails=block.how == "run: fails")
+
+
+def _run_exchange(exchange: Exchange, varying_words: Sequence[str], *, fails: bool) -> None:
+    problem = ""
+
+    def is_as_shown() -> bool:
+        nonlocal problem
+        with _exports_kept(exchange.command) as code:
+            done = _ended(code, "console")
+        if missing := first_missing(exchange.shown, done.stdout, varying_words):
+            problem = f"`{exchange.command}` has not printed: {missing}"
+        elif bool(done.returncode) != fails:
+            problem = f"`{exchange.command}` ended with {done.returncode}"
+        else:
+            return True
+        return False
+
+    if exchange.shown and not writes(exchange.command):
+        _wait(is_as_shown, lambda: problem)
+    elif not is_as_shown():
+        raise PageError(problem)
 
 
 def _repeat(block: Block) -> None:
@@ -206,6 +241,9 @@ def _command(code: str, language: str) -> list[str]:
     match language:
         case "" | "sh":
             return [*BASH, code]
+        case "console":
+            at_a_terminal = f"stty cols 120; {shlex.join([*BASH, code])} </dev/null"
+            return ["script", "--quiet", "--return", "--command", at_a_terminal, "/dev/null"]
         case "python":
             return [sys.executable, "-u", "-c", code]  # lines are printed at once, as on a terminal
         case "js":
