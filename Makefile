@@ -54,7 +54,7 @@ format: $(VENV)/installed-lint $(VENV)/javascript/installed ## format the code, 
 docs: $(VENV)/installed-docs ## the manual as a site with search, in build/site; fails on a broken link
 	rm -rf build/manual
 	mkdir -p build/manual
-	tar -c *.md LICENSE docs deploy examples/unleash/convert.py onevalue/tap.py onevalue/node/assembly.py | tar -x -C build/manual
+	tar -c --exclude node_modules --exclude build *.md LICENSE docs deploy examples onevalue/tap.py onevalue/node/assembly.py | tar -x -C build/manual
 	$(BIN)/mkdocs build --strict
 
 reference: $(VENV)/installed-test ## regenerate the manual's tables of commands, options, routes, metrics and bounds

@@ -25,9 +25,10 @@ NEEDED = {
     "docs/extras/serf.md": ["serf"],
     "docs/operations/proxies.md": ["nginx"],
     "docs/extras/redis.md": ["redis-cli"],
-    "docs/recipes/haproxy.md": ["haproxy", "socat", "jq"],
-    "docs/recipes/nginx.md": ["nginx", "jq"],
-    "docs/recipes/release.md": ["systemctl", "jq"],
+    "examples/haproxy/README.md": ["haproxy", "socat", "jq"],
+    "examples/nginx/README.md": ["nginx", "jq"],
+    "examples/go/README.md": ["go"],
+    "examples/release/README.md": ["systemctl", "jq"],
 }
 """Programs that a page starts, and that this machine may lack."""
 
@@ -43,6 +44,9 @@ def test_documented_commands_produce_the_documented_output(page: str, tmp_path: 
     missing = [each for each in NEEDED.get(page, ()) if shutil.which(each, path=PATH) is None]
     skip_if_missing(f"install Debian's packages {' '.join(missing)}" if missing else None)
     clone(tmp_path)
+    if page.startswith("examples/"):
+        for file in filter(Path.is_file, (ROOT / page).parent.iterdir()):
+            shutil.copy(file, tmp_path)
     if "```js\nimport" in (ROOT / page).read_text(encoding="utf-8"):
         link_packages(tmp_path / "node_modules")
     done = run_page(tmp_path, page)
@@ -58,9 +62,9 @@ def test_a_recipe_retries_a_failed_reload(
     recipe: str, reloader: str, failures: int, status: int, tmp_path: Path
 ) -> None:
     skip_if_missing(None if shutil.which("jq") else "install Debian's package jq")
-    [code] = [block.code for block in blocks_of(f"docs/recipes/{recipe}.md") if "cat > apply.sh" in block.code]
+    shutil.copy(ROOT / "examples" / recipe / "apply.sh", tmp_path)
     stand_ins = f"sleep() {{ :; }}; {reloader}() {{ echo >> attempts; test $(wc -l < attempts) -gt {failures}; }}"
-    script = f"{code}\n{stand_ins}\n. ./apply.sh"
+    script = f"{stand_ins}\n. ./apply.sh"
     done = subprocess.run(["sh", "-c", script], input=b'{"checkout": false}', cwd=tmp_path, check=False)
     assert done.returncode == status
     [switches] = tmp_path.glob("*.map")
@@ -95,6 +99,7 @@ def run_page(directory: Path, page: str) -> subprocess.CompletedProcess[str]:
             "HOME": str(directory),
             "GOCACHE": str(Path.home() / ".cache" / "go-build"),
             "XDG_RUNTIME_DIR": "/run/user/0",
+            "PAGE_PATIENCE_S": str(page_runner.PATIENCE_S),
             "PYTHONPATH": str(ROOT),
             **every_option_of_pages(directory),
         },

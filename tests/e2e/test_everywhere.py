@@ -16,7 +16,6 @@ from tests.lab.npm import node_modules, require_package
 from tests.lab.processes import Process
 from tests.lab.sandbox import Node, Sandbox
 from tests.lab.secured_processes import tls_node, token_file
-from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import at_once, ensure_deferred, eventually
 from tools.bench.deadlines import Deadline
@@ -116,10 +115,9 @@ async def test_a_switch_reaches_every_kind_of_program(sandbox: Sandbox) -> None:
     (sandbox.directory / "node_modules").symlink_to(node_modules())
     n1, n2, n3 = await sandbox.cluster(3)
     assert (await run(n1, sandbox, "set", '{"checkout": true}', "--ack", "all"))[0] == 0
-    for block in blocks_of("docs/recipes/haproxy.md"):
-        if "END" in block.code:
-            made = shell(sandbox, n3, "recipe", block.code.replace("127.0.0.1:8000", f"{n3.host}:8000"))
-            assert await made.ended() == 0, made.output
+    shutil.copytree(ROOT / "examples/haproxy", sandbox.directory, dirs_exist_ok=True)
+    configuration = sandbox.directory / "haproxy.cfg"
+    configuration.write_text(configuration.read_text().replace("127.0.0.1:8000", f"{n3.host}:8000"))
     python = [sys.executable, "-c"]
     await all_see_the_switch(
         sandbox,

@@ -1,4 +1,4 @@
-"""The hook of docs/recipes/usage-hook.md, with flagd's Go provider and a real node."""
+"""The hook of examples/go-usage/README.md, with flagd's Go provider and a real node."""
 
 import re
 import shutil
@@ -20,7 +20,7 @@ from tools.loopback import reserve_address
 
 pytestmark = pytest.mark.clients
 
-PAGE = Path(__file__).parents[2] / "docs/recipes/usage-hook.md"
+PAGE = Path(__file__).parents[2] / "examples/go-usage/README.md"
 TIME_MAX_S = 90
 FLAGD_PORT = 8015
 READ = "read-token-of-tests"
@@ -80,9 +80,9 @@ func main() {
 def executable(tmp_path_factory):
     """The page's code, built with the locked packages of the conformance driver."""
     skip_if_missing(None if shutil.which("go") else "no go: install Go")
-    hook, lines = re.findall(r"```go\n(.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
+    [lines] = re.findall(r"```go\n(.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
     directory = tmp_path_factory.mktemp("go")
-    (directory / "usage.go").write_text(hook, "utf-8")
+    shutil.copy(PAGE.with_name("usage.go"), directory)
     (directory / "main.go").write_text(MAIN.replace("LINES_OF_THE_PAGE", lines), "utf-8")
     command = ["go", "build", "-o", directory / "program", *directory.glob("*.go")]
     subprocess.run(command, cwd=built("go"), check=True, timeout=BUILD_TIME_MAX_S)

@@ -104,7 +104,7 @@ async def test_the_documented_web_application_reads_a_flag(sandbox):
 
 @ensure_deferred
 async def test_the_opentelemetry_recipe_traces_and_counts_each_evaluation(sandbox):
-    [example] = [each.code for each in blocks_of("docs/recipes/opentelemetry.md")]
+    example = (ROOT / "examples/opentelemetry/evaluations.py").read_text("utf-8")
     node = await sandbox.node("n").start()
     nav = {"enabled": True, "enabled_for": {"users": {"ann": True}}}
     await node.call("PUT", "/v1/value", json={"shop": {"nav": nav}})

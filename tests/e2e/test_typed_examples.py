@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 from importlib.util import find_spec
@@ -10,8 +11,7 @@ from pathlib import Path
 from tests.support.manual.blocks import PAGES, ROOT, code_of
 from tests.support.skips import skip_if_missing
 
-SHOP_GUIDE = "docs/guides/shop.md"  # it quotes parts of a file, which is checked whole
-GUIDES = [*(page for page in PAGES if page not in {"CONTRIBUTING.md", SHOP_GUIDE}), "client/README.md"]
+GUIDES = [*(page for page in PAGES if page != "CONTRIBUTING.md"), "client/README.md"]
 
 TYPES = """
 from typing import Any, assert_type
@@ -41,7 +41,8 @@ read(Client(None, ["127.0.0.1"]).watch())
 def test_all_examples_and_the_types_of_get_pass_strict_mypy(tmp_path):
     skip_if_missing(None if find_spec("mypy") else "run `make lint` first")
     (tmp_path / "types_of_get.py").write_text(TYPES)
-    (tmp_path / "shop_api.py").write_bytes((ROOT / "examples/shop/api.py").read_bytes())
+    for name in ("shop/api.py", "chat/chat.py", "opentelemetry/evaluations.py"):
+        shutil.copy(ROOT / "examples" / name, tmp_path)
     for page in GUIDES:
         examples = [block for block in code_of((ROOT / page).read_text("utf-8")) if block.language == "python"]
         for number, example in enumerate(examples, 1):

@@ -14,7 +14,7 @@ from onevalue.gossip.settings import ReplicationSettings, SerfSettings, SwimSett
 from onevalue.node import config
 from onevalue.web.openapi.document import document
 from onevalue.web.router import Router
-from tests.support.manual.blocks import PAGES, blocks_of
+from tests.support.manual.blocks import blocks_of
 from tools.reference import CONSTANT, constant, updates
 
 ROOT = Path(__file__).parents[2]
@@ -111,15 +111,6 @@ class OptionTests(SynchronousTestCase):
         page = (ROOT / "docs/operations/layouts.md").read_text(encoding="utf-8")
         ports = {port for name, port in (vars(types) | vars(config)).items() if name.endswith("_PORT_DEFAULT")}
         assert {int(port) for port in re.findall(r"^\| (\d+) ", section(page, "Ports"), re.MULTILINE)} == ports
-
-
-class QuotationTests(SynchronousTestCase):
-    def test_the_guides_quote_the_example_shop_as_it_is(self):
-        prefix = "quoted from "
-        quotations = [block for page in PAGES for block in blocks_of(page) if block.what.startswith(prefix)]
-        assert quotations
-        for block in quotations:
-            assert block.code in (ROOT / block.what.removeprefix(prefix)).read_text(encoding="utf-8")
 
 
 class ProxyTests(SynchronousTestCase):

@@ -1,9 +1,4 @@
-# Go
-
-To follow a kill switch from Go with only the standard library, read the node's event stream. This web server keeps
-`.checkout` in memory (tested with Go 1.19). For percentages, lists of users and rules, use [OpenFeature](../guides/providers.md#go).
-
-```go
+// A web server that follows the switch .checkout, with only the standard library.
 package main
 
 import (
@@ -56,16 +51,3 @@ func main() {
 	})
 	panic(http.ListenAndServe("127.0.0.1:8003", nil))
 }
-```
-
-Run it with `go run`. Then write on any node, and query the program:
-
-```sh
-onevalue set .checkout=true
-```
-
-```sh
-curl http://127.0.0.1:8003/
-```
-
-If reads need a [token](../operations/tokens.md#the-token-file), send `Authorization: Bearer TOKEN`.

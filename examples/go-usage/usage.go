@@ -1,12 +1,4 @@
-# Reporting checks from Go
-
-flagd's providers do not [report what a program checks](../guides/usage.md), but an OpenFeature hook can. This one is
-for [Go's provider](../guides/providers.md#go), and takes the program's name and selector from the same variables.
-Notes still list the program under "Not reporting", because the provider's stream cannot declare that it reports.
-
-Save it as `usage.go`:
-
-```go
+// An OpenFeature hook that reports to OneValue which flags a program evaluates.
 package main
 
 import (
@@ -188,24 +180,3 @@ func post(url string, body []byte) error {
 	}
 	return nil
 }
-```
-
-Add these lines to `main`:
-
-```go
-usage := NewUsageHook(os.Getenv("ONEVALUE_URL"))
-openfeature.AddHooks(usage)
-defer usage.Send() // a script's last report; os.Exit and log.Fatal skip it
-```
-
-Set `FLAGD_PROVIDER_ID`, and set `ONEVALUE_URL` to whole URLs such as `http://127.0.0.1:8080`, separated by commas. If
-reads need a token, also set `ONEVALUE_TOKEN`, and for a private CA `ONEVALUE_CA_FILE`. No check waits for a report. The hook logs a failure once,
-until a report succeeds.
-
-| The hook sends | Limit |
-|---|---|
-| names that exist, with the wanted type and a boolean default | 1 MB, or about 10,000 pairs of a name and an attribute. The report is then partial |
-| names that do not exist | the first ten that look like identifiers, and only from boolean and variant checks |
-| the names of attributes, and whether there was a user | the first 31 names. `*` stands for all others |
-
-It sends no users or values, and omits checks that fail because the provider is not ready.

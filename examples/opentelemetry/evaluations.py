@@ -1,13 +1,5 @@
-# OpenTelemetry
+"""Trace and count each evaluation of a flag."""
 
-To see which flags a program evaluates, and with which results, add hooks to the OpenFeature SDK. They work with
-[our provider](../guides/python-client.md#openfeature) and with flagd's. Install `openfeature-hooks-opentelemetry` and
-`opentelemetry-sdk`.
-
-OpenFeature's `TracingHook` adds an event to the current span for each evaluation. Traces are usually sampled, so the
-second hook also counts every evaluation in a metric.
-
-```python
 from openfeature import api
 from openfeature.contrib.hook.opentelemetry import TracingHook
 from openfeature.evaluation_context import EvaluationContext
@@ -45,10 +37,3 @@ flags = api.get_client()
 with trace.get_tracer("shop").start_as_current_span("request"):
     for user in ("ann", "bob", "eve"):
         flags.get_boolean_value("shop.nav", False, EvaluationContext(user))
-```
-
-The counter has one series for each flag and variant, such as `shop.nav` and `on`. A failed evaluation is counted under
-its error, such as `FLAG_NOT_FOUND`, so you can alert on code that checks a removed flag. A flag without a series is one
-that this program has not evaluated.
-
-The events of `TracingHook` contain the user's id and the flag's value. Omit that hook to keep them out of your traces.
