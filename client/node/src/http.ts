@@ -75,6 +75,7 @@ export async function send(
       agent: new protocol.Agent(),
       lookup: lookupOption(address),
       ca: isSecure && caFile ? trustedIn(caFile) : undefined, // read each time, since a new CA may be added
+      allowPartialTrustChain: true, // the file may have only an intermediate CA
       timeout: RESPONSE_TIME_MAX_MS,
       signal,
     });
