@@ -15,6 +15,7 @@ from difflib import get_close_matches
 from importlib import import_module
 from typing import NoReturn
 
+from onevalue.cli.closed_streams import replace_closed_streams
 from onevalue.cli.output.progress import showing_progress
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, printable
@@ -184,6 +185,7 @@ class Parser(argparse.ArgumentParser):
 def main(arguments: Sequence[str] | None = None) -> int:
     if arguments is None:  # the command owns the process, whose exit needs no search for garbage
         atexit.register(gc.freeze)
+    replace_closed_streams()
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(encoding="utf-8", errors="backslashreplace")  # JSON is UTF-8, whatever the locale
@@ -241,8 +243,6 @@ def _dispatch(chosen: str, words: Sequence[str]) -> int:
 
 def _run_subcommand(name: str, subcommand: Subcommand, words: Sequence[str]) -> int:
     """Parse the options, run the subcommand and print its errors. Raise OSError if writing to stdout fails."""
-    if not sys.stdout:  # closed, as by `>&-`. Writes to a read-only descriptor fail with the usual OSError
-        sys.stdout = os.fdopen(os.open(os.devnull, os.O_RDONLY), "w", encoding="utf-8")
     parser = _parser(name, subcommand)
     options = parser.parse(words, ABBREVIATIONS.get(name, {}))
     try:

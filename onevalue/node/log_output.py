@@ -1,7 +1,8 @@
 """Write the log to a pipe, socket or terminal without waiting for its reader, which would freeze the node.
 
 The descriptor stays in blocking mode, because other processes may share it. Instead, each write follows a `select`, and
-has at most PIPE_BUF bytes, for which a writable pipe has room.
+has at most PIPE_BUF bytes, for which a writable pipe has room. A writable terminal may have room for only one byte, so
+the node opens it again, for a non-blocking descriptor of its own.
 """
 
 import atexit
@@ -27,10 +28,20 @@ def unblocked(stream: TextIO, reactor: Reactor) -> TextIO:
     """Return a replacement for standard output or standard error, which lasts until the process exits."""
     if not stream:  # the process started without it
         return stream
-    output = LogOutput(stream.fileno(), stream.encoding)
+    output = LogOutput(_reopened_if_terminal(stream.fileno()), stream.encoding)
     atexit.register(output.finish)
     reactor.addSystemEventTrigger("after", "shutdown", output.finish)  # after SIGTERM, twistd skips `atexit`
     return cast("TextIO", output)
+
+
+def _reopened_if_terminal(descriptor: int) -> int:
+    flags = os.O_WRONLY | os.O_NONBLOCK | os.O_NOCTTY
+    with suppress(OSError):
+        return os.open(os.ttyname(descriptor), flags)
+    with suppress(OSError):  # after `su`, the device belongs to another user
+        os.tcgetpgrp(descriptor)  # fails unless it is the controlling terminal
+        return os.open(os.ctermid(), flags)
+    return descriptor
 
 
 class LogOutput(TextIOBase):
@@ -89,7 +100,7 @@ class LogOutput(TextIOBase):
             self._rest_of_line = self._rest_of_line or self._next_line()
             try:
                 size = os.write(self._descriptor, self._rest_of_line[: select.PIPE_BUF])
-            except OSError:  # the reader has gone, or the disk is full
+            except OSError:  # the reader has gone, or the disk or terminal is full
                 return False
             self._rest_of_line = self._rest_of_line[size:]
         return True

@@ -3,10 +3,12 @@
 import os
 import select
 import sys
+from threading import Thread
 
+from twisted.internet.testing import MemoryReactor
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from onevalue.node.log_output import BACKLOG_SIZE_MAX, LogOutput
+from onevalue.node.log_output import BACKLOG_SIZE_MAX, LogOutput, unblocked
 
 LINES = [f"{number} {'x' * 5000}\n" for number in range(200)]
 LAST_WORDS = "last words\n"
@@ -24,7 +26,7 @@ class BlockedOutputTests(SynchronousTestCase):
         text = ""
         while not text.endswith(LAST_WORDS):
             assert select.select([self.reader], [], [], timeout_s)[0], "the last line is missing"
-            text += os.read(self.reader, 1 << 20).decode()
+            text += os.read(self.reader, 1 << 20).decode().replace("\r", "")
         return text
 
     def test_a_line_is_written_at_once_if_there_is_room(self):
@@ -46,6 +48,20 @@ class BlockedOutputTests(SynchronousTestCase):
         self.output.writelines([*LINES, LAST_WORDS])
         self.output.finish()
         assert self.read(0).endswith(LINES[-1] + LAST_WORDS)
+
+    def test_a_terminal_that_nobody_reads_blocks_no_write(self):
+        self.reader, terminal = os.openpty()
+        self.addCleanup(os.close, self.reader)
+        with os.fdopen(terminal, "w", encoding="ascii") as stream:
+            output = unblocked(stream, MemoryReactor())
+            self.addCleanup(output.finish)
+            writer = Thread(target=output.writelines, args=([*LINES[:6], LAST_WORDS],), daemon=True)
+            writer.start()
+            writer.join(10)
+            was_blocked = writer.is_alive()
+            assert self.read(20) == "".join([*LINES[:6], LAST_WORDS])
+            assert not was_blocked
+            assert os.get_blocking(terminal)  # the shell shares it
 
     def test_a_failing_output_raises_nothing(self):
         with open(os.devnull, "rb") as unwritable:  # noqa: PTH123  # a string
