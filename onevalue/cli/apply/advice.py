@@ -1,4 +1,4 @@
-"""Say why a plan has conflicts, and how to resolve them."""
+"""Say why a plan has conflicts or keeps part of an audience, and how to resolve that."""
 
 import shlex
 from collections.abc import Sequence
@@ -8,8 +8,8 @@ from onevalue.cli.apply.plan import Action, Policy, Step, replaces_group
 from onevalue.cli.rollouts.runner import BACK
 from onevalue.cli.subcommand import printable
 from onevalue.document.paths import ABSENT, Path, find, path_text
-from onevalue.document.values import type_name
-from onevalue.flags.shapes import ENABLED_FOR, is_audience_flag, is_rule_path
+from onevalue.document.values import Value, type_name
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, has_segment_form, is_audience_flag, is_rule_path
 from onevalue.store.crdt.rebasing import overlaps
 
 
@@ -81,8 +81,46 @@ def _replacing_first(flags: Sequence[Path]) -> str:
         "Overwriting only the keys marked ! would keep audiences that the file does not have."
         " To write the file's values anyway, first replace each of these flags. In one run for each line, add:"
     )
-    lines = [f"  --at {_argument(flag)} --prune {_overwrite_option(flag)}" for flag in flags]
-    return "\n".join([advice, *lines])
+    return "\n".join([advice, *map(_replacing_line, flags)])
+
+
+def kept_audience_note(steps: Sequence[Step], file: Value, at: Path) -> str:
+    """Return a note about the file's flags and segments whose audience has further entries in the cluster, or ""."""
+    audiences = set()
+    for step in steps:
+        is_kept = step.action is Action.KEEP and step.is_foreign and not _is_empty_entry(step)
+        if is_kept and (audience := _audience_around(step.path, file, at)):
+            audiences.add(audience)
+    if not audiences:
+        return ""
+    note = (
+        "onevalue: note: without --base, these audiences keep entries that the file does not have."
+        " To remove those entries, add in one run for each line:"
+    )
+    return "\n".join([note, *map(_replacing_line, sorted(audiences))]) + "\n"
+
+
+def _is_empty_entry(step: Step) -> bool:
+    """Return whether the key is a leftover such as `users: {}`. In a rule, even that has an effect."""
+    if is_rule_path(step.path[:-1]):
+        return False
+    return step.live in ({}, []) or (step.path[-1] == "percent" and step.live == 0)
+
+
+def _audience_around(path: Path, file: Value, at: Path) -> Path | None:
+    """Return the file's audience or segment that contains a key, or its flag if the file lacks that audience."""
+    for end in range(len(at), len(path)):
+        parent = path[:end]
+        item = find(file, parent)
+        if is_audience_flag(item) and path[end] in {ENABLED_FOR, DISABLED_FOR}:
+            return path[: end + 1] if path[end] in item else parent
+        if has_segment_form(item, parent):
+            return parent
+    return None
+
+
+def _replacing_line(path: Path) -> str:
+    return f"  --at {_argument(path)} --prune {_overwrite_option(path)}"
 
 
 def overwriting(steps: Sequence[Step]) -> str:
