@@ -44,6 +44,23 @@ def has_same_issuer(old: Chain, new: Chain, authorities: Chain) -> bool:
     return key_id is not None and key_id == _issuer_key_id(new[0])
 
 
+def has_same_anchors(old: Chain, new: Chain, trusted: Chain) -> bool:
+    """Return whether the old chain leads to trusted CAs, and the new chain to all of them.
+
+    So another intermediate of a trusted root passes, unless the old intermediate is itself among the trusted CAs.
+    """
+    anchors = _anchors(old, trusted)
+    return bool(anchors) and old[0] not in trusted and anchors <= _anchors(new, trusted)
+
+
+def lost_names(old: Chain, new: Chain) -> list[str]:
+    """Return the host names and addresses for which only the old certificate is valid."""
+    if not old or not new:
+        return []
+    unlisted = _names(old[0]) - _names(new[0])
+    return sorted(name for name in unlisted if not is_valid_for(new[0], name))  # a wildcard may cover it
+
+
 def is_valid_for(certificate: x509.Certificate, host: str) -> bool:
     verify = verify_certificate_ip_address if is_numeric(host) else verify_certificate_hostname
     try:
@@ -51,6 +68,22 @@ def is_valid_for(certificate: x509.Certificate, host: str) -> bool:
     except (CertificateError, VerificationError, ValueError):
         return False
     return True
+
+
+def _anchors(chain: Chain, trusted: Chain) -> set[x509.Certificate]:
+    anchors: set[x509.Certificate] = set()
+    for certificate in certification_path(chain):
+        anchors.update(issuer for issuer in trusted if _is_issued_by(certificate, issuer))
+    return anchors
+
+
+def _names(certificate: x509.Certificate) -> set[str]:
+    try:
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (x509.ExtensionNotFound, ValueError):  # OpenSSL's clients then use the common name
+        common_names = certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
+        return {str(name.value).lower() for name in common_names}
+    return {str(name.value).lower() for name in names if isinstance(name, x509.DNSName | x509.IPAddress)}
 
 
 def _is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:

@@ -1,7 +1,7 @@
 """Reload a node's certificates, and report their expiry and other problems.
 
-A renewal by the same CA is loaded by itself. Any other certificate waits for SIGHUP: a proxy that does not trust it yet
-would drop all nodes as soon as the files are distributed.
+A renewal by the same CA, for the same names, is loaded by itself. Any other certificate waits for SIGHUP: a proxy that
+rejects it would drop all nodes as soon as the files are distributed. The wait ends when the old certificate expires.
 """
 
 from collections.abc import Iterator, Sequence
@@ -11,7 +11,15 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
 
 from onevalue.common.addresses import is_numeric, split_host_port
-from onevalue.common.certificate_chains import Chain, certification_path, has_same_issuer, is_valid_at, is_valid_for
+from onevalue.common.certificate_chains import (
+    Chain,
+    certification_path,
+    has_same_anchors,
+    has_same_issuer,
+    is_valid_at,
+    is_valid_for,
+    lost_names,
+)
 from onevalue.common.disk_threads import WriterThread
 from onevalue.common.errors import ConfigError
 from onevalue.common.expiry import Expiry
@@ -87,7 +95,8 @@ class CertificateMonitor(RepeatingService):
         results: list[KeyPair | ConfigError | None] = []
 
         def read() -> None:
-            results.append(_read_if_changed(self._served.files, current))
+            if not self._served.files.are_hidden():  # they may be unchanged, so only SIGHUP reports that
+                results.append(_read_if_changed(self._served.files, current))
 
         def finish(_: None) -> None:
             if not self.running:
@@ -103,7 +112,10 @@ class CertificateMonitor(RepeatingService):
     def _consider(self, found: KeyPair | ConfigError | None, *, is_requested: bool) -> None:
         waiting = None
         if isinstance(found, ConfigError):
-            remedy = "correct the files before the next start. If the key comes from LoadCredential=, restart the node"
+            remedy = (
+                "correct the files before the next start."
+                " If only root may read them, or the key comes from LoadCredential=, restart the node"
+            )
             waiting = self._not_loaded(str(found), remedy)
         elif found is not None:
             waiting = self._objection(found.chain, is_requested=is_requested)
@@ -117,17 +129,35 @@ class CertificateMonitor(RepeatingService):
         old = self._served.pair.chain
         if new and certification_path(new) == certification_path(old):
             return None
-        if not is_valid_at(new, self._world.wall_clock()):
+        now = self._world.wall_clock()
+        if not is_valid_at(new, now):
             return self._not_loaded("it has expired, or is not valid yet", "check its dates and this host's clock")
-        if is_requested or has_same_issuer(old, new, self._world.authorities.certificates):
+        has_expired = any(expiry.expires <= now for expiry in self._expiries)
+        if is_requested or (new and has_expired):
             return None
-        remedy = f"once the proxy and all other clients trust it, reload the node ({MANUAL})"
-        return self._not_loaded("its CA or its chain may be new to clients", remedy)
+        lost = first_few(lost_names(old, new), NAMED_MAX)
+        if not self._has_same_ca(old, new):
+            why = "its CA or its chain may be new to clients"
+            if lost:
+                why += f", and it does not list {lost}"
+            return self._not_loaded(why, f"once the proxy and all other clients trust it, reload the node ({MANUAL})")
+        # Look ahead, so that the health check does not fail between two polls.
+        is_about_to_expire = any(expiry.is_imminent(now + 2 * POLL_INTERVAL_S) for expiry in self._expiries)
+        if lost and not is_about_to_expire:
+            remedy = f"issue it again with all the old names, or reload the node if no client uses {lost} ({MANUAL})"
+            return self._not_loaded(f"it does not list {lost}", remedy)
+        return None
+
+    def _has_same_ca(self, old: Chain, new: Chain) -> bool:
+        authorities = self._world.authorities
+        return has_same_issuer(old, new, authorities.certificates) or has_same_anchors(old, new, authorities.trusted)
 
     def _not_loaded(self, why: str, remedy: str) -> Problem:
         return Problem(f"{self._node} still serves its old certificate, and {self._path} is waiting: {why}", remedy)
 
     def _use(self, pair: KeyPair) -> None:
+        if lost := lost_names(self._served.pair.chain, pair.chain):
+            self._log.info("the new certificate does not list {names}", names=first_few(lost, NAMED_MAX))
         self._served.use(pair)
         self._rejections.clear()
         self._inspect()

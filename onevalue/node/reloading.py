@@ -51,6 +51,7 @@ class Reloader(Service):
                     self.errors.append(f"{kept}: {error}")
                 except Exception:  # noqa: BLE001  # the other steps must still run
                     _LOG.failure("a reload step failed")
+                    self.errors.append(f"{kept}: an unexpected error, which is in the node's log")
 
     def problems(self, host: str) -> list[Problem]:
         """Report rejected files. SIGHUP has no exit status, and a revoked token may still be valid."""

@@ -53,11 +53,17 @@ class TlsFiles:
         certificate = path_of("certKey") or key
         return cls(certificate, key, path_of("extraCertChain"), path_of("dhParameters"), arguments.get("sslmethod"))
 
+    def are_hidden(self) -> bool:
+        """Return whether a directory's permissions hide a file, as they may once a node has dropped its privileges."""
+        try:
+            self._versions()
+        except OSError as error:
+            return isinstance(error, PermissionError)
+        return False
+
     def differ_from(self, pair: KeyPair) -> bool:
         try:
             return self._versions() != pair.versions
-        except PermissionError:  # a node that has dropped its privileges cannot tell
-            return False
         except OSError:
             return True
 

@@ -1,11 +1,14 @@
 """Reloading and monitoring a certificate, with real files and TLS connections."""
 
+import errno
+import os
 import shutil
 import ssl
 import tempfile
 import time
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 from cryptography.hazmat.primitives import serialization
@@ -143,6 +146,95 @@ class CertificateMonitorTests(TestCase):
         self.install(intermediate.pair("new", HOST))
         await self.monitor.poll()
         self.assert_warns("its chain")
+
+    async def renew(self, pair: Pair) -> None:
+        self.install(pair)
+        await self.monitor.poll()
+
+    def from_intermediate(self, name: str, root: Authority | None = None) -> Pair:
+        return Authority(self.directory, name, root or self.authority).pair("leaf", HOST)
+
+    def trust_also(self, file: Path) -> None:
+        self.authority.file.write_text(self.authority.file.read_text() + file.read_text())
+        self.authorities.reload()
+
+    async def test_a_renewal_that_lacks_a_name_waits_for_sighup(self) -> None:
+        await self.start(self.authority.pair("old", HOST, "::1", "*.flags.example", "flags.example"))
+        await self.renew(self.authority.pair("new", HOST, "n1.flags.example"))
+        self.assert_warns("does not list *.flags.example, ::1")
+        self.monitor.reload()
+        self.assert_replaced()
+
+    async def test_a_renewal_that_lacks_a_name_loads_before_the_check_fails(self) -> None:
+        await self.start(self.authority.pair("old", HOST, "flags.example", days=0.5))
+        await self.renew(self.authority.pair("new", HOST))
+        self.assert_warns("does not list flags.example")
+        self.now = self.monitor.expiries()[0].expires - 0.105 * DAY_S - 5
+        assert list(self.monitor.problems()) == []
+        await self.monitor.poll()
+        self.assert_replaced()
+
+    async def test_a_wildcard_or_another_case_keeps_a_name(self) -> None:
+        await self.start(self.authority.pair("old", HOST, "n1.flags.example", "Flags.example"))
+        await self.renew(self.authority.pair("new", HOST, "*.flags.example", "flags.example"))
+        self.assert_replaced()
+
+    async def test_another_ca_does_not_hide_a_lost_common_name(self) -> None:
+        await self.start(self.authority.pair("flags.example"))
+        await self.renew(self.namesake.pair("new", HOST))
+        *_, warning = self.monitor.advisories()
+        assert "new to clients, and it does not list flags.example" in warning.text
+
+    async def test_another_intermediate_of_a_trusted_root_loads(self) -> None:
+        await self.start(self.from_intermediate("first"))
+        await self.renew(self.from_intermediate("second"))
+        self.assert_replaced()
+        await self.connect(self.authority.file)
+
+    async def test_another_intermediate_of_a_root_of_the_platform_loads(self) -> None:
+        await self.start(self.from_intermediate("first"), knows_ca=False)
+        with patch.dict(os.environ, SSL_CERT_FILE=str(self.authority.file)):
+            await self.renew(self.from_intermediate("second"))
+        self.assert_replaced()
+
+    async def test_another_intermediate_of_an_unknown_root_waits(self) -> None:
+        await self.start(self.from_intermediate("first"), knows_ca=False)
+        await self.renew(self.from_intermediate("second"))
+        self.assert_warns("its CA")
+
+    async def test_another_intermediate_waits_if_the_ca_file_lists_the_old_one(self) -> None:
+        await self.start(self.from_intermediate("first"))
+        self.trust_also(self.directory / "first.pem")
+        await self.renew(self.from_intermediate("second"))
+        self.assert_warns("its CA")
+
+    async def test_another_trusted_root_waits(self) -> None:
+        await self.start(self.from_intermediate("first"))
+        self.trust_also(self.namesake.file)
+        await self.renew(self.from_intermediate("second", self.namesake))
+        self.assert_warns("its CA")
+
+    async def test_any_valid_certificate_replaces_an_expired_one(self) -> None:
+        await self.start(self.authority.pair("old", HOST, "flags.example", days=0.5))
+        self.now += 0.49 * DAY_S
+        await self.renew(self.namesake.pair("new", HOST))
+        assert self.served.pair.chain == self.old
+        self.now += 0.02 * DAY_S
+        await self.monitor.poll()
+        self.assert_replaced()
+
+    async def test_a_forbidden_directory_is_reported_from_sighup_until_it_is_readable(self) -> None:
+        await self.start()
+        denied = PermissionError(errno.EACCES, "Permission denied", str(self.files.key))
+        with patch.object(Path, "stat", side_effect=denied):  # tests may run as root
+            await self.monitor.poll()
+            before = list(self.monitor.advisories())
+            self.monitor.reload()
+            await self.monitor.poll()
+        assert before == []
+        self.assert_warns("Permission denied")
+        await self.monitor.poll()
+        assert list(self.monitor.advisories()) == []
 
     async def test_a_renewal_waits_until_it_is_valid(self) -> None:
         await self.start()

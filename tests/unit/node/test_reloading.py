@@ -84,6 +84,7 @@ class ReloadingTests(SynchronousTestCase):
         with capturedLogs() as lines:
             self.reloader.reload()
         assert self.called == ["c"]
+        assert len(self.reloader.problems("n1")) == 2
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
         [line] = [line for line in lines if line["log_level"] is LogLevel.error]
         assert formatEvent(line) == "the tokens stay as they were: --token-file: /t is wrong in line 3"
