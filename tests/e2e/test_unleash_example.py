@@ -1,6 +1,7 @@
 """Compare the result of examples/unleash/convert.py with Unleash's Python SDK, for generated flags and users."""
 
 import json
+import re
 import subprocess
 import sys
 from copy import deepcopy
@@ -13,11 +14,16 @@ from UnleashClient import UnleashClient
 from UnleashClient.cache import FileCache
 
 import onevalue
+from tests.lab.command_process import printed
+from tests.support.waiting import ensure_deferred
 from tools.loopback import refusing_port
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "unleash"
+GUIDE = EXAMPLE.parents[1] / "docs/guides/unleash.md"
 FIELDS = {
     "userId": ["ann", "Ann", "bob", "007", "7", "1e3", "1000", "zoë"],
+    "sessionId": ["s1", "s2", "s3"],
+    "remoteAddress": ["192.0.2.1", "192.0.2.2", "192.0.2.3"],
     "country": ["DE", "de", "NO", "US"],
     "email": ["ann@shop.example", "BOB@SHOP.EXAMPLE", "ann@other.example"],
     "seats": [-1, 0, 4, 5, "5", 5.5, 6, "many"],
@@ -53,16 +59,19 @@ def random_strategy(random):
     rollout = {
         "rollout": random.choice(["0", "30", "100", "100"]),
         "stickiness": random.choice(["default", "userId", "country", "random"]),
-        "groupId": "group",
+        "groupId": f"group-{random.randrange(200)}",
     }
     parameters = {
         "default": {},
         "flexibleRollout": rollout,
         "userWithId": {"userIds": ", ".join(random.sample(FIELDS["userId"], 3))},
         "gradualRolloutUserId": {"percentage": "100", "groupId": "group"},
+        "gradualRolloutSessionId": {"percentage": "100", "groupId": "group"},
+        "gradualRolloutRandom": {"percentage": "100"},
+        "remoteAddress": {"IPs": "192.0.2.1, 192.0.2.3"},
         "custom": {},
     }
-    [name] = random.choices(list(parameters), [6, 10, 2, 1, 1])
+    [name] = random.choices(list(parameters), [6, 10, 2, 1, 1, 1, 1, 1])
     return {
         "name": name,
         "parameters": parameters[name],
@@ -172,3 +181,110 @@ def test_several_environments_are_refused(sample, tmp_path):
     done = run_script(tables, tmp_path)
     assert done.returncode == 1
     assert "several environments" in done.stderr
+
+
+def export_of(**strategies):
+    return {"features": [{"name": name, "enabled": True, "strategies": given} for name, given in strategies.items()]}
+
+
+def rollout(percent, stickiness="default", group="launch"):
+    return {"name": "flexibleRollout", "parameters": {"rollout": percent, "stickiness": stickiness, "groupId": group}}
+
+
+def constrained(*constraints):
+    fields = ("contextName", "operator", "values")
+    return {"name": "default", "constraints": [dict(zip(fields, given, strict=True)) for given in constraints]}
+
+
+def users_of(flags, name):
+    return {user for user in range(2000) if flags.enabled(f"default.{name}", user=user, org=f"org-{user}")}
+
+
+def test_each_field_that_unleash_supplies_gets_a_note(tmp_path):
+    office = constrained(("remoteAddress", "IN", ["192.0.2.1"]))
+    export = export_of(a=[rollout(100, "sessionId")], b=[rollout(30, "appName")], c=[office], d=[rollout(30)])
+    _, notes = convert(export, tmp_path)
+    assert "default.a: strategy 1: programs must pass sessionId" in notes
+    assert "default.b: strategy 1: programs must pass appName" in notes
+    assert "default.c: strategy 1: programs must pass remoteAddress" in notes
+    assert "default.d: strategy 1: narrower: a check without a user" in notes
+
+
+@pytest.mark.parametrize("stickiness", ["default", "org"])
+def test_flags_of_one_group_select_the_same_users(stickiness, tmp_path):
+    small = [rollout(30, stickiness)]
+    flags, _ = convert(export_of(a=small, b=small, large=[rollout(60, stickiness)]), tmp_path)
+    assert users_of(flags, "a") == users_of(flags, "b")
+    assert users_of(flags, "a") < users_of(flags, "large")
+    assert 520 < len(users_of(flags, "a")) < 680
+    assert 1120 < len(users_of(flags, "large")) < 1280
+
+
+def test_two_groups_of_one_flag_select_independently(tmp_path):
+    flags, _ = convert(export_of(a=[rollout(50, group="a-b"), rollout(50, group="a.b")]), tmp_path)
+    assert 1420 < len(users_of(flags, "a")) < 1580
+
+
+def test_an_empty_not_in_excludes_nobody(tmp_path):
+    flags, notes = convert(export_of(a=[constrained(("org", "NOT_IN", []))]), tmp_path)
+    assert flags.enabled("default.a")
+    assert notes == ""
+
+
+def test_several_lists_of_one_field_must_all_hold(tmp_path):
+    lists = [("NOT_IN", ["1"]), ("NOT_IN", ["2"]), ("IN", ["1", "2", "3", "4"]), ("IN", ["1", "2", "3", "5"])]
+    flags, _ = convert(export_of(a=[constrained(*(("userId", *given) for given in lists))]), tmp_path)
+    assert users_of(flags, "a") == {3}
+
+
+def test_an_export_of_the_whole_state_keeps_its_segments(sample, tmp_path):
+    state = as_tables(sample) | {"featureStrategySegments": []}
+    for number, strategy in enumerate(state["featureStrategies"]):
+        strategy.update(id=number, strategyName=strategy.pop("name"))
+        for segment_id in strategy.pop("segments", []):
+            state["featureStrategySegments"].append({"featureStrategyId": number, "segmentId": segment_id})
+    assert convert(state, tmp_path)[0].value == convert(sample, tmp_path)[0].value
+
+
+@pytest.mark.parametrize(
+    ("export", "words"),
+    [
+        ({"features": [{"name": "nav", "strategies": []}]}, "'nav' lacks the field 'enabled'"),
+        ({"features": [{"name": "nav", "enabled": "true", "strategies": []}]}, "'nav' is malformed"),
+        ({"features": []}, "no flags"),
+        ({"events": []}, "delta API"),
+    ],
+)
+def test_an_error_names_the_flag_or_the_format_and_a_remedy(export, words, tmp_path):
+    done = run_script(export, tmp_path)
+    assert done.returncode == 1
+    assert words in done.stderr
+    assert "/api/client/features" in done.stderr
+
+
+def two_strategies_then_one():
+    ann = constrained(("userId", "IN", ["ann"]))
+    return [export_of(a=[ann, constrained(("org", "IN", ["acme"]))]), export_of(a=[ann])]
+
+
+def random_edits_and_reverts():
+    return [random_export(Random(seed)) for seed in (0, 1, 0, 1, 2)]
+
+
+@pytest.mark.parametrize(
+    "exports", [two_strategies_then_one, pytest.param(random_edits_and_reverts, marks=pytest.mark.extended)]
+)
+@ensure_deferred
+async def test_repeating_the_guide_gives_the_newer_export(exports, sandbox):
+    [node] = await sandbox.cluster(1)
+    await printed(node, sandbox, "set", ".other=1")
+    [command] = re.findall(r"^    onevalue (apply [^&\n]*)", GUIDE.read_text(), re.MULTILINE)
+    applied = "{}"
+    for export in exports():
+        converted = run_script(export, sandbox.directory).stdout
+        (sandbox.directory / "applied.yaml").write_text(applied, "utf-8")
+        (sandbox.directory / "flags.yaml").write_text(converted, "utf-8")
+        await printed(node, sandbox, *command.split())
+        applied = converted
+        expected = YAML(typ="safe", pure=True).load(converted) | {"other": 1}
+        assert json.loads(await printed(node, sandbox, "get")) == expected
