@@ -14,6 +14,7 @@ from onevalue.common.escaping import escape_controls
 from onevalue.programs.progress import Progress
 
 STOP_TIME_MAX_S = 10  # grace period between SIGTERM and SIGKILL
+WAIT_TIME_MAX_S = 1.0  # how long a signal handler may be delayed by the wait for a run
 GROUP_POLL_INTERVAL_S = 0.05  # interval between checks for whether all processes of a run have exited
 
 ENVIRONMENT_VALUE_MAX = 64 * 1024
@@ -88,7 +89,9 @@ class Program:
         self._child = child
         if self.is_stopping:  # `stop` was called during startup
             self._signal(signal.SIGTERM)
-        child.communicate(text.encode() + b"\n")
+        if self._killed:  # likewise
+            self._signal(signal.SIGKILL)
+        _feed_and_wait(child, text.encode() + b"\n")
         while self.is_stopping and not self._killed and self._signal(0):  # other processes of the run remain
             time.sleep(GROUP_POLL_INTERVAL_S)
         self._child = None
@@ -101,7 +104,8 @@ class Program:
 
     def kill(self) -> None:
         """Send SIGKILL to all processes of the run. A signal handler may call this."""
-        self._killed = self._signal(signal.SIGKILL)
+        self._killed = True
+        self._signal(signal.SIGKILL)
 
     def _signal(self, number: int) -> bool:
         """Signal the run's process group (0 only probes it). Return False if it has no processes."""
@@ -110,6 +114,17 @@ class Program:
                 os.killpg(self._child.pid, number)
                 return True
         return False
+
+
+def _feed_and_wait(child: subprocess.Popen[bytes], data: bytes) -> None:
+    assert child.stdin is not None
+    with suppress(BrokenPipeError), child.stdin:  # the program need not read its input
+        child.stdin.write(data)
+    # A signal does not interrupt a blocking wait if it arrives just before, or at another thread. Python would then
+    # call its handler only after the run.
+    while child.returncode is None:
+        with suppress(subprocess.TimeoutExpired):
+            child.wait(WAIT_TIME_MAX_S)
 
 
 def environment(reading: Reading, text: str) -> dict[str, str]:
