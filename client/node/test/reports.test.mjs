@@ -11,15 +11,25 @@ import { OneValueProvider } from "onevalue-provider";
 
 const FLAGS = { shop: {}, "shop.checkout": true, "shop.title": "Shop", limits: {}, "limits.default": 5 };
 const TIME_MAX_MS = 60_000;
+const HEARTBEAT_INTERVAL_MS = 1000;
 
 function entryOf(name, value) {
   const definition = { state: "ENABLED", variants: { value }, defaultVariant: "value" };
   return { definition, key: name.split("."), sources: [], switches: [], is_group: typeof value === "object" };
 }
 
+function eventOf(values) {
+  const flags = Object.fromEntries(Object.entries(values).map(([name, value]) => [name, entryOf(name, value)]));
+  const empty = { groups: {}, cursor: {}, stage: {}, metadata: {}, oversized: [], overridden: [], behind: null };
+  const event = { tag: "1-a", time: 1, is_written: true, flags, ...empty };
+  return `event: flags\ndata: ${JSON.stringify(event)}\n\n`;
+}
+
+/** A provider that gets no response within a second opens more streams, and keeps any one. So all get each event. */
 class Node extends EventEmitter {
   streams = [];
   reports = [];
+  values = { ...FLAGS };
   isDown = false;
   respond = (response) => response.end("{}");
 
@@ -27,6 +37,8 @@ class Node extends EventEmitter {
     const node = new Node();
     const server = createServer((request, response) => void node.#serve(request, response)).listen(0, "127.0.0.1");
     t.after(() => server.close().closeAllConnections());
+    const heartbeats = setInterval(() => node.#write(":\n\n"), HEARTBEAT_INTERVAL_MS);
+    t.after(() => clearInterval(heartbeats));
     await once(server, "listening");
     node.url = `127.0.0.1:${server.address().port}`;
     return node;
@@ -42,15 +54,21 @@ class Node extends EventEmitter {
       this.emit("refusal");
     } else {
       this.streams.push({ headers: request.headers, response });
-      this.send(FLAGS);
+      response.write(eventOf(this.values));
     }
   }
 
   send(values) {
-    const flags = Object.fromEntries(Object.entries(values).map(([name, value]) => [name, entryOf(name, value)]));
-    const empty = { groups: {}, cursor: {}, stage: {}, metadata: {}, oversized: [], overridden: [], behind: null };
-    const event = { tag: "1-a", time: 1, is_written: true, flags, ...empty };
-    this.streams.at(-1).response.write(`event: flags\ndata: ${JSON.stringify(event)}\n\n`);
+    Object.assign(this.values, values);
+    this.#write(eventOf(values));
+  }
+
+  #write(text) {
+    for (const { response } of this.streams) response.write(text);
+  }
+
+  dropStreams() {
+    for (const { response } of this.streams) response.destroy();
   }
 
   async nextReport() {
@@ -58,7 +76,7 @@ class Node extends EventEmitter {
   }
 
   processIds() {
-    return this.streams.map(({ headers }) => headers["onevalue-process"]);
+    return [...new Set(this.streams.map(({ headers }) => headers["onevalue-process"]))];
   }
 }
 
@@ -141,7 +159,7 @@ describe("reports", { concurrency: true, timeout: 2 * TIME_MAX_MS }, () => {
     const { node } = await start(t);
     node.respond = (response) => response.writeHead(404).end();
     const first = await node.nextReport();
-    node.streams[0].response.destroy();
+    node.dropStreams();
     assert.deepEqual(withoutAge(await node.nextReport()), withoutAge(first));
   });
 
@@ -173,7 +191,7 @@ describe("reports", { concurrency: true, timeout: 2 * TIME_MAX_MS }, () => {
     t.mock.method(console, "warn", () => undefined);
     const { node, provider } = await start(t);
     node.isDown = true;
-    node.streams[0].response.destroy();
+    node.dropStreams();
     await once(node, "refusal");
     await provider.onClose();
     assert.ok(node.reports.every(({ ended }) => !ended));
