@@ -3,14 +3,13 @@
 A test is skipped if git lacks a release, but fails in CI. Tools use this module too, so it does not import pytest.
 """
 
-import atexit
 import os
 import re
-import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Sequence
+import zlib
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cache
 from importlib import import_module
@@ -53,18 +52,23 @@ def commit_of(version):
 
 
 def code_of(release: str) -> str:
-    """Return the directory with the code of a release. Skip the test if git does not have the release.
-
-    All tests share it, so that its bytecode is compiled once.
-    """
+    """Return the directory with the code of a release. Skip the test if git does not have the release."""
     directory = Path(sys.prefix) / f"release-{release}"
-    if not directory.exists():
-        with tempfile.TemporaryDirectory(dir=directory.parent) as staging:
-            if not extract(release, Path(staging, release)):
-                raise SkipTest(NO_HISTORY)
-            with suppress(OSError):  # another worker was faster
-                Path(staging, release).rename(directory)
+    if not _extract_once(release, directory, extract):
+        raise SkipTest(NO_HISTORY)
     return str(directory)
+
+
+def _extract_once(release: str, directory: Path, extractor: Callable[[str, Path], bool]) -> bool:
+    """All test processes share the directory, so that its bytecode is compiled once."""
+    if directory.exists():
+        return True
+    with tempfile.TemporaryDirectory(dir=directory.parent) as staging:
+        if not extractor(release, Path(staging, release)):
+            return False
+        with suppress(OSError):  # another worker was faster
+            Path(staging, release).rename(directory)
+    return True
 
 
 def module_of(release: str, name: str) -> Any:
@@ -77,14 +81,19 @@ def module_of(release: str, name: str) -> Any:
 @cache
 def is_importable(release: str) -> bool:
     """Put a release on `sys.path` as the package `onevalue_RELEASE`. Return False if git does not have it."""
-    directory = Path(tempfile.mkdtemp(prefix="onevalue-release-"))
-    atexit.register(shutil.rmtree, directory)
-    if not extract(release, directory / release):
+    directory = Path(sys.prefix) / f"release-{release}-renamed-{zlib.crc32(_RENAMED.pattern.encode()):08x}"
+    if not _extract_once(release, directory, _extract_renamed):
         return False
-    for path in (directory / release / "onevalue").rename(directory / f"onevalue_{release}").rglob("*.py"):
+    sys.path.append(str(directory))
+    return True
+
+
+def _extract_renamed(release: str, directory: Path) -> bool:
+    if not extract(release, directory, ["onevalue"]):
+        return False
+    for path in (directory / "onevalue").rename(directory / f"onevalue_{release}").rglob("*.py"):
         source = path.read_text(encoding="utf-8")
         path.write_text(_RENAMED.sub(f"onevalue_{release}", source), encoding="utf-8")
-    sys.path.append(str(directory))
     return True
 
 
