@@ -65,6 +65,10 @@ async def test_a_slow_reader_uses_bounded_memory_and_gets_responses_in_order(san
     transport.resumeProducing()
     responses = WRITES * (READS_PER_WRITE + 1)
     end = b"\r\n\r\n%d" % (WRITES - 1)  # of a complete response to the last write's reads
-    await raw.until(lambda raw: end in raw.received[-8:] and raw.received.count(b"HTTP/1.1 ") == responses, 120)
+
+    async def has_all() -> bool:
+        return end in raw.received[-8:] and raw.received.count(b"HTTP/1.1 ") == responses
+
+    await eventually(has_all, 120, "all responses have arrived")
     assert values(raw) == [number for number in range(WRITES) for _ in range(READS_PER_WRITE + 1)]
     raw.abort()

@@ -33,16 +33,26 @@ class Raw(Protocol):
     """A connection that sends arbitrary bytes and records what it receives."""
 
     def __init__(self) -> None:
-        self.received = b""
+        self._pieces: list[bytes] = []
         self.opened_at = 0.0
         self.closed_at: float | None = None
         self._waiting: list[tuple[Callable[[], bool], Deferred[None]]] = []
+
+    @property
+    def received(self) -> bytes:
+        """Joined on demand: to append each of many small pieces would take quadratic time."""
+        self._pieces = [b"".join(self._pieces)]
+        return self._pieces[0]
+
+    @received.setter
+    def received(self, data: bytes) -> None:
+        self._pieces = [data]
 
     def connectionMade(self) -> None:
         self.opened_at = time.monotonic()
 
     def dataReceived(self, data: bytes) -> None:
-        self.received += data
+        self._pieces.append(data)
         self._look()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:  # noqa: ARG002  # closed is closed
