@@ -64,6 +64,7 @@ class Member(NodeProcess):
         super().__init__(
             name, machine.address, directory, join, machine=machine, launcher=ONEVALUE_RUN, timeout_s=60, **keywords
         )
+        self.forked = True
         self.older_release = older_release
         self.is_upgraded = older_release is None
         self.is_reachable = True  # by the other members

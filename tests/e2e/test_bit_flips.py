@@ -22,7 +22,9 @@ def nodes(tmp_path):
         (tmp_path / name).write_text(text)
     hosts = [reserve_address(), reserve_address()]
     options = ["--key-file", "key", "--token-file", "tokens", "--join-timeout", "1"]
-    created = [NodeProcess(f"n{i}", host, tmp_path, hosts, options, token=ADMIN) for i, host in enumerate(hosts)]
+    created = [
+        NodeProcess(f"n{i}", host, tmp_path, hosts, options, token=ADMIN, forked=True) for i, host in enumerate(hosts)
+    ]
     with ExitStack() as stack:
         for node in created:
             stack.callback(node.close)

@@ -40,7 +40,8 @@ def node(tmp_path):
     tokens = tmp_path / "tokens"
     tokens.touch(0o600)
     tokens.write_text(f"read {READ}\nwrite {WRITE}\n")
-    with closing(NodeProcess("n", reserve_address(), tmp_path, options=["--token-file", str(tokens)])) as process:
+    options = ["--token-file", str(tokens)]
+    with closing(NodeProcess("n", reserve_address(), tmp_path, options=options, forked=True)) as process:
         yield process
 
 
@@ -111,7 +112,9 @@ def test_an_older_node_is_named_as_the_cause(node, tmp_path):
 def test_a_program_follows_a_strict_cluster_that_is_rebuilt(tmp_path):
     hosts = {name: reserve_address() for name in "abc"}
     options = ["--voters", "a,b,c"]
-    voters = [NodeProcess(name, host, tmp_path, [*hosts.values()], options) for name, host in hosts.items()]
+    voters = [
+        NodeProcess(name, host, tmp_path, [*hosts.values()], options, forked=True) for name, host in hosts.items()
+    ]
     environ = environment(tmp_path) | {"ONEVALUE_URL": ",".join(hosts.values())}
     command = provider_command(SCRIPT.with_name("outage_driver.mjs"))
 

@@ -52,7 +52,7 @@ def test_the_gauges_are_high_only_without_a_node(tmp_path):
         "node": ["node", "gauge.mjs"],
     }
     with ExitStack() as stack:
-        node = stack.enter_context(closing(NodeProcess("n", reserve_address(), tmp_path)))
+        node = stack.enter_context(closing(NodeProcess("n", reserve_address(), tmp_path, forked=True)))
         programs = [Program(name, words, {"ONEVALUE_URL": node.url}, tmp_path) for name, words in commands.items()]
         for program in programs:
             program.start()

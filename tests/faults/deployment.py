@@ -127,7 +127,7 @@ class Deployment:
         for option, port in PORTS.items():
             options += [option, pair.endpoint(address, port)]
         keywords = {"machine": self.network.host(address), "launcher": ONEVALUE_RUN, "token": TOKEN, "timeout_s": 60}
-        return TlsNode(name, address, self.directory, list(MEMBERS.values()), options, **keywords)
+        return TlsNode(name, address, self.directory, list(MEMBERS.values()), options, forked=True, **keywords)
 
     def write_secret(self, name, text):
         (self.directory / name).touch(0o600)

@@ -34,9 +34,9 @@ class Command(Process):
 
 async def run(node: Node | str, sandbox: Sandbox, *arguments: str, stdin: bytes = b"") -> tuple[int, str, str]:
     """Run the command at a node. Return exit status, standard output and standard error."""
-    url, namespace = (node, None) if isinstance(node, str) else (node.url, node.machine.path)
+    url, machine = (node, LOCAL) if isinstance(node, str) else (node.url, node.machine)
     started = forker("onevalue").fork(
-        ["onevalue", *arguments], _environ(url, sandbox.directory), sandbox.directory, namespace, stdin
+        ["onevalue", *arguments], _environ(url, sandbox.directory), sandbox.directory, machine, stdin=stdin
     )
     command = Forked("onevalue", *started)
     status = await command.ended(COMMAND_TIME_MAX_S)

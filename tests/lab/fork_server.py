@@ -1,4 +1,4 @@
-"""A fork server for the end-to-end tests: it imports `twistd` or `onevalue` once, and forks for each run.
+"""A fork server for the end-to-end tests: it imports a program once, and forks for each run.
 
 The imports cost a second of CPU time for a node and a quarter for a command, and the tests start hundreds of each. A
 forked process runs the same code as a new one, but skips the interpreter's shutdown. Tests that measure, and nodes that
@@ -16,6 +16,7 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass
@@ -25,10 +26,12 @@ from tempfile import TemporaryDirectory
 from types import ModuleType
 from typing import NoReturn
 
-from tests.lab.namespaces import enter
+from tests.lab.namespaces import LOCAL, Namespace, enter, take_hostname
 
 LINE_SIZE_MAX = 200_000
 STATUS_SUFFIX, INPUT_SUFFIX, ERRORS_SUFFIX = ".status", ".input", ".errors"
+RUN = "onevalue run"
+"""Each of these nodes gets its own session, like a `Process`, because Linux divides the CPU among sessions."""
 
 
 @dataclass
@@ -40,35 +43,47 @@ class Order:
     directory: str
     namespace: str | None
     output: str
+    hostname: str | None
 
 
 class Forker:
-    """A fork server for `program`, "twistd" or "onevalue". It ends with the tests."""
+    """A fork server for `program`: "twistd", "onevalue" or RUN. It ends with the tests. Threads may share it."""
 
     def __init__(self, program: str) -> None:
         self._directory = TemporaryDirectory(prefix="onevalue-nodes-")
         self._forked = 0
+        self._lock = threading.Lock()
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
             command = [sys.executable, "-m", "tests.lab.fork_server", program, str(theirs.fileno())]
-            self._process = subprocess.Popen(command, pass_fds=[theirs.fileno()], cwd=Path(__file__).parents[2])
+            self._process = subprocess.Popen(
+                command,
+                pass_fds=[theirs.fileno()],
+                cwd=Path(__file__).parents[2],
+                start_new_session=program == RUN,  # Ctrl-C misses those nodes, so the server must survive to end them
+            )
 
     def fork(
         self,
         command: Sequence[str],
         environ: Mapping[str, str],
         directory: Path,
-        namespace: str | None = None,
+        machine: Namespace = LOCAL,
+        *,
         stdin: bytes = b"",
+        log: Path | None = None,
     ) -> tuple[int, Path]:
-        """Start a run, in the network namespace at this path if one is given. Return its pid and its output file."""
-        self._forked += 1
-        output = Path(self._directory.name, str(self._forked))
-        output.touch()
-        output.with_suffix(INPUT_SUFFIX).write_bytes(stdin)
-        order = Order(list(command), dict(environ), str(directory), namespace, str(output))
-        self._socket.send(json.dumps(asdict(order)).encode())
-        return int(self._socket.recv(LINE_SIZE_MAX)), output
+        """Start a run. Return its pid and its output file, which is a link to `log` if that is given."""
+        with self._lock:
+            self._forked += 1
+            output = Path(self._directory.name, str(self._forked))
+            if log is not None:
+                output.symlink_to(log.absolute())
+            output.touch()
+            output.with_suffix(INPUT_SUFFIX).write_bytes(stdin)
+            order = Order(list(command), dict(environ), str(directory), machine.path, str(output), machine.hostname)
+            self._socket.send(json.dumps(asdict(order)).encode())
+            return int(self._socket.recv(LINE_SIZE_MAX)), output
 
 
 def serve(requests: socket.socket) -> Order:
@@ -116,6 +131,8 @@ def _become(order: Order, errors_suffix: str) -> None:
     """Adopt the environment that a new process would have been given."""
     if order.namespace is not None:
         enter(order.namespace)
+    if order.hostname is not None:
+        take_hostname(order.hostname)
     appending = os.O_WRONLY | os.O_CREAT | os.O_APPEND
     for target, (suffix, flags) in enumerate(
         [(INPUT_SUFFIX, os.O_RDONLY), ("", appending), (errors_suffix, appending)]
@@ -160,12 +177,21 @@ def _load_command() -> Callable[[], int]:
     return command.main
 
 
+def _load_run() -> Callable[[], int]:
+    _load_twistd()
+    import_module("onevalue.run")
+    return import_module("onevalue.cli.main").main
+
+
 def main() -> NoReturn:
     """Import the program, and run it in each child. The standard error of a node goes to its output."""
-    is_node = sys.argv[1] == "twistd"
-    run = _load_twistd() if is_node else _load_command()
+    program = sys.argv[1]
+    is_node = program != "onevalue"
+    run = {"twistd": _load_twistd, "onevalue": _load_command, RUN: _load_run}[program]()
     gc.freeze()  # a collection in a child would copy every page that it shares with this process
     _become(serve(socket.socket(fileno=int(sys.argv[2]))), "" if is_node else ERRORS_SUFFIX)
+    if program == RUN:
+        os.setsid()
     try:
         status = run()
     except SystemExit as stop:

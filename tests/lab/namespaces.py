@@ -5,6 +5,7 @@ A namespace is held only by a file descriptor of this process, so it disappears 
 
 import ctypes
 import os
+import socket
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -18,6 +19,7 @@ COMMAND_TIME_MAX_S = 120.0
 
 _OWN = "/proc/thread-self/ns/net"
 _CLONE_NEWNET = 0x40000000
+_CLONE_NEWUTS = 0x04000000
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
@@ -79,6 +81,12 @@ def enter(path: str) -> None:
         _check(_LIBC.setns(file, _CLONE_NEWNET))
     finally:
         os.close(file)
+
+
+def take_hostname(hostname: str) -> None:
+    """Change the hostname for this process alone."""
+    _check(_LIBC.unshare(_CLONE_NEWUTS))
+    socket.sethostname(hostname)
 
 
 @contextmanager

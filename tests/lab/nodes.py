@@ -11,6 +11,7 @@ from pathlib import Path
 from subprocess import PIPE
 from typing import Any
 
+from tests.lab.fork_server import RUN
 from tests.lab.http_client import HTTP_PORT, RESPONSE_TIME_MAX_S, Response, connect, request_on
 from tests.lab.namespaces import LOCAL, Namespace
 from tests.lab.processes import BaseProcess, Forked, Process, environment, forker
@@ -106,13 +107,26 @@ class NodeProcess:
         self.earlier_output = self.output
         command = self.command()
         environ = self.variables()
-        if self.forked and command[0] == TWISTD and not self.environ and not self.machine.hostname:
-            pid, output = forker("twistd").fork(command, environ, self.directory, self.machine.path)
-            self.process = Forked(self.name, pid, output)
+        may_fork = self.forked and not self.prefix and self._has_only_options(environ)
+        if may_fork and command[0] == TWISTD:
+            self.process = self._fork("twistd", command, environ)
+        elif may_fork and self.launcher == ONEVALUE_RUN:
+            self.process = self._fork(RUN, ["onevalue", *command[len(ONEVALUE) :]], environ)
         else:
             stdout = self.log if self.has_log_file else PIPE
             self.process = Process(self.name, command, environ, self.directory, machine=self.machine, stdout=stdout)
         return self.process
+
+    def _has_only_options(self, environ: Mapping[str, str]) -> bool:
+        """Other variables, such as PYTHONPATH and LD_PRELOAD, need a new process."""
+        added = environ.items() - environment(self.directory).items()
+        return all(name.startswith("ONEVALUE_") for name, _ in added)
+
+    def _fork(self, program: str, command: Sequence[str], environ: Mapping[str, str]) -> Forked:
+        log = self.log if self.has_log_file else None
+        offset = log.stat().st_size if log and log.exists() else 0
+        pid, output = forker(program).fork(command, environ, self.directory, self.machine, log=log)
+        return Forked(self.name, pid, output, offset, self.machine)
 
     def close(self) -> None:
         """Kill the node if it runs, and wait for its end."""

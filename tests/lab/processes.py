@@ -11,7 +11,6 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
-from functools import cache
 from pathlib import Path
 from subprocess import PIPE, STDOUT, Popen
 from typing import IO, Any
@@ -232,6 +231,9 @@ def close_all_on(machines: Sequence[Namespace]) -> None:
     for process in _running.copy():
         if process.machine in machines:
             process.close()
+    for machine in machines:
+        for forked in _forked_on.pop(machine, []):
+            forked.close()
 
 
 async def end_spawned() -> None:
@@ -247,17 +249,20 @@ async def end_spawned() -> None:
 
 
 class Forked(BaseProcess):
-    """A child of a fork server."""
+    """A child of a fork server. Its output begins at `offset` in the file."""
 
-    def __init__(self, name: str, pid: int, output: Path) -> None:
+    def __init__(self, name: str, pid: int, output: Path, offset: int = 0, machine: Namespace = LOCAL) -> None:
         self.name = name
         self.pid = pid
         self._output = output
         self._status = output.with_name(output.name + STATUS_SUFFIX)
+        self._offset = offset
+        if machine is not LOCAL:
+            _forked_on.setdefault(machine, []).append(self)
 
     @property
     def output(self) -> str:
-        return self._output.read_text(encoding="utf-8", errors="replace")
+        return self._output.read_bytes()[self._offset :].decode("utf-8", "replace")
 
     @property
     def errors(self) -> str:
@@ -268,5 +273,14 @@ class Forked(BaseProcess):
         return int(self._status.read_text(encoding="ascii")) if self._status.exists() else None
 
 
-forker = cache(Forker)
-"""Return the fork server of a program. The first call starts it."""
+_forked_on: dict[Namespace, list[Forked]] = {}
+_forkers: dict[str, Forker] = {}
+_FORKERS_LOCK = threading.Lock()
+
+
+def forker(program: str) -> Forker:
+    """Return the fork server of a program. The first call starts it."""
+    with _FORKERS_LOCK:
+        if program not in _forkers:
+            _forkers[program] = Forker(program)
+        return _forkers[program]
