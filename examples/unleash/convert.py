@@ -1,4 +1,4 @@
-"""Convert one environment of Unleash to YAML for `onevalue apply`. See docs/guides/unleash.md.
+"""Convert one environment of Unleash to YAML for `onevalue apply`. See README.md.
 
 This is an example to copy and adapt, and not a promised interface. It needs only PyYAML.
 

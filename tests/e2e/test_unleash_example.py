@@ -19,7 +19,7 @@ from tests.support.waiting import ensure_deferred
 from tools.loopback import refusing_port
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "unleash"
-GUIDE = EXAMPLE.parents[1] / "docs/guides/unleash.md"
+GUIDE = EXAMPLE / "README.md"
 FIELDS = {
     "userId": ["ann", "Ann", "bob", "007", "7", "1e3", "1000", "zoë"],
     "sessionId": ["s1", "s2", "s3"],
