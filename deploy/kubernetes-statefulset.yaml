@@ -1,5 +1,6 @@
-# Three OneValue nodes that serve programs which hold no secret. Needs Kubernetes 1.26 or newer, and is valid under the
+# Three OneValue nodes that serve all your programs. Needs Kubernetes 1.26 or newer, and is valid under the
 # `restricted` Pod Security level. A namespace has either this or kubernetes.yaml. See docs/operations/kubernetes.md.
+# An update replaces this file, so keep your settings in the kustomization.yaml of that guide.
 
 # For programs. Only nodes that have finished their initial sync get connections.
 apiVersion: v1
@@ -79,7 +80,7 @@ spec:
   ingress:
     - from: [{podSelector: {matchLabels: {app: onevalue}}}]
       ports: [{port: 7946}, {port: 7946, protocol: UDP}]
-    - from: # these can read the whole value without a token
+    - from: # these can read the whole document, unless the secret has a read token
         - podSelector: {}
         - namespaceSelector: {matchLabels: {onevalue-client: "true"}}
       ports: [{port: 8080}, {port: 8015}]
@@ -139,7 +140,6 @@ spec:
             - {name: ONEVALUE_KEY_FILE, value: /etc/onevalue/keys}
             - {name: ONEVALUE_TOKEN_FILE, value: /etc/onevalue/tokens}
             - {name: ONEVALUE_FLAGD, value: "0.0.0.0:8015"} # with IPv6: "[::]:8015"
-            - {name: ONEVALUE_FLAGD_ANONYMOUS, value: "yes"} # flagd's providers cannot send a token
             - {name: ONEVALUE_OFREP_PUBLIC, value: "0.0.0.0:8017"} # with IPv6: "[::]:8017"
           ports:
             - {name: http, containerPort: 8080}

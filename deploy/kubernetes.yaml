@@ -1,4 +1,5 @@
 # OneValue on each node of a Kubernetes cluster, 1.26 or newer. docs/operations/kubernetes.md says how to install and use it.
+# An update replaces this file, so keep your settings in the kustomization.yaml of that guide.
 
 # For applications: http://onevalue:8080 always routes to the pod on their own node.
 apiVersion: v1

@@ -2,19 +2,25 @@
 
 import json
 import os
+import re
 import secrets
 import shutil
+from contextlib import asynccontextmanager
 
 import pytest
+import yaml
 
 from tests.lab.certificates import Authority
 from tests.lab.processes import Process
+from tests.lab.releases import commit_of, file_of
 from tests.lab.sandbox import free_address
-from tests.support.project.manifests import DAEMON_SET, STATEFUL_SET, object_in
+from tests.support.project.manifests import DAEMON_SET, DEPLOY, STATEFUL_SET, container_of, object_in
 from tests.support.waiting import ensure_deferred, eventually
 
 PROGRAMS = ("etcd", "kube-apiserver", "kubectl")
 START_WITHIN_S = 120.0
+GUIDE = (DEPLOY.parent / "docs/operations/kubernetes.md").read_text("utf-8")
+ANONYMOUS, SIZE = "ONEVALUE_FLAGD_ANONYMOUS", "ONEVALUE_CLUSTER_SIZE"
 
 pytestmark = [
     pytest.mark.extended,
@@ -81,11 +87,44 @@ class ApiServer:
         status, output = await self.kubectl("--warnings-as-errors", *arguments)
         assert status == 0, output
 
+    async def get(self, kind):
+        status, output = await self.kubectl("get", kind, "onevalue", "--output=json")
+        assert status == 0, output
+        return json.loads(output)
+
+    async def apply_overlay(self, manifest, overlay, patch):
+        shutil.copy(manifest, self._directory / "onevalue.yaml")
+        text = yaml.safe_dump(overlay | {"patches": [{"patch": yaml.safe_dump(patch)}]})
+        (self._directory / "kustomization.yaml").write_text(text)
+        await self.succeeds("apply", "-k", str(self._directory))
+
     async def create_pod(self, namespace, name, template):
         file = self._directory / "pod.json"
         metadata = {**template["metadata"], "name": name}
         file.write_text(json.dumps({"apiVersion": "v1", "kind": "Pod", **template, "metadata": metadata}))
         return await self.kubectl("create", "-n", namespace, "-f", str(file))
+
+
+@asynccontextmanager
+async def api_server(directory):
+    api = ApiServer(directory)
+    try:
+        await eventually(api.is_ready, START_WITHIN_S, "the API server is ready")
+        yield api
+    finally:
+        for process in reversed(api.processes):
+            await process.kill()
+
+
+def documented_overlay():
+    """Return the guide's kustomization.yaml, and the patch in it."""
+    [text] = re.findall(r"```yaml\n(resources:.*?)```", GUIDE, re.DOTALL)
+    overlay = yaml.safe_load(text)
+    return overlay, yaml.safe_load(overlay["patches"][0]["patch"])
+
+
+def variables_of(workload):
+    return {variable["name"]: variable.get("value") for variable in container_of(workload)["env"]}
 
 
 def stateful_pod():
@@ -99,9 +138,7 @@ def stateful_pod():
 
 @ensure_deferred
 async def test_the_manifests_are_accepted_and_the_stateful_set_is_restricted(tmp_path):
-    api = ApiServer(tmp_path)
-    try:
-        await eventually(api.is_ready, START_WITHIN_S, "the API server is ready")
+    async with api_server(tmp_path) as api:
         for level, manifest in (("restricted", STATEFUL_SET), ("privileged", DAEMON_SET)):
             await api.create_namespace(level)
             await api.succeeds("apply", "--validate=strict", "-n", level, "-f", str(manifest))
@@ -112,6 +149,39 @@ async def test_the_manifests_are_accepted_and_the_stateful_set_is_restricted(tmp
         for template in (privileged, object_in(DAEMON_SET, "DaemonSet")["spec"]["template"]):
             status, output = await api.create_pod("restricted", "refused", template)
             assert (status, 'violates PodSecurity "restricted' in output) == (1, True), output
-    finally:
-        for process in reversed(api.processes):
-            await process.kill()
+
+
+@ensure_deferred
+async def test_an_update_from_0_9_keeps_the_settings_and_opens_nothing(tmp_path):
+    released = tmp_path / "released.yaml"
+    released.write_text(file_of(commit_of("0.9"), "deploy/kubernetes-statefulset.yaml"))
+    async with api_server(tmp_path) as api:
+        await api.succeeds("apply", "-f", str(released))
+        await api.succeeds("set", "env", "statefulset/onevalue", f"{ANONYMOUS}=no")
+        await api.succeeds("apply", "-f", str(STATEFUL_SET))  # as the guide of 0.9 says
+        assert ANONYMOUS not in variables_of(await api.get("statefulset"))
+
+        await api.succeeds("apply", "-f", str(released))
+        await api.succeeds("set", "env", "statefulset/onevalue", f"{SIZE}=5", "ONEVALUE_OFREP=yes")
+        await api.succeeds("scale", "statefulset/onevalue", "--replicas=5")
+        before = variables_of(await api.get("statefulset"))
+        overlay, patch = documented_overlay()
+        patch["spec"]["replicas"] = 5
+        container_of(patch)["env"] = [{"name": ANONYMOUS, "value": "yes"}, {"name": SIZE, "value": "5"}]
+        for tag in ("2", "3"):
+            overlay["images"][0]["newTag"] = tag
+            await api.apply_overlay(STATEFUL_SET, overlay, patch)
+            updated = await api.get("statefulset")
+            assert container_of(updated)["image"] == f"registry.example/onevalue:{tag}"
+            assert updated["spec"]["replicas"] == 5
+            assert variables_of(updated) == before
+
+
+@ensure_deferred
+async def test_the_overlay_also_fits_the_daemon_set(tmp_path):
+    overlay, patch = documented_overlay()
+    async with api_server(tmp_path) as api:
+        await api.apply_overlay(DAEMON_SET, overlay, patch | {"kind": "DaemonSet"})
+        applied = await api.get("daemonset")
+    assert variables_of(applied)[ANONYMOUS] == "no"
+    assert applied["spec"]["template"]["spec"]["initContainers"][0]["image"] == "registry.example/onevalue:1"

@@ -104,6 +104,9 @@ class StatefulSetTests(SynchronousTestCase):
     def test_a_provider_that_a_partitioned_member_sends_away_can_reach_another(self):
         assert "sessionAffinity" not in self.programs
 
+    def test_a_read_token_also_closes_the_port_of_providers(self):
+        assert "ONEVALUE_FLAGD_ANONYMOUS" not in self.variables
+
     def test_readiness_does_not_deadlock_a_new_cluster(self):
         assert self.spec["podManagementPolicy"] == "Parallel"
         assert (self.members["clusterIP"], self.members["publishNotReadyAddresses"]) == ("None", True)
