@@ -37,6 +37,7 @@ from onevalue.store.journal.opening import memory_journal, open_journal
 from onevalue.web.access import Access
 from onevalue.web.security import names_of_this_host
 from onevalue.web.server.factory import connections_admitted, spare_files
+from onevalue.web.server.private_names import check_private_names
 from onevalue.web.service import WebService
 
 KEYRING_NAME = "keyring.json"
@@ -49,13 +50,14 @@ def open_world(config: NodeConfig, reactor: Reactor = None) -> World:
     """Read the secret files and open the journal. Ports open later, when the node starts.
 
     Raises:
-        ConfigError: a key, keyring or token file is unusable.
+        ConfigError: a key, keyring or token file is unusable, or Twisted is incompatible.
         JournalError: the journal is damaged, locked or unreadable.
     """
     from onevalue.node.process import open_files_max  # noqa: PLC0415  # Unix only, and `simulate` runs on Windows
 
     if reactor is None:
         from twisted.internet import reactor  # noqa: PLC0415  # importing it installs the default reactor
+    check_private_names()
     envelope, save_keys = _read_keys(config)
     access = Access(None if config.token_file is None else config.token_file.read())
     signer = Signer(envelope, secrets.token_bytes)

@@ -10,9 +10,9 @@ from pathlib import Path
 
 from prometheus_client import ProcessCollector
 from twisted.trial.unittest import SynchronousTestCase
-from twisted.web.http import HTTPChannel
 
 import onevalue
+from onevalue.web.server.private_names import PRIVATE_NAMES, check_private_names
 from tests.support.project.syntax_trees import parse, walk
 
 ROOT = Path(onevalue.__file__).parent
@@ -20,14 +20,6 @@ FRAMEWORKS = ("twisted", "klein", "treq", "werkzeug")
 NAMED_TUPLE_API = {"_asdict", "_fields", "_make", "_replace"}
 
 USED: dict[str, tuple[type, str]] = {
-    "web/server/connection.py": (
-        HTTPChannel,
-        (
-            "_buffer _busyReceiving _command _path _receivedHeaderCount _receivedHeaderSize _version "
-            "_respondToBadRequestAndDisconnect"
-        ),
-    ),
-    "web/server/caching_connection.py": (HTTPChannel, "_buffer _dataBuffer"),
     "features/metrics/exposition.py": (ProcessCollector, "_boot_time"),
     "cli/main.py": (ArgumentParser, "_negative_number_matcher _get_positional_actions _option_string_actions"),
     "cli/completion.py": (ArgumentParser, "_actions"),
@@ -72,6 +64,7 @@ def overridden_names(path: Path) -> Iterator[str]:
 
 class PrivateNamesTests(SynchronousTestCase):
     def test_the_private_names_in_use_still_exist(self) -> None:
+        check_private_names()
         for module, (owner, names) in USED.items():
             files = [getattr(sys.modules[each.__module__], "__file__", None) or "" for each in owner.__mro__]
             source = "".join(Path(file).read_text("utf-8") for file in files if file.endswith(".py"))
@@ -88,3 +81,9 @@ class PrivateNamesTests(SynchronousTestCase):
             owner, listed = USED.get(path.relative_to(ROOT).as_posix(), (object, ""))
             assert not owner.__module__.startswith(FRAMEWORKS), path
             assert {*foreign_names(tree, own), *overridden_names(path)} <= set(listed.split()), path
+
+    def test_a_starting_node_checks_each_name_that_the_web_server_uses(self) -> None:
+        trees = {path: parse(path) for path in ROOT.glob("web/server/[!_]*.py")}
+        own = NAMED_TUPLE_API.union(*map(defined_names, trees.values()))
+        for path, tree in trees.items():
+            assert {*foreign_names(tree, own), *overridden_names(path)} <= set(PRIVATE_NAMES), path

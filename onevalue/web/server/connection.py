@@ -4,8 +4,7 @@ A connection is in one of four phases: idle, receiving a request, handling it, o
 that further input does not extend; the site checks it. A request that exceeds a limit gets an error response before any
 route runs, and the connection is closed.
 
-This module and `caching_connection.py` use private attributes of `HTTPChannel`; tests/unit/test_private_names.py lists
-them.
+This module and `caching_connection.py` use private attributes of `HTTPChannel`; `private_names.py` lists them.
 """
 
 import math
