@@ -20,23 +20,8 @@ from twisted.python.usage import UsageError
 from onevalue.cli.subcommand import Exit
 from onevalue.daemon import makeService
 from onevalue.node.log_output import unblocked
-from onevalue.node.options import Options
+from onevalue.node.run_options import RunOptions
 from onevalue.node.process import stop
-
-
-class RunOptions(Options):
-    """The options of `twistd onevalue`, with the periodic log line of members and state disabled."""
-
-    synopsis = """\
-Start a node on this host, until you press Ctrl-C.
-
-  onevalue run                                         a single, local node
-  onevalue run --join 10.0.0.1,10.0.0.2,10.0.0.3       a cluster: the same command on every host
-  onevalue run --join ... --key-file K --token-file T  a secured one; `onevalue init` creates both files
-
-Usage: onevalue run [options]"""
-    help_command = "onevalue run --help"
-    debug_interval_s = 0.0
 
 
 def run(words: Sequence[str]) -> int:

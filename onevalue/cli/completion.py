@@ -24,12 +24,14 @@ Print a script that adds Tab completion of commands and options to your shell.
 def completion(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     import shtab  # noqa: PLC0415  # only needed here
 
+    from onevalue.node.run_options import RunOptions  # noqa: PLC0415  # it imports Twisted
+
     command = argparse.ArgumentParser("onevalue", add_help=False)
     subparsers = command.add_subparsers()
     for name, (module, attribute, what) in SUBCOMMANDS.items():
         parser = subparsers.add_parser(name, help=what, add_help=False)
         if name == RUN:
-            _add_run_options(parser, import_module(module).RunOptions())
+            _add_run_options(parser, RunOptions())
         else:
             getattr(import_module(module), attribute).add_options(parser)
         parser.add_argument("--help", action="help", help="show this help")

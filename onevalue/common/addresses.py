@@ -29,7 +29,7 @@ EVERYWHERE = "0.0.0.0"  # noqa: S104  # only if a join or advertise address requ
 
 EVERYWHERE_6 = "::"
 
-_SERVER_FAILURES = (socket.EAI_AGAIN, socket.EAI_FAIL, socket.EAI_SYSTEM)
+_SERVER_FAILURES = (socket.EAI_AGAIN, socket.EAI_FAIL, getattr(socket, "EAI_SYSTEM", socket.EAI_FAIL))  # not on Windows
 """Lookup errors that mean the name server is unreachable or failing, so further lookups would be slow."""
 
 _TRANSIENT = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.ENETDOWN, errno.EADDRNOTAVAIL)

@@ -84,12 +84,13 @@ async def test_the_command_runs_as_on_windows(sandbox: Sandbox) -> None:
         assert printed in command.output, (line, command.output)
     simulated = on_windows(sandbox, node, REACTOR + as_on("Windows") + COMMAND, ["simulate", "--nodes", "5"])
     assert await simulated.ended(60) == 0, simulated.output
-    for line in ("run", "completion bash"):
-        verb, *words = line.split()
-        command = on_windows(sandbox, node, REACTOR + as_on("Windows") + COMMAND, [verb, *words])
-        assert await command.ended(30) == 1, command.output
-        assert len(command.output.splitlines()) == 1, command.output
-        assert command.output.startswith(f"onevalue: `onevalue {verb}` needs Linux or macOS")
+    completion = on_windows(sandbox, node, REACTOR + as_on("Windows") + COMMAND, ["completion", "bash"])
+    assert await completion.ended(30) == 0, completion.output
+    assert "--cluster-size" in completion.output
+    refused = on_windows(sandbox, node, REACTOR + as_on("Windows") + COMMAND, ["run"])
+    assert await refused.ended(30) == 1, refused.output
+    [line] = refused.output.splitlines()
+    assert line.startswith("onevalue: `onevalue run` needs Linux or macOS")
 
 
 @ensure_deferred
