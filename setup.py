@@ -11,6 +11,8 @@ HERE = Path(__file__).parent
 VERSIONS = runpy.run_path(str(HERE / "onevalue" / "common" / "version.py"))
 VERSION: str = VERSIONS["version_of"](HERE)
 
+INTEL_MAC = "sys_platform == 'darwin' and platform_machine == 'x86_64'"
+
 
 class BuildPackage(build_py):
     """Build the package and record its version in it, because an installed copy cannot ask git."""
@@ -42,7 +44,7 @@ setup(
     entry_points={"console_scripts": ["onevalue=onevalue.cli.main:main"]},
     install_requires=[
         # Earlier versions fail TLS handshakes with a current pyOpenSSL. web/server/ uses private names of Twisted, so
-        # run the tests before you raise the upper bound.
+        # raise the upper bound only if .github/workflows/newest.yml passes.
         "twisted[tls]>=26.4,<27",
         "pyopenssl>=25.2,<27",  # Twisted needs X509 and PKey, which pyOpenSSL is phasing out
         "service-identity>=23.1",  # certificate host name verification
@@ -53,9 +55,10 @@ setup(
         "zope-interface>=6.2",  # Twisted's interfaces
         "msgpack>=1.0.5",
         "cryptography>=45.0.7",
+        f"cryptography<49; {INTEL_MAC}",  # later versions have no wheel for it
         "prometheus-client>=0.20",
         "google-re2>=1.1",  # tag filters of queries: with Python's re, one pattern could stall the node indefinitely
-        "ruamel-yaml>=0.19.1",  # YAML 1.2 files; earlier versions depend on a C extension
+        "ruamel-yaml>=0.19.1,<0.20",  # YAML 1.2 files; we subclass its internals. Earlier versions need a C extension
         "pyyaml>=6.0.1",  # libyaml, which reads most of those files much faster
         "shtab>=1.14",  # `onevalue completion`; a single file without dependencies, imported only by that command
         "mmh3>=5",  # percentages of users; flagd-core needs it anyway, and the client also works without it

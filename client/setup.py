@@ -114,10 +114,12 @@ setup(
     packages=["onevalue"],
     package_dir={"onevalue": os.path.relpath(SOURCE / "onevalue", HERE)},
     extras_require={
-        # For `onevalue.client.Client`. The bounds are those of ../setup.py, which gives the reasons.
+        # For `onevalue.client.Client`. ../setup.py explains the bounds. Its caps on Twisted and pyOpenSSL are left out:
+        # the client uses no private names, and must not keep a security fix from an application.
         "twisted": [
-            "twisted[tls]>=26.4,<27",
-            "pyopenssl>=25.2,<27",
+            "twisted[tls]>=26.4",
+            "pyopenssl>=25.2",
+            "cryptography<49; sys_platform == 'darwin' and platform_machine == 'x86_64'",
             "service-identity>=23.1",
             "treq>=24.9",
             "hyperlink>=21",

@@ -128,6 +128,19 @@ def check_mixture(directory: Path, wheel: Path) -> None:
     run(python, "onevalue", "run", "--help", cwd=directory)
 
 
+def check_development_tool(directory: Path, wheel: Path) -> None:
+    """Add `onevalue` to a uv project that has the client, and repair that as the warning says."""
+    python = add_with_uv(Path(tempfile.mkdtemp(dir=directory)), str(wheel))
+    project = python.parents[2]
+    run(PYTHON, "uv", "add", "--dev", str(CLONE), cwd=project)
+    done = subprocess.run([python.with_name("onevalue"), "version"], capture_output=True, text=True, check=True)
+    for remedy in ("uv remove --dev onevalue", "uv sync --reinstall-package onevalue-client"):
+        if remedy not in done.stderr:
+            sys.exit(f"with both packages, the command does not advise `{remedy}`: {done.stderr}")
+        run(PYTHON, *remedy.split(), cwd=project)
+    check_installed(python, wheel, "the remedy for both packages")
+
+
 def main() -> None:
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
@@ -140,6 +153,8 @@ def main() -> None:
         check_program(directory, wheel)
         check_installers(directory, wheel, sdist)
         check_mixture(directory, wheel)
+        if "--all" in sys.argv[1:]:
+            check_development_tool(directory, wheel)
         print(f"{wheel.name} ({wheel.stat().st_size // 1000} KB) works alone, and installs with pip and uv")
 
 

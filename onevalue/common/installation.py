@@ -1,7 +1,7 @@
-"""Detect the packages `onevalue` and `onevalue-client` in one environment, at different versions.
+"""Detect the packages `onevalue` and `onevalue-client` in one environment.
 
-Both own the client's files, and installers let the later one overwrite them. A node would then run modules of two
-versions. The check must precede the import of any of those, so this module imports none.
+Both own the client's files, so removing either package breaks the other. If their versions differ, a node may also run
+modules of both. The check must precede the import of any of those, so this module imports none.
 """
 
 import sys
@@ -13,7 +13,7 @@ PACKAGE = Path(__file__).parents[1]
 
 @cache  # `onevalue run` checks as a command, and again as a node
 def check_installation(package: Path = PACKAGE) -> None:
-    """Exit if `onevalue-client` has overwritten files of another version. Warn if its own files were overwritten.
+    """Exit if `onevalue-client` has overwritten files of another version. Otherwise warn if both are installed.
 
     Only the command and the node call this. The client's files always have one version, so programs keep working.
     """
@@ -21,15 +21,17 @@ def check_installation(package: Path = PACKAGE) -> None:
     if client_version is None:
         return
     full_version = _installed_version("onevalue", package.parent)
-    if full_version in {None, client_version}:
+    if full_version is None:
         return
     message = (
         f"onevalue {full_version} and onevalue-client {client_version} are both installed in {package.parent}, "
-        "and overwrite each other's files. Remove both:\n"
+        "and share files, so removing or upgrading one breaks the other. Remove both:\n"
         f"  {sys.executable} -m pip uninstall onevalue onevalue-client\n"
-        "Then install only onevalue, which includes the client."
+        "Then install only onevalue, which includes the client. If your project depends on onevalue-client, "
+        "install only that, and get the command with `pipx install` or `uv tool install`.\n"
+        "In a uv project: uv remove --dev onevalue && uv sync --reinstall-package onevalue-client"
     )
-    if _last_installed_version(package) != full_version:
+    if client_version != full_version and _last_installed_version(package) != full_version:
         sys.exit(f"onevalue: {message}")
     sys.stderr.write(f"onevalue: warning: {message}\n")
 

@@ -8,6 +8,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
+from packaging.requirements import Requirement
 from twisted.trial.unittest import SynchronousTestCase
 
 ROOT = Path(__file__).parents[3]
@@ -51,16 +52,35 @@ class MixtureTests(SynchronousTestCase):
         done = self.python("-m", "onevalue", "run", "--help")
         assert (done.returncode, done.stderr.count(REMEDY)) == (0, 1)
 
-    def test_equal_versions_are_no_mixture(self):
+    def test_equal_versions_get_a_warning(self):
         self.install("onevalue", "0.5.0")
         self.install("onevalue_client", "0.5.0")
         done = self.python("-m", "onevalue", "version")
-        assert (done.returncode, done.stderr) == (0, "")
+        assert done.returncode == 0
+        assert done.stderr.startswith("onevalue: warning: ")
+        assert REMEDY in done.stderr
+
+
+def bounds_in(project, operator):
+    """Return the versions that a setup.py names with this operator, by library."""
+    texts = re.findall(r'"([\w\[\]-]+>=[^"]+)"', (project / "setup.py").read_text())
+    bounds = {}
+    for requirement in map(Requirement, texts):
+        for bound in requirement.specifier:
+            if bound.operator == operator:
+                bounds[requirement.name] = bound.version
+    return bounds
 
 
 class RequirementTests(SynchronousTestCase):
-    def test_the_twisted_extra_has_the_bounds_of_the_full_package(self):
-        pattern = r'"([\w\[\]-]+>=[^"]+)"'
-        of_client = set(re.findall(pattern, (ROOT / "client" / "setup.py").read_text()))
-        assert of_client
-        assert of_client <= set(re.findall(pattern, (ROOT / "setup.py").read_text()))
+    def test_the_clients_bounds_are_among_those_of_the_full_package(self):
+        for operator in (">=", "<"):
+            of_client = bounds_in(ROOT / "client", operator)
+            assert of_client
+            assert of_client.items() <= bounds_in(ROOT, operator).items()
+
+    def test_the_client_caps_only_openfeature(self):
+        assert set(bounds_in(ROOT / "client", "<")) == {"openfeature-sdk", "openfeature-flagd-core"}
+
+    def test_libraries_whose_internals_are_used_have_a_cap(self):
+        assert {"twisted", "ruamel-yaml"} <= set(bounds_in(ROOT, "<"))
