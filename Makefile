@@ -142,10 +142,11 @@ package: $(VENV)/installed-lint ## build and install the Python and npm packages
 provider: $(VENV)/installed ## build the npm package for Node.js, build/onevalue-provider-VERSION.tgz; needs npm
 	$(BIN)/python tools/build_provider.py
 
-deb: $(VENV)/installed-lint ## build the package for Debian 12, build/onevalue_VERSION_ARCHITECTURE.deb
+deb: $(VENV)/installed-lint ## build the package for this Debian or Ubuntu, build/onevalue_VERSION_ARCHITECTURE.deb
 	$(BIN)/python tools/build_debian.py
 
-packages: $(VENV)/installed-lint ## build and test the Debian package, the image and compose.yaml; needs root, debootstrap, systemd-container, buildah, haproxy, Compose
+packages: $(VENV)/installed-lint ## build and test the package on Debian 12 and 13, the image and compose.yaml; needs root, debootstrap, systemd-container, buildah, haproxy, Compose
+	$(BIN)/python tools/check_platforms.py
 	$(BIN)/python tools/check_debian.py
 	$(BIN)/python tools/check_image.py
 

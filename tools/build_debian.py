@@ -1,4 +1,4 @@
-"""Build the Debian package, build/onevalue_VERSION_ARCHITECTURE.deb, for Debian 12 and Python 3.11.
+"""Build the Debian package, build/onevalue_VERSION_ARCHITECTURE.deb, for the system on which this runs.
 
 It packs a virtual environment with dpkg-deb; debhelper and dh-virtualenv would need more files and generate maintainer
 scripts that nobody reviews. The package bundles its libraries because Debian's are too old.
@@ -20,6 +20,7 @@ from pathlib import Path
 CLONE = Path(__file__).parents[1]
 LOCK = CLONE / "deploy" / "requirements.lock"
 PYTHON = "/usr/bin/python3"
+PYTHON_MINOR_MIN = 11
 HOME = "opt/onevalue"
 """The same path as in manual installations, so that their units and symlinks keep working."""
 
@@ -29,7 +30,7 @@ Version: {version}
 Architecture: {architecture}
 Maintainer: The OneValue developers <root@localhost>
 Installed-Size: {size_kib}
-Depends: python3 (>= 3.11), python3 (<< 3.12), libstdc++6
+Depends: {python}, libstdc++6
 Section: database
 Priority: optional
 Description: distributed one-value database for feature flags, kill switches and settings
@@ -136,11 +137,16 @@ def debian_version(version: str) -> str:
     return version.replace(".dev", "~dev")
 
 
+def python_dependency(minor: int) -> str:
+    """Require Python 3.`minor` and no other, since the bundled libraries are compiled for it."""
+    if minor < PYTHON_MINOR_MIN:
+        sys.exit(f"{PYTHON} is Python 3.{minor}, which is too old. Build on Debian 12, Ubuntu 24.04, or a later system")
+    return f"python3 (>= 3.{minor}), python3 (<< 3.{minor + 1})"
+
+
 def build_package(wheel: Path, directory: Path, commit_time: int) -> Path:
     """Build the package from OneValue's wheel, and return its path in `directory`."""
-    python = output(PYTHON, "--version").strip()
-    if not python.startswith("Python 3.11."):
-        sys.exit(f"{PYTHON} is {python}. The package is for Debian 12 and its Python 3.11: build it there")
+    python = python_dependency(int(output(PYTHON, "-c", "import sys; print(sys.version_info.minor)")))
     with tempfile.TemporaryDirectory() as temporary:
         root = Path(temporary) / "root"
         root.mkdir()
@@ -155,7 +161,7 @@ def build_package(wheel: Path, directory: Path, commit_time: int) -> Path:
 
         version = debian_version(wheel.name.split("-")[1])
         architecture = output("dpkg", "--print-architecture").strip()
-        control = CONTROL.format(version=version, architecture=architecture, size_kib=_size_kib(root))
+        control = CONTROL.format(version=version, architecture=architecture, python=python, size_kib=_size_kib(root))
         put(root, "DEBIAN/control", control)
         add_scripts(root)
         package = directory / f"onevalue_{version}_{architecture}.deb"

@@ -1,8 +1,8 @@
-"""`make packages`: test the Debian package on a minimal Debian 12 with its own systemd and no network.
+"""`make packages`: test the Debian package on a minimal Debian 12 and 13, each with its own systemd and no network.
 
 A fresh installation listens only on loopback. The value survives upgrade, downgrade, removal and purge. A manual
 installation keeps its value and settings. A reload either applies every changed file or fails. The documented APT
-repository, staged upgrade and rollback work.
+repository, staged upgrade, rollback and upgrade of the system work. Run this on Debian 12, which earlier releases need.
 """
 
 import json
@@ -16,13 +16,18 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from build_debian import CLONE, debian_version, output, put
-
 from tests.lab.releases import DEBIAN_RELEASES, commit_of
+from tools.build_debian import CLONE, LOCK, debian_version, make_reproducible, output, put
+from tools.debian_systems import CACHE, DEBIAN_12, DEBIAN_13, System
 
 BUILD = CLONE / "build" / "debian"
-BARE = BUILD / "bare"
-"""The root file system that each check copies. Delete it to bootstrap a newer one."""
+UNCOMPRESSED = "DPKG_DEB_COMPRESSOR_TYPE=none"  # compression would take most of a build's time
+BUILDER = """\
+from pathlib import Path
+from build_debian import build_package, make_reproducible
+[wheel] = Path("/built").glob("*.whl")
+build_package(wheel, wheel.parent, make_reproducible())
+"""
 
 SPAWN = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--private-network"]
 WAIT_TIME_MAX_S = 60.0
@@ -125,16 +130,12 @@ def version_of(package: Path) -> str:
     return package.name.split("_")[1]
 
 
-def bare_copy(name: str) -> Path:
-    """Return a new root with Debian 12, Python and systemd."""
-    if not BARE.exists():
-        half = BUILD / "half"
-        shutil.rmtree(half, ignore_errors=True)
-        output("debootstrap", "--variant=minbase", "--include=python3,systemd-sysv", "bookworm", half)
-        half.rename(BARE)
-    root = BUILD / name
+def bare_copy(system: System, name: str) -> Path:
+    """Return a new root with Python and systemd."""
+    root = BUILD / f"{system.codename}-{name}"
     shutil.rmtree(root, ignore_errors=True)
-    output("cp", "--archive", BARE, root)
+    BUILD.mkdir(parents=True, exist_ok=True)
+    output("cp", "--archive", system.root_with("python3", "systemd-sysv"), root)
     return root
 
 
@@ -161,9 +162,9 @@ def booted(root: Path) -> Iterator[Host]:
         spawn.wait()
 
 
-def check_new_host(before: Path, current: Path) -> None:
+def check_new_host(system: System, before: Path, current: Path) -> None:
     """Install without a running systemd, then boot, downgrade, upgrade, remove and purge."""
-    root = bare_copy("new")
+    root = bare_copy(system, "new")
     shutil.copy(current, root / "root")
     files = files_of(root)
     output(*SPAWN, f"--directory={root}", "dpkg", "--install", f"/root/{current.name}")
@@ -208,9 +209,9 @@ def check_new_host(before: Path, current: Path) -> None:
         )
 
 
-def check_reload(package: Path) -> None:
+def check_reload(system: System, package: Path) -> None:
     """Check that `systemctl reload` applies each changed file, or fails and says to restart. The host has no procps."""
-    root = bare_copy("reload")
+    root = bare_copy(system, "reload")
     kept, leaked = "kept-0123456789abcdef", "leaked-0123456789abcdef"
 
     def expect_restart(path: str) -> None:
@@ -258,12 +259,12 @@ def documented_blocks(page: str, heading: str) -> list[str]:
     return re.findall(r"(?:^ {4}.*\n)+", section, re.MULTILINE)
 
 
-def check_audit_file(package: Path) -> None:
+def check_audit_file(system: System, package: Path) -> None:
     """Follow the documentation, and read the audit file as a log shipper would."""
     [setup] = documented_blocks("operations/audit.md", "Under systemd")
     read = ("grep", "shipped", "/var/log/onevalue-audit/audit.jsonl")
     as_nobody = ("setpriv", "--reuid=nobody", "--regid=nogroup")
-    with booted(bare_copy("audit")) as host:
+    with booted(bare_copy(system, "audit")) as host:
         host.install(package)
         host.run("bash", "-ec", setup)
         for key in ("first", "restarted"):
@@ -277,9 +278,9 @@ def check_audit_file(package: Path) -> None:
         expect(host.succeeds("gzip", "--test", "/usr/share/doc/onevalue/changelog.gz"), True, "there is a changelog")
 
 
-def check_repository(before: Path, current: Path) -> None:
+def check_repository(system: System, before: Path, current: Path) -> None:
     """Follow the documentation: publish a repository, upgrade from it with the script, and roll back."""
-    root = bare_copy("repository")
+    root = bare_copy(system, "repository")
     install = ("apt-get", "install", "--yes", "--no-install-recommends", "apt-utils", "gnupg")
     for command in (("apt-get", "update"), install):  # the booted host has no network
         output("chroot", root, "env", "DEBIAN_FRONTEND=noninteractive", "RUNLEVEL=1", *command)
@@ -317,9 +318,9 @@ def files_of(root: Path) -> set[str]:
     return {path for path in found if not f"{path}/".startswith(TRANSIENT)}
 
 
-def check_manual_installation(before: Path, current: Path) -> None:
+def check_manual_installation(system: System, before: Path, current: Path) -> None:
     """Install over a manual installation of an earlier release, with its environment, unit, symlink and settings."""
-    root = bare_copy("by-hand")
+    root = bare_copy(system, "by-hand")
     output("dpkg-deb", "--extract", before, root / "tmp/before")
     shutil.move(root / "tmp/before/opt/onevalue", root / "opt/onevalue")
     (root / "usr/local/bin/onevalue").symlink_to("/opt/onevalue/bin/onevalue")
@@ -336,7 +337,7 @@ def check_manual_installation(before: Path, current: Path) -> None:
 def check_settings(released: list[Path], current: Path) -> None:
     """Upgrade from each release and roll back to the last, with edited settings and nobody to answer a prompt."""
     for before in released:
-        root = bare_copy("settings")
+        root = bare_copy(DEBIAN_12, "settings")
         for package in (before, current, released[-1], current):
             shutil.copy(package, root / "root")
             output("chroot", root, "dpkg", "--install", f"/root/{package.name}")
@@ -345,27 +346,81 @@ def check_settings(released: list[Path], current: Path) -> None:
             expect((root / SETTINGS).read_text(), "ONEVALUE_NAME=edited\n", f"settings after {package.name}")
 
 
-def build_release(release: str) -> Path:
-    """Build the package of an earlier release. Compressing it would take most of the time."""
+def check_system_upgrade(old: Path, new: Path) -> None:
+    """Follow the documentation from Debian 12 to 13, with the package of each."""
+    [upgrade] = documented_blocks("operations/systemd.md", "Upgrading the operating system")
+    root = bare_copy(DEBIAN_12, "system-upgrade")
+    put(root, SETTINGS, "ONEVALUE_NAME=edited\n")
+    with booted(root) as host:
+        host.install(old)
+        host.run("onevalue", "set", '"from Debian 12"')
+    sources = root / "etc/apt/sources.list"
+    sources.write_text(sources.read_text().replace(DEBIAN_12.codename, DEBIAN_13.codename))
+    shutil.copy(new, root / "root")
+    script = "cd /root\n" + upgrade.replace("apt ", "apt --yes -o DPkg::Options::=--force-unsafe-io ")
+    output("chroot", root, "env", "DEBIAN_FRONTEND=noninteractive", "sh", "-ec", script)  # a booted host has no network
+    with booted(root) as host:
+        expect(DEBIAN_13.python in host.run("python3", "--version"), True, "the system has its new Python")
+        host.expect_version(new)
+        expect(host.run("onevalue", "get"), '"from Debian 12"\n', "value after the system's upgrade")
+        expect(host.status()["name"], "edited", "settings after the system's upgrade")
+
+
+def source_of(release: str) -> Path:
     source = BUILD / release
     shutil.rmtree(source, ignore_errors=True)
     output("git", "clone", "--quiet", "--no-checkout", CLONE, source)
     output("git", "-C", source, "checkout", "--quiet", release)
-    package = output("env", "DPKG_DEB_COMPRESSOR_TYPE=none", sys.executable, source / "tools/build_debian.py")
-    return source / package.strip()
+    return source
+
+
+def build_release(release: str) -> Path:
+    """Return an earlier release's own package for Debian 12, from the cache if possible."""
+    cached = CACHE / release
+    if not any(cached.glob("*.deb")):
+        source = source_of(release)
+        built = output("env", UNCOMPRESSED, sys.executable, source / "tools/build_debian.py").strip()
+        cached.mkdir(parents=True, exist_ok=True)
+        shutil.move(source / built, cached)
+    [package] = cached.glob("*.deb")
+    return package
+
+
+def build_on(system: System, source: Path, name: str) -> Path:
+    """Run build_debian.py on a system, for the code in `source`. That system has no network, so download first."""
+    root = bare_copy(system, name)
+    pip = (sys.executable, "-m", "pip")
+    wheels = ("--only-binary=:all:", f"--python-version={system.python}", f"--dest={root}/wheels")
+    output(*pip, "download", *wheels, "--requirement", LOCK)
+    output(*pip, "install", "--no-compile", f"--target={root}/pip", "pip")
+    output(*pip, "wheel", "--no-deps", f"--wheel-dir={root}/built", source)
+    spawn = (*SPAWN, "--console=pipe", f"--directory={root}", f"--bind-ro={CLONE}:/clone")
+    offline = ("PIP_NO_INDEX=1", "PIP_FIND_LINKS=/wheels", "PYTHONPATH=/pip:/clone/tools")
+    output(*spawn, "env", *offline, UNCOMPRESSED, f"SOURCE_DATE_EPOCH={make_reproducible()}", "python3", "-c", BUILDER)
+    [package] = root.glob("built/*.deb")
+    return package
+
+
+def check_system(system: System, before: Path, current: Path) -> None:
+    check_reload(system, current)
+    check_new_host(system, before, current)
+    check_manual_installation(system, before, current)
+    check_audit_file(system, current)
+    check_repository(system, before, current)
+    print(f"{system.codename}: {current.name} passed: install, reload, upgrade from {version_of(before)}, rollback")
 
 
 def main() -> None:
-    current = CLONE / output(sys.executable, "tools/build_debian.py").strip()
     released = [build_release(release) for release in DEBIAN_RELEASES]
-    before = released[-1]
-    check_settings(released, current)
-    check_new_host(before, current)
-    check_manual_installation(before, current)
-    check_reload(current)
-    check_audit_file(current)
-    check_repository(before, current)
-    print(f"{current.relative_to(CLONE)} passed: fresh install, upgrade from {before.name}, rollback, manual install")
+    for_12 = CLONE / output("env", UNCOMPRESSED, sys.executable, "tools/build_debian.py").strip()
+    check_settings(released, for_12)
+    check_system(DEBIAN_12, released[-1], for_12)
+
+    for_13 = build_on(DEBIAN_13, CLONE, "current")
+    before = build_on(DEBIAN_13, source_of(DEBIAN_RELEASES[-1]), "before")
+    check_system(DEBIAN_13, before, for_13)
+    check_system_upgrade(for_12, for_13)
+    print("the node survives the upgrade from Debian 12 to 13")
 
 
 if __name__ == "__main__":

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from onevalue.common.version import UNDATED_VERSION
 from tools.check_compose import COMPOSE, check_compose
+from tools.debian_systems import DEBIAN_12
 
 CLONE = Path(__file__).parents[1]
 COMMANDS = ("debootstrap", "buildah", "ip", "unshare", "haproxy")
@@ -25,8 +26,8 @@ PIP = (sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet")
 KUBERNETES = "1.26"
 """The oldest version that the manifests support."""
 
-DEBIAN, PYTHON = "bookworm", "3.11"
-"""A Debian release whose Python version matches deploy/Dockerfile."""
+PYTHON = DEBIAN_12.python
+"""The version in deploy/Dockerfile."""
 
 MIMIC_PYTHON_IMAGE = "ln -s /usr/bin/python3 /usr/local/bin/python && rm /usr/lib/python3*/EXTERNALLY-MANAGED"
 """Like the official image, provide `python` and allow system-wide pip installs."""
@@ -55,7 +56,9 @@ def check_manifest(packages: Path) -> None:
 
 def unpack_clone(workspace: Path) -> None:
     """Unpack a `git archive` of the clone, including uncommitted changes."""
-    commit = run("git", "stash", "create").decode().strip() or "HEAD"
+    commit = "HEAD"
+    if run("git", "diff", "--name-only", commit):
+        commit = run("git", "stash", "create").decode().strip()
     with tarfile.open(fileobj=BytesIO(run("git", "archive", commit))) as archive:
         archive.extractall(workspace, filter="data")
 
@@ -72,11 +75,9 @@ def build(workspace: Path, buildah: tuple[str, ...]) -> str:
     unpack_clone(source := workspace / "source")
     download(source, wheels := workspace / "wheels")
     (workspace / "pip.conf").write_text(OFFLINE, encoding="ascii")
-    packages = "--include=python3-venv,python3-pip"
-    run("debootstrap", "--variant=minbase", packages, DEBIAN, workspace / "debian")
 
     base = run(*buildah, "from", "scratch").decode().strip()
-    run(*buildah, "add", "--quiet", base, workspace / "debian", "/")
+    run(*buildah, "add", "--quiet", base, DEBIAN_12.root_with("python3-venv", "python3-pip"), "/")
     run(*buildah, "run", "--isolation=chroot", base, "--", "sh", "-c", MIMIC_PYTHON_IMAGE)
     run(*buildah, "config", "--env", "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", base)
     run(*buildah, "commit", "--quiet", base, f"docker.io/library/python:{PYTHON}-slim")
