@@ -246,11 +246,15 @@ def check_reload(system: System, package: Path) -> None:
         host.run("systemctl", "reload", "onevalue")
         expect([accepts(kept), accepts(leaked)], [True, False], "the kept and the revoked token write")
         expect(host.run(*MAIN_PID), pid, "pid after a reload")
+        put(root, "etc/onevalue.tokens", f"write {kept}\nwrite {leaked}\n", 0o600)
+        host.run("systemctl", "reload", "onevalue")
+        until(lambda: accepts(leaked), "a second reload restores the first tokens")
 
         host.run("onevalue", "init")
         expect_restart("etc/onevalue.key")
         put(root, "etc/onevalue.rpc", leaked, 0o600)
         expect_restart("etc/onevalue.rpc")
+        expect(host.run("find", "/run", "-maxdepth", "1", "-name", "*.tokens"), "", "copies of tokens after a restart")
 
 
 def documented_blocks(page: str, heading: str) -> list[str]:

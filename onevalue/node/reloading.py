@@ -3,6 +3,7 @@
 import secrets
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
 from functools import partial
 
 from twisted.application.service import Service
@@ -16,6 +17,7 @@ from onevalue.common.tokens import TokenFile
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
+from onevalue.node.credentials import path_to_reload
 from onevalue.node.log_messages import warn
 from onevalue.node.option import SchemaFile
 from onevalue.node.world import World
@@ -91,6 +93,6 @@ def _reload_schema(file: SchemaFile, parts: Parts) -> None:
 
 def _reload_tokens(file: TokenFile, parts: Parts) -> None:
     before = parts.exposure()
-    parts.access.tokens = file.read()
+    parts.access.tokens = replace(file, path=path_to_reload(file.path)).read()
     _LOG.info("reloaded the tokens: {tokens}", tokens=str(parts.access.tokens))
     warn([warning for warning in parts.exposure() if warning not in before])

@@ -5,9 +5,9 @@ Any release of Twisted may remove one. A node would then report that it is ready
 
 from inspect import getmembers, isfunction
 
-import twisted
 from twisted.web.http import HTTPChannel
 
+import twisted
 from onevalue.common.errors import ConfigError
 
 PRIVATE_NAMES = (

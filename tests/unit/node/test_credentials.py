@@ -1,11 +1,13 @@
 """Test the check that makes `systemctl reload` fail for outdated credentials. `make packages` runs it under systemd."""
 
+import os
 import tempfile
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.node.credentials import PLACEHOLDER, TOKENS, check, credential_sources
+from onevalue.node import credentials
+from onevalue.node.credentials import PLACEHOLDER, TOKENS, check, credential_sources, path_to_reload
 
 NAME = "onevalue.service"
 RESTART = f"systemctl restart {NAME}"
@@ -33,6 +35,8 @@ class CheckTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.source = self.directory / "source"
+        self.patch(credentials, "RUN_DIRECTORY", self.directory)
+        self.patch(os, "environ", {"CREDENTIALS_DIRECTORY": str(self.directory), "INVOCATION_ID": "1"})
 
     def error(self, name: str, copy: bytes | None, source: bytes | None, *, is_refreshed: bool = False) -> str:
         """Check a credential with these contents, where None is a missing file. Return the error, or ""."""
@@ -47,8 +51,22 @@ class CheckTests(SynchronousTestCase):
             assert not self.error(TOKENS, OLD, OLD, is_refreshed=is_refreshed)
             assert not self.error(TOKENS, PLACEHOLDER, None, is_refreshed=is_refreshed)
 
-    def test_changed_tokens_pass_only_if_systemd_refreshes_the_copy(self) -> None:
-        assert not self.error(TOKENS, OLD, NEW)
+    def test_the_node_gets_each_change_of_the_tokens_that_systemd_does_not_copy(self) -> None:
+        for tokens in (NEW, OLD):
+            assert not self.error(TOKENS, OLD, tokens)
+            assert not self.error(TOKENS, OLD, tokens, is_refreshed=True)
+            copy = path_to_reload(self.directory / TOKENS)
+            assert copy.read_bytes() == tokens
+            assert copy.stat().st_mode & 0o077 == 0
+
+    def test_the_copy_applies_to_no_other_file_and_no_later_start(self) -> None:
+        assert not self.error(TOKENS, OLD, NEW, is_refreshed=True)
+        assert path_to_reload(Path("/etc", TOKENS)) == Path("/etc", TOKENS)
+        os.environ["INVOCATION_ID"] = "2"
+        assert path_to_reload(self.directory / TOKENS) == self.directory / TOKENS
+
+    def test_tokens_that_cannot_be_copied_need_a_restart(self) -> None:
+        self.patch(credentials, "RUN_DIRECTORY", self.directory / "missing")
         assert RESTART in self.error(TOKENS, OLD, NEW, is_refreshed=True)
 
     def test_the_first_tokens_need_a_restart(self) -> None:
