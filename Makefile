@@ -14,9 +14,9 @@ SEEDS ?= 200
 unexport PYTHONDONTWRITEBYTECODE
 
 # Sets iterate in the same order in every run. `make test-extended` tries other orders.
-test test-all unit: export PYTHONHASHSEED = 0
+test test-slow test-alone unit: export PYTHONHASHSEED = 0
 
-.PHONY: help run demo shop drills soak test test-all test-extended conformance faults rollouts unit lint format reference promises bench deadlines figures picture pictures simulate fuzz package provider deb packages lock release release-check docs clean
+.PHONY: help run demo shop drills soak test test-all test-slow test-alone test-extended conformance faults rollouts unit lint format reference promises bench deadlines figures picture pictures simulate fuzz package provider deb packages lock release release-check docs clean
 
 ## Daily
 
@@ -71,10 +71,16 @@ help: ## list the targets, the daily ones first
 
 ## Longer checks
 
-# These tests mostly wait, so they get more workers. Tests that need a missing program, such as a browser, are skipped.
-test-all: WORKERS = 6
-test-all: $(VENV)/installed-test $(VENV)/installed-workers ## the slow tests: simulations, failures, browsers, and finally floods
+# Tests that need a missing program, such as a browser, are skipped.
+test-all: test-slow ## the slow tests: simulations, failures, browsers, and finally floods
+	$(MAKE) test-alone
+
+# These tests mostly wait, so they get more workers.
+test-slow: WORKERS = 6
+test-slow: $(VENV)/installed-test $(VENV)/installed-workers
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "slow and not alone and not extended" $(ARGS)
+
+test-alone: $(VENV)/installed-test
 	$(BIN)/python -m pytest -m "alone and not extended" tests/e2e $(ARGS)
 
 simulate: $(VENV)/installed-test ## a campaign of SEEDS fresh seeds, then injected bugs that must be detected
