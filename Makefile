@@ -13,8 +13,8 @@ SEEDS ?= 200
 # Keep bytecode caching on: tests start hundreds of processes, and each would recompile all modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-# Sets iterate in the same order in every run. `make test-extended` tries other orders.
-test test-slow test-alone unit: export PYTHONHASHSEED = 0
+# Sets iterate in the same order in every run. `make release-check` tries other orders.
+test test-all unit: export PYTHONHASHSEED = 0
 
 .PHONY: help run demo shop drills soak test test-all test-slow test-alone test-extended conformance faults rollouts unit lint format reference promises bench deadlines figures picture pictures simulate fuzz package provider deb packages lock release release-check docs clean
 
@@ -110,15 +110,12 @@ rollouts: $(VENV)/installed-test $(VENV)/installed-workers ## good and bad value
 deadlines: $(VENV)/installed-test ## check the upper bounds on wall time; needs an idle machine
 	$(BIN)/python -m tools.bench.deadlines $(ARGS)
 
-test-extended: $(VENV)/installed-lint $(VENV)/installed-test $(VENV)/installed-workers ## what CI omits: new seeds, larger clusters and longer runs of the same tests
-	NEW_SEEDS=yes $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not extended" tests/unit tests/integration $(ARGS)
-	NEW_SEEDS=yes $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "extended and not alone" $(ARGS)
-	$(BIN)/python -m pytest -m "extended and alone" tests/e2e $(ARGS)
-	$(MAKE) unit TESTS="tests.unit tests.integration"
-	$(BIN)/python tools/check_package.py --all
-	$(BIN)/python tools/check_client.py --all
-	$(BIN)/python tools/check_provider.py --all
-	$(BIN)/python -m tests.faults
+# The release gate runs the omitted tests in its stages `trial` and `deadlines`.
+test-extended: WORKERS = 4
+test-extended: $(VENV)/installed-lint $(VENV)/installed-test $(VENV)/installed-workers ## the end-to-end tests and simulations that CI omits: larger clusters and longer runs
+	NEW_SEEDS=yes $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "extended and not alone and not timed" \
+		--ignore tests/unit --ignore tests/integration $(ARGS)
+	$(BIN)/python -m pytest -m "extended and alone and not timed" tests/e2e $(ARGS)
 
 soak: $(VENV)/installed ## a large cluster under writes and faults (docs/internals/testing.md); ARGS="--nodes 30 --minutes 30"; needs root and npm
 	$(BIN)/python -m tests.drills.soak $(ARGS)
@@ -171,9 +168,8 @@ lock: $(VENV)/installed ## update the locked versions: the libraries of the Debi
 release: $(VENV)/installed-release ## build the files of a release in build/release; needs Debian 12
 	$(BIN)/python tools/build_release.py
 
-release-check: $(VENV)/installed-release ## the gate before a release: all that CI omits; needs root, and about an hour
-	$(BIN)/python tools/build_release.py --twice
-	CI=true $(MAKE) package packages conformance rollouts test-extended deadlines
+release-check: $(VENV)/installed-release $(VENV)/installed-lint ## the gate before a release: all that CI omits; ARGS="faults" repeats a stage; needs root
+	$(BIN)/python tools/release_check.py $(ARGS)
 
 $(VENV)/installed: setup.py
 	@echo "Installing OneValue and its packages into $(VENV): once, about half a minute."

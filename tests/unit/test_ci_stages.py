@@ -6,6 +6,8 @@ from pathlib import Path
 import yaml
 from twisted.trial.unittest import SynchronousTestCase
 
+from tools import release_check
+
 ROOT = Path(__file__).parents[2]
 
 
@@ -23,6 +25,10 @@ class StageTests(SynchronousTestCase):
     def test_the_workflow_runs_every_stage(self):
         workflow = yaml.safe_load((ROOT / ".github/workflows/ci.yml").read_text("utf-8"))
         assert set(workflow["jobs"]["stage"]["strategy"]["matrix"]["stage"]) == self.stages
+
+    def test_every_stage_of_the_release_gate_is_described(self):
+        section = (ROOT / "CONTRIBUTING.md").read_text("utf-8").partition("### The release gate")[2]
+        assert re.findall(r"(?m)^\| `(\w+)`", section) == list(release_check.STAGES)
 
     def test_every_stage_is_described(self):
         section = (ROOT / "CONTRIBUTING.md").read_text("utf-8").partition("| Stage |")[2].partition("\n\n")[0]
