@@ -10,6 +10,8 @@ theme:
 
 extra_css: [docs/site.css]
 
+not_in_nav: /docs/internals/ # CONTRIBUTING.md lists the design notes
+
 validation:
   omitted_files: warn
   unrecognized_links: warn

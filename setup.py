@@ -85,7 +85,7 @@ setup(
             "axe-core-python>=0.1",  # accessibility checks; bundles the axe-core script
             "openfeature-provider-flagd>=0.6",  # feature flags through --flagd and --flags-file
             "openfeature-provider-ofrep>=0.3",  # feature flags through --ofrep
-            "openfeature-hooks-opentelemetry>=0.3",  # docs/recipes/opentelemetry.md
+            "openfeature-hooks-opentelemetry>=0.3",  # examples/opentelemetry/README.md
             "opentelemetry-sdk>=1.30",  # likewise
             "fastapi>=0.110",  # the example in docs/guides/python-client.md
             "httpx>=0.27",  # FastAPI's test client

@@ -44,6 +44,11 @@ def resolves(link, page):
     return not anchor or anchor in anchors(target.read_text(encoding="utf-8"))
 
 
+def listed_in(page):
+    paths = re.findall(r"(?m)^- \[.+?\]\(([\w./-]+\.md)\)", page.read_text(encoding="utf-8"))
+    return {(page.parent / path).resolve() for path in paths}
+
+
 class LinkTests(SynchronousTestCase):
     def test_the_paths_that_released_programs_print_resolve(self):
         assert [path for path in PRINTED_BY_RELEASES.split() if not resolves(path, ROOT / "README.md")] == []
@@ -55,7 +60,9 @@ class LinkTests(SynchronousTestCase):
             broken += [f"{page.relative_to(ROOT)}: {link}" for link in links if not resolves(link, page)]
         assert broken == []
 
-    def test_the_index_lists_every_page(self) -> None:
-        docs = ROOT / "docs"
-        listed = re.findall(r"\]\(([\w/-]+\.md)\)", (docs / "README.md").read_text(encoding="utf-8"))
-        assert sorted(docs / name for name in ["README.md", *listed]) == sorted(docs.rglob("*.md"))
+    def test_the_index_lists_every_page_but_the_design_notes(self):
+        expected = {ROOT / page for page in PAGES if not page.startswith("docs/internals/")}
+        assert listed_in(ROOT / "docs/README.md") == expected - {ROOT / "README.md", ROOT / "docs/README.md"}
+
+    def test_contributing_lists_every_design_note(self):
+        assert listed_in(ROOT / "CONTRIBUTING.md") == set(ROOT.glob("docs/internals/*.md"))
