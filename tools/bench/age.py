@@ -62,7 +62,7 @@ def _round(cluster: AgedCluster, stream: HTTPResponse, number: int) -> Iterator[
     name = f"checkout_step_{number * TEAM_COUNT:04}"
     for label, flag in (("a switch", {"enabled": False}), ("a removal", None)):
         time.sleep(PAUSE_S)
-        yield f"{label}, until a watcher has it", partial(_deliver, cluster, stream, name, flag)
+        yield f"{label}, until a watcher receives it", partial(_deliver, cluster, stream, name, flag)
     cluster.run_programs("application00", 1)
     time.sleep(PAUSE_S)
     for path in READS:

@@ -41,13 +41,13 @@ def suggest_for_skipped_nodes(nodes: Nodes, command: str | None, err: TextIO) ->
 
 def _set_command(paths: Sequence[Path], new: Value, for_s: float | None) -> str | None:
     """Return None if no short command writes exactly these keys."""
-    texts = {}
+    json_by_path = {}
     for path in paths:
         item = find(new, path)
         if not path or item is None:  # `set` removes a key that it assigns null
             return None
-        texts[path] = "" if item is ABSENT else json_text(item)
-    command = command_for(texts, for_s or 0.0)
-    if not texts or len(command) > COMMAND_LENGTH_MAX:
+        json_by_path[path] = "" if item is ABSENT else json_text(item)
+    command = command_for(json_by_path, for_s or 0.0)
+    if not json_by_path or len(command) > COMMAND_LENGTH_MAX:
         return None
     return command

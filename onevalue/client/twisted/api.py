@@ -252,8 +252,8 @@ class Client:
 
 def _response_of(response: IResponse, content: bytes) -> Response:
     def header(name: str) -> str | None:
-        texts = response.headers.getRawHeaders(name)
-        return texts[0] if texts else None
+        values = response.headers.getRawHeaders(name)
+        return values[0] if values else None
 
     return Response(response.code, header("ETag"), content, parse_fitness(header(FITNESS_HEADER)))
 
