@@ -14,7 +14,7 @@ SEEDS ?= 200
 unexport PYTHONDONTWRITEBYTECODE
 
 # Sets iterate in the same order in every run. `make release-check` tries other orders.
-test test-all unit: export PYTHONHASHSEED = 0
+test test-slow test-alone unit: export PYTHONHASHSEED = 0
 
 .PHONY: help run demo shop drills soak test test-all test-slow test-alone test-extended conformance faults rollouts unit lint format reference promises bench deadlines figures picture pictures simulate fuzz package provider deb packages lock release release-check docs clean
 

@@ -17,6 +17,7 @@ from pathlib import Path
 STAGES = {
     "build": ".venv/bin/python tools/build_release.py --twice",
     "package": "make package ARGS=--all",
+    "platforms": ".venv/bin/python tools/check_platforms.py",
     "debian": ".venv/bin/python tools/check_debian.py",
     "image": ".venv/bin/python tools/check_image.py",
     "trial": 'NEW_SEEDS=yes make unit TESTS="tests.unit tests.integration" PYTHONHASHSEED=random',
