@@ -66,6 +66,8 @@ TRANSIENT = (
     "var/lib/apt/",
     "var/lib/dpkg/",
     "var/tmp/",
+    "etc/.updated",  # systemd writes these two while it boots
+    "var/.updated",
 )
 
 
