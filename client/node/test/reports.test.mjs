@@ -5,6 +5,7 @@ import { EventEmitter, once } from "node:events";
 import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
 import { describe, test } from "node:test";
+import timers from "node:timers";
 import { promisify } from "node:util";
 import { OpenFeature, ProviderEvents } from "@openfeature/server-sdk";
 import { OneValueProvider } from "onevalue-provider";
@@ -12,6 +13,10 @@ import { OneValueProvider } from "onevalue-provider";
 const FLAGS = { shop: {}, "shop.checkout": true, "shop.title": "Shop", limits: {}, "limits.default": 5 };
 const TIME_MAX_MS = 60_000;
 const HEARTBEAT_INTERVAL_MS = 1000;
+
+/** Stretches the provider's deadlines, here and in scripts. On a busy machine, a last report may take seconds. */
+const PATIENCE = 10;
+globalThis.setTimeout = (callback, ms) => timers.setTimeout(callback, PATIENCE * ms);
 
 function entryOf(name, value) {
   const definition = { state: "ENABLED", variants: { value }, defaultVariant: "value" };
@@ -96,6 +101,7 @@ async function start(t) {
 /** Runs a script to its end. `start()` gives it a client. */
 function run(node, code, variables = {}) {
   const script = `
+    globalThis.setTimeout = (callback, ms) => require("node:timers").setTimeout(callback, ${PATIENCE} * ms);
     const { OpenFeature } = require("@openfeature/server-sdk");
     async function start(domain = "main") {
       await OpenFeature.setProviderAndWait(domain, new (require("onevalue-provider").OneValueProvider)());
@@ -222,7 +228,7 @@ describe("reports", { concurrency: true, timeout: 2 * TIME_MAX_MS }, () => {
     const node = await Node.start(t);
     node.respond = () => undefined;
     // A busy machine makes wall time meaningless, so the script prints the delay of each timer that it starts.
-    const spy = `const { setTimeout } = globalThis;
+    const spy = `const { setTimeout } = require("node:timers");
       globalThis.setTimeout = (callback, ms) => (console.log(ms), setTimeout(callback, ms));`;
     assert.deepEqual(await run(node, `await start(); ${spy}`), { stdout: "900\n", stderr: "" });
   });
