@@ -5,6 +5,7 @@ from dataclasses import replace
 from itertools import combinations, product, starmap
 from typing import NamedTuple
 
+from onevalue.programs.judge.history import SOON_S
 from tests.rollouts.applications import (
     AT_ONCE,
     BACKS_OFF,
@@ -36,10 +37,13 @@ class Event(NamedTuple):
     meanwhile: tuple = ()
 
 
+SETTLED = (Idle(SOON_S),)
+"""The judge takes an earlier exit for a crash, and then passes over the new replicas when it chooses canaries."""
+
 NOTHING = Event("nothing else")
-DEPLOYMENT = Event("a deployment", meanwhile=(Deploy(),))
+DEPLOYMENT = Event("a deployment", before=SETTLED, meanwhile=(Deploy(),))
 RECYCLING = Event("recycled workers", before=(Idle(2 * WORKER_LIFE_S),))
-SCALING = Event("scaling", meanwhile=(Scale(),))
+SCALING = Event("scaling", before=SETTLED, meanwhile=(Scale(),))
 JOB = Event("a job", before=(LaunchShortLived(Application("script", CRON, "report", replicas=1, life_s=1)),))
 RESTART = Event("a member's restart", meanwhile=(RestartMember("n1"),))
 FAILOVER = Event("a failover beforehand", before=(RestartMember("n1"), RestartMember("n2")))
