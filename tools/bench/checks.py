@@ -33,7 +33,7 @@ class Row(NamedTuple):
 
 ROWS = (
     Row("a switch", 100, 1.25),
-    Row("a percentage check", PERCENT, 1.15),
+    Row("a percentage", PERCENT, 1.15),
     Row("three conditions and a percentage", PERCENT, 1.15),
 )
 

@@ -58,7 +58,7 @@ def node_provider(directory: Path, *, quick: bool) -> str:
             for key in selector.get_map().values():
                 key.data.confirms = False
             unconfirmed_ms = _write_ms(node, selector, writes)
-    header = ("CPU of a Node.js program", "A change among 250 flags, ms", "Among 5,000, ms", "A check, µs")
+    header = ("CPU of a Node.js program", "A change among 250 flags, ms", "Among 5,000, ms", "An evaluation, µs")
     rows = [(name, few[name].change_ms, many[name].change_ms, few[name].check_us) for name in few]
     ours = "our provider"
     flagd = "flagd's provider"

@@ -54,7 +54,7 @@ def page(directory: Path, *, quick: bool) -> str:
     for index, step in enumerate(STEPS):
         few_ms, many_ms = (statistics.median(visit[index] for visit in visits) for visits in zip(*rounds, strict=True))
         rows.append((step, few_ms, many_ms, many_ms / few_ms))
-    return table(("The page, ms", "400 flags", "5,000 flags", "Ratio"), rows)
+    return table(("The web UI, ms", "400 flags", "5,000 flags", "Ratio"), rows)
 
 
 def _visit(browser: Browser, node: Server) -> list[float]:

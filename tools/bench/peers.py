@@ -52,13 +52,11 @@ VERSION_COMMANDS = {
 
 
 def versions() -> Iterator[str]:
-    """Yield the name and version of each peer."""
+    """Yield the name and version of each installed peer."""
     for name, command in VERSION_COMMANDS.items():
         if shutil.which(command[0]):
             version = re.search(r"\d+(\.\d+)+", subprocess.check_output(command, text=True, timeout=TIMEOUT_S))
             yield f"{name} {version[0]}" if version else name
-        else:
-            yield f"{name} not installed"
 
 
 @contextmanager

@@ -174,7 +174,7 @@ SCENES = {
     "address": Scene("two other teams' writes at the same node, about four a second", _one_address),
     "rollout": Scene("rollouts of one key", _rollout),
     "ramp": Scene("ramps", _ramp),
-    "page": Scene("a page that loads and stays open", actors.open_page),
+    "page": Scene("a web UI that loads and stays open", actors.open_page),
     "apply": Scene("`apply --base` of one key, from YAML", _apply),
     "commands": Scene("`flag`, `set` and `undo`", _commands),
     "scrapes": Scene("scrapes of all nodes", _scrapes),
