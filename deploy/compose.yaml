@@ -1,4 +1,4 @@
-# Three secured OneValue nodes behind HAProxy, on one host. See docs/operations/compose.md. In a clone:
+# Three secured OneValue nodes behind HAProxy, on one host. See docs/operations/kubernetes.md. In a clone:
 #
 #   docker compose -f deploy/compose.yaml up --build --detach
 #   docker compose -f deploy/compose.yaml cp init:/secrets/. ~/onevalue-secrets
