@@ -18,6 +18,7 @@ from tests.faults.table import blind_spot_rows
 from tests.support.features.metrics_node import full_node
 from tests.support.web.node import WebNode
 from tools.bench.tables import table
+from tools.documented_limits import CONSTANTS
 
 DOCS = Path(__file__).parents[1] / "docs"
 
@@ -130,8 +131,13 @@ def _bound_text(name: str) -> str:
 
 
 def _with_bounds(page: str) -> str:
-    """Fill in the cell after each cell that holds only the name of a constant."""
-    return re.sub(rf"\| `({CONSTANT})` \|[^|\n]*\|", lambda row: f"| `{row[1]}` | {_bound_text(row[1])} |", page)
+    """Fill in the second cell of each row whose first cell is in `CONSTANTS`."""
+    for label, name in CONSTANTS.items():
+        start = f"| {label} |"
+        page, count = re.subn(rf"(?m)^{re.escape(start)}[^|]*", f"{start} {_bound_text(name)} ", page)
+        if count != 1:
+            raise ValueError(f"the page has {count} rows for the limit {label!r}")
+    return page
 
 
 def _with_blind_spots(page: str) -> str:
@@ -145,7 +151,6 @@ GENERATORS = {
     "reference/http.md": _with_routes,
     "reference/metrics.md": _with_metrics,
     "reference/limits.md": _with_bounds,
-    "internals/bounds.md": _with_bounds,
 }
 
 

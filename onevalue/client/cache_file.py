@@ -23,7 +23,7 @@ from onevalue.document.values import canonical, object_text, tag_of
 from onevalue.store.crdt.registers import patch_from_json, patch_to_json
 
 FORMAT = 1
-FILE_SIZE_MAX = 16 * 1024 * 1024
+FILE_SIZE_MAX = 16 * 1024 * 1024  # A larger cache file is ignored.
 REFRESH_INTERVAL_S = 60.0  # how often a connected process marks the file as current
 
 CURRENT_FOR_S = 600.0

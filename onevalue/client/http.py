@@ -32,7 +32,7 @@ PORTS = {"http": 80, "https": 443}
 ATTEMPT_PAUSE_S = 0.25  # delay before also trying a host's next address (Happy Eyeballs, RFC 8305)
 
 CA_BUNDLE_SIZE_MAX = 16 << 20
-"""Maximum size of a client's CA file, in bytes. A system's whole bundle has about 200 KiB."""
+"""Maximum size of a client's CA file, in bytes. A system's whole bundle has about 200 KiB. A larger file is refused."""
 
 RECEIPT_PATHS = ("/v1/heartbeat", "/v1/applied")
 """These requests go to the address of the stream, so that a program that gets a change can confirm it without DNS."""

@@ -18,7 +18,12 @@ QUERY_TIME_MAX_S = 2.0
 OPENING_QUERY_TIME_MAX_S = 1.0  # shorter, because the program has no stream meanwhile
 BLANK_QUERY_TIME_MAX_S = 4.0  # longer, because a blank node would only give the program its defaults
 OPENING_QUERIES_MAX = 3
-DELIVERY_TIME_MAX_S = 4.0  # how long the old stream goes unread, waiting for the first state of the new one
+DELIVERY_TIME_MAX_S = 4.0
+"""How long the old stream goes unread, waiting for the first state of the new one.
+
+The program then stays at its node, and tries again.
+"""
+
 FAREWELL_TIME_MAX_S = 1.0
 DELIVERY_SIZE_MAX = 2 * EVENT_SIZE_MAX  # a state and its cursor
 

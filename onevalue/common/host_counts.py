@@ -3,7 +3,11 @@
 from collections import Counter
 from ipaddress import ip_address
 
-CONNECTIONS_PER_ADDRESS_PERCENT_MAX = 50  # the percentage of all connections that one remote address may use
+CONNECTIONS_PER_ADDRESS_PERCENT_MAX = 50
+"""The percentage of all connections that one remote address may use.
+
+A further watcher gets status 503. Loopback is exempt.
+"""
 
 
 class HostCounts:

@@ -12,6 +12,8 @@ KEY_SIZES = (16, 24, 32)  # the valid key sizes in bytes, for AES-128, AES-192 a
 KEYS_MAX = 64
 """The maximum number of keys in a keyring. Decrypting a packet may require trying all of them.
 
+Further ones are refused.
+
 DEPARTURE (keys-max): memberlist has no bound.
 """
 

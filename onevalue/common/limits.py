@@ -1,11 +1,18 @@
 """Limits on HTTP query parameters. Nodes enforce them, and the CLI checks them before it sends a request."""
 
-ACKS_MAX = 10_000  # the largest number of nodes that the `ack` parameter can require
+ACKS_MAX = 10_000
+"""The largest number of nodes that the `ack` parameter can require. A larger number gets status 400."""
+
 ACK_WORDS = ("all", "majority")  # the keywords that the `ack` parameter accepts instead of a number of nodes
 ACK_TIMEOUT_S = 5.0  # the default `timeout`: how long a write waits for its acknowledgements
 ACK_TIMEOUT_MIN_S = 0.001
 
-ACK_TIMEOUT_MAX_S = 25.0  # The largest `timeout`. The response must be sent before the server's own deadline.
+ACK_TIMEOUT_MAX_S = 25.0
+"""The largest `timeout`. The response must be sent before the server's own deadline.
+
+A larger number gets status 400.
+"""
+
 FOR_MIN_S = 1.0  # the shortest TTL (`for`)
 FOR_MAX_S = 31 * 86400.0  # the longest TTL
 

@@ -123,7 +123,8 @@ def _check(path: Path, status: os.stat_result, what: str, user: int | None) -> N
         raise ValueError(f"is accessible by other users. Run chmod 600 {path}")
 
 
-KEY_FILE_SIZE_MAX = 16384  # enough for KEYS_MAX of the longest keys, plus comments
+KEY_FILE_SIZE_MAX = 16384
+"""Enough for KEYS_MAX of the longest keys, plus comments. With a larger file, the node does not start."""
 
 KeyFile = SecretFile[tuple[bytes, ...]]
 
@@ -228,7 +229,7 @@ def _json_items(text: str) -> Iterator[tuple[str, str]]:
         yield f"key {number} of the array", item if isinstance(item, str) else "-"  # "-" is rejected as invalid base64
 
 
-AUTH_KEY_SIZE_MAX: Final = 1024
+AUTH_KEY_SIZE_MAX: Final = 1024  # A larger file is refused.
 
 AuthFile = SecretFile[str]
 

@@ -42,7 +42,10 @@ ACCEPTS_PER_TURN_MAX = 100
 """Twisted accepts more connections in each turn while a queue lasts. A gRPC stream takes a millisecond to set up."""
 
 CONNECTIONS_PERCENT_MAX = 20
-"""The share of the node's connection limit for each server that programs use besides HTTP, which gets the rest."""
+"""The share of the node's connection limit for each server that programs use besides HTTP, which gets the rest.
+
+Further connections are closed.
+"""
 
 
 class ListeningService(Service):

@@ -11,10 +11,13 @@ from pathlib import Path
 from onevalue.common.log_text import shown
 from onevalue.common.secret_files import SecretFile, content_lines
 
-TOKENS_MAX = 64  # The most tokens in a file. Each request is compared with all of them.
+TOKENS_MAX = 64
+"""The most tokens in a file. Each request is compared with all of them. A file with more is refused."""
+
 TOKEN_LENGTH_MIN = 16  # 96 bits of entropy, in random base64
-TOKEN_LENGTH_MAX = 256
-TOKEN_FILE_SIZE_MAX = 65536  # enough for TOKENS_MAX of the longest tokens, plus comments
+TOKEN_LENGTH_MAX = 256  # A longer token is refused.
+TOKEN_FILE_SIZE_MAX = 65536
+"""Enough for TOKENS_MAX of the longest tokens, plus comments. A larger file is refused."""
 
 DIGEST_PREFIX = "sha256:"
 """No release allows a colon in a token, so an older node rejects the file instead of misreading it."""

@@ -6,7 +6,7 @@ from typing import Final
 USAGE_PATH: Final = "/v1/usage"
 USAGE_HEADER: Final = "OneValue-Usage"
 
-REPORT_SIZE_MAX: Final = 1024 * 1024
+REPORT_SIZE_MAX: Final = 1024 * 1024  # A larger report gets status 413.
 REPORTED_NAMES_MAX: Final = 20_000
 NAME_LENGTH_MAX: Final = 256
 ATTRIBUTES_MAX: Final = 32  # per entry of a report, besides OTHER_ATTRIBUTES

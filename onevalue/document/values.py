@@ -24,13 +24,22 @@ VALUE_MAX = 2**63 - 1
 """The largest accepted integer. Most programs would misread larger ones, so those must be written as strings."""
 
 VALUE_SIZE_DEFAULT = 1024 * 1024
-"""Default and upper bound of `--value-size-max`: the most bytes of canonical JSON in a value that clients write."""
+"""Default and upper bound of `--value-size-max`: the most bytes of canonical JSON in a value that clients write.
+
+A larger write gets status 413.
+"""
 
 VALUE_SIZE_MAX = 2 * VALUE_SIZE_DEFAULT
-"""The most bytes of any value. The room above the clients' limit is for merges, overrides and flags that are off."""
+"""The most bytes of any value. The room above the clients' limit is for merges, overrides and flags that are off.
+
+A larger write gets status 413. In a larger merge, one side's changes become conflicts, except those of switches.
+"""
 
 WHOLE_SIZE_MAX = 2 * VALUE_SIZE_MAX + 256 * 1024
-"""The most bytes of a value with a rollout, which holds a second value and a list of hosts."""
+"""The most bytes of a value with a rollout, which holds a second value and a list of hosts.
+
+A larger value is malformed.
+"""
 
 SMALL_SIZE_MAX = 128 * 1024
 """What strict clusters have instead of both VALUE_SIZE_MAX and WHOLE_SIZE_MAX (store/capacity.py)."""
@@ -40,10 +49,13 @@ TEXT_SIZE_MAX = 4 * VALUE_SIZE_MAX
 
 TAG_LENGTH = 16
 
-VALUE_DEPTH_MAX = 64
+VALUE_DEPTH_MAX = 64  # A value with more levels of arrays and objects is malformed.
 
 ITEMS_MAX = 100_000
-"""The most keys and list elements, at all levels, in a value that clients write. Each takes a node time."""
+"""The most keys and list elements, at all levels, in a value that clients write. Each takes a node time.
+
+A larger write gets status 413. `--force` allows twice as many.
+"""
 
 DENSE_CONTAINERS = 8192
 """JSON with more arrays and objects is dense. The garbage collector scans each, at up to 30 ms for a parsed value."""

@@ -34,7 +34,7 @@ from onevalue.flags.shapes import (
 Expiries = Callable[[], Sequence[Expiry]]
 """Returns the expiries that follow a write. A command must query a node for them, and most writes need none."""
 
-RULE_EXPIRIES_CHECKED_MAX = 10
+RULE_EXPIRIES_CHECKED_MAX = 10  # The review looks ahead to this many expiries in a flag's rules.
 
 
 def replaced_flags(old: Value, new: Value) -> list[Finding]:

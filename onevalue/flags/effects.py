@@ -40,8 +40,8 @@ from onevalue.flags.shapes import (
     segment_path,
 )
 
-EFFECTS_SHOWN_MAX = 50
-MEMBERS_SHOWN_MAX = 10
+EFFECTS_SHOWN_MAX = 50  # The effects of a change name this many flags, and count the rest.
+MEMBERS_SHOWN_MAX = 10  # An effect shows this many names of one list, and counts the rest.
 PHRASE_LENGTH_MAX = 120  # of one name or value
 
 _USE_DEFAULT = "so programs that still check it use the default in their code"

@@ -18,7 +18,10 @@ A flag counts at least one byte for each step of loading it, so this also bounds
 """
 
 EXTRA_SIZE_MAX = 512 * 1024
-"""Further bytes for replacing short rules with full ones, which can also use what is left of EXPORT_SIZE_MAX."""
+"""Further bytes for replacing short rules with full ones, which can also use what is left of EXPORT_SIZE_MAX.
+
+Without room, a flag's rules match only strings, and `status` names the flag.
+"""
 
 _size = attrgetter("size")
 _extra_size = attrgetter("extra_size")

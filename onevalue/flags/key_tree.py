@@ -38,8 +38,14 @@ from onevalue.flags.shapes import (
 
 K = TypeVar("K")
 
-PATH_DEPTH_MAX = 8  # Maximum number of keys in a flag's name. Each level of groups repeats its content.
-PATH_LENGTH_MAX = 200  # maximum number of characters in the name of a nested flag
+PATH_DEPTH_MAX = 8
+"""Maximum number of keys in a flag's name. Each level of groups repeats its content.
+
+A longer name gets FLAG_NOT_FOUND.
+"""
+
+PATH_LENGTH_MAX = 200
+"""Maximum number of characters in the name of a nested flag. A longer name gets FLAG_NOT_FOUND."""
 
 
 class _Key(NamedTuple):

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 FLAG_SET_PREFIX: Final = "flagSetId="
 SELECTIONS_MAX: Final = 128  # further commas are part of the last name
-PARSED_CACHED_MAX: Final = 256
+PARSED_CACHED_MAX: Final = 256  # Parsed selectors in memory. The least recently used is dropped.
 
 
 class Selection(NamedTuple):

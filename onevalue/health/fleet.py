@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from onevalue.replication.core import Replicator
 
 ALL_POLLED_MAX = 100  # Up to this many hosts, all are queried for their state. A larger fleet is sampled.
-RESPONSES_KEPT_MAX = 1000
+RESPONSES_KEPT_MAX = 1000  # The responses of further nodes are not kept.
 
 RESPONSE_AGE_MAX_S = 60.0
 """How long a host's problem report stays valid. While a client watches, hosts are polled within this time."""

@@ -23,7 +23,10 @@ NO_STEP = "?"
 """`HostStatus.rollout` of a node that lacks the ramp's step that the query names. Release 0.6 ignores that name."""
 
 RESPONSE_SIZE_MAX = 768
-"""The maximum size of a status response, in bytes. With its envelope, it must fit in one packet even when relayed."""
+"""The maximum size of a status response, in bytes. With its envelope, it must fit in one packet even when relayed.
+
+A larger response omits the value, and then the origin and time.
+"""
 
 PROBLEM_SIZE_MAX = 120
 CLAUSE_SIZE_MAX = 200  # for what a response says about its programs, if there is room

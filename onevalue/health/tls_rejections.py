@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-REJECTING_ADDRESSES_MAX = 256
+REJECTING_ADDRESSES_MAX = 256  # Addresses that reject a certificate. On overflow, the rarest is forgotten.
 REJECTIONS_MIN = 3
 LASTING_S = 5.0  # a browser opens several connections at once, but does not retry
 FORGOTTEN_AFTER_S = 45.0

@@ -21,7 +21,7 @@ from onevalue.common.types import Reactor
 
 BACKLOG_SIZE_MAX = 256 * 1024  # beyond it, the oldest lines are dropped, so that a node's last words remain
 RETRY_S = 0.5
-EXIT_WAIT_MAX_S = 1.0
+EXIT_WAIT_MAX_S = 1.0  # How long an exiting node waits for the reader of its log.
 
 
 def unblocked(stream: TextIO, reactor: Reactor) -> TextIO:

@@ -16,7 +16,7 @@ from zope.interface import implementer
 from onevalue.common.certificate_chains import Chain
 from onevalue.common.errors import ConfigError
 
-PEM_SIZE_MAX = 1 << 20
+PEM_SIZE_MAX = 1 << 20  # The rest of a larger certificate file is not monitored.
 
 _ENCRYPTED_KEY = re.compile(rb"BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: *4,ENCRYPTED")
 _REJECTIONS = frozenset({42, 43, 44, 45, 46, 48, 51})

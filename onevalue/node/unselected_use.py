@@ -16,6 +16,7 @@ from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import Row
 
 REMEMBERED_HOURS: Final = 24
+"""Teams share the size limit of flagd's document for this long after any node has served it without a selector."""
 
 _FEATURE: Final = "unselected"
 _FIRST_RELEASE: Final = (0, 7)

@@ -22,7 +22,7 @@ from onevalue.store.store import Change, Store
 SILENT_S = 10.0
 """If a new value goes unreported for this long, the local program counts as exited, and its report is dropped."""
 
-FAILED_STEPS_MAX = 128
+FAILED_STEPS_MAX = 128  # Failed steps of ramps whose reports are remembered. The oldest are forgotten.
 
 
 class _FailedStep(NamedTuple):

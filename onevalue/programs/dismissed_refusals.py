@@ -9,7 +9,7 @@ from typing import Final
 from onevalue.document.values import canonical, tag_of
 
 DISMISSED_S: Final = 86400
-DISMISSED_MAX: Final = 256
+DISMISSED_MAX: Final = 256  # With more dismissals, the oldest ends early.
 CLOCK_SKEW_MAX_S: Final = 3600  # a clock that is further ahead must not silence an alarm indefinitely
 
 

@@ -12,7 +12,7 @@ from onevalue.programs.refusals import ALARM_AFTER_S, Attempts, Refusal
 from onevalue.programs.registry import Programs
 from onevalue.programs.streams import REFUSED, Ending, Stream
 
-PLACEHOLDERS_MAX: Final = 2048
+PLACEHOLDERS_MAX: Final = 2048  # Further refused programs raise the alarm, but are not counted.
 ADDED_PER_UPDATE_MAX: Final = 64  # at one update a second, they cannot evict a missing program from the table
 
 

@@ -47,7 +47,10 @@ PROGRAMS_MAX: Final = 60_000
 RUN_LENGTH: Final = 8
 
 STALLED_MAX: Final = 256
-"""Programs that do not read, and keep their connections. Each holds up to one document in this node's memory."""
+"""Programs that do not read, and keep their connections. Each holds up to one document in this node's memory.
+
+Further programs are disconnected, and count as missing.
+"""
 
 FROZEN_AFTER_S: Final = 10.0  # without any response to a write
 

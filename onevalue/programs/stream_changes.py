@@ -10,7 +10,8 @@ from onevalue.programs.registry import Programs
 from onevalue.programs.streams import Ending, Stream
 
 BATCH_LENGTH_MAX: Final = 400
-BATCH_SIZE_MAX: Final = 128 * 1024  # bytes of JSON for what the programs of a batch say about themselves
+BATCH_SIZE_MAX: Final = 128 * 1024
+"""Bytes of JSON for what the programs of a batch say about themselves. The rest follows in the next batch."""
 
 BEHIND_LISTED_MAX: Final = 1000
 """With more programs behind, as just after a write, the versions of all are left out. They then count as lacking it."""

@@ -14,7 +14,10 @@ from onevalue.programs.unconfirmed import UnconfirmedStreams
 
 CLOSED_MAX: Final = 60_000
 LOST_MAX: Final = 120_000
-"""Bounds for ended streams, of about 500 bytes each. They are separate, so that exits cannot evict missing programs."""
+"""Bounds for ended streams, of about 500 bytes each. They are separate, so that exits cannot evict missing programs.
+
+On overflow, the oldest are forgotten, and the count is incomplete.
+"""
 
 
 @dataclass(slots=True)

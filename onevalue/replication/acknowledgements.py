@@ -15,7 +15,9 @@ from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.crdt.merging import contains, is_intact
 from onevalue.store.state import State
 
-CONFIRMATIONS_MAX = 256  # the most writes that may await confirmation at once
+CONFIRMATIONS_MAX = 256
+"""The most writes that may await confirmation at once. Further writes get status 503."""
+
 PARALLEL_MAX = 16  # the most members that are queried concurrently
 SPARE = 1  # extra members to query, so that a single slow one does not delay a write
 PAUSE_S = 0.2  # the pause before retrying a member that did not confirm

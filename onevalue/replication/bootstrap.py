@@ -22,7 +22,8 @@ from collections.abc import Callable, Sequence
 from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.peers import Contact
 
-PARALLEL_MAX = 3  # the most members that are queried concurrently
+PARALLEL_MAX = 3
+"""The most members that are queried concurrently. The others wait."""
 
 PAUSE_S = 0.5
 """The pause before a member is queried again. Meanwhile that member may get the value from peers that only it knows."""
@@ -33,7 +34,9 @@ ROUNDS = 2
 A single lost response must not hide the member that has the value.
 """
 
-OVERTIME_MAX_S = 60.0  # how long beyond the join timeout an empty node waits for a holder's document
+OVERTIME_MAX_S = 60.0
+"""How long beyond the join timeout an empty node waits for a holder's document. It then starts without the document."""
+
 DOCUMENT_TRANSFER_SIZE_MIN = 16 * 1024  # an exchange that has moved this many bytes is carrying a document
 
 

@@ -28,7 +28,8 @@ from onevalue.common.errors import OptionError, UndecipherableError
 from onevalue.common.log_text import reason
 from onevalue.common.text_files import certificates_in
 
-CA_FILE_SIZE_MAX = 1 << 20  # the maximum size of the `--ca-file`, in bytes
+CA_FILE_SIZE_MAX = 1 << 20
+"""The maximum size of the `--ca-file`, in bytes. A larger file is refused."""
 
 _WHY = {
     SSL.X509VerificationCodes.ERR_CERT_HAS_EXPIRED: "it or its CA's certificate has expired",

@@ -11,7 +11,9 @@ from onevalue.store.state import State
 
 RECEIVED_PER_S_MAX = 200  # from all members together, for a small document
 DOUBLE_COST_SIZE = 256 * 1024  # each receiver copies and hashes the document, so this size doubles an event's cost
-EVENTS_PER_S_MAX = 25  # more would only take time from the writes themselves
+EVENTS_PER_S_MAX = 25
+"""Above this rate, a node sends only its newest state. More events would take time from the writes themselves."""
+
 FIRST_RELEASE = (0, 9)
 
 

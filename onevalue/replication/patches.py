@@ -16,7 +16,10 @@ from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 
 PATCHES_KEPT_MAX = 8
-"""The maximum number of patches kept until the state that they apply to arrives, since events can be reordered."""
+"""The maximum number of patches kept until the state that they apply to arrives, since events can be reordered.
+
+On overflow, the oldest is dropped.
+"""
 
 
 @dataclass(frozen=True, slots=True)

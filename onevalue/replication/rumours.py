@@ -40,7 +40,10 @@ The newest value event comes first in a packet, and must leave room for other go
 """
 
 OWN_EVENT_SIZE_MAX = 448
-"""The largest payload that this node creates. With name, time and envelope, the event has at most 512 bytes."""
+"""The largest payload that this node creates. With name, time and envelope, the event has at most 512 bytes.
+
+A larger state is announced by a patch, or only by its tag.
+"""
 
 DIRECT_COPIES_BURST = 256
 """How many direct copies of an event can be sent at once: enough for an origin in a cluster of 16,000 members.

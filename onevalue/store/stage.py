@@ -38,7 +38,7 @@ from onevalue.store.crdt.stamps import NO_STAMP, Stamp
 ROLLOUT = "$rollout"  # The key that describes a rollout. Programs never see it.
 STAGE_PATH: Path = (ROLLOUT,)  # the path of the rollout stage within the replicated document
 
-CANARIES_MAX = 2000
+CANARIES_MAX = 2000  # Replicas that a rollout names. The others wait for its last stage.
 EVERYONE = "*"  # among the canaries: all remote programs
 WITH_PROGRAMS = "@"  # among the canaries, before a member's name: the remote programs that follow that member
 

@@ -29,7 +29,11 @@ from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.write_options import ClientWrite
 
-WAITING_WRITES_MAX = 4096  # maximum number of writes waiting for the disk
+WAITING_WRITES_MAX = 4096
+"""Maximum number of writes waiting for the disk.
+
+Further writes get status 503. An author with no write waiting gets twice this limit and the next.
+"""
 
 WAITING_SIZE_MAX = 8 * VALUE_SIZE_MAX
 """Maximum bytes of canonical JSON in all waiting writes. In memory, nested arrays take over twenty times as much."""

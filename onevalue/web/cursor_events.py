@@ -22,7 +22,10 @@ from onevalue.web.server.request import LimitedRequest
 from onevalue.web.state_events import Sent, Snapshot, StateTopic
 
 CURSORS_SIZE_MAX: Final = 16 * 1024 * 1024
-"""Bytes of JSON for the distinct cursors that streams hold because this node lacks some of their writes."""
+"""Bytes of JSON for the distinct cursors that streams hold because this node lacks some of their writes.
+
+A further stream gets status 503.
+"""
 
 SMALL_CURSOR_SIZE: Final = 4096  # a cursor up to this size is always accepted, so that large ones cannot block it
 CURSOR_SIZE_MAX: Final = 512 * 1024  # a longer cursor counts as unreadable

@@ -35,6 +35,8 @@ WATCHERS_PERCENT_MAX = 80
 ADDRESS_RESERVE_PERCENT = 10
 """The share of connections that remains for an address whose watchers have taken all of theirs.
 
+Further connections are closed.
+
 Behind a proxy, people and health checks have the same address as programs.
 """
 

@@ -26,9 +26,11 @@ from onevalue.flags.audiences.spellings import names_of
 from onevalue.store.crdt.registers import json_at, value_at
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
 
-ENTRIES_MAX = 1000  # The most audit entries to read in one query.
+ENTRIES_MAX = 1000
+"""The most audit entries to read in one query. With more, `apply` looks up each key that differs."""
+
 LOOKUPS_MAX = 50  # The most keys to query one by one. Each query reaches all hosts.
-LOOKUP_TIME_MAX_S = 10
+LOOKUP_TIME_MAX_S = 10  # After this time, or LOOKUPS_MAX keys, `apply` uses the node's history for the remaining keys.
 
 _STAGE_PREFIX_SIZE = 33  # a rollout begins the message with "rollout: 2 of 30 hosts: "
 _MARK = re.compile(r"\(apply (?P<base>[0-9a-f]{8})\.\.(?P<file>[0-9a-f]{8})\)$")

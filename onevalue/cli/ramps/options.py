@@ -14,7 +14,7 @@ from onevalue.document.paths import Path
 from onevalue.flags.audiences.spellings import percent_of
 from onevalue.flags.shapes import ENABLED_FOR, RULES
 
-STEPS_MAX = 32
+STEPS_MAX = 32  # A ramp with more steps is refused.
 
 _RAMP_OPTIONS = ("every", "check", "check_every", "ignore")
 _OTHER_CHANGES = ("add", "exclude", "remove", "description", "owner", "split", "user", "context")

@@ -55,7 +55,8 @@ _PAUSE_REMEDY = (
     " Or an administrator can run: onevalue force-leave NAME"
 )
 
-CANARIES_VARIABLE_SIZE_MAX = 100_000  # Linux refuses to start a program with a variable of 128 KiB
+CANARIES_VARIABLE_SIZE_MAX = 100_000
+"""Linux refuses to start a program with a variable of 128 KiB. Further canaries are left out."""
 
 BACK = "onevalue rollout --back"  # the command that rolls back an abandoned rollout
 

@@ -12,10 +12,13 @@ from onevalue.common.usage_report import ATTRIBUTES_MAX, NAME_LENGTH_MAX, Wanted
 from onevalue.flags.export import Export, export
 from onevalue.flags.shapes import GROUP
 
-RECORDED_NAMES_MAX: Final = 10_000
+RECORDED_NAMES_MAX: Final = 10_000  # If a watch reads more names, its reports are partial.
 
 MISSING_NAMES_MAX: Final = 1000
-"""Names may be built from users, as in f"limits.{email}". Those must leave room for the names that exist."""
+"""Names may be built from users, as in f"limits.{email}". Those must leave room for the names that exist.
+
+Of further missing names, only the group is recorded.
+"""
 
 _WANTED_TYPES: Final[Mapping[type | None, WantedType]] = {
     bool: WantedType.BOOLEAN,

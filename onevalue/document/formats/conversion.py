@@ -17,7 +17,7 @@ YAML_EXTENSIONS = (".yaml", ".yml")
 TOML_EXTENSIONS = (".toml",)
 
 SLOW_FORMAT_SIZE_MAX = 2 * VALUE_SIZE_MAX
-"""The most bytes of a YAML or TOML file. Their parsers need seconds for each megabyte."""
+"""The most bytes of a YAML or TOML file. Their parsers need seconds for each megabyte. A larger file is refused."""
 
 AMBIGUITIES_MAX = 10  # maximum number of warnings about the literals of one file
 _JSON_START = re.compile(rb'\s*(?:$|[{"]|\[\s*[-0-9"{])')

@@ -11,7 +11,7 @@ from onevalue.document.values import Value
 
 LIMIT_DEFAULT = 100
 
-LIMIT_MAX = 1000
+LIMIT_MAX = 1000  # A larger `limit` is rejected.
 
 TIME_MAX_S = 2**37  # the latest time in a query, in seconds since 1970
 

@@ -21,8 +21,10 @@ from onevalue.node.world import World
 from onevalue.store.journal.records import Action
 from onevalue.store.journal.sqlite_rows import from_blob
 
-CALLS_MAX = 64  # the most hosts that one audit calls at a time
-CALL_TIME_MAX_S = 2.0
+CALLS_MAX = 64
+"""The most hosts that one audit calls at a time. The others wait."""
+
+CALL_TIME_MAX_S = 2.0  # A slower node is reported in `gaps`.
 
 AUDIT_TIME_MAX_S = 6.0  # after this time an audit calls no further hosts, so that it ends before its client gives up
 

@@ -24,7 +24,10 @@ SLICE_TIME_S = 0.002
 PAUSE_FOR_WRITES_S = 0.008  # after each slice. The journal's thread needs the GIL, so ending the turn is not enough
 
 WAIT_TIME_MAX_S = 8.0
-"""How long a request may wait for its turn. Each one has a connection, which bounds their number."""
+"""How long a request may wait for its turn. Each one has a connection, which bounds their number.
+
+After this time, the request gets status 429.
+"""
 
 
 class OverloadedError(Exception):

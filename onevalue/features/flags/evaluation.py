@@ -29,11 +29,17 @@ from onevalue.flags.privacy import public_value
 from onevalue.flags.shapes import FLAGD, GROUP
 
 RULES_TIME_MAX_S = 0.05
-"""Maximum CPU time for evaluating one flag's targeting rule. Its static bound assumes a context of ordinary size."""
+"""Maximum CPU time for evaluating one flag's targeting rule. Its static bound assumes a context of ordinary size.
+
+A slower flag gets the error GENERAL.
+"""
 
 REQUEST_TIME_MAX_S = 0.2
 TIME_PER_RULE_S = 0.0005
-"""A request starts no further rule after the first CPU time, plus the second for each rule. Audiences have no limit."""
+"""A request starts no further rule after the first CPU time, plus the second for each rule. Audiences have no limit.
+
+The remaining flags get the error GENERAL.
+"""
 
 FLAGS_PER_BATCH = 20  # flags without such rules, between two chances to pause
 BATCH_TIME_S = 0.001  # likewise for rules

@@ -35,10 +35,16 @@ from onevalue.web.server.request import LimitedRequest
 from onevalue.web.watch import Watchers
 
 REQUEST_SIZE_MAX = 16 * 1024
-"""Maximum size of a request in bytes. A request describes just one user, and rules may copy its content."""
+"""Maximum size of a request in bytes. A request describes just one user, and rules may copy its content.
+
+A larger request gets INVALID_CONTEXT for the flags that depend on the user, or status 413 at the public port.
+"""
 
 CATCH_UP_TIME_MAX_S = 3.0
-"""How long a bulk request waits for the state that another member has announced to the browser."""
+"""How long a bulk request waits for the state that another member has announced to the browser.
+
+It then gets this node's flags.
+"""
 
 RETRY_AFTER_S = 5
 

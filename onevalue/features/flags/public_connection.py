@@ -2,7 +2,8 @@
 
 from onevalue.web.server.connection import LimitedChannel
 
-COOKIES_SIZE_MAX = 1024 * 1024  # for one request; a browser keeps at most 180 cookies of 4 KiB for a site
+COOKIES_SIZE_MAX = 1024 * 1024
+"""Bytes of cookies in a request; more get status 431. A browser keeps at most 180 cookies of 4 KiB for a site."""
 
 _EMPTY_COOKIE = b"cookie:"
 

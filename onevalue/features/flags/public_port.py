@@ -33,7 +33,7 @@ from onevalue.web.server.response_cache import ResponseCache
 
 TURN_TIME_S = 0.001  # a write takes several reactor turns before the node knows that it is one
 PAUSE_FOR_WRITES_S = 0.025  # parsing and evaluation each get up to 2 ms in between
-NAMES_LOGGED_MAX = 250
+NAMES_LOGGED_MAX = 250  # A starting node logs this many public flags, and counts the rest.
 
 
 class _PublicSite(LimitedSite):

@@ -12,6 +12,8 @@ from onevalue.store.state import State
 from onevalue.store.store import Store
 
 CACHED_SIZE_MAX: Final = 64 * 1024 * 1024
+"""Bytes of cached documents, one for each selector. An evicted document is built again."""
+
 _ENTRY_SIZE: Final = 256  # bytes that a cached document takes besides its message and selector
 
 RECENT_WRITES_MAX: Final = 16

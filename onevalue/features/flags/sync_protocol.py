@@ -36,15 +36,22 @@ from onevalue.store.stage import Place
 
 METHODS: Final = ("SyncFlags", "FetchAllFlags")  # those that return flags, and are counted
 
-CALLS_MAX: Final = 32  # Concurrent calls per connection. The providers of one process may share a connection.
-OPEN_STREAMS_MAX: Final = 4 * CALLS_MAX  # includes the streams that are about to be refused
+CALLS_MAX: Final = 32
+"""Concurrent calls per connection. The providers of one process may share a connection.
+
+A further call gets REFUSED_STREAM.
+"""
+
+OPEN_STREAMS_MAX: Final = 4 * CALLS_MAX
+"""A client that opens more streams is disconnected. This includes the streams that are about to be refused."""
+
 HEADERS_SIZE_MAX: Final = 8192
 REQUEST_SIZE_MAX: Final = 1024
 FRAME_SIZE_MAX: Final = 16384
 WRITE_SIZE: Final = 2 * FRAME_SIZE_MAX
 """Bytes of documents per write. The calls of a connection share them, but each may send at least one frame."""
 
-INPUT_BURST_SIZE: Final = 16384
+INPUT_BURST_SIZE: Final = 16384  # Bytes that a client may send beyond its steady rate, before it is disconnected.
 INPUT_SIZE_PER_S: Final = 4096
 INPUT_SIZE_PER_FRAME: Final = 128
 """A token bucket for input, which bounds every kind of flood. Each DATA frame sent pays for its acknowledgements."""

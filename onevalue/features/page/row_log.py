@@ -12,7 +12,7 @@ from onevalue.document.paths import Path, path_text
 from onevalue.features.page.flag_rows import Row
 from onevalue.features.page.rows import Rows, Source
 
-BATCH_LENGTH_MAX = 500
+BATCH_LENGTH_MAX = 500  # Rows in one response. The web UI requests the rest.
 REMOVED_MAX = 10_000  # removed rows that are remembered. A page that has missed more loads all rows again
 
 

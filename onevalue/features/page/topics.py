@@ -24,7 +24,7 @@ from onevalue.web.views.merges import serialize_conflicts
 from onevalue.web.views.overrides import serialize_overrides
 from onevalue.web.views.stale_switches import StaleSwitches
 
-HISTORY_SENT_MAX = 20
+HISTORY_SENT_MAX = 20  # Older states are omitted.
 
 RESPONSE_TIME_MAX_S = 10.0  # how long to wait for a member to report when it received a change: about five polls
 
@@ -142,9 +142,9 @@ class RecentStates:
         return [{**facts_of(seen.state), **(seen.differences or {}), "spread_s": seen.spread_s} for seen in newest]
 
 
-EVENTS_MAX = 20
+EVENTS_MAX = 20  # Older events are dropped.
 
-TEXT_SHOWN_MAX = 300
+TEXT_SHOWN_MAX = 300  # An event is truncated to this many characters.
 
 
 class RecentEvents:

@@ -12,7 +12,7 @@ from onevalue.programs.reports import REASON_SIZE_MAX, Report
 from onevalue.replication.sync_messages import load_json
 from onevalue.store.state import shortened
 
-BATCH_LENGTH_MAX: Final = 100
+BATCH_LENGTH_MAX: Final = 100  # Heartbeats that one call forwards. The rest follows in the next call.
 ANONYMOUS: Final = "anonymous"
 
 FIELD_SIZE_MAX: Final = 320

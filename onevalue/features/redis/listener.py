@@ -9,7 +9,10 @@ from onevalue.features.redis.resp import Push, Reply, Several
 from onevalue.store.state import State
 
 NAMES_MAX: Final = 4
-"""Maximum keys in one MGET, and maximum subscriptions per client. Each key or subscription yields the whole value."""
+"""Maximum keys in one MGET, and maximum subscriptions per client. Each key or subscription yields the whole value.
+
+Exceeding it is an error.
+"""
 
 _SYNTAX = "ERR syntax error: CLIENT TRACKING ON|OFF [NOLOOP] [OPTIN|OPTOUT|BCAST [PREFIX START]...]"
 

@@ -5,7 +5,9 @@ from typing import Final
 
 from onevalue.features.redis.database import KEYS, RefusalError
 
-PATTERN_SIZE_MAX: Final = 64  # maximum size of a pattern in bytes
+PATTERN_SIZE_MAX: Final = 64
+"""Maximum size of a pattern in bytes. Exceeding it is an error."""
+
 _TOKENS = re.compile(rb"\*+|\[(\^?)((?:\\.|[^\]]-.|[^\]])*+)\]?|\\?(.)", re.DOTALL)
 _RANGES = re.compile(rb"\\(.)|(.)-(.)|(.)", re.DOTALL)
 

@@ -11,12 +11,18 @@ from typing import Final, TypeAlias
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.values import VALUE_SIZE_MAX
 
-ARGUMENTS_MAX: Final = 1024  # maximum number of arguments in a request
+ARGUMENTS_MAX: Final = 1024
+"""Maximum number of arguments in a request. Exceeding it closes the connection."""
 
 REQUEST_SIZE_MAX: Final = 2 * VALUE_SIZE_MAX + 4096
-"""Maximum total size of the arguments in bytes. SET with IFEQ carries two values."""
+"""Maximum total size of the arguments in bytes. SET with IFEQ carries two values.
 
-LINE_SIZE_MAX: Final = 4096  # maximum size of a line in bytes, and so of an inline command
+Exceeding it closes the connection.
+"""
+
+LINE_SIZE_MAX: Final = 4096
+"""Maximum size of a line in bytes, and so of an inline command. Exceeding it closes the connection."""
+
 NUMBER_LENGTH_MAX: Final = 9  # maximum number of digits in the length prefix of an array or a bulk string
 
 Reply: TypeAlias = "bytes | str | int | None | list[Reply] | dict[bytes, Reply]"

@@ -26,8 +26,12 @@ from onevalue.features.redis.resp import Reply, Requests, encode, encode_error
 INCOMPLETE_SIZE_MAX: Final = 64 * 1024 * 1024
 """Maximum bytes of buffered requests across all clients. A client whose data exceeds this total is disconnected."""
 
-AUTH_TIME_MAX_S: Final = 10.0  # time allowed for authentication, if reads require a token
-REQUEST_TIME_MAX_S: Final = 10.0  # time allowed from the first byte of a request to its last
+AUTH_TIME_MAX_S: Final = 10.0
+"""Time allowed for authentication, if reads require a token. The connection is then closed."""
+
+REQUEST_TIME_MAX_S: Final = 10.0
+"""Time allowed from the first byte of a request to its last. The connection is then closed."""
+
 BEHIND_TIME_MAX_S: Final = 30.0  # time after which a client that is not reading its replies is disconnected
 
 EVENTS: Final = (

@@ -36,7 +36,8 @@ CONNECTIONS_MAX: Final = 32
 DEPARTURE (rpc-clients): Serf limits neither clients nor handshake time, and drops records for a slow client.
 """
 
-HANDSHAKE_TIME_MAX_S: Final = 10.0  # time allowed for the handshake and, if required, authentication
+HANDSHAKE_TIME_MAX_S: Final = 10.0
+"""Time allowed for the handshake and, if required, authentication. The connection is then closed."""
 
 LEFT_PAUSE_S: Final = 0.5
 """Delay between the response to `leave` and closing the connection.

@@ -20,8 +20,11 @@ from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.serf_tools import ObservedEvent, SerfSide
 from onevalue.gossip.wire.serf_messages import UserEventMessage
 
-STREAMS_MAX = 64  # maximum streams per client
-QUERIES_MAX = 16  # Maximum concurrent queries per client. The node-wide limit is somewhat higher.
+STREAMS_MAX = 64
+"""Maximum streams per client. Further ones are refused."""
+
+QUERIES_MAX = 16
+"""Maximum concurrent queries per client. The node-wide limit is somewhat higher. Further ones are refused."""
 
 RECEIVED_MAX = 512
 """Maximum number of incoming queries that are kept for a client to respond to. The oldest is evicted first."""

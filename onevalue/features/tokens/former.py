@@ -18,6 +18,7 @@ from onevalue.web.access import Access
 
 FEATURE: Final = "file-tokens"
 FINGERPRINTS_MAX: Final = 1024
+"""Tokens that the file has had. On overflow, programs with the oldest token become unknown."""
 
 
 class FormerTokens(Service):

@@ -26,8 +26,12 @@ GRANTS_MAX = 6 * ISSUED_MAX
 ENTRIES_MAX = 8 * ISSUED_MAX
 """The most entries with which a merge still adds revocations of unknown tokens. One of a known token always fits."""
 
-GRANT_SIZE_MAX = 1024  # the largest grant, in bytes of JSON
-BATCH_SIZE_MAX = 128 * 1024  # bytes of entries in one message between nodes
+GRANT_SIZE_MAX = 1024
+"""The largest grant, in bytes of JSON. A larger grant gets status 413."""
+
+BATCH_SIZE_MAX = 128 * 1024
+"""Bytes of entries in one message between nodes. The rest follows in the next batch."""
+
 _DIGEST = re.compile(r"[0-9a-f]{64}")
 _BUCKET_LENGTH = 2  # hex digits of the digest
 

@@ -26,8 +26,12 @@ from onevalue.replication.sync_messages import SyncMessage, load_json
 PATH = "/peer/tokens"
 
 CALL_TIME_MAX_S = 2.0  # the deadline of one call
-PUSH_TIME_MAX_S = 15.0  # the deadline of a push to all hosts
-PUSHES_MAX = 64  # concurrent calls of all pushes
+PUSH_TIME_MAX_S = 15.0
+"""The deadline of a push to all hosts. The remaining hosts count as unreached."""
+
+PUSHES_MAX = 64
+"""Concurrent calls of all pushes. The others wait."""
+
 RECONCILIATIONS_MAX = 4  # Concurrent reconciliations. A skipped one starts again at the next sync message.
 ROUNDS_MAX = 256  # calls in one reconciliation
 NEEDS_KEY = (

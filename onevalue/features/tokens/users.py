@@ -25,7 +25,10 @@ USERS_PATH: Final = "/peer/token-users"
 QUERY_TIME_MAX_S: Final = 3.0
 CALLS_MAX: Final = 32
 REPORTED_MAX: Final = 500
-"""The programs that one node names. Its tokens get equal shares, and at least one program each."""
+"""The programs that one node names. Its tokens get equal shares, and at least one program each.
+
+With more programs, `token list` says "at least".
+"""
 
 _REPLACE = "create a new token, and redeploy with it the programs that `onevalue token list` shows for the old one"
 

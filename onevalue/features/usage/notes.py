@@ -25,7 +25,9 @@ from onevalue.flags.findings import Code, Emphasis, Finding, note
 from onevalue.flags.review import Review
 from onevalue.flags.shapes import FLAGD, GROUP, PLAIN, VARIANT, VARIANT_SUFFIX, is_switch
 
-SUBJECTS_MAX: Final = 500  # flags of one change; the removed ones come first
+SUBJECTS_MAX: Final = 500
+"""Flags of one change; the removed ones come first. A note counts the others."""
+
 NOTES_PER_CODE_MAX: Final = 10
 NAMES_SHOWN_MAX: Final = 5
 UNKNOWN_SHOWN_MAX: Final = 3

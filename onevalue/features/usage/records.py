@@ -15,7 +15,7 @@ from onevalue.common.usage_report import OTHER_ATTRIBUTES, RECENT_S
 KEPT_S: Final = 90 * 86400
 UNKNOWN_KEPT_S: Final = 86400  # for a name that does not exist
 
-FACTS_PER_NAME_MAX: Final = 64
+FACTS_PER_NAME_MAX: Final = 64  # Further attributes become `*`.
 
 _NAME_OVERHEAD_SIZE: Final = 100  # roughly the bytes of a string and its slot in a dict
 _RECORD_OVERHEAD_SIZE: Final = 1000

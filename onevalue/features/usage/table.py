@@ -8,12 +8,13 @@ from typing import Final
 from onevalue.features.usage.records import UNKNOWN_KEPT_S, Mark, Merger, Record, expired, trimmed
 from onevalue.programs.streams import Application
 
-APPLICATION_SIZE_MAX: Final = 1024 * 1024  # about 8,000 names
+APPLICATION_SIZE_MAX: Final = 1024 * 1024
+"""About 8,000 names. A larger record loses names, and is partial."""
 
 TABLE_SIZE_MAX: Final = 12 * 1024 * 1024
 """Beyond this, the limit of all applications is lowered until the table fits. So only the largest lose names."""
 
-APPLICATIONS_MAX: Final = 2000
+APPLICATIONS_MAX: Final = 2000  # A further application counts as a reader that does not report.
 SELECTORS_PER_PROGRAM_MAX: Final = 32  # with further ones, it counts as a program that has no selector
 
 SHARED_SLACK_S: Final = 10

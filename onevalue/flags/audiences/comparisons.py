@@ -14,7 +14,9 @@ from onevalue.flags.audiences.callers import Attributes, Caller, is_missing
 from onevalue.flags.audiences.conditions import Condition, Listed, Surroundings, alternatives
 from onevalue.flags.flagd.rules import WHOLE_MAX, shown
 
-AFFIXES_MAX = 100  # prefixes or suffixes of one comparison. A provider tests them one by one.
+AFFIXES_MAX = 100
+"""A comparison with more prefixes or suffixes makes its rule invalid. A provider tests them one by one."""
+
 VERSION_LENGTH_MAX = 256  # Node.js reads no longer version
 VERSIONS_CACHED_MAX = 1024
 

@@ -26,8 +26,12 @@ from onevalue.flags.audiences.json_logic import any_of
 from onevalue.flags.flagd.rules import shown
 from onevalue.flags.shapes import PERCENT_BY, RULES
 
-RULES_MAX = 50  # in one audience
-CONDITIONS_MAX = 20  # in one rule
+RULES_MAX = 50
+"""If an audience or a segment has more rules, all of them are invalid."""
+
+CONDITIONS_MAX = 20
+"""A rule with more conditions is invalid."""
+
 RULES_SHOWN_MAX = 10
 
 _EXAMPLE = '{"plan": "pro", "percent": 10}'

@@ -16,8 +16,8 @@ from onevalue.flags.flagd.rules import PERCENT, shown
 from onevalue.flags.shapes import SPLIT
 
 OFF = "off"  # the variant of the users who do not get the flag
-VARIANTS_MAX = 50
-VARIANT_LENGTH_MAX = 64
+VARIANTS_MAX = 50  # A split with more variants is invalid.
+VARIANT_LENGTH_MAX = 64  # A longer name makes the split invalid.
 
 _ROUNDING_PERCENT = 1.001  # three times 33% means thirds
 _VARIANT = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_.-]{{0,{VARIANT_LENGTH_MAX - 1}}}")  # what all providers read alike

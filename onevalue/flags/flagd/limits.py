@@ -14,7 +14,11 @@ from onevalue.flags.flagd.parser_limits import FIELD_NESTING_MAX, TOO_DEEP, why_
 from onevalue.flags.flagd.rule_cost import LOOPS, RESULT_SIZE_MAX, STEPS_MAX
 from onevalue.flags.flagd.rules import Rules
 
-RULE_NESTING_MAX = FIELD_NESTING_MAX - 2  # leaves room for the `{"if": [true, "off", RULES]}` that turns a flag off
+RULE_NESTING_MAX = FIELD_NESTING_MAX - 2
+"""Leaves room for the `{"if": [true, "off", RULES]}` that turns a flag off.
+
+A deeper rule makes its flag invalid. Shared rules count, and comparing with a string by `<` or `>` adds two levels.
+"""
 
 TOO_COSTLY = (
     f"targeting may take over {STEPS_MAX} steps, or build a result of over {RESULT_SIZE_MAX >> 20} MiB."

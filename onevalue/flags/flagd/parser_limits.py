@@ -2,8 +2,17 @@
 
 from onevalue.document.values import Value
 
-NESTING_MAX = 64  # levels of arrays and objects that .NET reads
-KEY_SIZE_MAX = 50_000  # Java reads this many characters of a key. This counts bytes of UTF-8, which are never fewer.
+NESTING_MAX = 64
+"""Levels of arrays and objects that .NET reads.
+
+flagd's document wraps each value in four levels. A deeper key is omitted with its groups, or is an invalid flag.
+"""
+
+KEY_SIZE_MAX = 50_000
+"""Java reads this many characters of a key. This counts bytes of UTF-8, which are never fewer.
+
+A longer key is treated like one that is too deep. In `metadata`, only that field is dropped.
+"""
 
 FIELD_NESTING_MAX = NESTING_MAX - 3
 """Levels that remain for a field of a definition, in `{"flags": {NAME: {FIELD: ...}}}`."""

@@ -13,9 +13,17 @@ from typing import NamedTuple
 
 from onevalue.document.values import Value
 
-STEPS_MAX = 1_000_000  # Maximum work of one rule. A step is about the work of evaluating one literal.
-RESULT_SIZE_MAX = 4 * 1024 * 1024  # maximum `Shape.size` of a rule's result, and of the arguments of one operator
-REDUCE_DEPTH_MAX = 2  # Maximum number of `reduce` loops inside each other. Each level triples the analysis.
+STEPS_MAX = 1_000_000
+"""Maximum work of one rule. A step is about the work of evaluating one literal. A flag that exceeds it is invalid."""
+
+RESULT_SIZE_MAX = 4 * 1024 * 1024
+"""Maximum `Shape.size` of a rule's result, and of the arguments of one operator. A flag that exceeds it is invalid."""
+
+REDUCE_DEPTH_MAX = 2
+"""Maximum number of `reduce` loops inside each other. Each level triples the analysis.
+
+A flag that exceeds it is invalid.
+"""
 
 LOOPS = ("map", "filter", "reduce", "all", "some", "none")
 LOOP_STEPS = 400  # Node.js compiles the body of each loop separately

@@ -38,8 +38,14 @@ PAUSE_MAX_S: Final = 5.0  # the longest delay between connection attempts
 REQUEST_TIME_MAX_S: Final = 10.0
 """The request timeout. When it expires, the agent counts as unavailable and the connection is closed."""
 
-REQUESTS_MAX: Final = 256  # the most pending requests per connection
-DEDICATED_MAX: Final = 8  # the maximum number of concurrent slow requests, each of which gets a dedicated connection
+REQUESTS_MAX: Final = 256
+"""The most pending requests per connection. Further ones are refused."""
+
+DEDICATED_MAX: Final = 8
+"""The maximum number of concurrent slow requests, each of which gets a dedicated connection.
+
+Further ones are refused.
+"""
 
 LARGE: Final = 1 << 15
 """Bodies of this size or more are decoded in a thread. A list of thousands of members takes a second."""

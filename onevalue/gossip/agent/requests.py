@@ -15,7 +15,9 @@ from onevalue.gossip.agent.client import AgentLink
 SLOW_TIME_MAX_S: Final = 60.0
 """The timeout for slow agent commands: joining addresses, and changing the keys of all members."""
 
-QUERIES_MAX: Final = 64  # the most concurrent queries, as in the built-in engine
+QUERIES_MAX: Final = 64
+"""The most concurrent queries, as in the built-in engine. Further ones are refused."""
+
 _NS: Final = 1_000_000_000
 _KEY_COMMANDS: Final = {"install": "install-key", "use": "use-key", "remove": "remove-key", "list": "list-keys"}
 

@@ -18,13 +18,23 @@ from onevalue.gossip.wire.msgpack_dialect import Reader, pack_array, pack_modern
 from onevalue.gossip.wire.schema import Flag, Float64, Int64, UInt8, UInt16, UInt64
 
 REQUEST_SIZE_MAX: Final = 1 << 16
-"""The maximum size of one object from a client, in bytes. DEPARTURE (rpc-bounds): a Serf agent has no bound."""
+"""The maximum size of one object from a client, in bytes. DEPARTURE (rpc-bounds): a Serf agent has no bound.
+
+Exceeding it closes the connection.
+"""
 
 RESPONSE_SIZE_MAX: Final = 1 << 25
-"""The maximum size of one object from an agent, in bytes: enough for a list of about 60,000 members."""
+"""The maximum size of one object from an agent, in bytes: enough for a list of about 60,000 members.
 
-REQUEST_ENTRIES_MAX: Final = 1 << 12  # the maximum total number of map and array entries in one object from a client
-RESPONSE_ENTRIES_MAX: Final = 1 << 21  # the maximum total number of map and array entries in one object from an agent
+Exceeding it closes the connection.
+"""
+
+REQUEST_ENTRIES_MAX: Final = 1 << 12
+"""The maximum total number of map and array entries in one object from a client. Exceeding it closes the connection."""
+
+RESPONSE_ENTRIES_MAX: Final = 1 << 21
+"""The maximum total number of map and array entries in one object from an agent. Exceeding it closes the connection."""
+
 VERSION: Final = 1  # the only version of the agent RPC
 MEMBER_EVENTS: Final = ("member-join", "member-leave", "member-failed", "member-update", "member-reap")
 USER: Final = "user"

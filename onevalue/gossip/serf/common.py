@@ -19,7 +19,10 @@ QUEUE_MAX: Final = 4096
 """The maximum length of a broadcast queue (Serf's MaxQueueDepth). On overflow, the most-sent messages are dropped."""
 
 PACKET_MARGIN: Final = 64
-"""Bytes of a packet that are reserved for the id byte, compound header, encryption and label of a Serf message."""
+"""Bytes of a packet that are reserved for the id byte, compound header, encryption and label of a Serf message.
+
+A message that leaves less room is not gossiped.
+"""
 
 COUNTER_NAMES: Final = (
     "serf_malformed",  # unreadable or invalid messages

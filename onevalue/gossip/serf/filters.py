@@ -17,6 +17,8 @@ FILTERS_MAX: Final = 8  # The maximum number of filters in a query. A query with
 EXPRESSION_SIZE_MAX: Final = 512
 """The maximum size of a regular expression in bytes, equal to the limit for all of a node's tags.
 
+A query with a longer expression matches no node.
+
 DEPARTURE (filters): Serf has none of the four limits in this module.
 """
 

@@ -30,7 +30,11 @@ from onevalue.common.errors import ConfigError
 from onevalue.common.types import Address, Rng
 from onevalue.gossip.settings import SerfSettings
 
-TARGETS_MAX: Final = 1024  # the maximum number of distinct join addresses
+TARGETS_MAX: Final = 1024
+"""The maximum number of distinct join addresses.
+
+With more, the node does not start. Saved members may use the room that is left.
+"""
 
 ATTEMPTS_MAX: Final = 32
 """The maximum number of targets dialled at once. Untried targets go first, and join addresses before old peers."""

@@ -23,7 +23,8 @@ from onevalue.gossip.wire.internal_queries import (
     encode_key_response,
 )
 
-CHANGES_MAX: Final = 16  # the maximum number of keyring changes waiting to be saved
+CHANGES_MAX: Final = 16
+"""The maximum number of keyring changes waiting to be saved. Further ones are refused."""
 
 MESSAGES_MAX: Final = 1024
 """The maximum number of members' messages kept per key request. Further responses are only counted."""

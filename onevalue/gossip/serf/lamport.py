@@ -53,7 +53,11 @@ class Clocks:
     query: LamportTime
 
 
-RING_SLOTS: Final = 512  # the number of Lamport times that a ring buffer covers; Serf's EventBuffer and QueryBuffer
+RING_SLOTS: Final = 512
+"""The number of Lamport times that a ring buffer covers; Serf's EventBuffer and QueryBuffer.
+
+An older event or query is dropped.
+"""
 
 EVENTS_PER_SLOT_MAX: Final = 256
 """The maximum number of entries with the same Lamport time. Further entries are refused.

@@ -27,6 +27,8 @@ from onevalue.gossip.wire.serf_messages import decode_tags
 REMEMBERED_MAX: Final = 2 * MEMBERS_MAX
 """The maximum number of members of any status. `Swim` limits the alive ones; Serf keeps departed ones for a day.
 
+On overflow, the oldest is dropped.
+
 DEPARTURE (roster-max): Serf has none of the limits in this module.
 """
 

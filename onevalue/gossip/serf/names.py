@@ -37,7 +37,12 @@ CONFLICT_TIMEOUT_S: Final = 180.0
 REPORT_AGAIN_S: Final = 300.0
 """A lasting conflict is reported again after this time, not for every message that shows it."""
 
-CONFLICTS_MAX: Final = 256  # the maximum number of name conflicts that are remembered
+CONFLICTS_MAX: Final = 256
+"""The maximum number of name conflicts that are remembered.
+
+A forgotten conflict is logged again sooner, and its other address is not checked after a failure.
+"""
+
 CHECK_PAUSE_S: Final = 2.0  # the delay before this node checks the name at another address, and between two checks
 RECHECK_S: Final = 60.0  # the interval for rechecking the same address
 

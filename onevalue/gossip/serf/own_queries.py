@@ -14,16 +14,24 @@ from onevalue.gossip.swim.members import MEMBERS_MAX
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter, encode_filter
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, encode_serf
 
-QUERIES_MAX: Final = 64  # the maximum number of concurrent queries started by clients
-INTERNAL_QUERIES_MAX: Final = 16  # The most concurrent internal key queries. They do not count towards QUERIES_MAX.
+QUERIES_MAX: Final = 64
+"""The maximum number of concurrent queries started by clients. Further ones are refused."""
+
+INTERNAL_QUERIES_MAX: Final = 16
+"""The most concurrent internal key queries. They do not count towards QUERIES_MAX. Further ones are refused."""
+
 INTERNAL_PREFIX: Final = "_serf_"
 PING: Final = "_serf_ping"  # the only internal query that clients may ask
-QUERY_TIME_MAX_S: Final = 600.0  # the maximum duration of a query, whichever node started it
+QUERY_TIME_MAX_S: Final = 600.0
+"""The maximum duration of a query, whichever node started it.
+
+A longer query of this node is refused, and that of another node is shortened.
+"""
 
 RESPONSES_MAX: Final = MEMBERS_MAX
 """The maximum number of acks, and of responses, that one query accepts. Sender names can be forged."""
 
-RELAY_FACTOR_MAX: Final = 255
+RELAY_FACTOR_MAX: Final = 255  # A query with a higher relay factor is refused.
 
 ACK_WANTED: Final = 1  # the query flag that asks each matching member to send an ack
 NO_REBROADCAST: Final = 2  # the query flag that tells members not to re-gossip the query

@@ -57,11 +57,13 @@ from onevalue.gossip.wire.streams import Outgoing
 STREAM_USER_SIZE_MAX: Final = 1 << 16
 """The maximum size of a user message on a TCP stream, in bytes. Serf never sends one that way.
 
+A larger message is dropped.
+
 DEPARTURE (stream-bounds): memberlist limits only the size of the whole stream.
 """
 
 PINGS_PER_PACKET_MAX: Final = 8
-"""The most pings and indirect pings handled per packet. Real nodes send one.
+"""The most pings and indirect pings handled per packet. Real nodes send one. The rest are dropped.
 
 DEPARTURE (packet-pings): memberlist acks all of them, each with up to a full packet of gossip.
 """

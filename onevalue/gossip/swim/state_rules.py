@@ -14,6 +14,8 @@ from onevalue.gossip.wire.memberlist_messages import Alive, Dead, NodeStatus, Su
 INCARNATION_MAX: Final = Incarnation(2**31)
 """Updates with a larger incarnation are ignored as forged: one refutation a second would take 68 years to get here.
 
+A node whose own incarnation would exceed it restarts at 1, and rejoins once the others have forgotten it.
+
 DEPARTURE (incarnation-max): memberlist accepts all 32 bits. There, a member declared dead with incarnation 2^32 - 1
 cannot refute, because its counter wraps to 0, which all members ignore.
 """

@@ -73,11 +73,16 @@ SLICE_PAUSE_S: Final = 0.001  # pause between slices, in which other events are 
 BACKLOG_ENTRIES_MAX: Final = 1 << 16
 """The most entries that may wait. If the backlog is empty, one job of any size is accepted.
 
+A further push/pull is refused.
+
 DEPARTURE (backlog): memberlist merges each push/pull at once, and blocks everything else meanwhile.
 """
 
 BACKLOG_WORKS_MAX: Final = 8
-"""The maximum number of queued jobs. No job is larger than a stream, so this bounds the memory."""
+"""The maximum number of queued jobs. No job is larger than a stream, so this bounds the memory.
+
+A further push/pull is refused.
+"""
 
 Work: TypeAlias = Generator[float, float, None]
 """A job: a generator that does a little work, yields its cost, and is resumed with the current time."""

@@ -25,7 +25,7 @@ from onevalue.common.key_text import KEY_SIZES, KEYS_MAX
 from onevalue.gossip.wire.memberlist_messages import MessageId
 from onevalue.gossip.wire.msgpack_dialect import TruncatedError
 
-LABEL_SIZE_MAX = 255
+LABEL_SIZE_MAX = 255  # With a longer label, the node does not start.
 
 NONCE_SIZE = 12
 

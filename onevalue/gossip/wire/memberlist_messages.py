@@ -15,8 +15,12 @@ from onevalue.gossip.wire import schema
 from onevalue.gossip.wire.schema import Addr, Flag, Name, Struct, UInt16
 from onevalue.gossip.wire.serf_messages import SerfState
 
-ERROR_SIZE_MAX = 4096  # the maximum size of the text in an `Err` message, in bytes
-PAYLOAD_SIZE_MAX = 1 << 16  # the maximum size of an ack's payload, in bytes
+ERROR_SIZE_MAX = 4096
+"""The maximum size of the text in an `Err` message, in bytes. Input that exceeds it is refused."""
+
+PAYLOAD_SIZE_MAX = 1 << 16
+"""The maximum size of an ack's payload, in bytes. Input that exceeds it is malformed."""
+
 _SeqNo = Annotated[SequenceNumber, schema.U32]
 _Incarnation = Annotated[Incarnation, schema.U32]
 

@@ -19,7 +19,9 @@ import msgpack  # type: ignore[import-untyped]  # comes without types; this modu
 
 from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
 
-ENTRIES_MAX = 256  # the default limit on the total number of map and array entries in one object
+ENTRIES_MAX = 256
+"""The default limit on the total number of map and array entries in one object. Input that exceeds it is malformed."""
+
 SCAN_BUFFER_SIZE = 4096  # the initial size of a Scanner's buffer, in bytes
 SPLIT_SIZE = 4096  # the number of bytes that a Splitter processes at a time
 _NIL = 0xC0

@@ -36,13 +36,22 @@ CRC_HEADER_SIZE = 5  # bytes that a checksum adds to a packet
 PACKET_DECOMPRESSED_MAX = 64 * 1024
 """The maximum total size of a packet's compressed parts after decompression, in bytes.
 
+Input that exceeds it is malformed.
+
 DEPARTURE (packet-bounds): memberlist allows 40 MiB for each, any depth, and any number of parts.
 """
 
-PACKET_DEPTH_MAX = 8  # The maximum nesting depth of compound and compressed messages. Real nodes use two levels.
+PACKET_DEPTH_MAX = 8
+"""The maximum nesting depth of compound and compressed messages. Real nodes use two levels.
+
+Input that exceeds it is malformed.
+"""
 
 PACKET_PARTS_MAX = 256
-"""The maximum total number of parts in all compound messages of a packet. Recent Serf agents send at most 255."""
+"""The maximum total number of parts in all compound messages of a packet. Recent Serf agents send at most 255.
+
+Input that exceeds it is malformed.
+"""
 
 COMPRESSED_SIZE_MAX = 8 * 1024 * 1024  # the maximum size of the data in a compress message, in bytes
 

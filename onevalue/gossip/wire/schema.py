@@ -22,10 +22,14 @@ from onevalue.gossip.wire.msgpack_dialect import Reader, TruncatedError, pack, t
 NAME_LENGTH_MAX = 512
 """The maximum size of a node's name in bytes. The name must fit in a packet along with the node's metadata.
 
+Input that exceeds it is malformed.
+
 DEPARTURE (name-length): memberlist has no bound unless it is set to check names, and then allows 128.
 """
 
-META_SIZE_MAX = 512  # the maximum size of a node's metadata, in bytes (memberlist's MetaMaxSize)
+META_SIZE_MAX = 512
+"""The maximum size of a node's metadata, in bytes (memberlist's MetaMaxSize). Input that exceeds it is malformed."""
+
 VSN_SIZE = 6  # bytes of a node's protocol versions
 FIELD_KEY_SIZE_MAX = 1 << 16  # The maximum size of a field's key in a decoded map, in bytes. Real keys have at most 14.
 _T = TypeVar("_T")

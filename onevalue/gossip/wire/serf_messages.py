@@ -19,11 +19,15 @@ from onevalue.gossip.wire import schema
 from onevalue.gossip.wire.msgpack_dialect import Reader, pack
 from onevalue.gossip.wire.schema import META_SIZE_MAX, Addr, Flag, Int64, Name, Struct, UInt8, UInt16, UInt32
 
-BODY_SIZE_MAX = 1 << 16  # the maximum size of a name or payload in a message, in bytes
+BODY_SIZE_MAX = 1 << 16
+"""The maximum size of a name or payload in a message, in bytes. Input that exceeds it is malformed."""
+
 TAG_SETS_MAX = 64  # Decoded tag sets to cache. Most members have the same tags, and then share one mapping.
 
 STATE_ENTRIES_MAX = 1 << 17
 """The maximum total number of map and array entries in Serf's push/pull state: names, times, slots and events.
+
+Input that exceeds it is malformed.
 
 DEPARTURE (state-entries): Serf limits only the size of the stream.
 """

@@ -32,11 +32,13 @@ from onevalue.gossip.wire.serf_messages import SerfState, decode_serf, encode_se
 STREAM_SIZE_MAX = 8 * 1024 * 1024
 """The maximum size of a stream without label and encryption, in bytes, both before and after decompression.
 
+Input that exceeds it is refused.
+
 DEPARTURE (stream-bounds): memberlist allows 20 MiB, and 40 MiB decompressed.
 """
 
 PUSH_PULL_NODES_MAX = 1 << 16
-"""The maximum number of node states in one push/pull.
+"""The maximum number of node states in one push/pull. Input that exceeds it is refused.
 
 DEPARTURE (stream-bounds): new memberlist allows 2**20.
 """

@@ -24,7 +24,10 @@ from onevalue.web.server.response_cache import mark_cacheable
 from onevalue.web.write_request import with_client
 
 PUSHED_GENERATION_MAX = GENERATION_MAX - 1
-"""The largest generation that `/notify/VALUE/GENERATION` accepts. GENERATION_MAX would block all further writes."""
+"""The largest generation that `/notify/VALUE/GENERATION` accepts. GENERATION_MAX would block all further writes.
+
+A larger number gets status 400.
+"""
 
 
 class OriginalRoutes:

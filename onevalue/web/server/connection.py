@@ -30,7 +30,10 @@ HEADER_LINE_SIZE_MAX = 8192
 """The maximum size in bytes of the request line (status 414 if exceeded) or of one header (status 431)."""
 
 HEADER_NAME_SIZE_MAX = 128
-"""Twisted permanently caches the first 10,000 names of headers. Longer ones would let a client fill over 100 MB."""
+"""Twisted permanently caches the first 10,000 names of headers. Longer ones would let a client fill over 100 MB.
+
+A header with a longer name is ignored.
+"""
 
 _LONG_HEADER_NAME = re.compile(rb"[\w!#$%%&'*+.^`|~-]{%d,}:" % (HEADER_NAME_SIZE_MAX + 1))
 """Only a valid name matches. Twisted refuses any other, and does not cache it."""
@@ -42,7 +45,10 @@ HEADERS_MAX = 100  # The maximum number of headers in a request. A request with 
 REQUEST_TIME_MAX_S = 10.0  # The maximum time from a request's first byte to its last. A slower request gets status 408.
 
 RESPONSE_TIME_MAX_S = 30.0
-"""The time limit for responding, and for the client to read the last response. Long polls and streams get more."""
+"""The time limit for responding, and for the client to read the last response. Long polls and streams get more.
+
+The connection is then closed.
+"""
 
 IDLE_TIME_MAX_S = 90.0
 """Idle time after which a connection is closed.

@@ -20,7 +20,7 @@ from onevalue.replication.peers import http_url
 from onevalue.web.context import Context
 from onevalue.web.views.programs import serialize_programs
 
-MEMBERS_LISTED_MAX = 400
+MEMBERS_LISTED_MAX = 400  # Further nodes are counted, not listed.
 
 MEMBERS_PER_TURN = 50  # members encoded per turn of the reactor, which takes about 2 ms
 URGENT = ("down", "suspect", "behind", "leaving")
