@@ -15,12 +15,13 @@ from twisted.internet.threads import deferToThread
 
 from onevalue.client.nodes import Nodes
 from tests.lab.command_process import printed, run
-from tests.support.manual.blocks import blocks_of
+from tests.support.manual.blocks import ROOT, blocks_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
 from tools.loopback import refusing_port, reserve_port
 
 USER_COUNT = 2000
+ERRORS_SH = ROOT / "examples/prometheus/errors.sh"
 
 
 def recipe(word):
@@ -90,7 +91,7 @@ async def test_a_flag_that_causes_http_500_stops_at_the_first_step(sandbox):
     node = await sandbox.node("n1").start()
     for name in ("nav", "broken"):
         await printed(node, sandbox, "flag", f".shop.{name}", "0%")
-    await deferToThread(subprocess.run, ["sh", "-ec", recipe("cat > errors.sh")], cwd=sandbox.directory, check=True)
+    shutil.copy(ERRORS_SH, sandbox.directory)
 
     async def passes(url):
         command = ["env", f"PROMETHEUS={url}", "./errors.sh"]
@@ -136,8 +137,8 @@ async def test_at_the_default_scrape_interval_the_check_passes_only_with_enough_
     await deferToThread(store_samples, tmp_path, counts_per_minute)
 
     async def check(job, label="code"):
-        script = recipe("cat > errors.sh").replace('"shop"', f'"{job}"').replace("code=~", f"{label}=~")
-        command = ["sh", "-ec", f"{script}\nPROMETHEUS={url} ./errors.sh"]
+        script = ERRORS_SH.read_text("utf-8").replace('"shop"', f'"{job}"').replace("code=~", f"{label}=~")
+        command = ["env", f"PROMETHEUS={url}", "sh", "-c", script]
         return await deferToThread(subprocess.run, command, cwd=tmp_path, capture_output=True, text=True, check=False)
 
     async def passes(job, label="code"):
