@@ -1,4 +1,4 @@
-"""Name the running application, for a program that gives no name (docs/reference/python.md).
+"""Name the running application, for a program that gives no name (docs/guides/python-client.md).
 
 The name is the entry point: a script, a module, or what a launcher such as gunicorn was told to load. Many applications
 share entry points such as `app.py`, so those get the project's name in front. No part of it may change in a deployment.

@@ -349,25 +349,28 @@ async def test_a_twisted_program_watches(sandbox: Sandbox) -> None:  # noqa: ARG
 
 @ensure_deferred
 async def test_the_example_of_the_documentation_runs(sandbox: Sandbox) -> None:
+    off = {"checkout": False}
+
     def script(connection: socket.socket, request: bytes) -> None:
         line = request.partition(b"\r\n")[0]
         if line.startswith(b"GET /v1/watch"):
-            connection.sendall(STREAM_HEAD + event(6, 43))
+            connection.sendall(STREAM_HEAD + event(6, off))
             connection.recv(1)
         else:
-            connection.sendall(raw_response(200, state_json(6, 43) if line.startswith(b"PATCH") else state_json(5, 42)))
+            connection.sendall(
+                raw_response(200, state_json(6, off) if line.startswith(b"PATCH") else state_json(5, {}))
+            )
 
-    [example] = [each.code for each in blocks_of("docs/guides/python-client.md") if "react(main)" in each.code]
+    [example] = [each.code for each in blocks_of("docs/guides/twisted.md") if "react(main)" in each.code]
     path = sandbox.directory / "example.py"
     with scripted_node(script) as node:
         path.write_text(example.replace("http://127.0.0.1:8080", node.url))
         environ = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT)}
         process = Process("example", [sys.executable, str(path)], environ, sandbox.directory)
         assert await process.ended(20) == 0, process.output
-    tag = state_json(6, 43)["tag"]
     written, changed, kept = process.output.splitlines()
     value, generation, staleness_s = kept.split()
-    assert (written, changed, value, generation) == (f"43 {tag}", "the value is 43", "43", "6")
+    assert (written, changed, value, generation) == ("False", "checkout: False", "False", "6")
     assert 0 <= float(staleness_s) < 10
 
 

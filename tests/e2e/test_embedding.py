@@ -61,7 +61,7 @@ signal.signal(signal.SIGUSR2, lambda *_: reactor.callFromThread(defer.ensureDefe
 
 def example(index: int = 0) -> str:
     page = (ROOT / "docs/guides/twisted.md").read_text("utf-8")
-    blocks = page.split("```python\n")[1:]
+    blocks = page.partition("## Embedding a node")[2].split("```python\n")[1:]
     return blocks[index].partition("```")[0]
 
 

@@ -13,7 +13,7 @@ from tests.support.waiting import ensure_deferred, eventually
 TABLES = ("members", "history", "keys list", "query onevalue --ack", "set 7", "get")
 """Commands whose output in a pipe has columns."""
 
-PYTHON_PAGES = [promises.ROOT / "docs" / name for name in ("guides/python-client.md", "reference/python.md")]
+PYTHON_PAGES = [promises.ROOT / "docs" / name for name in ("guides/python-client.md", "guides/twisted.md")]
 
 
 @ensure_deferred

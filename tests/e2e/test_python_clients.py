@@ -67,7 +67,11 @@ assert "twisted" not in sys.modules
 print("done")
 """
 
-REQUEST_ROOT = "from fastapi.testclient import TestClient\nprint(TestClient(app).get('/').json())"
+REQUEST_ROOT = """
+from fastapi.testclient import TestClient
+with TestClient(app) as client:
+    print(client.get("/").json())
+"""
 
 
 async def runs(program: str, node: Node, sandbox: Sandbox) -> str:
@@ -93,11 +97,9 @@ async def test_a_plain_program_never_loads_twisted(sandbox: Sandbox) -> None:
 async def test_the_documented_web_application_reads_a_flag(sandbox):
     if find_spec("fastapi") is None:
         skip_if_missing("no fastapi: pip install fastapi")
-    [example] = [
-        each.code for each in blocks_of("docs/guides/python-client.md") if each.code.startswith("from fastapi")
-    ]
+    [example] = [each.code for each in blocks_of("docs/guides/python-client.md") if "FastAPI(" in each.code]
     node = await sandbox.node("n").start()
-    await node.call("PUT", "/v1/value", json={"checkout": True})
+    await node.call("PUT", "/v1/value", json={"shop": {"checkout": True}})
     output = await runs(f"{example}\n{REQUEST_ROOT}", node, sandbox)
     assert output.endswith("{'checkout': True}\n"), output
 

@@ -6,7 +6,7 @@
     watched.value                      # from memory, at any time
     yield client.patch({"percent": 50}, if_match=watched.tag)
 
-Errors are subclasses of ClientError, and can be imported from `onevalue.client`. See docs/guides/python-client.md.
+Errors are subclasses of ClientError, and can be imported from `onevalue.client`. See docs/guides/twisted.md.
 """
 
 import secrets

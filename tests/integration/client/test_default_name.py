@@ -22,7 +22,7 @@ def name_of(command, directory="/srv/shop/releases/42", hostname="web-3", **envi
 
 class CommandLineTests(SynchronousTestCase):
     def test_the_examples_in_the_guide(self):
-        section = (ROOT / "docs/reference/python.md").read_text().partition("## Program names")[2]
+        section = (ROOT / "docs/guides/python-client.md").read_text().partition("## Program names")[2]
         examples = re.findall(r"^\| `(?:python (?:-m )?)?(.+)` \| `(.+)` \|$", section, re.MULTILINE)
         assert examples
         for command, name in examples:
