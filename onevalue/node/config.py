@@ -221,7 +221,7 @@ class NodeConfig:
         HOST_NAMES_MAX,
     )
     ofrep: bool = option(
-        "--ofrep: serve feature flags over OFREP ([ofrep.md](../reference/ofrep.md))",
+        "--ofrep: serve feature flags over OFREP ([ofrep.md](../guides/ofrep.md#ofrep-at-the-http-port))",
         yes_or_no,
         False,
         feature="flags",
@@ -299,7 +299,7 @@ class NodeConfig:
     )
     flags_file: Path | None = option(
         "--flags-file FILE: a file that holds the feature flags in flagd's format"
-        " ([providers.md](../reference/providers.md#the-flags-file))",
+        " ([providers.md](../guides/providers.md#the-flags-file))",
         check_path,
         None,
         feature="flags",

@@ -33,6 +33,9 @@ from tests.lab.provider_scripts import script_command
 
 DRIVERS = Path(__file__).parent / "drivers"
 GUIDE = Path(__file__).parents[2] / "docs/guides/providers.md"
+EXAMPLES = Path(__file__).parents[2] / "examples/flagd"
+_EXAMPLE_PROGRAMS = {"go": "main.go", "java": "Example.java"}
+_TOKEN_EXAMPLES = {"go": "provider.go", "java": "Providers.java"}
 BUILD_TIME_MAX_S = 900
 RESULTS_TIME_MAX_S = 120
 
@@ -68,10 +71,11 @@ def version_of(provider):
 
 
 def _sources_of(provider):
-    """Return a driver's files by name. Those that send a token come from the guide."""
+    """Return a driver's files by name. The file that sends a token comes from the examples."""
     paths = sorted(path for path in (DRIVERS / provider).iterdir() if path.is_file())
-    in_guide = re.findall(rf"```{provider}\n// (\S+)\n(.*?)```", GUIDE.read_text("utf-8"), re.DOTALL)
-    return {path.name: path.read_text("utf-8") for path in paths} | dict(in_guide)
+    if provider in _TOKEN_EXAMPLES:
+        paths.append(EXAMPLES / provider / _TOKEN_EXAMPLES[provider])
+    return {path.name: path.read_text("utf-8") for path in paths}
 
 
 def built(provider):
@@ -93,7 +97,7 @@ def built(provider):
 def example_of(provider):
     """Return the command of the guide's example for Go or Java, built with the driver's locked packages."""
     directory = built(provider)
-    code = re.search(rf"```{provider}\n(.*?)```", GUIDE.read_text("utf-8"), re.DOTALL)[1]
+    code = (EXAMPLES / provider / _EXAMPLE_PROGRAMS[provider]).read_text("utf-8")
     source = directory / "example" / f"Example.{provider}"
     source.parent.mkdir(exist_ok=True)
     source.write_text(code, "utf-8")

@@ -384,7 +384,7 @@ class Splits:
 
 @step
 class ExamplePrints:
-    """The example in docs/guides/providers.md prints this line."""
+    """The example in examples/flagd prints this line."""
 
     provider: str
     line: str

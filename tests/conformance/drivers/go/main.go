@@ -67,7 +67,7 @@ func follow(client *openfeature.Client, flags []string) {
 
 func configuredProvider() (*flagd.Provider, error) {
 	if os.Getenv("ONEVALUE_TOKEN") != "" {
-		return newProvider() // from docs/guides/providers.md
+		return newProvider() // from examples/flagd/go/provider.go
 	}
 	return flagd.NewProvider()
 }

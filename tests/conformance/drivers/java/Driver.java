@@ -53,7 +53,7 @@ public class Driver {
 
     public static void main(String[] flags) throws Exception {
         try {
-            // Providers.java is in docs/guides/providers.md.
+            // Providers.java is in examples/flagd/java.
             var provider = System.getenv("ONEVALUE_TOKEN") == null ? new FlagdProvider() : Providers.withToken();
             OpenFeatureAPI.getInstance().setProviderAndWait(provider);
         } catch (RuntimeException error) {
