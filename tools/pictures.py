@@ -1,8 +1,8 @@
 """`make pictures`: screenshot the live page of real nodes in each state, in light, dark and phone layouts.
 
 `make pictures ARGS="single large"` selects scenes. Screenshots go to /tmp/onevalue-pictures. In `crowd`, one process
-fakes 200 hosts. `make picture` records the animation in README.md. Needs the Debian packages `chromium` and
-`chromium-driver`.
+fakes 200 hosts. `make picture` records the animation in README.md, and `make pictures ARGS=guide` takes the
+screenshots of docs/guides/web-ui.md. Needs the Debian packages `chromium` and `chromium-driver`.
 """
 
 import io
@@ -32,6 +32,8 @@ from tools.example_flags import FLAG_PATCHES, flags_of_three_teams
 
 OUT = Path(tempfile.gettempdir()) / "onevalue-pictures"
 FILM = Path(__file__).parents[1] / "docs" / "live-page.webp"
+GUIDE_PICTURES = Path(__file__).parents[1] / "docs" / "screenshots"
+GUIDE_WIDTH = 760
 FILM_SIZE = (1360, 820)
 HOLD_MS = 2500
 WAIT_MAX_S = 60.0
@@ -133,6 +135,18 @@ class Camera:
             self.browser.set_viewport(width, dark=dark, touch=look.startswith("phone"))
             self._save(f"{name}-{look}")
 
+    def shoot_for_guide(self, name: str, url: str, words: str, script: str, selector: str) -> None:
+        """Open the page, wait for `words`, run a script, and save one element as a picture of the manual."""
+        self.browser.open(url, GUIDE_WIDTH)
+        wait_until(self.shows(words), f"{name}: {words}")
+        self.browser.script(script)
+        time.sleep(SETTLE_S)
+        element = self.browser.driver.find_element("css selector", selector)
+        self.browser.driver.execute_script("arguments[0].scrollIntoView({block: 'center'})", element)
+        path = GUIDE_PICTURES / f"{name}.webp"
+        Image.open(io.BytesIO(element.screenshot_as_png)).save(path, lossless=True, quality=100)
+        print(path, flush=True)
+
     def _save(self, name: str) -> None:
         self.browser.driver.get_screenshot_as_file(str(OUT / f"{name}.png"))
         print(OUT / f"{name}.png", flush=True)
@@ -190,6 +204,24 @@ def flags(cluster: Cluster, camera: Camera) -> None:
     camera.shoot("rule", f"{url}?key=.shop.scanner", "or later", click(".rule button"))
     camera.shoot("exceptions", f"{url}?key=.shop.upload_mb", "Everyone else", fill("#check-user", "acme"))
     camera.shoot("segment", f"{url}?key=.segments.staff", "at web-1")
+
+
+def guide(cluster: Cluster, camera: Camera) -> None:
+    """The form for a new flag, a flag's audience, and the form for a rule."""
+    cluster.start(1, join=())
+    audience = {"percent": 10, "segments": ["staff"]}
+    nav = {"enabled": True, "enabled_for": audience, "disabled_for": {"users": ["globex"]}}
+    germany = {"plan": "pro", "country": "DE", "percent": 5}
+    cart = {"enabled": True, "enabled_for": {"rules": {"germany": germany}}}
+    cluster.write({"shop": {"nav": nav, "cart": cart}, "segments": {"staff": {"users": ["ann", "bob"]}}})
+    cluster.request("PATCH", "v1/value?for=86400", patch_at(path_of(".shop.nav.enabled_for.users"), {"acme": True}))
+    url = cluster.url(1)
+    form = click("#add-flag") + fill("#new-name", "gift_cards")
+    form += click("#new-who [value=segments]") + click("#new-segments input")
+    camera.shoot_for_guide("new-flag", url, "cart", form, "#change")
+    camera.shoot_for_guide("audience", f"{url}?key=.shop.nav", "globex", "", "#flag")
+    rule = click(".rule button") + fill("#change .portion [name=percent]", "10%")
+    camera.shoot_for_guide("rule", f"{url}?key=.shop.cart", "germany", rule, "#change")
 
 
 def turn_off_checkout(camera: Camera, shoot: Callable[[int], None]) -> None:
@@ -404,7 +436,7 @@ SCENES = (healthy, flags, suspect, learning, single, tokens, large, rollout, fou
 
 
 def main() -> None:
-    wanted = [scene for scene in (film, *SCENES) if scene.__name__ in sys.argv[1:]] or SCENES
+    wanted = [scene for scene in (film, guide, *SCENES) if scene.__name__ in sys.argv[1:]] or SCENES
     OUT.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory() as directory, camera_in(Path(directory) / "browser") as camera:
         for scene in wanted:
