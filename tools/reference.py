@@ -5,6 +5,7 @@ A table is found by its header, and the text around it is kept. In a table of bo
 
 import argparse
 import re
+import textwrap
 from collections.abc import Iterator, Sequence
 from importlib import import_module
 from pathlib import Path
@@ -48,10 +49,7 @@ def _replace_tables(page: str, header: Row, *tables: Sequence[Row]) -> str:
     return first
 
 
-def _options_of(command: str) -> Iterator[tuple[str, str]]:
-    module, attribute, _ = SUBCOMMANDS[command]
-    parser = argparse.ArgumentParser(add_help=False)
-    getattr(import_module(module), attribute).add_options(parser)
+def _options_of(parser: argparse.ArgumentParser) -> Iterator[tuple[str, str]]:
     for action in parser._get_optional_actions():  # noqa: SLF001  # argparse has no public list
         if action.help == argparse.SUPPRESS or action.option_strings[0] in CONNECTION_OPTIONS:
             continue
@@ -62,24 +60,33 @@ def _options_of(command: str) -> Iterator[tuple[str, str]]:
         yield f"`{usage}`".replace("|", r"\|"), meaning.replace("|", r"\|")
 
 
+def _command_section(name: str) -> str:
+    """Return the first paragraph, the usage and the options of a command's `--help`."""
+    heading = f"### `onevalue {name}`"
+    if name == RUN:
+        return f"{heading}\n\nStart a node on this host. See the [node options](options.md)."
+    module, attribute, summary = SUBCOMMANDS[name]
+    parser = argparse.ArgumentParser(add_help=False)
+    getattr(import_module(module), attribute).add_options(parser)
+    arguments = [str(action.metavar) for action in parser._get_positional_actions()]  # noqa: SLF001  # no public list
+    default_usage = " ".join(["%(prog)s", *arguments, "[options]"])
+    usage = (parser.usage or default_usage) % {"prog": f"onevalue {name}"}
+    purpose = (parser.description or summary).partition("\n\n")[0]
+    purpose = re.sub(r"(?<=\.) To .*:$", "", purpose)  # introduces an example, which the page omits
+    parts = [heading, textwrap.fill(purpose, 120, break_on_hyphens=False)]
+    parts.extend(f"`{line.strip()}`" for line in usage.splitlines())
+    if options := list(_options_of(parser)):
+        parts.append(table(("Option", "Meaning"), options))
+    return "\n\n".join(parts)
+
+
 def _with_commands(page: str) -> str:
-    commands: list[Row] = []
-    commands_by_option: dict[tuple[str, str], list[str]] = {}
-    for name, (_, _, summary) in SUBCOMMANDS.items():
-        commands.append((f"`{name}`", summary))
-        if name != RUN:
-            for option in _options_of(name):
-                commands_by_option.setdefault(option, []).append(f"`{name}`")
-    shared: list[Row] = []
-    options: list[Row] = []
-    for (usage, meaning), names in commands_by_option.items():
-        if len(names) > 1:
-            shared.append((usage, meaning, ", ".join(names)))
-        else:
-            options.append((names[0], usage, meaning))
-    page = _replace_tables(page, ("Command", "Purpose"), commands)
-    page = _replace_tables(page, ("Option", "Meaning", "Commands"), shared)
-    return _replace_tables(page, ("Command", "Option", "Meaning"), options)
+    """Fill in the list of commands, and replace all that follows their heading."""
+    rows = [(f"[`{name}`](#onevalue-{name})", summary) for name, (_, _, summary) in SUBCOMMANDS.items()]
+    page = _replace_tables(page, ("Command", "Purpose"), rows)
+    heading = "\n## Commands\n"
+    written, _ = page.split(heading)
+    return written + heading + "".join(f"\n{_command_section(name)}\n" for name in SUBCOMMANDS)
 
 
 def _with_options(page: str) -> str:
@@ -104,6 +111,8 @@ def _linked_path(path: str, page: str) -> str:
 def _with_routes(page: str) -> str:
     rows = []
     for route in sorted(WebNode().router.routes.values(), key=lambda route: route.path):
+        if route.summary.startswith("Internal:"):
+            continue
         method = "any" if route.any_method else route.method
         rows.append((method, _linked_path(route.path, page), TOKENS[route.level], route.summary))
     return _replace_tables(page, ("Method", "Path", "Token", "Purpose"), rows)
