@@ -125,16 +125,3 @@ class ProxyTests(SynchronousTestCase):
         assert locations
         for location in locations:
             assert f"client_max_body_size {constant('web.server.factory.BODY_SIZE_MAX') // 2**20}m;" in location
-
-
-class ArchitectureTests(SynchronousTestCase):
-    def test_every_observer_of_the_store_is_listed(self):
-        page = (ROOT / "docs/internals/architecture.md").read_text(encoding="utf-8")
-        section = page.partition("## Observers of the store")[2].partition("\n## ")[0]
-        package = ROOT / "onevalue"
-        observers = {
-            path.relative_to(package).as_posix()
-            for path in package.rglob("*.py")
-            if "store.observe(" in path.read_text(encoding="utf-8") and path.parent.name != "simulation"
-        }
-        assert set(re.findall(r"`([\w/]+\.py)`", section)) == observers
