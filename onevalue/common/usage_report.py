@@ -1,4 +1,4 @@
-"""What clients and nodes agree on for reports of checks (docs/reference/usage.md)."""
+"""What clients and nodes agree on for reports of checks (docs/reference/flags.md)."""
 
 from enum import StrEnum
 from typing import Final

@@ -1,1 +1,1 @@
-"""Record which flags a program checks, and report that to a node (docs/reference/usage.md)."""
+"""Record which flags a program checks, and report that to a node (docs/reference/flags.md)."""

@@ -1,4 +1,4 @@
-"""Which applications check which flags (docs/reference/usage.md).
+"""Which applications check which flags (docs/reference/flags.md).
 
 records.py    the facts about one application, and how they merge
 table.py      all applications, with bounds and expiry
