@@ -150,11 +150,11 @@ def _with_bounds(page: str) -> str:
 
 
 def _with_blind_spots(page: str) -> str:
-    return _replace_tables(page, ("Nodes cannot see", "For example, if", "What to do"), blind_spot_rows())
+    return _replace_tables(page, ("Nodes cannot see", "What to do"), blind_spot_rows())
 
 
 GENERATORS = {
-    "reference/programs.md": _with_blind_spots,
+    "operations/delivery.md": _with_blind_spots,
     "reference/commands.md": _with_commands,
     "reference/options.md": _with_options,
     "reference/http.md": _with_routes,

@@ -1,4 +1,4 @@
-"""Turn a node's event stream (/v1/watch) into states, for all clients and without I/O (docs/reference/programs.md)."""
+"""Turn a node's event stream (/v1/watch) into states, for all clients and without I/O (docs/internals/streams.md)."""
 
 import json
 import math

@@ -1,4 +1,4 @@
-"""The state that a program holds, and how it moves to the next one, without I/O (docs/reference/programs.md)."""
+"""The state that a program holds, and how it moves to the next one, without I/O (docs/internals/streams.md)."""
 
 from collections.abc import Mapping
 from contextlib import suppress

@@ -1,15 +1,15 @@
-"""What no node can know. `make reference` puts these into docs/reference/programs.md."""
+"""What no node can know. `make reference` puts these into docs/operations/delivery.md."""
 
 from tests.faults.outcomes import Blind
 
-USE_GAUGE = "Export the [staleness gauge](../operations/monitoring.md#onevalueprogramstale)"
+USE_GAUGE = "Export the [staleness gauge](monitoring.md#onevalueprogramstale)"
 
 NEVER_CONNECTED = Blind(
-    "a program that has never reached a node",
+    "a program that has never reached a node, as with a bad certificate or no DNS",
     USE_GAUGE + ". Or look for it in `onevalue status --all` after a deployment",
 )
 UNSELECTED = Blind(
-    "a program that receives only its selector's flags, and checks another",
+    "a program that receives only its selector's flags, and evaluates another flag",
     "Compare the selector with the code. For our Node.js provider, `onevalue flag KEY` reports it",
 )
 CUT_OFF_TAB = Blind(

@@ -168,11 +168,10 @@ FAULTS = (
 
 
 def blind_spot_rows():
-    """Return the manual's rows: each blind spot, the faults that lead to it, and the advice."""
-    faults_by_spot = {}
+    """Return the manual's rows: each blind spot, and the advice."""
+    spots = []
     for fault in FAULTS:
-        for outcome in dict.fromkeys(map(fault.outcome_of, READERS)):
-            if isinstance(outcome, Blind):
-                faults_by_spot.setdefault(outcome, []).append(fault.name)
-    faults_by_spot |= dict.fromkeys(WITHOUT_FAULT, ())
-    return [(spot.case, "; ".join(names), spot.advice) for spot, names in faults_by_spot.items()]
+        for outcome in map(fault.outcome_of, READERS):
+            if isinstance(outcome, Blind) and outcome not in spots:
+                spots.append(outcome)
+    return [(spot.case, spot.advice) for spot in (*spots, *WITHOUT_FAULT)]

@@ -9,7 +9,7 @@ from tests.lab.nodes import start_all
 from tests.support.waiting import until
 
 SHARED_AFTER_S = 5.0
-"""The other members know of a program after this long (docs/reference/programs.md)."""
+"""The other members know of a program after this long (docs/operations/delivery.md)."""
 
 FAILOVER_WITHIN_S = 40.0
 ALARM_WITHIN_S = 60.0

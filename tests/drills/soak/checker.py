@@ -1,4 +1,4 @@
-"""Check the evidence against the manual's guarantees.md, programs.md and incidents.md, without I/O.
+"""Check the evidence against the manual's guarantees.md, delivery.md and incidents.md, without I/O.
 
 One team writes each key, one request at a time, and all nodes share a clock. So of two writes to a key, the one that
 was sent later must win, whether or not they were concurrent.

@@ -46,7 +46,7 @@ def _record_nodes(cluster, evidence):
 
 
 def _rewrite_lost_keys(member, evidence):
-    """A program keeps a write that its member has lost, until the key is written again (docs/reference/programs.md)."""
+    """A program keeps a write that its member has lost, until the key is written again (guarantees.md)."""
     lost = {write.key for write, fate in fates(evidence).items() if fate is Fate.LOST_WITH_DISK}
     keys = {key: value for key, value in evidence.final_keys.items() if key in lost}
     for key, value in keys.items():
