@@ -11,7 +11,7 @@ from tests.lab.command_process import printed, run
 from tests.lab.processes import Process
 from tests.lab.proxies import KINDS_OF_UPSTREAMS, NGINX
 from tests.lab.sandbox import Node, Sandbox, free_address, request
-from tests.support.manual.blocks import blocks_of
+from tests.support.manual.blocks import ROOT
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
 from tools.bench.deadlines import Deadline
@@ -69,14 +69,14 @@ async def test_every_host_lists_every_write_once(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_the_user_of_a_login_proxy_is_the_author(sandbox: Sandbox) -> None:
-    """With the configuration in docs/operations/audit.md. A user without a token of their own can only read."""
+    """With deploy/nginx-login.conf. A user without a token of their own can only read."""
     skip_if_missing(None if NGINX else "install Debian's package nginx")
     tokens = sandbox.directory / "proxy-tokens"
     tokens.touch(0o600)
     tokens.write_text(f"write {'a' * 32} ann\nread {'r' * 32}\n")
     node = await sandbox.node("n1", options=["--token-file", str(tokens)]).start()
     address = f"{free_address()}:8443"
-    [block] = [block.code for block in blocks_of("docs/operations/proxies.md") if "auth_basic" in block.code]
+    block = (ROOT / "deploy/nginx-login.conf").read_text("utf-8")
     names = {"ANNS_TOKEN": "a" * 32, "READ_TOKEN": "r" * 32, "8443": address, "http://127.0.0.1:8080": node.url}
     for name, text in names.items():
         block = block.replace(name, text)

@@ -1,4 +1,4 @@
-"""The manual's nginx file for OFREP, in front of a scripted node."""
+"""deploy/nginx-ofrep.conf, in front of a scripted node."""
 
 import socket
 import ssl
@@ -10,7 +10,7 @@ import pytest
 from tests.lab.proxies import KINDS_OF_UPSTREAMS, NGINX
 from tests.support.client.blocking_client import PATIENCE_S, Member, wait_until
 from tests.support.client.scripted_node import scripted_node
-from tests.support.manual.blocks import blocks_of
+from tests.support.manual.blocks import ROOT, blocks_of
 from tests.support.skips import skip_if_missing
 from tools.loopback import reserve_port
 
@@ -35,7 +35,7 @@ def start_nginx(stack, directory, node_url, directives=""):
     """Return a function that opens a stream, and returns whether it comes from the node, still unbuffered."""
     port = reserve_port()
     directives += "".join(f"\n{kind}_temp_path {directory};" for kind in KINDS_OF_UPSTREAMS)
-    text = block_with("cat > nginx.conf").partition("\n")[2].partition("\nEND")[0]
+    text = (ROOT / "deploy/nginx-ofrep.conf").read_text("utf-8")
     text = text.replace(":8001", f":{port}").replace("http://127.0.0.1:8080", node_url)
     (directory / "nginx.conf").write_text(text.replace("http {", "http {" + directives))
     proxy = stack.enter_context(subprocess.Popen([NGINX, "-p", directory, "-c", "nginx.conf", "-g", "daemon off;"]))

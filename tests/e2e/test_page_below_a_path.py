@@ -1,4 +1,4 @@
-"""The live page below a path of a reverse proxy, with the configuration of docs/operations/tokens.md."""
+"""The live page below a path of a reverse proxy, with deploy/nginx-prefix.conf."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -12,7 +12,7 @@ from tests.lab.sandbox import Node, Sandbox, free_address, request
 from tests.support.browser.actions import NEEDS_BROWSER, enter_value, hosts_are, patch, shop, write
 from tests.support.browser.chromium import Browser
 from tests.support.browser.switchboard import SHOP, Switchboard, row, switch
-from tests.support.manual.blocks import blocks_of
+from tests.support.manual.blocks import ROOT
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -24,9 +24,7 @@ async def proxied(sandbox: Sandbox, node: Node, more_locations: str = "") -> Asy
     assert NGINX is not None
     host = free_address()
     directories = "".join(f"{kind}_temp_path {kind};\n" for kind in KINDS_OF_UPSTREAMS)
-    [location] = [
-        block.code for block in blocks_of("docs/operations/proxies.md") if "location /onevalue/" in block.code
-    ]
+    location = (ROOT / "deploy/nginx-prefix.conf").read_text("utf-8")
     server = f"server {{ listen {host}:8080; {location.replace('http://127.0.0.1:8080', node.url)} {more_locations} }}"
     configuration = f"pid nginx.pid;\nevents {{}}\nhttp {{ access_log off;\n{directories}{server} }}\n"
     (sandbox.directory / "nginx.conf").write_text(configuration)

@@ -120,8 +120,9 @@ class ProxyTests(SynchronousTestCase):
 
     def test_nginx_accepts_each_body_that_a_node_does(self):
         """Its default is 1 MiB, which 5,000 indented flags exceed."""
-        pages = [page.read_text(encoding="utf-8") for page in (ROOT / "docs").rglob("*.md")]
-        locations = re.findall(r"location /(?:onevalue/)? \{[^}]*proxy_pass[^}]*\}", "".join(pages))
+        files = [*ROOT.glob("docs/**/*.md"), *ROOT.glob("deploy/nginx-*.conf")]
+        texts = [file.read_text(encoding="utf-8") for file in files]
+        locations = re.findall(r"location /(?:onevalue/)? \{[^}]*proxy_pass[^}]*\}", "".join(texts))
         assert locations
         for location in locations:
             assert f"client_max_body_size {constant('web.server.factory.BODY_SIZE_MAX') // 2**20}m;" in location
