@@ -1,4 +1,4 @@
-"""Regenerate the manual's tables of commands, options, routes, metrics, bounds and blind spots: `make reference`.
+"""Regenerate the manual's tables of commands, options, routes, metrics, bounds, alerts and blind spots: `make reference`.
 
 A table is found by its header, and the text around it is kept. In a table of bounds, only the values are generated.
 """
@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from importlib import import_module
 from pathlib import Path
 
+import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 from onevalue.cli.main import CONNECTION_OPTIONS, RUN, SUBCOMMANDS
@@ -22,6 +23,9 @@ from tools.bench.tables import table
 from tools.documented_limits import CONSTANTS
 
 DOCS = Path(__file__).parents[1] / "docs"
+ALERTS = DOCS.parent / "deploy/prometheus-alerts.yml"
+
+PRIORITIES = {"page": "Urgent", "ticket": "Low priority"}
 
 FIRST_OPTIONS = ("join", "http", "initial", "key-file", "profile", "rpc")
 """The option with which each table of options.md begins."""
@@ -153,7 +157,22 @@ def _with_blind_spots(page: str) -> str:
     return _replace_tables(page, ("Nodes cannot see", "What to do"), blind_spot_rows())
 
 
+def _with_alerts(page: str) -> str:
+    """Replace everything from the first alert's heading to the end of the runbook."""
+    [group] = yaml.safe_load(ALERTS.read_text("utf-8"))["groups"]
+    sections = []
+    for rule in group["rules"]:
+        priority = PRIORITIES[rule["labels"]["severity"]]
+        remedy = re.sub(r"docs/(\w+/([\w-]+\.md)[#\w-]*)", r"[\2](../\1)", rule["annotations"]["remedy"])
+        text = textwrap.fill(f"{priority}. {remedy}", width=120, break_on_hyphens=False)
+        sections.append(f"### {rule['alert']}\n\n{text}\n")
+    start = page.index("### OneValue")
+    end = page.index("\n## ", start)
+    return page[:start] + "\n".join(sections) + page[end:]
+
+
 GENERATORS = {
+    "operations/monitoring.md": _with_alerts,
     "operations/delivery.md": _with_blind_spots,
     "reference/commands.md": _with_commands,
     "reference/options.md": _with_options,

@@ -263,7 +263,7 @@ class DistTests(SynchronousTestCase):
         _check_names([rule["expr"] for rule in rules], self.names | {"onevalue_client_staleness_seconds"})
         for rule in rules:
             assert rule["labels"]["severity"] in {"page", "ticket"}, rule
-            assert set(rule["annotations"]) == {"summary", "description"}, rule
+            assert set(rule["annotations"]) == {"summary", "description", "remedy"}, rule
         chapters = re.findall(r"^### (\w+)$", MONITORING.read_text(), re.MULTILINE)
         assert [rule["alert"] for rule in rules] == chapters
         [full] = [rule["expr"] for rule in rules if rule["alert"] == "OneValueFull"]
