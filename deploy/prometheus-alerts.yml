@@ -35,7 +35,7 @@ groups:
           description: "The cluster is partitioned. When it heals, the changes from both sides are merged by key."
           remedy: >-
             The cluster is partitioned, perhaps in one direction. Compare `onevalue members` on both sides, and test
-            port 7946 with UDP **and** TCP.
+            port 7946 with UDP and with TCP.
 
       - alert: OneValueIsolated
         expr: onevalue_isolated == 1
@@ -101,7 +101,7 @@ groups:
           summary: "A program on {{ $labels.instance }} failed to apply the value"
           description: "It may still be using a stale value. `onevalue members` on any host says why it failed."
           remedy: >-
-            A local program, such as one run by `onevalue watch --exec`, failed to apply the value. `onevalue members`
+            A local program, such as a script of `onevalue watch --exec`, failed to apply the value. `onevalue members`
             gives the node and the reason. If a key is wrong, revert it with `onevalue undo .KEY`. Otherwise fix the
             program's host and restart the program, or its `onevalue watch`, which runs the script again. The alert
             clears on success or when the value changes.
@@ -378,8 +378,8 @@ groups:
           summary: "{{ $labels.instance }} is receiving unreadable gossip ({{ $labels.kind }})"
           description: "undecipherable: wrong key. mislabelled: another cluster. malformed: unrelated traffic, or a bug."
           remedy: >-
-            The log names the senders. *undecipherable* means another key or none, perhaps after a missed rotation.
-            *mislabelled* means another cluster. *malformed* means a faulty or foreign sender.
+            The log names the senders. `undecipherable` means another key or none, perhaps after a missed rotation.
+            `mislabelled` means another cluster. `malformed` means a faulty or foreign sender.
 
       - alert: OneValueDenied
         expr: sum by (job, instance) (rate(onevalue_http_requests_denied_total[5m])) > 0.2 or sum by (job, instance) (rate(onevalue_rpc_events_total{event="wrong_keys"}[5m])) > 0.2

@@ -1,4 +1,4 @@
-"""Regenerate the manual's tables of commands, options, routes, metrics, bounds, alerts and blind spots: `make reference`.
+"""Regenerate the reference tables, the blind spots and the alert runbook of the manual: `make reference`.
 
 A table is found by its header, and the text around it is kept. In a table of bounds, only the values are generated.
 """
