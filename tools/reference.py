@@ -72,9 +72,7 @@ def _command_section(name: str) -> str:
     module, attribute, summary = SUBCOMMANDS[name]
     parser = argparse.ArgumentParser(add_help=False)
     getattr(import_module(module), attribute).add_options(parser)
-    arguments = [str(action.metavar) for action in parser._get_positional_actions()]  # noqa: SLF001  # no public list
-    default_usage = " ".join(["%(prog)s", *arguments, "[options]"])
-    usage = (parser.usage or default_usage) % {"prog": f"onevalue {name}"}
+    usage = (parser.usage or "%(prog)s [options]") % {"prog": f"onevalue {name}"}
     purpose = (parser.description or summary).partition("\n\n")[0]
     purpose = re.sub(r"(?<=\.) To .*:$", "", purpose)  # introduces an example, which the page omits
     parts = [heading, textwrap.fill(purpose, 120, break_on_hyphens=False)]

@@ -34,6 +34,7 @@ STANDARD_OUTPUT = "-"
 
 
 def add_backup_options(parser: argparse.ArgumentParser) -> None:
+    parser.usage = "%(prog)s FILE [options]"
     parser.description = """\
 Save the document, its overrides, the scoped tokens and the audit trail in one private file. For administrators.
 
@@ -92,6 +93,7 @@ def _save(path: Path, export: Document, records: Iterator[Document], nodes: Node
 
 
 def add_restore_options(parser: argparse.ArgumentParser) -> None:
+    parser.usage = "%(prog)s FILE [options]"
     parser.description = """\
 Restore the document, overrides and scoped tokens from a backup. Show the plan, and ask on a terminal.
 
