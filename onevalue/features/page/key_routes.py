@@ -162,7 +162,7 @@ class KeyRoutes:
         plan = keeping_rules_whole(state, plan)
         patch = plan.whole
         new = patched(state.value, patch)
-        named = [key for key, _ in leaves(patch)]
+        named = [key for key, _ in leaves(patch) if key]  # an empty patch does not name the whole document
         refusal = None
         authorizer = self._context.access.dry_run_authorizer_of(request)
         try:
