@@ -75,7 +75,8 @@ export async function send(
       agent: new protocol.Agent(),
       lookup: lookupOption(address),
       ca: isSecure && caFile ? trustedIn(caFile) : undefined, // read each time, since a new CA may be added
-      allowPartialTrustChain: true, // the file may have only an intermediate CA
+      // The file may have only an intermediate CA. Without a file, this option would drop NODE_EXTRA_CA_CERTS.
+      allowPartialTrustChain: Boolean(caFile),
       timeout: RESPONSE_TIME_MAX_MS,
       signal,
     });
