@@ -30,6 +30,12 @@ PRIORITIES = {"page": "Urgent", "ticket": "Low priority"}
 FIRST_OPTIONS = ("join", "http", "initial", "key-file", "profile", "rpc")
 """The option with which each table of options.md begins."""
 
+SHARED_OPTIONS = {
+    "set": "--json --message --warnings-as-errors --for --ack --ack-timeout --if-match --if-none-match",
+    "rollout": "--every --check --check-every --ignore",
+}
+"""The options that commands.md describes once, by the command whose help it quotes."""
+
 TOKENS = {Level.OPEN: "none", Level.READ: "read", Level.SCOPED_WRITE: "write", Level.ADMIN: "administrator"}
 
 CONSTANT = r"[a-z_]+(?:\.[a-z_]+)*\.[A-Z][A-Z0-9_]+"  # its module below `onevalue`, and its name
@@ -64,21 +70,42 @@ def _options_of(parser: argparse.ArgumentParser) -> Iterator[tuple[str, str]]:
         yield f"`{usage}`".replace("|", r"\|"), meaning.replace("|", r"\|")
 
 
-def _command_section(name: str) -> str:
+def _parser_of(name: str) -> argparse.ArgumentParser:
+    module, attribute, _ = SUBCOMMANDS[name]
+    parser = argparse.ArgumentParser(add_help=False)
+    getattr(import_module(module), attribute).add_options(parser)
+    return parser
+
+
+def _long_name(usage: str) -> str:
+    return next(word for word in usage.strip("`").split() if word.startswith("--"))
+
+
+def _shared_options() -> Iterator[Row]:
+    for command, names in SHARED_OPTIONS.items():
+        for usage, meaning in _options_of(_parser_of(command)):
+            if _long_name(usage) in names.split():
+                yield usage, meaning
+
+
+def _command_section(name: str, shared: Sequence[Row]) -> str:
     """Return the first paragraph, the usage and the options of a command's `--help`."""
     heading = f"### `onevalue {name}`"
     if name == RUN:
         return f"{heading}\n\nStart a node on this host. See the [node options](options.md)."
-    module, attribute, summary = SUBCOMMANDS[name]
-    parser = argparse.ArgumentParser(add_help=False)
-    getattr(import_module(module), attribute).add_options(parser)
+    _, _, summary = SUBCOMMANDS[name]
+    parser = _parser_of(name)
     usage = (parser.usage or "%(prog)s [options]") % {"prog": f"onevalue {name}"}
     purpose = (parser.description or summary).partition("\n\n")[0]
     purpose = re.sub(r"(?<=\.) To .*:$", "", purpose)  # introduces an example, which the page omits
     parts = [heading, textwrap.fill(purpose, 120, break_on_hyphens=False)]
     parts.extend(f"`{line.strip()}`" for line in usage.splitlines())
-    if options := list(_options_of(parser)):
-        parts.append(table(("Option", "Meaning"), options))
+    options = list(_options_of(parser))
+    if own := [row for row in options if row not in shared]:
+        parts.append(table(("Option", "Meaning"), own))
+    if names := [f"`{_long_name(row[0])}`" for row in options if row in shared]:
+        listing = f"[Shared options](#shared-options): {', '.join(names)}."
+        parts.append(textwrap.fill(listing, 120, break_on_hyphens=False))
     return "\n\n".join(parts)
 
 
@@ -86,9 +113,11 @@ def _with_commands(page: str) -> str:
     """Fill in the list of commands, and replace all that follows their heading."""
     rows = [(f"[`{name}`](#onevalue-{name})", summary) for name, (_, _, summary) in SUBCOMMANDS.items()]
     page = _replace_tables(page, ("Command", "Purpose"), rows)
+    shared = list(_shared_options())
+    page = _replace_tables(page, ("Shared option", "Meaning"), shared)
     heading = "\n## Commands\n"
     written, _ = page.split(heading)
-    return written + heading + "".join(f"\n{_command_section(name)}\n" for name in SUBCOMMANDS)
+    return written + heading + "".join(f"\n{_command_section(name, shared)}\n" for name in SUBCOMMANDS)
 
 
 def _with_options(page: str) -> str:
