@@ -131,7 +131,7 @@ figures: $(VENV)/installed-plot ## the experiments of docs/internals/testing.md;
 picture: $(VENV)/installed-test ## the animation in README.md, from real nodes; needs chromium and chromium-driver
 	$(BIN)/python tools/pictures.py film
 
-pictures: $(VENV)/installed-test ## the live page in each state, from real nodes; ARGS="healthy large" for some of them
+pictures: $(VENV)/installed-test ## the web UI in each state, from real nodes; ARGS="healthy large" for some of them
 	$(BIN)/python tools/pictures.py $(ARGS)
 
 ## Packages and releases

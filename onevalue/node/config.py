@@ -136,7 +136,7 @@ class NodeConfig:
     )
     cluster_size: int | None = option(
         "--cluster-size N: the number of nodes in the cluster. `ack=majority` waits for more than half of them, and the"
-        " live page uses it as the expected node count",
+        " web UI uses it as the expected node count",
         Within(int, 1, CLUSTER_SIZE_MAX),
         None,
     )

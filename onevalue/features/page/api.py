@@ -45,7 +45,7 @@ def routes(context: Context, http: HttpParts) -> list[Route]:
             Level.READ,
             LiveFeed(context, http.watchers, http.stale_switches).live,
             "watchNode",
-            "Watch the document, the nodes and their history, as the page at / does",
+            "Watch the document, the nodes and their history, as the web UI does",
             response(
                 "events: `event` is a kind, `data` its newest object, which replaces the one before",
                 {
@@ -82,7 +82,7 @@ def routes(context: Context, http: HttpParts) -> list[Route]:
             Level.OPEN,
             files.index,
             "showPage",
-            "Show the live page",
+            "Show the web UI",
             text_response("HTML", "text/html"),
             parameters=("If-None-Match",),
         ),
@@ -91,7 +91,7 @@ def routes(context: Context, http: HttpParts) -> list[Route]:
             Level.OPEN,
             files.file,
             "readPageFile",
-            "Read a file of the live page",
+            "Read a file of the web UI",
             text_response("the file", "*/*"),
             (404,),
             parameters=("If-None-Match",),
