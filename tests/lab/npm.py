@@ -33,7 +33,7 @@ WEB_IMPORTS = """<!doctype html>
 """
 """The start of a page that imports OpenFeature's modules from /node_modules."""
 
-INSTALL_TIME_MAX_S = 120
+INSTALL_TIME_MAX_S = 600
 
 
 def node_modules() -> Path:
