@@ -18,10 +18,10 @@ from onevalue.common.errors import (
 )
 from onevalue.common.escaping import blanked
 from onevalue.common.fitness import Fitness
-from onevalue.common.types import Generation
+from onevalue.common.types import GENERATION_MAX, Generation
 from onevalue.document.values import tag_of
 from onevalue.store.stage import Place
-from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.state import State
 
 RESPONSE_SIZE_MAX = 32 * 1024 * 1024
 """Maximum size of a response, in bytes. A very large member list or a long history needs this much."""

@@ -15,6 +15,8 @@ Incarnation = NewType("Incarnation", int)  # 0 .. 2**32-1, of a member
 SequenceNumber = NewType("SequenceNumber", int)  # 0 .. 2**32-1, of a probe
 LamportTime = NewType("LamportTime", int)  # 0 .. 2**64-1, of an intent, event or query
 
+GENERATION_MAX = Generation(2**63 - 1)  # A state with a higher generation is malformed.
+
 Reactor: TypeAlias = Any  # Twisted's reactor provides many interfaces, and no single type has them all
 
 Address = tuple[str, int]  # numeric host as text (IPv4 or IPv6, never a name), port

@@ -4,8 +4,7 @@
 it. These limits apply before the merge (docs/internals/crdt.md).
 """
 
-from onevalue.common.types import Generation
-from onevalue.store.state import GENERATION_MAX
+from onevalue.common.types import GENERATION_MAX, Generation
 
 GENERATION_LEAP_MAX = 2**32  # the maximum amount by which a pushed state's generation can exceed ours
 

@@ -13,7 +13,8 @@ from contextlib import suppress
 from typing import Final, NamedTuple, Self
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.store.state import EPOCH_SIZE, GENERATION_MAX, State, context_of
+from onevalue.common.types import GENERATION_MAX
+from onevalue.store.state import EPOCH_SIZE, State, context_of
 
 _TEXT: Final = re.compile(r"w([1-9][0-9]{0,18})\.([A-Za-z0-9_-]+)")
 

@@ -6,14 +6,14 @@ import pytest
 from twisted.internet.defer import gatherResults
 
 from onevalue.common.members import EVENT_NAME
-from onevalue.common.types import Generation, LamportTime
+from onevalue.common.types import GENERATION_MAX, Generation, LamportTime
 from onevalue.gossip.serf.lamport import EVENTS_PER_SLOT_MAX, LAMPORT_TIME_MAX
 from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import encode_message
 from onevalue.gossip.wire.serf_messages import JoinIntent, LeaveIntent, UserEventMessage, encode_serf
 from onevalue.replication.dissemination import PULL_PAUSE_S
 from onevalue.replication.rumours import encode_event
-from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.state import State
 from onevalue.web.server.connection import LINGER_TIME_MAX_S, REQUEST_TIME_MAX_S
 from onevalue.web.server.factory import BODY_SIZE_MAX, SWEEP_INTERVAL_S
 from tests.lab.http_client import HTTP_PORT

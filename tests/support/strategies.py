@@ -6,9 +6,9 @@ With `database=None`, a failing test prints its example and leaves no file behin
 from hypothesis import settings
 from hypothesis import strategies as st
 
-from onevalue.common.types import Generation
+from onevalue.common.types import GENERATION_MAX, Generation
 from onevalue.document.values import VALUE_MAX, VALUE_MIN, Value
-from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.state import State
 
 PROPERTY = settings(database=None, deadline=None, max_examples=200)
 """Settings for a law about one call."""

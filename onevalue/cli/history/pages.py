@@ -7,10 +7,10 @@ from itertools import groupby
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of, reading_of
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.types import Generation
+from onevalue.common.types import GENERATION_MAX, Generation
 from onevalue.document.patches import apply_patch
 from onevalue.document.values import Value
-from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.state import State
 from onevalue.store.transition import Transition
 from onevalue.store.write_messages import is_restore
 

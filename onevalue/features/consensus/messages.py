@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 from onevalue.common.errors import InDoubtError, NotReadyError, RemoteProtocolError
-from onevalue.common.types import Generation
+from onevalue.common.types import GENERATION_MAX, Generation
 from onevalue.common.voters import VOTERS_MAX
 from onevalue.document.values import SMALL_SIZE_MAX, WHOLE_SIZE_MAX, Value, canonical, require_size
 from onevalue.features.consensus.register import (
@@ -29,7 +29,7 @@ from onevalue.features.consensus.rounds import OPERATIONS_MAX, Operation, Operat
 from onevalue.replication.feature_calls import RESPONSE_SIZE_MAX
 from onevalue.replication.sync_messages import load_json
 from onevalue.store.crdt.registers import diff, overlay, patch_from_json, patch_to_json
-from onevalue.store.state import EPOCH_SIZE, GENERATION_MAX, ORIGIN_LENGTH_MAX, State, is_text, state_from_json
+from onevalue.store.state import EPOCH_SIZE, ORIGIN_LENGTH_MAX, State, is_text, state_from_json
 from onevalue.store.store import Condition
 
 TAGS_MAX = 20  # maximum number of tags in the condition of a forwarded write

@@ -9,10 +9,10 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from onevalue.common.types import Generation
+from onevalue.common.types import GENERATION_MAX, Generation
 from onevalue.document.values import Value
 from onevalue.features.consensus.register import Accept, Call, Epoch, Prepare, Proposal, Voter, VoterReply
-from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.state import State
 from onevalue.store.store import Condition
 
 OPERATIONS_MAX = 64  # Maximum number of operations in a round. The rest wait for the next one.

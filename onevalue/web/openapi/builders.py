@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
+from onevalue.common.types import GENERATION_MAX
 from onevalue.document.values import VALUE_MAX, VALUE_MIN
-from onevalue.store.state import GENERATION_MAX
 
 Part: TypeAlias = dict[str, Any]  # a piece of the description, as JSON
 

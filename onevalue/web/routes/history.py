@@ -10,10 +10,10 @@ from twisted.web.iweb import IRequest
 from zope.interface import implementer
 
 from onevalue.common.errors import JournalError
+from onevalue.common.types import GENERATION_MAX
 from onevalue.store.journal.history_queries import HistoryRow, PatchedHistory, SizeLimit, read_patched_history
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HISTORY_READ_SIZE_MAX, HistoryEntry
-from onevalue.store.state import GENERATION_MAX
 from onevalue.web.requests import integer, text
 from onevalue.web.responses import JSON, ProblemError, state_text
 from onevalue.web.views.merges import serialize_changes

@@ -10,11 +10,11 @@ from twisted.web.iweb import IRequest
 from onevalue.common.errors import UndecipherableError
 from onevalue.common.log_text import shown
 from onevalue.common.logs import LimitedLog
-from onevalue.common.types import Generation
+from onevalue.common.types import GENERATION_MAX, Generation
 from onevalue.document.values import VALUE_MAX, VALUE_MIN
 from onevalue.replication.http_exchange import handle_sync_request
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
-from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.state import State
 from onevalue.web.context import Context
 from onevalue.web.program_streams import note_unnamed_read
 from onevalue.web.requests import header, parse_integer

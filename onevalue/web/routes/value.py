@@ -10,11 +10,12 @@ from twisted.web.iweb import IRequest
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.limits import STALE_MAX_S, WAIT_MAX_S
 from onevalue.common.members import Status
+from onevalue.common.types import GENERATION_MAX
 from onevalue.common.voters import NO_CONSISTENT_READS
 from onevalue.document.paths import PathError, path_of_pointer, value_at_path
 from onevalue.document.values import Value
 from onevalue.store.operations import Operations
-from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.state import State
 from onevalue.store.write_ids import WriteId
 from onevalue.store.write_options import WriteOptions
 from onevalue.web.context import Context

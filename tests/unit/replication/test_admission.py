@@ -2,10 +2,9 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.types import Generation
+from onevalue.common.types import GENERATION_MAX, Generation
 from onevalue.replication.admission import GENERATION_LEAP_MAX, PULLED_GENERATION_MAX, refuse_pulled, refuse_pushed
 from onevalue.replication.dissemination import PULL_PAUSE_S, PULLS_AFTER_REFUSAL
-from onevalue.store.state import GENERATION_MAX
 from onevalue.store.store import Source
 from tests.support.replication.node import Node, member, members, state
 

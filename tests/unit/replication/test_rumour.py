@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import EVENT_NAME, Status, UserEvent
+from onevalue.common.types import GENERATION_MAX
 from onevalue.document.values import VALUE_MIN
 from onevalue.gossip.serf.lamport import LAMPORT_TIME_MAX
 from onevalue.gossip.settings import ReplicationSettings, SerfSettings
@@ -24,7 +25,7 @@ from onevalue.replication.rumours import (
     decode_event,
     encode_event,
 )
-from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.replication.node import Node, member, members, state
 from tests.support.strategies import PROPERTY, states

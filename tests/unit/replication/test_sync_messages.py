@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.types import Generation
+from onevalue.common.types import GENERATION_MAX, Generation
 from onevalue.replication.sync_messages import (
     SYNC_MESSAGE_SIZE_MAX,
     SyncMessage,
@@ -16,7 +16,7 @@ from onevalue.replication.sync_messages import (
     encode_response,
     encode_sync_message,
 )
-from onevalue.store.state import GENERATION_MAX, ORIGIN_LENGTH_MAX, State
+from onevalue.store.state import ORIGIN_LENGTH_MAX, State
 from tests.support.strategies import PROPERTY, states, strings, values
 
 GOOD = {

@@ -4,10 +4,10 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.types import GENERATION_MAX
 from onevalue.store.crdt import causal_parser
 from onevalue.store.crdt.stamp_table import StampTable
 from onevalue.store.crdt.stamps import Stamp
-from onevalue.store.state import GENERATION_MAX
 
 
 class MalformedPartTests(SynchronousTestCase):

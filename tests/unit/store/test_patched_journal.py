@@ -12,7 +12,7 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import JournalError
-from onevalue.common.types import Generation
+from onevalue.common.types import GENERATION_MAX, Generation
 from onevalue.document.patches import apply_patch
 from onevalue.document.paths import with_key
 from onevalue.document.values import canonical
@@ -23,7 +23,7 @@ from onevalue.store.journal.records import HistoryEntry, Transaction
 from onevalue.store.journal.sqlite_tables import read_contents
 from onevalue.store.journal.stored_value import read_current, stores_patches
 from onevalue.store.stage import Stage, staged
-from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.skips import takes_long
 

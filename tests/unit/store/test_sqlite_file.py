@@ -17,7 +17,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from onevalue.common.data_directory import lock_directory, restrict_writes
 from onevalue.common.errors import JournalError
-from onevalue.common.types import Generation
+from onevalue.common.types import GENERATION_MAX, Generation
 from onevalue.document.values import VALUE_MAX, VALUE_MIN, Value
 from onevalue.store.journal import history_queries, sqlite_file
 from onevalue.store.journal.records import (
@@ -31,7 +31,7 @@ from onevalue.store.journal.records import (
     Transaction,
 )
 from onevalue.store.journal.sqlite_file import FILE_NAME
-from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.environment.unprivileged import as_nobody
 

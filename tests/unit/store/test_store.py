@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.types import Generation
+from onevalue.common.types import GENERATION_MAX, Generation
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_MAX, VALUE_MIN, VALUE_SIZE_MAX, Value, canonical
-from onevalue.store.state import GENERATION_MAX, ORIGIN_LENGTH_MAX, State, state_from_json
+from onevalue.store.state import ORIGIN_LENGTH_MAX, State, state_from_json
 from onevalue.store.store import Change, Condition, Source, Store
 from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY, any_states, states, values

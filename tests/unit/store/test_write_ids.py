@@ -6,9 +6,10 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.types import GENERATION_MAX
 from onevalue.store.crdt.causal import WRITERS_MAX
 from onevalue.store.crdt.merging import merge
-from onevalue.store.state import EPOCH_SIZE, GENERATION_MAX, State
+from onevalue.store.state import EPOCH_SIZE, State
 from onevalue.store.write_ids import WriteId
 from tests.support.store.writes import EMPTY, write
 

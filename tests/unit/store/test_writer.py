@@ -13,12 +13,13 @@ from onevalue.common.errors import (
     NotDurableError,
     NotReadyError,
 )
+from onevalue.common.types import GENERATION_MAX
 from onevalue.document.values import VALUE_SIZE_MAX, Value
 from onevalue.gossip.settings import ReplicationSettings
 from onevalue.store.journal.sqlite_file import InDoubtCommitError
 from onevalue.store.journal.storage import MemoryStorage
 from onevalue.store.operations import CHANGE_ATTEMPTS_MAX
-from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.state import State
 from onevalue.store.store import Condition, Source
 from onevalue.store.write_options import WriteOptions
 from onevalue.store.write_queue import ACKNOWLEDGED, VALIDATION_TIME_MAX_S, WAITING_SIZE_MAX, WAITING_WRITES_MAX

@@ -17,10 +17,10 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConflictError, ExhaustedError, InDoubtError, NotDurableError
-from onevalue.common.types import Generation
+from onevalue.common.types import GENERATION_MAX, Generation
 from onevalue.store.journal.journal import STALL_S
 from onevalue.store.journal.sqlite_file import InDoubtCommitError
-from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.state import State
 from onevalue.store.store import Change, Condition, Source
 from onevalue.store.write_options import WriteOptions
 from tests.support.skips import takes_long

@@ -13,10 +13,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue import web
 from onevalue.common.errors import BusyError
 from onevalue.common.members import KeyResult, QueryResult, Status
-from onevalue.common.types import Generation
+from onevalue.common.types import GENERATION_MAX, Generation
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.replication.sync_messages import SyncMessage, encode_sync_message
-from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.web.openapi.components import REASONS
 from onevalue.web.responses import _STATUS
