@@ -294,13 +294,14 @@ def _hint_for(error: ClientError, options: argparse.Namespace) -> str:
         from onevalue.client.failover import CLOSED, TIMED_OUT  # noqa: PLC0415  # `help` does not need the client
 
         named = options.url or [os.environ.get("ONEVALUE_URL", "")]
-        if not any(named):
+        was_closed = CLOSED in error.failures or os.strerror(errno.ECONNRESET) in error.failures
+        if not any(named) and not was_closed:
             return ". Start a node with `onevalue run`, or specify another with --url"
         if any(re.fullmatch(r"http://[^:/]+/?", url) for url in named):
             return ". http:// without a port means port 80, but nodes listen on 8080: omit the http://"
         if any(url.startswith("https:") for url in named) and TIMED_OUT in error.failures:
             return ". If the node has no certificate, use http://"
-        if CLOSED in error.failures or os.strerror(errno.ECONNRESET) in error.failures:
+        if was_closed:
             return _closed_connection_hint(uses_tls=any(url.startswith("https:") for url in named))
     return ""
 

@@ -112,6 +112,12 @@ class ConnectionOptionTests(CommandTestCase):
             self.script = {"GET /v1/value": [Lost(CLOSED)] * 2}
             check_wording(self.run_("get", "--url", url)[2])
 
+    def test_a_default_node_that_hangs_up_may_have_a_certificate(self) -> None:
+        self.script = {"GET /v1/value": [Lost(CLOSED)] * 2}
+        _, _, err = self.run_("get")
+        assert "https://" in err
+        assert "Start a node" not in err
+
     def test_an_invalid_url_is_a_usage_error(self) -> None:
         for url in [
             "a/b",
