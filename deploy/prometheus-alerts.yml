@@ -207,10 +207,10 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} is unhealthy"
-          description: "A watcher there may be stuck on an old value. `onevalue status` on that host names the problem."
+          description: "A watcher there may be stuck on an old value. That node's status names the problem."
           remedy: >-
             This node has a problem that no other urgent alert covers, such as a stuck watcher. Run `onevalue status`
-            there.
+            with this node's `--url`.
 
       - alert: OneValueFleetUnhealthy
         expr: max by (job) (onevalue_troubles{where="elsewhere"}) > 0
@@ -229,10 +229,10 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "A {{ $labels.kind }} in use at {{ $labels.instance }} expires soon"
-          description: "After that, changes stop reaching programs. `onevalue status` on that host says what to replace."
+          description: "After that, changes stop reaching programs. That node's status says what to replace."
           remedy: >-
-            A certificate of this node, or the token of a connected program, expires soon. `onevalue status` there says
-            what to replace. Tokens that last a day or less get no warning. See
+            A certificate of this node, or the token of a connected program, expires soon. `onevalue status` with this
+            node's `--url` says what to replace. Tokens that last a day or less get no warning. See
             docs/operations/rotation.md#certificates.
 
       - alert: OneValueNotReady
