@@ -19,11 +19,13 @@ class Choice:
     Attributes:
         urls: the chosen URL, then those that were not tried, and last those that were skipped.
         partitioned: the skipped nodes that a write at the chosen node will not reach.
+        untried: the nodes after the first good one.
     """
 
     response: Response
     urls: Sequence[str]
     partitioned: Sequence[str]
+    untried: Sequence[str]
 
 
 def choose(urls: Sequence[str], read: Callable[[str], Outcome]) -> Choice:
@@ -44,7 +46,8 @@ def choose(urls: Sequence[str], read: Callable[[str], Outcome]) -> Choice:
         raise unreachable([*tried.items()])
     others = sorted(urls, key=lambda url: url in tried)
     others.remove(best_url)  # only once: a balancer's URL may be repeated, for a second attempt
-    return Choice(best, [best_url, *others], _partitioned_from(best, tried))
+    untried = [url for url in urls if url not in tried]
+    return Choice(best, [best_url, *others], _partitioned_from(best, tried), untried)
 
 
 def _is_good(response: Response) -> bool:

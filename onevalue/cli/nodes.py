@@ -70,6 +70,13 @@ class ChoosingNodes(_CommandNodes):
             return []
         return [url for url in self._choice.partitioned if url != self.urls[0]]
 
+    @property
+    def untried(self) -> list[str]:
+        """The URLs that the choice did not need, unless a failover has led there after all."""
+        if self._choice is None:
+            return []
+        return [url for url in self._choice.untried if url != self.urls[0]]
+
     def read(
         self, path: str, more_s: float = 0.0, known: str | None = None, *, is_for_program: bool = False
     ) -> Response:

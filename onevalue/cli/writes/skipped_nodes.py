@@ -1,4 +1,4 @@
-"""After a write, name the partitioned nodes that the command has skipped, and say how to write there too."""
+"""After a write, name the nodes that a partition may keep it from, and say how to write there too."""
 
 import shlex
 from collections.abc import Sequence
@@ -15,16 +15,34 @@ COMMAND_LENGTH_MAX = 2000  # nobody copies a longer command from a terminal
 
 
 def warn_of_skipped_nodes(
-    nodes: Nodes, old: Value, new: Value, err: TextIO, *, named: Sequence[Path] = (), for_s: float | None = None
+    nodes: Nodes,
+    old: Value,
+    new: Value,
+    err: TextIO,
+    *,
+    named: Sequence[Path] = (),
+    for_s: float | None = None,
+    is_alone: bool = False,
 ) -> None:
     """Suggest a `set` of the `named` keys, or else of the changed keys.
 
     The user's own command would not do. At a node with another history, `undo` would revert another write.
+
+    Args:
+        is_alone: whether no other node has confirmed the write. A node takes seconds to notice that it is partitioned,
+            and until then the command chooses it.
     """
-    if not isinstance(nodes, ChoosingNodes) or not nodes.partitioned:
+    if not isinstance(nodes, ChoosingNodes):
+        return
+    unconfirmed = nodes.untried if is_alone else []
+    if not nodes.partitioned and not unconfirmed:
         return
     paths = named or [change.path for change in differences(old, new)]
-    suggest_for_skipped_nodes(nodes, _set_command(paths, new, for_s), err)
+    command = _set_command(paths, new, for_s)
+    if unconfirmed:
+        err.write(f"onevalue: if {nodes.urls[0]} is partitioned, programs at the other nodes lack this write.\n")
+        _suggest(command, ",".join(unconfirmed), nodes, err)
+    suggest_for_skipped_nodes(nodes, command, err)
 
 
 def suggest_for_skipped_nodes(nodes: Nodes, command: str | None, err: TextIO) -> None:
@@ -32,11 +50,15 @@ def suggest_for_skipped_nodes(nodes: Nodes, command: str | None, err: TextIO) ->
         return
     for url in nodes.partitioned:
         err.write(f"onevalue: skipped {url}, which is partitioned. Programs there may lack this write.\n")
-        connection = shlex.join(["--url", url, *nodes.repeated_options])
-        if command is None:
-            err.write(printable(f"  To write a key there too: onevalue set .KEY=VALUE {connection}") + "\n")
-        else:
-            err.write(printable(f"  To write there too: {command} {connection}") + "\n")
+        _suggest(command, url, nodes, err)
+
+
+def _suggest(command: str | None, urls: str, nodes: ChoosingNodes, err: TextIO) -> None:
+    connection = shlex.join(["--url", urls, *nodes.repeated_options])
+    if command is None:
+        err.write(printable(f"  To write a key there too: onevalue set .KEY=VALUE {connection}") + "\n")
+    else:
+        err.write(printable(f"  To write there too: {command} {connection}") + "\n")
 
 
 def _set_command(paths: Sequence[Path], new: Value, for_s: float | None) -> str | None:

@@ -227,7 +227,8 @@ def send_and_report(
     err.writelines(f"onevalue: {line}\n" for line in _ttl_notices(write, written, before))
     if fleet is not None and fleet.is_alone:
         _warn_not_replicated(fleet, err)
-    warn_of_skipped_nodes(nodes, old, write.makes, err, named=write.named, for_s=write.for_s)
+    is_alone = fleet is not None and fleet.is_alone
+    warn_of_skipped_nodes(nodes, old, write.makes, err, named=write.named, for_s=write.for_s, is_alone=is_alone)
     if "superseded_by" in written.document:
         newer = reading_of(written.document["superseded_by"]).tag
         err.write(f"onevalue: written, and superseded by {newer}\n")
@@ -273,7 +274,7 @@ def _warn_not_replicated(fleet: FleetReport, err: TextIO) -> None:
     if fleet.may_lack_write:
         err.write("onevalue: written, but the next node that responded may lack this write. Use --ack\n")
     elif fleet.is_lower_bound:
-        err.write("onevalue: written, but replication is unconfirmed because other writes followed. Use --ack\n")
+        err.write("onevalue: written, but no other node has confirmed it. To wait for that, use --ack\n")
     else:
         err.write("onevalue: written, but no other node is reachable; it will spread when one reconnects\n")
 

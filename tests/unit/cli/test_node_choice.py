@@ -16,6 +16,10 @@ FIRST, SECOND, THIRD = URLS = [f"http://10.0.0.{number}:8080" for number in (1, 
 VALUE = {"checkout": True, "limit": 1}
 
 
+def suggestion_in(err):
+    return shlex.split(err.partition("there too: onevalue")[2].splitlines()[0])
+
+
 class ChoiceTestCase(CommandTestCase):
     """Three nodes that do not replicate, so that a write shows where it went."""
 
@@ -154,7 +158,7 @@ class SuggestionTests(ChoiceTestCase):
     def suggestion_after(self, *words):
         err = self.succeed(*words)
         assert f"skipped {FIRST}" in err
-        return shlex.split(err.partition("there too: onevalue")[2].splitlines()[0])
+        return suggestion_in(err)
 
     def test_the_suggested_command_writes_the_same_keys_at_the_skipped_node(self):
         self.succeed(*self.suggestion_after("set", ".limit=null", ".banner=" + json.dumps("it's \x1b$HOME")))
@@ -181,3 +185,31 @@ class SuggestionTests(ChoiceTestCase):
     def test_a_dry_run_plans_at_the_same_node_and_suggests_nothing(self):
         assert "skipped" not in self.succeed("flag", ".checkout", "off", "--dry-run")
         assert self.asked[-1][0] == SECOND
+
+
+class UnnoticedPartitionTests(ChoiceTestCase):
+    """The chosen node's peers have stopped responding, but it still lists them as alive."""
+
+    def silence_peers_of(self, url):
+        self.node = self.nodes[url]
+        members = self.node.membership.members()
+        self.add_responding_members()
+        self.node.membership.set_members(*members)
+
+    def test_the_suggested_command_takes_the_switch_to_the_other_side(self):
+        self.silence_peers_of(FIRST)
+        assert self.node_of_switch() == FIRST
+        words = suggestion_in(self.err)
+        assert words[-2:] == ["--url", f"{SECOND},{THIRD}"]
+        self.succeed(*words)
+        assert self.nodes[SECOND].store.current.value["checkout"] is False
+
+    def test_a_dead_node_is_not_suggested(self):
+        self.delays_s = {FIRST: 99}
+        self.silence_peers_of(SECOND)
+        assert self.node_of_switch() == SECOND
+        assert suggestion_in(self.err)[-2:] == ["--url", THIRD]
+
+    def test_a_confirmed_write_gets_no_suggestion(self):
+        self.node_of_switch()
+        assert "partitioned" not in self.err
