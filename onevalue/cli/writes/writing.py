@@ -207,7 +207,8 @@ def send_and_report(
         written = write.send(nodes)
     except UnconfirmedError as error:  # the write was still applied
         print_outcome(review_of(old, write.makes, nodes, asked, is_written=True), err, is_interactive=False)
-        warn_of_skipped_nodes(nodes, old, write.makes, err, named=write.named, for_s=write.for_s)
+        is_alone = (error.document.get("acks") or {}).get("held") == 1
+        warn_of_skipped_nodes(nodes, old, write.makes, err, named=write.named, for_s=write.for_s, is_alone=is_alone)
         raise UnconfirmedError(f"{error}{_problems_suffix(nodes)}", error.status, error.document) from None
     written = _sharing_with(written, old)
     depends_on_state = before is not None and (write.method == "PATCH" or write.if_match is not None)
@@ -274,7 +275,7 @@ def _warn_not_replicated(fleet: FleetReport, err: TextIO) -> None:
     if fleet.may_lack_write:
         err.write("onevalue: written, but the next node that responded may lack this write. Use --ack\n")
     elif fleet.is_lower_bound:
-        err.write("onevalue: written, but no other node has confirmed it. To wait for that, use --ack\n")
+        err.write("onevalue: written, but no other node has confirmed it. To wait for that, use --ack 2\n")
     else:
         err.write("onevalue: written, but no other node is reachable; it will spread when one reconnects\n")
 

@@ -9,6 +9,7 @@ from onevalue.common.members import Status
 from onevalue.common.types import Generation
 from onevalue.store.state import State
 from tests.support.cli.command_in_memory import CommandTestCase, json_response
+from tests.support.client.scripted_node import state_json
 from tests.support.fakes import make_member
 from tests.support.web.node import WebNode
 
@@ -209,6 +210,14 @@ class UnnoticedPartitionTests(ChoiceTestCase):
         self.silence_peers_of(SECOND)
         assert self.node_of_switch() == SECOND
         assert suggestion_in(self.err)[-2:] == ["--url", THIRD]
+
+    def test_a_failed_ack_gets_the_suggestion_only_if_no_peer_has_the_write(self):
+        for held, is_suggested in (1, True), (2, False):
+            problem = {"acks": {"needed": 3, "held": held}, "written": state_json(5, VALUE)}
+            self.script["PATCH /v1/value"] = [json_response(504, problem)]
+            status, _, err = self.run_("flag", ".checkout", "off", "--ack", "all")
+            assert status == 4
+            assert (f"--url {SECOND},{THIRD}" in err) == is_suggested
 
     def test_a_confirmed_write_gets_no_suggestion(self):
         self.node_of_switch()
