@@ -1,5 +1,6 @@
 """Short Python scripts report their checks through HAProxy, and never suffer from a report that fails."""
 
+import re
 import shutil
 import sys
 import time
@@ -256,4 +257,5 @@ async def test_in_an_outage_scripts_behave_as_they_do_without_reports(sandbox):
         assert script.output == OUTPUT, script.name
     for script in running:
         assert len(script.errors.splitlines()) <= 1, script.errors  # the warning of the outage, if it was in time
-    assert new.errors == without_reports.errors
+    cache_age = re.compile(r"\d+ s ago")  # the scripts read the cache at different times
+    assert cache_age.sub("", new.errors) == cache_age.sub("", without_reports.errors)
