@@ -211,11 +211,10 @@ def send_and_report(
         warn_of_skipped_nodes(nodes, old, write.makes, err, named=write.named, for_s=write.for_s, is_alone=is_alone)
         raise UnconfirmedError(f"{error}{_problems_suffix(nodes)}", error.status, error.document) from None
     written = _sharing_with(written, old)
-    depends_on_state = before is not None and (write.method == "PATCH" or write.if_match is not None)
     is_interactive = out.isatty() and not as_json
     fleet: FleetReport | None = None
     notice = ""
-    if is_interactive or depends_on_state or _may_be_partitioned(written):
+    if is_interactive or _depends_on_state(write, before) or _may_be_partitioned(written):
         fleet, notice = _wait_for_fleet(write, written, before, nodes, programs=is_interactive)
     review = _review(old, write, written, nodes, asked)
     if as_json:
@@ -226,10 +225,7 @@ def send_and_report(
     else:
         out.write(written.tag + "\n")
     err.writelines(f"onevalue: {line}\n" for line in _ttl_notices(write, written, before))
-    if fleet is not None and fleet.is_alone:
-        _warn_not_replicated(fleet, err)
-    is_alone = fleet is not None and fleet.is_alone
-    warn_of_skipped_nodes(nodes, old, write.makes, err, named=write.named, for_s=write.for_s, is_alone=is_alone)
+    _warn_of_unreached_nodes(write, old, fleet, nodes, err)
     if "superseded_by" in written.document:
         newer = reading_of(written.document["superseded_by"]).tag
         err.write(f"onevalue: written, and superseded by {newer}\n")
@@ -239,6 +235,10 @@ def send_and_report(
         print_outcome(review, err, is_interactive=is_interactive)
     print_findings(node_findings(written.document, review), "written", err)
     return written
+
+
+def _depends_on_state(write: Write, before: Reading | None) -> bool:
+    return before is not None and (write.method == "PATCH" or write.if_match is not None)
 
 
 def _review(old: Value, write: Write, written: Reading, nodes: Nodes, asked: "Asked | None") -> "Review | None":
@@ -269,6 +269,14 @@ def _print_delivery(fleet: FleetReport | None, out: TextIO) -> None:
         out.write(f"programs  {fleet.programs}\n")
     if fleet.have != fleet.expected:
         print_problems(fleet.problems, out)
+
+
+def _warn_of_unreached_nodes(write: Write, old: Value, fleet: FleetReport | None, nodes: Nodes, err: TextIO) -> None:
+    is_alone = False
+    if fleet is not None and fleet.is_alone:
+        is_alone = True
+        _warn_not_replicated(fleet, err)
+    warn_of_skipped_nodes(nodes, old, write.makes, err, named=write.named, for_s=write.for_s, is_alone=is_alone)
 
 
 def _warn_not_replicated(fleet: FleetReport, err: TextIO) -> None:
