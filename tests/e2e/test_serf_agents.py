@@ -1,11 +1,15 @@
 """Serf agents and nodes interoperate as members of one cluster."""
 
 import os
+import socket
 import time
 from collections.abc import Awaitable, Callable
 
 import pytest
 
+from onevalue.common.types import LamportTime
+from onevalue.gossip.wire.memberlist_messages import MessageId
+from onevalue.gossip.wire.serf_messages import JoinIntent, LeaveIntent, encode_serf
 from tests.lab.http_client import HTTP_PORT
 from tests.lab.network import Network
 from tests.lab.nodes import GOSSIP_PORT
@@ -23,6 +27,11 @@ Member = Node | SerfAgent
 
 async def all_see(members: list[Member], wanted: dict[str, str], within_s: float = 30.0) -> None:
     await at_once(*(each.sees(wanted, within_s) for each in members))
+
+
+def send_intent(receiver: Member, intent: JoinIntent | LeaveIntent) -> None:
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
+        sender.sendto(bytes([MessageId.USER]) + encode_serf(intent), (receiver.host, GOSSIP_PORT))
 
 
 def monitor_of(agent: SerfAgent) -> Process:
@@ -114,9 +123,32 @@ async def test_agents_and_nodes_see_failures_departures_and_returns_alike(sandbo
     assert code == 0, text
     await all_see(watchers, {"killed-node": "left"})
 
-    await at_once(*(each.start() for each in (killed_node, left_node, killed_agent, left_agent)))
-    await at_once(killed_agent.join(watch_node.host), left_agent.join(watch_node.host))
-    await all_see([*watchers, killed_node, left_node, killed_agent, left_agent], dict.fromkeys(names, "alive"), 60)
+    # An agent that joins while a left member returns can list that member as leaving permanently (gossip-wire.md 5.7).
+    # So each agent starts only when all other left members are back.
+    await at_once(killed_node.start(), left_node.start())
+    running = [*watchers, killed_node, left_node]
+    await all_see(running, {each.name: "alive" for each in running}, 60)
+    for agent in (left_agent, killed_agent):
+        await agent.start()
+        await agent.join(watch_node.host)
+        running.append(agent)
+        await all_see(running, {each.name: "alive" for each in running}, 60)
+
+
+@ensure_deferred
+@pytest.mark.long
+async def test_a_node_makes_an_agent_refute_a_leave_intent_with_the_time_of_its_join(sandbox: Sandbox) -> None:
+    agent, node, bridge = sandbox.agent("agent"), sandbox.node("node"), sandbox.agent("bridge")
+    await at_once(agent.start(), node.start(), bridge.start())
+    send_intent(agent, JoinIntent(LamportTime(90), "agent"))
+    send_intent(node, LeaveIntent(LamportTime(90), "agent"))
+
+    # If the agent itself joined, it would send a newer join intent.
+    await bridge.join(agent.host)
+    await bridge.join(node.host)
+    await node.sees({"agent": "leaving"})
+
+    await all_see([node, bridge], {"agent": "alive"})
 
 
 @ensure_deferred

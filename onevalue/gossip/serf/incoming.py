@@ -14,7 +14,7 @@ from onevalue.common.types import LamportTime
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.common import SerfShared
 from onevalue.gossip.serf.events import SerfEvent
-from onevalue.gossip.serf.lamport import LAMPORT_TIME_MAX, Clocks, LamportClock, LamportRing, RingVerdict
+from onevalue.gossip.serf.lamport import LAMPORT_TIME_MAX, Clocks, LamportClock, LamportRing, RingVerdict, time_after
 from onevalue.gossip.serf.members import IntentOutcome, Roster, SerfMember
 from onevalue.gossip.serf.queries import Queries
 from onevalue.gossip.settings import SerfSettings
@@ -276,8 +276,8 @@ class Intake:
         """Merge a push/pull's intents, leave intents first. Their times are not sent, so use each status time + 1."""
         left = dict.fromkeys(state.left_members)
         for name in left:
-            ltime = min(state.status_ltimes.get(name, 0) + 1, LAMPORT_TIME_MAX)
-            if self._receive_leave(LeaveIntent(LamportTime(ltime), name), now).is_new:
+            ltime = time_after(state.status_ltimes.get(name, 0))
+            if self._receive_leave(LeaveIntent(ltime, name), now).is_new:
                 self._gossip_leaving(self._common.roster.get(name))
             now = yield _LEAVE_COST
         for name, ltime in state.status_ltimes.items():

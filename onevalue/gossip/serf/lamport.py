@@ -21,6 +21,10 @@ DEPARTURE (lamport-max): Serf uses all 64 bits and wraps around to 0. The journa
 """
 
 
+def time_after(time: int) -> LamportTime:
+    return LamportTime(min(time + 1, LAMPORT_TIME_MAX))
+
+
 class LamportClock:
     """A monotonic logical clock that exceeds every time it has witnessed, up to LAMPORT_TIME_MAX.
 
@@ -41,7 +45,7 @@ class LamportClock:
         if time > LAMPORT_TIME_MAX:
             raise RemoteProtocolError(f"a Lamport time is at most {LAMPORT_TIME_MAX}, not {time}")
         if time >= self._time:
-            self._time = min(time + 1, LAMPORT_TIME_MAX)
+            self._time = time_after(time)
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from onevalue.common.members import Status
 from onevalue.common.types import Address, LamportTime
 from onevalue.gossip.serf.common import SerfShared
 from onevalue.gossip.serf.events import MemberFailed, MemberJoin, MemberReap, SerfEvent
+from onevalue.gossip.serf.lamport import time_after
 from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.wire.serf_messages import LeaveIntent, encode_serf
 
@@ -72,7 +73,8 @@ class Healing:
         self._leaving = {member.name: member.status_ltime for member in members}
         for member in members:
             if before.get(member.name) == member.status_ltime:
-                intent = encode_serf(LeaveIntent(member.status_ltime, member.name))
+                # A Serf agent does not refute a leave intent that has the same time as its own join intent.
+                intent = encode_serf(LeaveIntent(time_after(member.status_ltime), member.name))
                 self._common.swim.send_user(member.gossip_address, intent, now)
 
     def _accuse_again(self, now: float) -> None:
