@@ -120,6 +120,9 @@ async def server_for(node, name, entry):
     kind, command = SERVERS[name]
     words = command.split()
     require_installed(words[0])
+    if kind is Uwsgi and entry.startswith("provider"):
+        # As in our guide. The SDK shuts its previous provider down in a thread, which may hold the GIL at the fork.
+        words.append("--py-call-uwsgi-fork-hooks")
     environ = {"ONEVALUE_URL": node.url, "ONEVALUE_CACHE_DIR": str(node.directory / "cache"), "SHOP_ENTRY": entry}
     environ["ONEVALUE_PROGRAM"] = PROGRAM
     server = kind(words, node.directory, environ)
