@@ -11,6 +11,7 @@ import pytest
 
 import onevalue
 import tests.support.environment.determinism  # noqa: F401  # before any test module creates Hypothesis settings
+from tests.support.garbage import freeze_heap
 
 TESTS = Path(__file__).parent
 GC_THRESHOLDS = (50_000, 20, 100)
@@ -52,7 +53,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     # Before each test, trial resets every loaded module's warnings. So modules that no test needs slow all of them.
     if any(item.get_closest_marker("hypothesis") for item in session.items):
         _import_whole_package()
-    _collect_garbage()
+    freeze_heap()
 
 
 def _import_whole_package() -> None:
@@ -65,13 +66,7 @@ def _import_whole_package() -> None:
 def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:
     """Collect the garbage of each module's tests."""
     if nextitem is None or nextitem.path != item.path:
-        _collect_garbage()
-
-
-def _collect_garbage() -> None:
-    """Exempt the survivors from later collections, which would otherwise get slower and slower."""
-    gc.collect()
-    gc.freeze()
+        freeze_heap()
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

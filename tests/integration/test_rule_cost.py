@@ -22,6 +22,7 @@ from onevalue.flags.flagd.rule_cost import LOOPS, STEPS_MAX
 from onevalue.flags.flagd.rules import OPERATORS
 from tests.lab.npm import node_modules
 from tests.support.flags.prepared import ACCUMULATOR, DOUBLING, slow_rule
+from tests.support.garbage import freeze_heap
 from tests.support.skips import takes_long
 
 RULE_TIME_MAX_S = 1
@@ -150,6 +151,7 @@ class RuleCostTests(SynchronousTestCase):
 
     def test_accepted_rules_are_bounded_in_the_node(self):
         for seed, exported in largest_accepted().items():
+            freeze_heap()
             started_s = time.thread_time()
             evaluate(exported.flags["ads"])
             assert time.thread_time() - started_s < RULE_TIME_MAX_S, seed

@@ -15,6 +15,7 @@ from onevalue.document.paths import command_for
 from onevalue.document.values import Value, canonical
 from onevalue.store.state import State
 from tests.support.cli.command_in_memory import URL, CommandTestCase
+from tests.support.garbage import freeze_heap
 from tests.support.golden import check_wording
 from tests.support.skips import takes_long
 from tests.support.web.node import WebNode
@@ -205,6 +206,7 @@ class ValueTests(InputTestCase):
         assert self.run_("set", "-", stdin=b" " * (SOURCE_SIZE_MAX + 1))[0] == 1
 
     def test_a_very_long_path_is_refused_quickly(self) -> None:
+        freeze_heap()
         start = process_time()
         assert (self.set_(".a" * 2000 + "=1")[0], self.run_("get", ".a" * 2000)[0]) == (2, 1)
         assert process_time() - start < 2

@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import NoJsonError
 from onevalue.document.excerpts import SHOWN_MAX
 from onevalue.document.values import VALUE_SIZE_MAX, parse_json
+from tests.support.garbage import freeze_heap
 from tests.support.golden import check_wording
 
 INVALID = [
@@ -92,6 +93,7 @@ class DiagnosisTests(SynchronousTestCase):
             "[" + "\xa0" * (size // 2) + "x",
             "{" + "1," * (size // 2),
         ):
+            freeze_heap()
             start = process_time()
             refusal(text)
             assert process_time() - start < 2, text[:10]  # it takes 0.2 s; a bad pattern, 20 s

@@ -15,6 +15,7 @@ from onevalue.flags.flagd.limits import RULE_NESTING_MAX, TOO_COSTLY
 from onevalue.flags.flagd.parser_limits import KEY_SIZE_MAX, NESTING_MAX
 from tests.support.flags.prepared import ACCUMULATOR, DOUBLING, ENDLESS_COMPARISON, flags_of, slow_rule
 from tests.support.flags.warnings import flag_warnings
+from tests.support.garbage import freeze_heap
 from tests.support.golden import check_wording
 
 ON = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
@@ -113,6 +114,7 @@ class CostTests(SynchronousTestCase):
 
     def test_the_analysis_itself_is_cheap(self):
         references = [{"some": [["x" * length], {"$ref": "large"}]} for length in range(300)]
+        freeze_heap()
         started_s = time.thread_time()
         fault_of({"or": references}, large={"in": [ELEMENT, [1] * 5000]})
         fault_of(nested(25, lambda rule: {"reduce": [FIFTY, rule, 0]}, CURRENT))

@@ -10,6 +10,7 @@ from onevalue.cli.apply.plan import Action, Policy, merge_patch_of, plan, result
 from onevalue.document.paths import ABSENT, patched, path_text
 from onevalue.document.values import is_same
 from onevalue.store.crdt.registers import value_at
+from tests.support.garbage import freeze_heap
 from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY
 
@@ -117,6 +118,7 @@ class PropertyTests(SynchronousTestCase):
 class CostTests(SynchronousTestCase):
     def test_the_patch_for_many_keys_of_one_group_costs_no_more_than_a_few_plans(self):
         file = {f"key{number}": number for number in range(20_000)}
+        freeze_heap()
         began_s = process_time()
         steps = plan({}, file, {}, Policy())
         planned_s = process_time()

@@ -19,6 +19,7 @@ from onevalue.features.flags.evaluation import REQUEST_TIME_MAX_S, RULES_TIME_MA
 from onevalue.flags.flagd.rules import OPERATORS
 from tests.support.flags.prepared import flags_of, slow_rule
 from tests.support.flags.warnings import flag_warnings
+from tests.support.garbage import freeze_heap
 from tests.support.skips import takes_long
 
 ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
@@ -196,6 +197,7 @@ class TimeTests(SynchronousTestCase):
     def test_many_slow_rules_neither_stall_the_node_nor_fail_other_flags(self) -> None:
         slow = {f"a{number}": {**ON, "targeting": slow_rule()} for number in range(100)}
         quick = {"rule": {**ON, "targeting": AGED}, "nav": {"enabled": True, "enabled_for": {"percent": 50}}, "x": True}
+        freeze_heap()
         flags, started_s = flags_of({**slow, **quick}), time.thread_time()
         statuses = dict(zip(flags, evaluate_all([*flags.values()], USERS[0]), strict=True))
         assert time.thread_time() - started_s < 3 * REQUEST_TIME_MAX_S
@@ -207,6 +209,7 @@ class TimeTests(SynchronousTestCase):
         shop: Value = {"enabled": True, "enabled_for": {"users": {"ann": True}}}
         flags = flags_of({**{f"f{number}": nav for number in range(200)}, "segments": {"s": segment}, "shop": shop})
         found = {}
+        freeze_heap()
         started_s = time.thread_time()
         for batch in evaluate_in_batches([*flags.values()], USERS[0]):
             assert time.thread_time() - started_s < 1.5 * REQUEST_TIME_MAX_S
