@@ -48,6 +48,11 @@ class Lost:
 Outcome: TypeAlias = Response | NotSent | Lost
 
 
+def is_disconnect(outcome: Outcome) -> bool:
+    """Return whether the request was lost before its timeout, as when a node closes an idle connection just then."""
+    return isinstance(outcome, Lost) and outcome.reason != TIMED_OUT
+
+
 @dataclass(frozen=True, eq=False)
 class Attempt:
     """One request to one URL. It finishes within `timeout_s`, apart from the lookup of the URL's name."""

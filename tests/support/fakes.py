@@ -99,10 +99,6 @@ class FakeMembership(Observable):
         self._observers.begin_turn()
         self._observers.report(lambda: [member_event])
 
-    def finish_dialling(self, *, only_itself: bool) -> None:
-        """Notify observers that each join address was dialled at least once."""
-        self._observers.addresses_tried(no_peers=only_itself)
-
     def members(self) -> Sequence[Member]:
         return tuple(self._members)
 

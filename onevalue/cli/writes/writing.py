@@ -279,7 +279,7 @@ def _warn_not_replicated(fleet: FleetReport, err: TextIO) -> None:
     elif fleet.is_lower_bound:
         err.write("onevalue: written, but no other node has confirmed it. To wait for that, use --ack 2\n")
     else:
-        err.write("onevalue: written, but no other node is reachable; it will spread when one reconnects\n")
+        err.write("onevalue: written, but the other nodes are unreachable or slow; it will spread when one responds\n")
 
 
 def send_confirmed(

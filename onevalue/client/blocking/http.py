@@ -7,25 +7,30 @@ Only name resolution is outside that deadline.
 
 import _socket
 import atexit
-import errno
 import io
 import math
 import os
-import selectors
 import socket
 import ssl
-import time
 import weakref
-from collections.abc import Callable, Generator, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from http.client import BadStatusLine, HTTPConnection, HTTPException, HTTPResponse, IncompleteRead, RemoteDisconnected
-from typing import Any, cast
+from typing import Any
 from urllib.parse import urlsplit
 
+from onevalue.client.blocking.connecting import (
+    ADDRESSES,
+    Deadline,
+    connect,
+    forget_lookup,
+    in_order,
+    look_up,
+    recent_lookup,
+)
 from onevalue.client.blocking.kept_connection import KeptConnection, Route, clear_tls_errors, enable_keepalive
-from onevalue.client.blocking.trust import context_for
-from onevalue.client.node_choice.addresses import LOOKUP_LIFETIME_S, URLS_MAX, Addresses
-from onevalue.client.plans import CLOSED, RESET, TIMED_OUT, TRUNCATED, Lost, NotSent, Outcome, Request
+from onevalue.client.node_choice.addresses import URLS_MAX
+from onevalue.client.plans import CLOSED, RESET, TIMED_OUT, TRUNCATED, Lost, NotSent, Outcome, Request, is_disconnect
 from onevalue.client.responses import RESPONSE_SIZE_MAX, Response
 from onevalue.client.streams.sse import SILENCE_MAX_S
 from onevalue.client.urls import PORTS
@@ -34,7 +39,6 @@ from onevalue.common.protocol.keep_open import KEEP_OPEN
 from onevalue.common.protocol.usage_report import USAGE_PATH
 
 CHUNK_SIZE = 65536
-ATTEMPT_PAUSE_S = 0.25  # delay before also trying a host's next address (Happy Eyeballs, RFC 8305)
 
 STREAM_PATHS = ("/v1/heartbeat", "/v1/applied", USAGE_PATH)
 """These requests go to the address of the stream, so that a program that gets a change can confirm it without DNS."""
@@ -46,11 +50,7 @@ A handshake shows that the node still runs, and if it fails, a write can safely 
 response can take its place.
 """
 
-ADDRESSES = Addresses()
-"""Shared by all blocking clients of the process."""
-
 _KEEP_ALIVE = "keep-alive"
-_CONNECTING = (errno.EINPROGRESS, errno.EWOULDBLOCK)
 UNKNOWN_AUTHORITY = (18, 19, 20, 21)  # OpenSSL's X509_V_ERR codes for an untrusted certificate authority
 CERTIFICATE_EXPIRED = 10
 
@@ -61,20 +61,6 @@ _REASONS = (
     (ConnectionResetError, RESET),
     (BadStatusLine, "the response is not HTTP; another program may be using this port"),
 )
-
-
-class Deadline:
-    """A deadline on the monotonic clock."""
-
-    def __init__(self, seconds: float) -> None:
-        self._end = time.monotonic() + seconds
-
-    def left_s(self) -> float:
-        """Return the remaining seconds. Raise TimeoutError if there are none."""
-        left = self._end - time.monotonic()
-        if left <= 0:
-            raise TimeoutError("timed out")
-        return left
 
 
 class Link:
@@ -129,9 +115,6 @@ _STREAMING: weakref.WeakValueDictionary[str, Link] = weakref.WeakValueDictionary
 _SERIES: dict[str, KeptConnection] = {}
 """For each URL, the connection of the last request from `in_series`."""
 
-_LOOKUPS: dict[str, tuple[Sequence[Any], float]] = {}
-"""For each URL, the result of its last lookup, and when that expires."""
-
 
 def _shut_down(sock: Any) -> None:
     """Call the method of the base class, because that of an SSLSocket would discard its reader's state."""
@@ -156,14 +139,14 @@ def exchange(url: str, request: Request, timeout_s: float, ca_file: str | None =
     link = _STREAMING.get(url)
     if link is not None and request.path in STREAM_PATHS:
         receipt = request.with_header("Connection", KEEP_OPEN) if _is_secure(url) else request
-        outcome = _exchange(url, receipt, timeout_s, ca_file, lambda: _resolve(url, link.address), link.kept)
+        outcome = _exchange(url, receipt, timeout_s, ca_file, lambda: look_up(url, link.address), link.kept)
         if not isinstance(outcome, NotSent):  # a proxy that is being replaced keeps only its open connections
             return outcome
-    elif recent := _recent_lookup(url):
-        outcome = _exchange(url, request, timeout_s, ca_file, lambda: _in_order(url, recent), _series_of(url, request))
+    elif recent := recent_lookup(url):
+        outcome = _exchange(url, request, timeout_s, ca_file, lambda: in_order(url, recent), _series_of(url, request))
         if not isinstance(outcome, NotSent) or outcome.reason == TIMED_OUT:  # or else the name may have moved
             return outcome
-    return _exchange(url, request, timeout_s, ca_file, lambda: _resolve(url), _series_of(url, request))
+    return _exchange(url, request, timeout_s, ca_file, lambda: look_up(url), _series_of(url, request))
 
 
 def in_series(url: str, request: Request) -> Request:
@@ -207,7 +190,7 @@ def _exchange(
                 return outcome
         sock = connect(url, deadline, ca_file, addresses)
     except (OSError, ValueError) as error:  # ValueError: invalid host name
-        _LOOKUPS.pop(url, None)
+        forget_lookup(url)
         return NotSent(reason_of(error))
     return _exchange_on(sock, deadline, url, request, ca_file, kept)
 
@@ -215,7 +198,7 @@ def _exchange(
 def _may_repeat(request: Request, outcome: Outcome) -> bool:
     """Return whether a request that is safe to repeat has failed as if its connection had just been closed as idle."""
     is_safe = request.method == "GET" or request.path in STREAM_PATHS
-    return is_safe and isinstance(outcome, Lost) and outcome.reason != TIMED_OUT
+    return is_safe and is_disconnect(outcome)
 
 
 def _exchange_on(
@@ -240,7 +223,7 @@ def _exchange_on(
             outcome = Lost(reason_of(error))
         if not isinstance(outcome, Response) or outcome.address is None or outcome.status >= 500:
             ADDRESSES.note_failure(url, peer)
-            _LOOKUPS.pop(url, None)
+            forget_lookup(url)
             return outcome
         ADDRESSES.note_success(url, outcome.address)
         if kept is not None and not response.will_close and (is_reused or _may_keep(request, response)):
@@ -276,7 +259,7 @@ def streaming(
     """
     link.is_resolving = True
     try:
-        addresses = _resolve(url, link.known_address)
+        addresses = look_up(url, link.known_address)
     finally:
         link.is_resolving = False
     ADDRESSES.note_failure(url, link.known_address)  # until it delivers, so that a second attempt begins elsewhere
@@ -296,7 +279,7 @@ def streaming(
 
 
 def _chunks(url: str, response: HTTPResponse, link: Link) -> Iterator[bytes]:
-    source: Any = response.fp.raw  # a _Source, see `send_request`
+    source: Any = response.fp.raw  # a _DeadlineReader, see `send_request`
     source.link = link
     while True:
         source.deadline = Deadline(link.silence_max_s)
@@ -307,79 +290,6 @@ def _chunks(url: str, response: HTTPResponse, link: Link) -> Iterator[bytes]:
             ADDRESSES.note_success(url, link.address)
         _STREAMING[url] = link
         yield data
-
-
-def _resolve(url: str, address: str | None = None) -> Sequence[Any]:
-    """Return the results of `getaddrinfo` in the order to try. With an IP address, there is no lookup."""
-    parts = urlsplit(url)
-    found = socket.getaddrinfo(address or parts.hostname, parts.port or PORTS[parts.scheme], type=socket.SOCK_STREAM)
-    if address is not None:
-        return found
-    if len(_LOOKUPS) >= URLS_MAX:
-        _LOOKUPS.clear()
-    _LOOKUPS[url] = (found, time.monotonic() + LOOKUP_LIFETIME_S)
-    return _in_order(url, found)
-
-
-def _recent_lookup(url: str) -> Sequence[Any]:
-    found, expires_s = _LOOKUPS.get(url, ((), 0.0))
-    return found if time.monotonic() < expires_s else ()
-
-
-def _in_order(url: str, found: Sequence[Any]) -> list[Any]:
-    by_address = {result[4][0]: result for result in found}
-    return [by_address[address] for address in ADDRESSES.ordered(url, by_address)]
-
-
-def connect(url: str, deadline: Deadline, ca_file: str | None, addresses: Sequence[Any] = ()) -> socket.socket:
-    """Connect to a node, using TLS for https. Raise OSError or ValueError if all its addresses fail."""
-    parts = urlsplit(url)
-    name = (parts.hostname or "").removesuffix(".")  # a final dot is only for DNS, and no certificate has one
-    refused = OSError("the host name has no address")
-    with closing(_attempts(addresses or _resolve(url), deadline)) as attempts:
-        for sock, error, address in attempts:
-            try:
-                if error:
-                    raise OSError(error, os.strerror(error))  # noqa: TRY301  # handle all failures alike
-                sock.settimeout(deadline.left_s())
-                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                if parts.scheme == "https":
-                    return context_for(ca_file).wrap_socket(sock, server_hostname=name)
-            except OSError as reason:
-                sock.close()
-                ADDRESSES.note_failure(url, address)
-                refused = reason
-            else:
-                return sock
-    raise refused
-
-
-def _attempts(addresses: Sequence[Any], deadline: Deadline) -> Generator[tuple[socket.socket, int, str], None, None]:
-    """Connect to the addresses concurrently. As each completes, yield its socket, its errno (or 0) and its IP address.
-
-    The next attempt starts after ATTEMPT_PAUSE_S, or when the caller resumes the generator.
-    """
-    waiting = list(addresses)
-    with selectors.DefaultSelector() as pending:
-        try:
-            while waiting or pending.get_map():
-                if waiting:
-                    family, kind, protocol, _, address = waiting.pop(0)
-                    sock = socket.socket(family, kind, protocol)
-                    sock.setblocking(False)
-                    error = sock.connect_ex(address)
-                    if error not in _CONNECTING:
-                        yield sock, error, address[0]
-                        continue
-                    pending.register(sock, selectors.EVENT_WRITE, address[0])
-                left_s = deadline.left_s()
-                for key, _ in pending.select(min(ATTEMPT_PAUSE_S, left_s) if waiting else left_s):
-                    sock = cast("socket.socket", key.fileobj)
-                    pending.unregister(sock)
-                    yield sock, sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR), key.data
-        finally:
-            for key in pending.get_map().values():
-                cast("socket.socket", key.fileobj).close()
 
 
 def send_request(sock: socket.socket, deadline: Deadline, url: str, request: Request) -> HTTPResponse:

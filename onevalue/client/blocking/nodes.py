@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from onevalue.client.blocking import http as wire
 from onevalue.client.blocking import plan_runner
+from onevalue.client.blocking.connecting import ADDRESSES
 from onevalue.client.node_choice.cluster_names import ClusterNames
 from onevalue.client.node_choice.policy import NodeChoice, starting_with
 from onevalue.client.node_choice.search import Need, Read
@@ -71,7 +72,7 @@ class Nodes:
             raise ValueError(f"a token must be at most {TOKEN_LENGTH_MAX} printable ASCII characters")
         if warning := missing_scheme_warning(given):
             self._warn(warning)
-        self._choice = NodeChoice(self.urls, wire.ADDRESSES, _seconds, self._warn)
+        self._choice = NodeChoice(self.urls, ADDRESSES, _seconds, self._warn)
         self._findings = FindingsLog(self._warn)
 
     @property

@@ -7,7 +7,8 @@ from http.client import HTTPException
 from itertools import chain
 from typing import Protocol
 
-from onevalue.client.blocking.http import Deadline, Link
+from onevalue.client.blocking.connecting import Deadline
+from onevalue.client.blocking.http import Link
 from onevalue.client.blocking.threads import start_thread
 from onevalue.client.node_choice.cluster_names import ClusterNames
 from onevalue.client.plans import Outcome, Request

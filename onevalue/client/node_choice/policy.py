@@ -161,7 +161,7 @@ class NodeChoice:
             untried = [url for url in urls if not search.has_tried(url)]
             yield from self._survey(untried, read.timeout_s, HEDGE_AFTER_S, until_name=name)
             if self.names.own == name and any(map(self.names.is_foreign, urls)):  # a slow node can break the tie
-                yield from self._survey(search.unanswered(), read.timeout_s, BETTER_WITHIN_S, until_name=name)
+                yield from self._survey(search.pending_urls(), read.timeout_s, BETTER_WITHIN_S, until_name=name)
             if self.names.own != name:
                 search = yield from self._search(urls, read)
         self.names.warn_of_foreign()

@@ -88,7 +88,7 @@ class NodeSearch:
         self._attempt_counts: Counter[str] = Counter()
         self._repeated: set[str] = set()
         self._results: dict[Attempt, _Result] = {}  # in the order in which they began
-        self._answers: list[Response] = []  # the responses that are from nodes
+        self._node_responses: list[Response] = []
 
     def run(self, hedge_after_s: float) -> Plan[None]:
         end_s = math.inf
@@ -118,7 +118,7 @@ class NodeSearch:
     def best(self) -> Response | None:
         """Return the response of the best node so far, or of the first of equally good ones."""
         best = None
-        for response in sorted(self._answers, key=lambda answer: self._urls.index(answer.url)):
+        for response in sorted(self._node_responses, key=lambda response: self._urls.index(response.url)):
             if self._names.is_foreign(response.url):
                 continue
             if best is None or (not is_good(best, self._need) and _is_better(response, best, self._need)):
@@ -141,12 +141,12 @@ class NodeSearch:
     def has_tried(self, url: str) -> bool:
         return url in self._attempt_counts
 
-    def unanswered(self) -> list[str]:
+    def pending_urls(self) -> list[str]:
         return [attempt.url for attempt in self._open]
 
     def count_named(self, name: str) -> int:
         """Return how many URLs have led to a node with this cluster name."""
-        return len({answer.url for answer in self._answers if answer.cluster_name == name})
+        return len({response.url for response in self._node_responses if response.cluster_name == name})
 
     def _try_another(self) -> None:
         if self._untried:
@@ -178,7 +178,7 @@ class NodeSearch:
         if isinstance(outcome, Response):
             outcome = replace(outcome, url=url)
             if is_from_node(outcome, self._request.path):
-                self._answers.append(outcome)
+                self._node_responses.append(outcome)
                 self._names.note(url, outcome.cluster_name)
         elif outcome.reason in _INTERRUPTIONS and url not in self._repeated:
             self._repeated.add(url)
@@ -188,7 +188,7 @@ class NodeSearch:
         self._results[attempt] = _Result(outcome, self._seconds())
 
     def _failure_of(self, outcome: Outcome) -> Outcome:
-        if isinstance(outcome, Response) and any(outcome is answer for answer in self._answers):
+        if isinstance(outcome, Response) and any(outcome is response for response in self._node_responses):
             return NotSent(self._names.reason(outcome.url))
         return outcome
 

@@ -36,7 +36,7 @@ from onevalue.client.blocking.nodes import is_reporting, program_name, program_s
 from onevalue.client.node_choice.addresses import Addresses
 from onevalue.client.node_choice.policy import NodeChoice, starting_with
 from onevalue.client.node_choice.search import Need, Read
-from onevalue.client.plans import CLOSED, TIMED_OUT, TRUNCATED, Lost, NotSent, Outcome, Plan, Request
+from onevalue.client.plans import CLOSED, TIMED_OUT, TRUNCATED, Lost, NotSent, Outcome, Plan, Request, is_disconnect
 from onevalue.client.responses import RESPONSE_SIZE_MAX, HostIdentity, Reading, Response, reading, refusal
 from onevalue.client.streams.moves import FITNESS_QUERY, raise_if_declined
 from onevalue.client.twisted import plan_runner
@@ -247,7 +247,7 @@ class Client:
             return await self._exchange_for_stream(url, request)
         keeping = request.with_header("Connection", KEEP_OPEN)
         outcome = await self._exchange(self._lookups.recall, url, keeping, self._timeout_s, pool)
-        if isinstance(outcome, Lost) and pool.is_reused and outcome.reason != TIMED_OUT:  # the node needed the room
+        if pool.is_reused and is_disconnect(outcome):  # the node needed the room
             return await self._exchange_for_stream(url, request)
         if isinstance(outcome, NotSent):
             return await self._exchange(self._lookups.resolve, url, request, self._timeout_s)

@@ -51,7 +51,7 @@ async def test_each_problem_is_reported_to_people_cron_and_monitoring(sandbox: S
     assert (await shell(two, sandbox, "exit $(("))[0] == 2
 
     async def warns() -> bool:
-        return "no other node is reachable" in (await run(one, sandbox, "set", '{"a": 8}'))[2]
+        return "the other nodes are unreachable" in (await run(one, sandbox, "set", '{"a": 8}'))[2]
 
     await eventually(warns, 20, "a write that reaches nobody says so")
 

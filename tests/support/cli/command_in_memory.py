@@ -14,6 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.cli import main as cli
 from onevalue.client.blocking import http as wire
 from onevalue.client.blocking import plan_runner
+from onevalue.client.blocking.connecting import ADDRESSES
 from onevalue.client.plans import Lost, NotSent, Outcome, Request
 from onevalue.client.responses import Response
 from onevalue.common.caching import cached_property
@@ -144,7 +145,7 @@ class CommandTestCase(SynchronousTestCase):
             patch.object(os, "getpgrp", lambda: os.getppid() if self.is_in_script else os.getpid()),
             patch.object(wire, "exchange", self.exchange),
             patch.object(plan_runner, "start_thread", lambda _: False),  # nodes in memory are not thread-safe
-            patch.object(wire.ADDRESSES, "host_count", lambda _: 1),  # `exchange` looks no name up
+            patch.object(ADDRESSES, "host_count", lambda _: 1),  # `exchange` looks no name up
             patch.object(wire, "streaming", self.streaming),
             patch.dict(os.environ, self.environ, clear=True),
         ):

@@ -111,7 +111,7 @@ class SummaryTests(KeysTestCase):
 
     def test_a_write_that_reaches_no_peer_warns(self) -> None:
         self.node = WebNode(state=State(Generation(4), 50))
-        warning = "onevalue: written, but no other node is reachable; it will spread when one reconnects\n"
+        warning = "onevalue: written, but the other nodes are unreachable or slow; it will spread when one responds\n"
         self.node.membership.set_members(make_member("n1", http="1"), make_member("n2", http="1", status=Status.FAILED))
         for silence_s, asked, err in ((0.5, 2, ""), (60.0, 3, warning), (None, 3, warning)):
             self.node.membership.contact_s = silence_s

@@ -142,7 +142,7 @@ class CommandTests(HandOffTestCase):
         self.succeed(*SWITCH)
         assert self.switches() == [False]
         assert self.err.count("repeat the switch there") == 2
-        assert "no other node is reachable" in self.err
+        assert "the other nodes are unreachable" in self.err
 
     def test_an_older_node_is_named_only_if_it_lacks_the_write(self):
         self.environ["ONEVALUE_URL"] = f"{SECOND},{THIRD},{FIRST}"

@@ -20,7 +20,7 @@ from twisted.internet.threads import deferToThread
 from twisted.protocols.wire import Echo
 from twisted.trial.unittest import TestCase
 
-from onevalue.client.blocking.http import Deadline, connect
+from onevalue.client.blocking.connecting import Deadline, connect
 from onevalue.common.security.expiry import DAY_S
 from onevalue.common.security.self_signed import new_certificate
 from onevalue.node.options.http_endpoint import endpoint_of

@@ -1,0 +1,116 @@
+"""Look up a URL, and connect to the best of its addresses within a deadline."""
+
+import errno
+import os
+import selectors
+import socket
+import time
+from collections.abc import Generator, Sequence
+from contextlib import closing
+from typing import Any, cast
+from urllib.parse import urlsplit
+
+from onevalue.client.blocking.trust import context_for
+from onevalue.client.node_choice.addresses import LOOKUP_LIFETIME_S, URLS_MAX, Addresses
+from onevalue.client.urls import PORTS
+
+ATTEMPT_PAUSE_S = 0.25  # delay before also trying a host's next address (Happy Eyeballs, RFC 8305)
+
+ADDRESSES = Addresses()
+"""Shared by all blocking clients of the process."""
+
+_CONNECTING = (errno.EINPROGRESS, errno.EWOULDBLOCK)
+
+_LOOKUPS: dict[str, tuple[Sequence[Any], float]] = {}
+"""For each URL, the result of its last lookup, and when that expires."""
+
+
+class Deadline:
+    """A deadline on the monotonic clock."""
+
+    def __init__(self, seconds: float) -> None:
+        self._end = time.monotonic() + seconds
+
+    def left_s(self) -> float:
+        """Return the remaining seconds. Raise TimeoutError if there are none."""
+        left = self._end - time.monotonic()
+        if left <= 0:
+            raise TimeoutError("timed out")
+        return left
+
+
+def look_up(url: str, address: str | None = None) -> Sequence[Any]:
+    """Return the results of `getaddrinfo` in the order to try. With an IP address, there is no lookup."""
+    parts = urlsplit(url)
+    found = socket.getaddrinfo(address or parts.hostname, parts.port or PORTS[parts.scheme], type=socket.SOCK_STREAM)
+    if address is not None:
+        return found
+    if len(_LOOKUPS) >= URLS_MAX:
+        _LOOKUPS.clear()
+    _LOOKUPS[url] = (found, time.monotonic() + LOOKUP_LIFETIME_S)
+    return in_order(url, found)
+
+
+def recent_lookup(url: str) -> Sequence[Any]:
+    found, expires_s = _LOOKUPS.get(url, ((), 0.0))
+    return found if time.monotonic() < expires_s else ()
+
+
+def forget_lookup(url: str) -> None:
+    _LOOKUPS.pop(url, None)
+
+
+def in_order(url: str, found: Sequence[Any]) -> list[Any]:
+    by_address = {result[4][0]: result for result in found}
+    return [by_address[address] for address in ADDRESSES.ordered(url, by_address)]
+
+
+def connect(url: str, deadline: Deadline, ca_file: str | None, addresses: Sequence[Any] = ()) -> socket.socket:
+    """Connect to a node, using TLS for https. Raise OSError or ValueError if all its addresses fail."""
+    parts = urlsplit(url)
+    name = (parts.hostname or "").removesuffix(".")  # a final dot is only for DNS, and no certificate has one
+    refused = OSError("the host name has no address")
+    with closing(_attempts(addresses or look_up(url), deadline)) as attempts:
+        for sock, error, address in attempts:
+            try:
+                if error:
+                    raise OSError(error, os.strerror(error))  # noqa: TRY301  # handle all failures alike
+                sock.settimeout(deadline.left_s())
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                if parts.scheme == "https":
+                    return context_for(ca_file).wrap_socket(sock, server_hostname=name)
+            except OSError as reason:
+                sock.close()
+                ADDRESSES.note_failure(url, address)
+                refused = reason
+            else:
+                return sock
+    raise refused
+
+
+def _attempts(addresses: Sequence[Any], deadline: Deadline) -> Generator[tuple[socket.socket, int, str], None, None]:
+    """Connect to the addresses concurrently. As each completes, yield its socket, its errno (or 0) and its IP address.
+
+    The next attempt starts after ATTEMPT_PAUSE_S, or when the caller resumes the generator.
+    """
+    waiting = list(addresses)
+    with selectors.DefaultSelector() as pending:
+        try:
+            while waiting or pending.get_map():
+                if waiting:
+                    family, kind, protocol, _, address = waiting.pop(0)
+                    sock = socket.socket(family, kind, protocol)
+                    sock.setblocking(False)
+                    error = sock.connect_ex(address)
+                    if error not in _CONNECTING:
+                        yield sock, error, address[0]
+                        continue
+                    pending.register(sock, selectors.EVENT_WRITE, address[0])
+                left_s = deadline.left_s()
+                for key, _ in pending.select(min(ATTEMPT_PAUSE_S, left_s) if waiting else left_s):
+                    sock = cast("socket.socket", key.fileobj)
+                    pending.unregister(sock)
+                    yield sock, sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR), key.data
+        finally:
+            for key in pending.get_map().values():
+                cast("socket.socket", key.fileobj).close()
