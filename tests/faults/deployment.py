@@ -17,7 +17,7 @@ from tests.lab.dns import DnsServer
 from tests.lab.every_option import KEY
 from tests.lab.network import Network
 from tests.lab.nodes import ONEVALUE, ONEVALUE_RUN, NodeProcess, start_all
-from tests.lab.processes import Process, environment
+from tests.lab.processes import Forked, Process, environment, forker
 from tests.support.project.manifests import DEPLOY
 
 NAME = "flags.test"
@@ -200,27 +200,31 @@ class Deployment:
     def command(self, *words, node=None):
         """Run `onevalue` as the operator, and return the finished process."""
         node = node or self.nodes[-1]
-        return self._run(words, [f"https://{node.host}:8080"], node.machine)
+        environ = self._environ([f"https://{node.host}:8080"])
+        started = forker("onevalue").fork(["onevalue", *words], environ, self.directory, node.machine)
+        return self._finish(Forked("operator", *started), words)
 
     def typed(self, *words):
-        """Like `command`, but on the operator's own host, which reaches the nodes as programs do."""
-        return self._run(words, self._operator_urls, self._operator_host, self.dns.prefix)
+        """Like `command`, but in a new process on the operator's own host, which reaches the nodes as programs do."""
+        return self._finish(self._start([*ONEVALUE, *words]), words)
 
     def start_python(self, script):
         """Start a program that has the operator's host, URLs and token."""
-        command = [*self.dns.prefix, sys.executable, "-c", script]
-        return self.cleanup.enter_context(closing(self._start(command, self._operator_urls, self._operator_host)))
+        return self.cleanup.enter_context(closing(self._start([sys.executable, "-c", script])))
 
-    def _start(self, command, urls, machine):
-        environ = environment(self.directory) | {
+    def _start(self, words):
+        command = [*self.dns.prefix, *words]
+        environ = self._environ(self._operator_urls)
+        return Process("operator", command, environ, self.directory, machine=self._operator_host, stderr=PIPE)
+
+    def _environ(self, urls):
+        return environment(self.directory) | {
             "ONEVALUE_URL": ",".join(urls),
             "ONEVALUE_TOKEN": TOKEN,
             "ONEVALUE_CA_FILE": str(self.operator_ca_file),
         }
-        return Process("operator", command, environ, self.directory, machine=machine, stderr=PIPE)
 
-    def _run(self, words, urls, machine, prefix=()):
-        process = self._start([*prefix, *ONEVALUE, *words], urls, machine)
+    def _finish(self, process, words):
         with closing(process):
             process.wait(SETUP_TIME_MAX_S)
         with (self.directory / "operator.log").open("a", encoding="utf-8") as log:

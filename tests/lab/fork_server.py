@@ -49,15 +49,18 @@ class Order:
 
 
 class Forker:
-    """A fork server for `program`: "twistd", "onevalue" or RUN. It ends with the tests. Threads may share it."""
+    """A fork server for `program`: "twistd", "onevalue" or RUN. It ends with the tests. Threads may share it.
 
-    def __init__(self, program: str) -> None:
+    `code` is the directory of an earlier release, or "" for the tree under test.
+    """
+
+    def __init__(self, program: str, code: str) -> None:
         self._directory = TemporaryDirectory(prefix="onevalue-nodes-")
         self._forked = 0
         self._lock = threading.Lock()
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
-            command = [sys.executable, "-m", "tests.lab.fork_server", program, str(theirs.fileno())]
+            command = [sys.executable, "-m", "tests.lab.fork_server", program, str(theirs.fileno()), code]
             self._process = subprocess.Popen(
                 command,
                 pass_fds=[theirs.fileno()],
@@ -168,13 +171,15 @@ def _load_twistd() -> Callable[[], None]:
     sys.modules[REACTOR] = ModuleType(REACTOR)
     for name in MODULES:
         import_module(name)
+    for name in import_module("onevalue.node.feature").EVERY_NODE:
+        import_module(f"onevalue.features.{name}.feature")
     del sys.modules[REACTOR]
     return sys.modules["twisted.scripts.twistd"].run
 
 
 def _load_command() -> Callable[[], int]:
     command = import_module("onevalue.cli.main")
-    for name in ("members", "history", "status", "undo", "get", "set"):
+    for name in ("members", "history", "status", "undo", "get", "set", "flag", "apply", "audit"):
         import_module(command.SUBCOMMANDS[name][0])
     return command.main
 
@@ -187,11 +192,14 @@ def _load_run() -> Callable[[], int]:
 
 def main() -> NoReturn:
     """Import the program, and run it in each child. The standard error of a node goes to its output."""
-    program = sys.argv[1]
+    program, descriptor, code = sys.argv[1:]
+    if code:
+        sys.path.insert(0, code)
+        assert Path(import_module("onevalue").__file__).is_relative_to(code), "today's code was already imported"
     is_node = program != "onevalue"
     run = {"twistd": _load_twistd, "onevalue": _load_command, RUN: _load_run}[program]()
     gc.freeze()  # a collection in a child would copy every page that it shares with this process
-    _become(serve(socket.socket(fileno=int(sys.argv[2]))), "" if is_node else ERRORS_SUFFIX)
+    _become(serve(socket.socket(fileno=int(descriptor))), "" if is_node else ERRORS_SUFFIX)
     os.setsid()
     try:
         status = run()

@@ -15,6 +15,7 @@ from tests.lab.fork_server import RUN
 from tests.lab.http_client import HTTP_PORT, RESPONSE_TIME_MAX_S, Response, connect, request_on
 from tests.lab.namespaces import LOCAL, Namespace
 from tests.lab.processes import BaseProcess, Forked, Process, environment, forker
+from tests.lab.releases import PREVIOUS, directory_of
 from tests.support.waiting import until
 
 GOSSIP_PORT = 7946
@@ -22,6 +23,7 @@ TWISTD = str(Path(sys.executable).with_name("twistd"))
 ONEVALUE = (sys.executable, "-m", "onevalue.cli.main")
 TWISTD_ONEVALUE = (TWISTD, "--nodaemon", "--pidfile=", "onevalue")
 ONEVALUE_RUN = (*ONEVALUE, "run")
+_PREVIOUS_CODE = str(directory_of(PREVIOUS))
 _LOG_PREFIX = re.compile(r"^\S+ \[[^\]]*\] ")
 
 
@@ -118,14 +120,15 @@ class NodeProcess:
         return self.process
 
     def _has_only_options(self, environ: Mapping[str, str]) -> bool:
-        """Other variables, such as PYTHONPATH and LD_PRELOAD, need a new process."""
-        added = environ.items() - environment(self.directory).items()
+        """Other variables, such as LD_PRELOAD, need a new process. The previous release has its own fork server."""
+        added = environ.items() - environment(self.directory).items() - {("PYTHONPATH", _PREVIOUS_CODE)}
         return all(name.startswith("ONEVALUE_") for name, _ in added)
 
     def _fork(self, program: str, command: Sequence[str], environ: Mapping[str, str]) -> Forked:
         log = self.log if self.has_log_file else None
         offset = log.stat().st_size if log and log.exists() else 0
-        pid, output = forker(program).fork(command, environ, self.directory, self.machine, log=log)
+        code = _PREVIOUS_CODE if environ.get("PYTHONPATH") == _PREVIOUS_CODE else ""
+        pid, output = forker(program, code).fork(command, environ, self.directory, self.machine, log=log)
         return Forked(self.name, pid, output, offset, self.machine)
 
     def close(self) -> None:

@@ -274,13 +274,13 @@ class Forked(BaseProcess):
 
 
 _forked_on: dict[Namespace, list[Forked]] = {}
-_forkers: dict[str, Forker] = {}
+_forkers: dict[tuple[str, str], Forker] = {}
 _FORKERS_LOCK = threading.Lock()
 
 
-def forker(program: str) -> Forker:
+def forker(program: str, code: str = "") -> Forker:
     """Return the fork server of a program. The first call starts it."""
     with _FORKERS_LOCK:
-        if program not in _forkers:
-            _forkers[program] = Forker(program)
-        return _forkers[program]
+        if (program, code) not in _forkers:
+            _forkers[program, code] = Forker(program, code)
+        return _forkers[program, code]

@@ -51,9 +51,13 @@ def commit_of(version):
     return [commit for commit in RELEASES if VERSIONS[commit].startswith(f"{version}.")][-1]
 
 
+def directory_of(release: str) -> Path:
+    return Path(sys.prefix) / f"release-{release}"
+
+
 def code_of(release: str) -> str:
     """Return the directory with the code of a release. Skip the test if git does not have the release."""
-    directory = Path(sys.prefix) / f"release-{release}"
+    directory = directory_of(release)
     if not _extract_once(release, directory, extract):
         raise SkipTest(NO_HISTORY)
     return str(directory)
