@@ -230,7 +230,29 @@ class ProgramCount:
             elif _lacks_a_loss(copy, responses[name].status.table):
                 # The response has dropped a program that the copy does not list as missing yet.
                 tallies[name] = replace(tallies[name], connected=len(copy.open))
+        for name, tally in tallies.items():
+            if moved := self._moved_from(name, tally):
+                tallies[name] = replace(tally, connected=tally.connected - len(moved))
         return tallies
+
+    def _moved_from(self, member: str, tally: Tally) -> set[Stream]:
+        """Return a member's open streams whose programs have connected elsewhere since its last sign of life.
+
+        A dead member counts as up for some seconds, and its programs would seem to lack a kill switch that they have.
+        """
+        copy = self._copies.by_member.get(member)
+        if copy is None or tally.have:  # it has the last write, so do not read its thousands of streams
+            return set()
+        response = self._fleet.program_responses().get(member)
+        if response is not None and response.status.programs.connected < len(copy.open) and response.at >= copy.seen_s:
+            return set()  # the response may already omit them
+        last_seen_s = copy.seen_s if response is None else max(copy.seen_s, response.at)
+        moved = set()
+        for stream in copy.open.values():
+            successor = self._programs.table.successor_of(stream)
+            if successor is not None and successor.ending is None and successor.began_s > last_seen_s:
+                moved.add(stream)
+        return moved
 
     def _behind_in(self, copy: Copy) -> list[Stream]:
         current = self._store.current.tag
@@ -273,8 +295,10 @@ class ProgramCount:
         has_value = self._own_and_missing()
         tallies = self._by_member()
         for name, copy in self._copies.by_member.items():
-            has_value |= dict.fromkeys(copy.open.values(), True)
-            has_value |= dict.fromkeys(self._behind_at(name, tallies.get(name, Tally())), False)
+            tally = tallies.get(name, Tally())
+            moved = self._moved_from(name, tally)
+            has_value |= {stream: True for stream in copy.open.values() if stream not in moved}
+            has_value |= dict.fromkeys(self._behind_at(name, tally), False)
         rows = application_rows(has_value, has_value.__getitem__)
         for response in self._fleet.program_responses().values():
             is_in_sync = response.status.tag == self._store.current.tag
@@ -347,7 +371,8 @@ class ProgramCount:
         copy = self._copies.by_member.get(member)
         if copy is None or tally.have == tally.connected:
             return []
-        return self._behind_in(copy)
+        moved = self._moved_from(member, tally)
+        return [stream for stream in self._behind_in(copy) if stream not in moved]
 
     def _is_frozen(self, copied: Stream) -> bool:
         tag = self._copies.by_member[copied.member].behind.get(copied.id, "")

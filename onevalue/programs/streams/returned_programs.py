@@ -43,7 +43,7 @@ class ReturnedPrograms:
         for stream, since_s in list(self._lost.items()):
             if table.get(stream.id) is None:
                 del self._lost[stream]
-            elif self._has_same_process_returned(stream):
+            elif table.successor_of(stream) is not None:
                 returned.append(stream)
             elif stream.label in incomplete or stream.ending not in _ENDED_WITH_MEMBER:
                 self._lost[stream] = inf
@@ -58,7 +58,3 @@ class ReturnedPrograms:
     def _labels_with_missing_programs(self, now: float) -> set[Label]:
         """Nodes may disagree about which of several namesakes is missing, so all of their streams must stay lost."""
         return {stream.label for stream, _ in self._programs.table.unreplaced(now) if stream.is_lost}
-
-    def _has_same_process_returned(self, lost: Stream) -> bool:
-        streams = self._programs.table.first_and_last_of(lost.name, lost.process)
-        return bool(streams) and streams[-1] is not lost and streams[-1].tag != REFUSED

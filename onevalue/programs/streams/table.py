@@ -71,6 +71,13 @@ class StreamTable:
         process = self._processes.get((name, process_id))
         return () if process is None else (process.first, process.last)
 
+    def successor_of(self, stream: Stream) -> Stream | None:
+        """Return the last stream of the same process, if that is a later stream, and was not refused."""
+        process = self._processes.get((stream.name, stream.process))
+        if process is None or process.last is stream or process.last.tag == REFUSED:
+            return None
+        return process.last
+
     def has_open_stream(self, address: str) -> bool:
         return address in self._open_by_address
 

@@ -76,6 +76,29 @@ class FailureTests(ClusterTestCase):
             [],
         )
 
+    def status_after_a_quick_move(self, member):
+        self.cluster.crash(self.first)
+        self.cluster.run_for(0.2)
+        self.cluster.move(self.cluster.programs[-1], member)
+        self.cluster.write(1, "off")
+        self.cluster.run_for(1)
+        return self.cluster.status(1)
+
+    def test_a_program_that_has_moved_counts_once_before_the_failure_is_detected(self):
+        self.cluster.connect(0, "shop", "10.2.0.9", process="p1")
+        self.cluster.run_for(5)
+        status = self.status_after_a_quick_move(1)
+        assert status["incomplete"] == ["n00000 has not reported its programs"]
+        assert status["text"].startswith("2 of 3 have the value")
+        assert [program["name"] for program in status["lacking"]] == ["grpc-node-js"]
+        assert sum(row["programs"] for row in status["applications"]) == 3
+
+    def test_the_last_response_of_a_failed_member_does_not_count_a_program_that_has_moved(self):
+        self.cluster.connect(0, "shop", "10.2.0.9", process="p1")
+        self.cluster.run_for(5)
+        assert self.text() == "3 of 3 have the value"
+        assert self.status_after_a_quick_move(2)["text"].startswith("2 of 3 have the value")
+
     def test_a_missing_program_that_has_the_value_is_no_problem(self):
         self.cluster.crash(self.first)
         self.cluster.run_for(2 * ALARM_AFTER_S)
