@@ -79,7 +79,7 @@ def status(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     if outcomes:
         document = {**document, "url": url}
     fleet = fleet_of(nodes, CHECK_TIME_S if options.check else SETTLE_TIME_S, programs=not options.check)
-    fleet = with_url_problems(fleet, outcomes)
+    fleet = with_url_problems(fleet, url, outcomes)
     document = {**document, "health": fleet.document["health"]}
     if "warnings" in fleet.document:
         document = {**document, "warnings": fleet.document["warnings"]}

@@ -1,5 +1,6 @@
 """What `status` finds wrong with the URLs that it was given. No node can see these faults."""
 
+import shlex
 from collections.abc import Mapping
 from dataclasses import replace
 
@@ -14,11 +15,11 @@ from onevalue.common.monitoring.problems import Problem
 _REMEDY = "correct the URL or its DNS name, here and wherever programs get it"
 
 
-def with_url_problems(fleet: FleetReport, outcomes: Mapping[str, Outcome]) -> FleetReport:
-    """Add the outcomes of probing each URL to a report. A mixture of clusters fails the check; other faults warn."""
+def with_url_problems(fleet: FleetReport, url: str, outcomes: Mapping[str, Outcome]) -> FleetReport:
+    """Add the outcomes of probing each URL to the report of `url`. Only a mixture of clusters fails the check."""
     document = dict(fleet.document)
     problems = fleet.problems
-    if warnings := _failed_urls(outcomes):
+    if warnings := [*_minority_view(url, outcomes), *_failed_urls(outcomes)]:
         document["warnings"] = [*warnings, *document.get("warnings", ())]
     if mixture := _mixture_of_clusters(outcomes):
         problems = (mixture, *problems)
@@ -28,13 +29,27 @@ def with_url_problems(fleet: FleetReport, outcomes: Mapping[str, Outcome]) -> Fl
     return replace(fleet, problems=problems, document=document)
 
 
+def _minority_view(url: str, outcomes: Mapping[str, Outcome]) -> list[dict[str, str]]:
+    """A partitioned node reports the healthy nodes as down, which would send the operator to the wrong hosts."""
+    fitness_by_url = {each: outcome.fitness for each, outcome in outcomes.items() if is_serving(outcome)}
+    own = fitness_by_url.get(url)
+    if own is None:
+        return []
+    for other, fitness in fitness_by_url.items():
+        if fitness is not None and own.should_yield_to(fitness):
+            text = f"this report is from {url}, which is partitioned from a working majority"
+            remedy = f"for the majority's report: onevalue status --url {shlex.quote(other)}"
+            return [{"text": printable(text), "mend": printable(remedy)}]
+    return []
+
+
 def _failed_urls(outcomes: Mapping[str, Outcome]) -> list[dict[str, str]]:
     warnings = []
     for url, outcome in outcomes.items():
         if is_serving(outcome):
             continue
         text = printable(f"cannot use {reasons([(url, outcome)])}")
-        warnings.append({"text": text, "mend": f"if its node runs, {_REMEDY}"})
+        warnings.append({"text": text, "mend": f"if its node is healthy, {_REMEDY}"})
     return warnings
 
 

@@ -355,6 +355,12 @@ class StatusTests(FirstUrlTestCase):
         self.partition()
         assert json.loads(self.output_of("status", "--json"))["url"] == FIRST
 
+    def test_the_report_of_a_partitioned_node_leads_to_the_majority(self):
+        self.partition()
+        [warning] = json.loads(self.output_of("status", "--json"))["warnings"]
+        assert FIRST in warning["text"]
+        assert warning["mend"].endswith(f"onevalue status --url {SECOND}")
+
     def test_without_any_response_each_url_is_awaited_once(self):
         self.servers |= {url: Server() for url in URLS}
         status, _, err = self.timed(lambda: self.command("status"))
