@@ -21,7 +21,7 @@ SETTLE_TIME_S = 1.0
 QUICK_SETTLE_TIME_S = 0.3  # a shorter wait, for commands in which the report is only supplementary
 NAMED_MAX = 100  # Largest fleet whose hosts are all queried and listed. For a larger one, the node provides a summary.
 OTHER_HOSTS = "For the others, see `onevalue status`"
-UNCOUNTED = "any others may lack the latest change"
+UNCOUNTED = "An uncounted program may lack the latest change"
 
 
 @dataclass(frozen=True)
@@ -96,12 +96,12 @@ class FleetReport:
             return ""
         gaps = programs.get("incomplete")
         if programs.get("connected") or programs.get("missing"):
-            return f"{self.program_count}; {UNCOUNTED}" if gaps else self.program_count
+            return f"{self.program_count}. {UNCOUNTED}" if gaps else self.program_count
         clauses = ["none is connected"]
         if programs.get("disconnected"):
             clauses.append(f"{cell(programs['disconnected'])} recently disconnected")
         if gaps:
-            clauses += [f"some may be uncounted, because {' and '.join(map(cell, gaps))}", UNCOUNTED]
+            clauses.append(f"some may be uncounted, because {' and '.join(map(cell, gaps))}. {UNCOUNTED}")
         return "; ".join(clauses)
 
     @property

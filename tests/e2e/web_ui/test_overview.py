@@ -168,6 +168,20 @@ async def test_the_editor_merges_concurrent_changes(sandbox: Sandbox, browser: B
 
 
 @pytest_twisted.ensureDeferred
+async def test_a_write_that_reverts_a_missed_write_says_so(sandbox: Sandbox, browser: Browser) -> None:
+    one, two = await sandbox.cluster(2)
+    await one.call("PUT", "/v1/value?ack=all", json={"checkout": True})
+    await two.stop()
+    for is_on in (False, True):
+        await one.call("PATCH", "/v1/value", json={"checkout": is_on})
+    await one.stop()  # so that it cannot replay its recent events
+    await one.start()
+    await two.start()
+    browser.open(two.url)
+    await browser.wait_for_text("history", "missed earlier writes")
+
+
+@pytest_twisted.ensureDeferred
 async def test_an_impossible_undo_offers_earlier_states(sandbox: Sandbox, browser: Browser) -> None:
     """A later write changed the same key. The page says so, and reverts only on request."""
     node = await sandbox.node("n1").start()

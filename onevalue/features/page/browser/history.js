@@ -29,7 +29,7 @@ export class HistoryView {
       const { states, events } = this.rendered;
       const now = page.now();
       const rows = states.filter((state) => state.generation > 0).slice(0, ROWS_MAX);
-      const items = rows.map((state) => this.row(state, now));
+      const items = rows.map((state) => this.row(state, states[states.indexOf(state) + 1], now));
       lockUndoButtons(items, page); // first, so that unchanged rows equal those that are shown
       refresh(byId("history"), items);
       if (rows.length === 0) byId("history").append(element("li", { class: "muted", text: "No changes yet." }));
@@ -51,10 +51,14 @@ export class HistoryView {
     this.redraw();
   }
 
-  row(state, now) {
+  row(state, previous, now) {
     const change = { tag: state.tag, time: state.time, paths: state.differences.map(({ path }) => path) };
     const describe = () => [...changes(state, this.stories.get(state.tag), listedLine), about(state)];
     const what = element("div", {}, ...describe());
+    if (state.differences_count === 0 && state.generation > previous?.generation + 1) {
+      const text = "This node missed earlier writes, which this write may have reverted.";
+      what.append(element("p", { class: "muted small", text }));
+    }
     const row = element("li", { "data-tag": state.tag }, time(state.time, now), what);
     if (state.rollout !== ROLLED_BACK) row.append(undoButton(change, now, () => this.undo(change, describe())));
     return row;

@@ -43,8 +43,8 @@ function summaryOf(programs, isPending) {
   const clauses = [isEmpty ? "No programs are connected" : `Programs: ${text}`];
   if (isEmpty && disconnected > 0) clauses.push(`${disconnected} recently disconnected`);
   if (isEmpty && incomplete.length > 0) clauses.push(`some may be uncounted, because ${incomplete.join(" and ")}`);
-  if (incomplete.length > 0) clauses.push("any others may lack the latest change");
-  return clauses.join("; ");
+  const summary = clauses.join("; ");
+  return incomplete.length > 0 ? `${summary}. An uncounted program may lack the latest change` : summary;
 }
 
 function pendingSummaryOf({ connected, overdue, missing }) {
