@@ -167,7 +167,16 @@ class History:
             gone |= self.suddenly_lost
         if gone <= whole:
             return []
-        return sorted(gone - whole)[: self.shortage(whole)]
+        unreplaced = sorted(gone - whole)[: self.shortage(whole)]
+        return max(unreplaced, self._unreplaced_crashes(whole, since_s), key=len)
+
+    def _unreplaced_crashes(self, whole: set[str], since_s: float) -> list[str]:
+        # An application grows from two replicas to three, the stage begins, and its canary crashes on reading.
+        # `shortage` takes the third replica for a deployment's extra pod, so it misses none.
+        recent = [run for run in self.added_runs if run.ended_s > since_s]
+        crashed = replicas_of(run for run in recent if run.has_failed_within(AT_ONCE_S)) - whole
+        size = len(self.whole_at(self.terms.began_s))
+        return sorted(crashed)[: max(0, size - len(whole))]
 
     def usual_failures(self, since_s: float) -> float:
         """Return how many of the canaries' programs would have failed since this time without the change."""

@@ -43,6 +43,11 @@ class ProofTests(SynchronousTestCase):
         for now, expected in ((82.9, []), (83, ["b"])):
             assert more_canaries(judged(runs, now, share=0.1).history, ["b"], "seed") == expected
 
+    def test_a_crashed_canary_keeps_its_place_in_an_application_that_has_just_grown(self):
+        runs = [new("a", ended_s=1), old("b"), old("added", -30)]
+        for now, expected in ((1.5, []), (63.9, []), (64, ["b"])):
+            assert more_canaries(judged(runs, now, share=0.1).history, ["b"], "seed") == expected
+
     def test_a_sudden_exit_is_awaited_until_a_late_shortage_can_be_judged(self):
         runs = [new("a", ended_s=1), old("b"), old("c", ended_s=30), old("successor of c", 2)]
         for now in (31, 64, 92.9):
