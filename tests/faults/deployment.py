@@ -69,7 +69,8 @@ class Proxy(Haproxy):
 
     def has_no_member(self):
         log = self._process.output
-        return all(f"'{section}' has no server available" in log for section in ("flagd", "http", "browsers"))
+        serving = ("flagd", "http", "browsers", "majority")  # each has its own health checks
+        return all(f"'{section}' has no server available" in log for section in serving)
 
     def kill(self):
         self._process.close()
