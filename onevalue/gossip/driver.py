@@ -15,6 +15,7 @@ from twisted.python.failure import Failure
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.monitoring.logs import LimitedLog
 from onevalue.common.scheduling.deadlines import earliest
+from onevalue.common.scheduling.deferreds import error_text
 from onevalue.common.scheduling.scheduler import cancel
 from onevalue.common.types import Address, Reactor
 from onevalue.gossip.serf.core import Serf
@@ -175,7 +176,7 @@ class Driver:
             if isinstance(result, Failure):
                 refused = result.check(ConnectionRefusedError) is not None
                 error = result.value
-                reason = error if isinstance(error, RemoteProtocolError) else result.getErrorMessage()
+                reason = error if isinstance(error, RemoteProtocolError) else error_text(error)
                 self._serf.stream_failed(request_id, reason, now, refused=refused)
             else:
                 self._serf.stream_completed(request_id, result, now)

@@ -170,13 +170,12 @@ class Node(MultiService):
         step = left.pop(0)
         stopping: Deferred[Any] = maybeDeferred(getattr(step, "stopService", step))
         stopping.addTimeout(getattr(step, "stop_time_s", 0.0) + STOP_TIME_MAX_S, self._clock)
-        stopping.addErrback(self._failed).addCallback(lambda _: self._stop_next(left))
+        stopping.addErrback(self._failed, step).addCallback(lambda _: self._stop_next(left))
 
-    def _failed(self, failure: Failure) -> None:
+    def _failed(self, failure: Failure, step: object) -> None:
         if failure.check(TimeoutError):
-            self.log.error(
-                "a service did not stop in time, and was abandoned: {reason}", reason=failure.getErrorMessage()
-            )
+            name = getattr(step, "__qualname__", type(step).__name__)  # a step is a function or a service
+            self.log.error("a service did not stop in time, and was abandoned: {reason}", reason=name)
         else:
             self.log.failure("a service did not stop cleanly", failure)
 

@@ -32,7 +32,7 @@ from onevalue.client.twisted.stream import Stream
 from onevalue.client.usage.reports import Reports
 from onevalue.common.caching import cached_property
 from onevalue.common.protocol.usage_report import Declaration
-from onevalue.common.scheduling.deferreds import Waiters
+from onevalue.common.scheduling.deferreds import Waiters, error_text
 from onevalue.common.signals import Signal
 from onevalue.common.types import Rng
 from onevalue.document.values import Value
@@ -304,4 +304,4 @@ class TwistedWatch(FlagReader):
 
 
 def _described(url: str, error: BaseException) -> str:
-    return f"{url}: {str(error) or type(error).__name__}"
+    return f"{url}: {error_text(error)}"

@@ -1,8 +1,9 @@
-"""Collections of pending Deferreds."""
+"""Collections of pending Deferreds, and the text of their errors."""
 
 from typing import Any, Generic, TypeVar
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, TimeoutError  # noqa: A004  # Twisted has its own
+from twisted.internet.error import ConnectingCancelledError
 
 T = TypeVar("T")
 
@@ -45,3 +46,13 @@ class Waiters(InFlight, Generic[T]):
         for waiter in waiters:
             if not waiter.called:  # an earlier callback may have cancelled it
                 waiter.callback(result)
+
+
+def error_text(error: BaseException | None) -> str:
+    """Return why a Deferred with a deadline failed, for an operator.
+
+    The error of `addTimeout` prints as "(5.0, 'Deferred')", or as an address if an endpoint was still connecting.
+    """
+    if isinstance(error, TimeoutError | ConnectingCancelledError):
+        return "timed out"
+    return str(error) or type(error).__name__

@@ -14,6 +14,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from onevalue.common.errors import NotReadyError
+from onevalue.common.scheduling.deferreds import error_text
 from onevalue.features.consensus.messages import Forwarded, decode_outcomes, encode_forwarded, encode_outcomes
 from onevalue.features.consensus.operations import FORWARD_TIME_MAX_S, Operations, Waiting
 from onevalue.features.consensus.rounds import Operation, OperationResult
@@ -67,7 +68,7 @@ class Forwarder:
             response = await calling.addTimeout(FORWARD_TIME_MAX_S, self.reactor)
             self._nonces[name], outcomes, current = decode_outcomes(response, forwarded.operations)
         except Exception as error:  # noqa: BLE001  # whatever the error, never forward a write twice
-            self._log.debug("forwarding to {name} failed: {why}", name=name, why=str(error))
+            self._log.debug("forwarding to {name} failed: {why}", name=name, why=error_text(error))
             self._skipped[name] = self.reactor.seconds() + SKIPPED_S
             if isinstance(error, ConnectError | NotReadyError):  # not delivered, or rejected without effect
                 self.operations.mark_undelivered(waiting)

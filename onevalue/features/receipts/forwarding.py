@@ -15,7 +15,7 @@ from twisted.logger import Logger
 
 from onevalue.common.monitoring.log_text import shown
 from onevalue.common.monitoring.logs import LimitedLog
-from onevalue.common.scheduling.deferreds import InFlight
+from onevalue.common.scheduling.deferreds import InFlight, error_text
 from onevalue.features.receipts.heartbeats import BATCH_LENGTH_MAX, Heartbeat, Result, encode_batch, parse_results
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S, MemberCalls
 
@@ -65,7 +65,7 @@ class Forwarder(Service):
         except Exception as error:  # noqa: BLE001  # whatever failed, the programs retry
             if self.running:
                 self._failures.info(
-                    "cannot forward heartbeats to {member}: {why}", member=shown(member), why=repr(error)
+                    "cannot forward heartbeats to {member}: {why}", member=shown(member), why=error_text(error)
                 )
         finally:
             del self._waiting[member]

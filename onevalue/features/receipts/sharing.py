@@ -11,7 +11,7 @@ from twisted.logger import Logger
 
 from onevalue.common.monitoring.log_text import shown
 from onevalue.common.monitoring.logs import LimitedLog
-from onevalue.common.scheduling.deferreds import InFlight
+from onevalue.common.scheduling.deferreds import InFlight, error_text
 from onevalue.common.scheduling.repeating_service import RepeatingService
 from onevalue.features.receipts.batching import HEARTBEAT_INTERVAL_S, TICK_S, ReceiverProgress
 from onevalue.health.programs.count import ProgramCount
@@ -104,7 +104,9 @@ class Sharing(RepeatingService):
                     restarts_left -= 1
         except Exception as error:  # noqa: BLE001  # whatever failed, the next tick retries
             if self.running:
-                self._failures.info("cannot send the streams to {member}: {why}", member=shown(name), why=repr(error))
+                self._failures.info(
+                    "cannot send the streams to {member}: {why}", member=shown(name), why=error_text(error)
+                )
         finally:
             self._sending.discard(name)
 

@@ -16,7 +16,7 @@ from twisted.python.failure import Failure
 from onevalue.common.errors import NotReadyError, RemoteProtocolError
 from onevalue.common.monitoring.log_text import shown
 from onevalue.common.monitoring.logs import LimitedLog
-from onevalue.common.scheduling.deferreds import InFlight
+from onevalue.common.scheduling.deferreds import InFlight, error_text
 from onevalue.document.values import canonical
 from onevalue.features.tokens.ledger import Entries, parse_entries
 from onevalue.features.tokens.registry import FEATURE, Registry
@@ -130,7 +130,9 @@ class LedgerSync(Service):
 
     def _failed(self, failure: Failure, peer: str) -> None:
         if self.running:
-            self._failures.info("cannot sync tokens with {peer}: {why}", peer=shown(peer), why=repr(failure.value))
+            self._failures.info(
+                "cannot sync tokens with {peer}: {why}", peer=shown(peer), why=error_text(failure.value)
+            )
 
 
 def _parse(body: bytes) -> tuple[Entries, Mapping[str, str] | None]:

@@ -17,7 +17,7 @@ from twisted.logger import Logger
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.monitoring.log_text import shown
 from onevalue.common.monitoring.logs import LimitedLog
-from onevalue.common.scheduling.deferreds import InFlight
+from onevalue.common.scheduling.deferreds import InFlight, error_text
 from onevalue.features.usage.messages import (
     parse_age,
     parse_oldest_streams,
@@ -130,7 +130,9 @@ class Sharing:
             peer.is_wanted |= was_wanted
             peer.pull_s = self._reactor.seconds() + RETRY_S
             if not self._is_stopped:
-                self._failures.info("cannot pull the checks from {member}: {why}", member=shown(name), why=repr(error))
+                self._failures.info(
+                    "cannot pull the checks from {member}: {why}", member=shown(name), why=error_text(error)
+                )
         else:
             peer.is_current = True
             peer.announced = own_revision

@@ -25,7 +25,7 @@ from onevalue.common.errors import (
     RemoteProtocolError,
 )
 from onevalue.common.scheduling.backoff import Backoff
-from onevalue.common.scheduling.deferreds import InFlight
+from onevalue.common.scheduling.deferreds import InFlight, error_text
 from onevalue.common.scheduling.scheduler import Worker
 from onevalue.common.types import Reactor
 from onevalue.gossip.agent import rpc
@@ -165,7 +165,7 @@ class AgentLink:
         try:
             connection: AgentConnection = await connecting.addTimeout(CONNECT_TIME_MAX_S, self._reactor)
         except Exception as error:  # noqa: BLE001  # each kind of endpoint raises its own exception types
-            raise AwayError(f"cannot connect: {error}") from None
+            raise AwayError(f"cannot connect: {error_text(error)}") from None
         try:
             await connection.request("handshake", rpc.Handshake())
             auth_key = self._auth_key()

@@ -33,6 +33,7 @@ from onevalue.common.membership.observers import MemberNotifier, Observable, Obs
 from onevalue.common.monitoring.log_text import shown
 from onevalue.common.monitoring.logs import LimitedLog
 from onevalue.common.net.addresses import is_loopback
+from onevalue.common.scheduling.deferreds import error_text
 from onevalue.common.security.secret_files import AuthFile
 from onevalue.common.types import Address, Reactor, Rng, host_port
 from onevalue.gossip.agent import rpc
@@ -122,7 +123,7 @@ class AgentEngine(AgentRequests, Observable, Service):
                 untagged = self._link.request("tags", rpc.Tags({}, (HTTP_TAG, VERSION_TAG, KEYS_TAG, CLUSTER_TAG)))
                 await untagged.addTimeout(STOP_TIME_MAX_S, self._reactor)
             except Exception as error:  # noqa: BLE001  # the node must stop regardless
-                self.log.info("cannot remove the tag http from the agent: {why}", why=str(error))
+                self.log.info("cannot remove the tag http from the agent: {why}", why=error_text(error))
         self._link.stop()
         self._notifier.stop()
         self._fail_queries("this node is stopping")

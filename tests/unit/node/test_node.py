@@ -9,8 +9,10 @@ from twisted.application.service import Service
 from twisted.internet.defer import Deferred
 from twisted.internet.error import CannotListenError
 from twisted.internet.task import Clock
+from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.common.scheduling.deferreds import Waiters
 from onevalue.node.service import STOP_TIME_MAX_S
 from tests.support.node.setup import node_of
 
@@ -106,6 +108,14 @@ class NodeTests(SynchronousTestCase):
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
         hanging.callback(None)  # too late, so it is ignored
         assert not self.clock.getDelayedCalls()
+
+    def test_the_log_names_each_step_that_hangs(self) -> None:
+        service = Part("a", self.notes)
+        service.stopService = Deferred
+        with capturedLogs() as events:
+            node_of(self.clock, [], [service, Waiters().wait]).stopService()
+            self.clock.pump([STOP_TIME_MAX_S] * 2)
+        assert [formatEvent(event).partition("abandoned: ")[2] for event in events] == ["Part", "Waiters.wait"]
 
     def test_stopping_twice_stops_once(self) -> None:
         first: Deferred[None] = Deferred()

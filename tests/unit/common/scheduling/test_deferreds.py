@@ -1,9 +1,12 @@
-"""Test `InFlight` and `Waiters`."""
+"""Test `InFlight`, `Waiters` and `error_text`."""
 
 from twisted.internet.defer import CancelledError, Deferred, succeed
+from twisted.internet.endpoints import TCP4ClientEndpoint
+from twisted.internet.protocol import Factory
+from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.scheduling.deferreds import InFlight, Waiters
+from onevalue.common.scheduling.deferreds import InFlight, Waiters, error_text
 
 
 class DeferredsTests(SynchronousTestCase):
@@ -24,3 +27,17 @@ class DeferredsTests(SynchronousTestCase):
         self.assertNoResult(first)
         waiters.fire(2)
         assert self.successResultOf(first) == 2
+
+
+class ErrorTextTests(SynchronousTestCase):
+    def test_a_missed_deadline_is_called_a_timeout(self):
+        reactor = MemoryReactorClock()
+        connecting = TCP4ClientEndpoint(reactor, "127.0.0.1", 7373).connect(Factory())
+        for pending in (Deferred(), connecting):
+            pending.addTimeout(5, reactor)
+            reactor.advance(5)
+            assert error_text(self.failureResultOf(pending).value) == "timed out"
+
+    def test_another_error_gives_its_message_or_else_its_type(self):
+        assert error_text(ValueError("not a member")) == "not a member"
+        assert error_text(ValueError()) == "ValueError"

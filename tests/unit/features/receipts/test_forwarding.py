@@ -3,6 +3,7 @@
 import pytest
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
+from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
@@ -50,6 +51,12 @@ class ForwardingTests(SynchronousTestCase):
         results = [self.forward("s1"), self.forward("s1"), self.forward("s1", "gone")]
         self.clock.advance(CALL_TIME_MAX_S)
         assert [self.successResultOf(result) for result in results] == [None] * 3
+
+    def test_the_log_says_that_a_call_timed_out(self):
+        self.forward("s1")
+        with capturedLogs() as events:
+            self.clock.advance(CALL_TIME_MAX_S)
+        assert [formatEvent(event) for event in events] == ["cannot forward heartbeats to n1: timed out"]
 
     def test_batches_and_waiting_heartbeats_are_bounded(self):
         results = [self.forward("s1") for _ in range(WAITING_MAX + 1)]
