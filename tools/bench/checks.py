@@ -142,7 +142,7 @@ def checks(directory: Path, *, quick: bool) -> str:
         onevalue.Nodes([url]).set({"shop": {"switch": True, "nav": nav, "ruled": ruled}})
         clients = {
             "OneValue": stack.enter_context(ours(onevalue.Nodes([url]))),
-            OLDER: stack.enter_context(ours(module_of(PREVIOUS, "client.nodes").Nodes([url]))),
+            OLDER: stack.enter_context(ours(module_of(PREVIOUS, "client.blocking.nodes").Nodes([url]))),
         }
         for name, start in PEERS.items():
             with suppress(ModuleNotFoundError):

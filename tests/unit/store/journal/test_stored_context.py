@@ -67,6 +67,6 @@ class StoredContextTests(SynchronousTestCase):
 
     def test_the_previous_release_reads_it(self):
         state = module_of(PREVIOUS, "store.state").state_from_json(json.loads(self.state.json))
-        older = module_of(PREVIOUS, "store.journal.stored_context")
+        older = module_of(PREVIOUS, "store.journal.sqlite.stored_context")
         stored = older.with_stored_context(self.connection, state, on_damage=self.fail)
         assert stored.digest == self.state.digest
