@@ -81,7 +81,7 @@ test-slow: WORKERS = 4
 test-slow: $(VENV)/installed-test $(VENV)/installed-workers
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "slow and not alone and not extended" $(ARGS)
 
-test-alone: $(VENV)/installed-test
+test-alone: $(VENV)/installed-test $(VENV)/installed-workers
 	$(BIN)/python -m pytest -m "alone and not extended" tests/e2e $(ARGS)
 
 simulate: $(VENV)/installed-test ## a campaign of SEEDS fresh seeds, then injected bugs that must be detected
@@ -108,7 +108,7 @@ faults: $(VENV)/installed-test ## after each fault, a kill switch arrives or is 
 rollouts: $(VENV)/installed-test $(VENV)/installed-workers ## good and bad values, rolled out to real programs; needs what conformance needs, and jq
 	$(BIN)/python -m tests.rollouts $(ARGS)
 
-deadlines: $(VENV)/installed-test ## check the upper bounds on wall time; needs an idle machine
+deadlines: $(VENV)/installed-test $(VENV)/installed-workers ## check the upper bounds on wall time; needs an idle machine
 	$(BIN)/python -m tools.bench.deadlines $(ARGS)
 
 # The release gate runs the omitted tests in its stages `trial` and `deadlines`.
@@ -123,7 +123,7 @@ soak: $(VENV)/installed ## a large cluster under writes and faults (docs/interna
 
 ## Figures and pictures
 
-bench: $(VENV)/installed-test ## the tables of docs/reference/benchmarks.md; needs wrk
+bench: $(VENV)/installed-test $(VENV)/installed-workers ## the tables of docs/reference/benchmarks.md; needs wrk
 	$(BIN)/python -m tools.bench $(ARGS)
 
 figures: $(VENV)/installed-plot ## the experiments of docs/internals/testing.md; ARGS="spread detect" for some of them; takes an hour

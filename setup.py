@@ -83,7 +83,7 @@ setup(
             "schemathesis>=4.32",
             "selenium>=4.20",  # the live page in a real browser
             "axe-core-python>=0.1",  # accessibility checks; bundles the axe-core script
-            "openfeature-provider-flagd>=0.6",  # feature flags through --flagd and --flags-file
+            "protobuf>=5",  # the messages of --flagd
             "openfeature-provider-ofrep>=0.3",  # feature flags through --ofrep
             "openfeature-hooks-opentelemetry>=0.3",  # examples/opentelemetry/README.md
             "opentelemetry-sdk>=1.30",  # likewise
@@ -94,8 +94,15 @@ setup(
             "unleashclient>=6.9",  # the reference for examples/unleash
         ],
         "lint": ["build", "mypy>=1.11", "mypy-zope>=1.0.7", "ruff>=0.6", "types-pyyaml", "types-setuptools", "uv"],
-        # only for the slow tests
-        "workers": ["celery>=5.4", "gevent>=24.11", "gunicorn>=23", "pyuwsgi>=2.0.28", "uvicorn>=0.37"],
+        # Only for the slow tests. On a new Python, some of these need a compiler.
+        "workers": [
+            "celery>=5.4",
+            "gevent>=24.11",
+            "gunicorn>=23",
+            "openfeature-provider-flagd>=0.6",  # feature flags through --flagd and --flags-file
+            "pyuwsgi>=2.0.28",
+            "uvicorn>=0.37",
+        ],
         "shop": ["fastapi>=0.110", "uvicorn>=0.37"],  # examples/shop
         "release": ["build", "cyclonedx-bom>=7", "uv"],
         "docs": ["mkdocs>=1.6,<2"],
@@ -114,6 +121,8 @@ setup(
         "Programming Language :: Python :: 3.11",
         "Programming Language :: Python :: 3.12",
         "Programming Language :: Python :: 3.13",
+        "Programming Language :: Python :: 3.14",
+        "Programming Language :: Python :: 3.15",
     ],
     zip_safe=False,
 )

@@ -21,6 +21,7 @@ STAGES = {
     "debian": ".venv/bin/python tools/check_debian.py",
     "image": ".venv/bin/python tools/check_image.py",
     "trial": 'NEW_SEEDS=yes make unit TESTS="tests.unit tests.integration" PYTHONHASHSEED=random',
+    "newest": ".ci/test-as-user 'python>=3.15'",
     "extended": "make test-extended",
     "conformance": "make conformance",
     "faults": "make faults",

@@ -175,19 +175,26 @@ class CacheFile:
         if self._saved is None:
             self._remove_abandoned_files()
 
+    def _files_named(self, prefix: str, suffix: str) -> list[Path]:
+        # On Python 3.15, Path.glob imports a module. A fork during that import would leave it locked in the child.
+        try:
+            paths = list(self.path.parent.iterdir())
+        except OSError:
+            return []
+        return [path for path in paths if path.name.startswith(prefix) and path.suffix == suffix]
+
     def _remove_abandoned_files(self) -> None:
-        for path in self.path.parent.glob(f".{self.path.name}.*.tmp"):
+        for path in self._files_named(f".{self.path.name}.", ".tmp"):
             with suppress(OSError):  # another process was faster
                 if time.time() - path.stat().st_mtime > ABANDONED_AFTER_S:
                     path.unlink()
 
     def _warn_of_other_files(self) -> None:
-        with suppress(OSError):
-            if any(self.path.parent.glob("watch-*.json")):
-                urls = ", ".join(self._urls)
-                _LOG.warning(
-                    "ignoring the cache files in %s: they were saved for other URLs than %s", self.path.parent, urls
-                )
+        if self._files_named("watch-", ".json"):
+            urls = ", ".join(self._urls)
+            _LOG.warning(
+                "ignoring the cache files in %s: they were saved for other URLs than %s", self.path.parent, urls
+            )
 
 
 def _is_same(one: Held, other: Held) -> bool:

@@ -5,7 +5,6 @@ import json
 from h2 import events
 from h2.connection import H2Connection
 from h2.settings import SettingCodes
-from openfeature.schemas.protobuf.flagd.sync.v1.sync_pb2 import SyncFlagsRequest, SyncFlagsResponse
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
@@ -13,6 +12,7 @@ from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.features.redis_node import Client as Socket
 from tests.support.features.redis_node import TurnReactor
+from tests.support.flags.flagd_messages import SyncFlagsRequest, SyncFlagsResponse
 from tests.support.web.node import WebNode
 
 VALUE = {"shop": {"checkout": False}, "search": True}

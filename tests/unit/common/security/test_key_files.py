@@ -247,7 +247,8 @@ class AccessTests(DirectoryTestCase):
         self.put("")
         with pytest.raises(ConfigError, match=f"^{self.path}: .*: Not"):
             KeyringFile(self.path / "keyring.json").load()
-        self.directory.chmod(0o700)
+        self.directory.chmod(0)
+        self.addCleanup(self.directory.chmod, 0o700)
         with (
             as_nobody(),
             pytest.raises(ConfigError, match=f"^{self.directory}: .*: Permission denied"),

@@ -4,7 +4,6 @@ import random
 
 from h2.errors import ErrorCodes
 from h2.settings import SettingCodes
-from openfeature.schemas.protobuf.flagd.sync.v1.sync_pb2 import GetMetadataResponse
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.security.tokens import parse_tokens
@@ -31,6 +30,7 @@ from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.rollout_stage import Stage, staged
 from onevalue.store.store import Source, Store
 from onevalue.web.access import Access
+from tests.support.flags.flagd_messages import GetMetadataResponse
 from tests.support.flags.flagd_node import VALUE, Client, SyncTestCase, message, state
 
 FLAGS = {"shop": {"checkout": False}, "shop.checkout": False, "search": True}
