@@ -16,6 +16,8 @@ TYPE_CHECKING = False  # importing `typing` would more than double the load time
 if TYPE_CHECKING:
     __version__: str
 
+    from onevalue import client as client
+    from onevalue import errors as errors
     from onevalue.client import ClientError as ClientError
     from onevalue.client import ConditionFailedError as ConditionFailedError
     from onevalue.client import OutcomeOpenError as OutcomeOpenError
@@ -28,16 +30,14 @@ if TYPE_CHECKING:
     from onevalue.client import UnreachableError as UnreachableError
     from onevalue.client import aio as aio
     from onevalue.client.blocking.nodes import Nodes as Nodes
-    from onevalue.client.blocking.nodes import here
     from onevalue.client.blocking.watched_value import Watched as Watched
     from onevalue.client.flags.reader import FixedFlags as FixedFlags
     from onevalue.client.flags.reader import FlagReader as FlagReader
-
-    get = here().get
-    set = here().set  # noqa: A001  # as in the CLI
-    patch = here().patch
-    set_enabled = here().set_enabled
-    watch = here().watch
+    from onevalue.client.functions import get as get
+    from onevalue.client.functions import patch as patch
+    from onevalue.client.functions import set as set  # noqa: A004  # as in the CLI
+    from onevalue.client.functions import set_enabled as set_enabled
+    from onevalue.client.functions import watch as watch
 
 
 def __getattr__(name: str) -> object:
@@ -45,9 +45,11 @@ def __getattr__(name: str) -> object:
     from importlib import import_module  # noqa: PLC0415  # see above
 
     if name in {"get", "set", "patch", "set_enabled", "watch"}:
-        return getattr(import_module("onevalue.client.blocking.nodes").here(), name)
+        return getattr(import_module("onevalue.client.functions"), name)
     if name == "__version__":
         return import_module("onevalue.common.version").own_version()
+    if name in {"client", "errors"}:
+        return import_module(f"onevalue.{name}")
     if name == "aio":
         return import_module("onevalue.client.aio")
     modules = {

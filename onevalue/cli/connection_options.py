@@ -11,8 +11,9 @@ from typing import TypeVar
 from onevalue.cli.output.progress import activity
 from onevalue.cli.subcommand import UsageError, path_in, printable, seconds
 from onevalue.client.blocking.http import in_series
-from onevalue.client.blocking.nodes import TIMEOUT_S, Nodes, variable
+from onevalue.client.blocking.nodes import TIMEOUT_S, Nodes
 from onevalue.client.blocking.trust import trusted_in
+from onevalue.client.environment import variable
 from onevalue.client.node_choice.policy import is_serving
 from onevalue.client.node_choice.search import Need
 from onevalue.client.plans import Outcome, Request, Wait

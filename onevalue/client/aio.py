@@ -15,7 +15,6 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from onevalue.client.blocking.nodes import Nodes, here
 from onevalue.client.blocking.watched_value import Watched
-from onevalue.document.values import Value
 
 _Arguments = ParamSpec("_Arguments")
 _Result = TypeVar("_Result")
@@ -38,7 +37,7 @@ set_enabled = _in_thread(Nodes.set_enabled)
 
 
 async def watch(
-    default: Value = None,
+    default: Any = None,
     *,
     name: str | None = None,
     cache_dir: str | os.PathLike[str] | None = None,

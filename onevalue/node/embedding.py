@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
+from onevalue.client.environment import program_author
 from onevalue.client.responses import Document, Reading, client_error, error_line
 from onevalue.client.twisted.observer import Observer
 from onevalue.client.writes.findings_log import FindingsLog
@@ -24,10 +25,10 @@ from onevalue.document.values import Value
 from onevalue.flags.review.change_review import Review
 from onevalue.node.assembly import Parts
 from onevalue.programs.streams.records import UnlistedReader
-from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX, State
+from onevalue.store.state import State
 from onevalue.store.store import Condition
+from onevalue.store.writing.credit import fitted_author, fitted_message
 from onevalue.store.writing.options import WriteOptions
-from onevalue.web.requests import checked_note
 from onevalue.web.responses import ProblemError, facts_of, problem_of_error
 from onevalue.web.views.overrides import serialize_overrides
 
@@ -67,13 +68,15 @@ class EmbeddedValue(Service):
         self._parts.readers.add(EMBEDDING_APPLICATIONS)
         return self._current().copied()
 
-    async def set(self, value: Value, if_match: str | None, author: str, message: str) -> Reading:
+    async def set(self, value: Value, if_match: str | None, author: str | None, message: str) -> Reading:
         return await self._write(self._parts.writer.write, value, if_match, author, message)
 
-    async def patch(self, changes: Mapping[str, Value], if_match: str | None, author: str, message: str) -> Reading:
+    async def patch(
+        self, changes: Mapping[str, Value], if_match: str | None, author: str | None, message: str
+    ) -> Reading:
         return await self._write(self._parts.writer.patch, dict(changes), if_match, author, message)
 
-    async def set_enabled(self, name: str, author: str, message: str, *, enabled: bool) -> Reading:
+    async def set_enabled(self, name: str, author: str | None, message: str, *, enabled: bool) -> Reading:
         check_arguments(name, enabled)
         await self._until_ready()
 
@@ -88,7 +91,7 @@ class EmbeddedValue(Service):
         operation: Callable[[State, WriteOptions], Awaitable[State]],
         value: Value,
         if_match: str | None,
-        author: str,
+        author: str | None,
         message: str,
     ) -> Reading:
         text = text_of(value)  # at once, because the caller may modify the value later
@@ -96,12 +99,11 @@ class EmbeddedValue(Service):
         condition = None
         if if_match is not None and if_match != "*":
             condition = Condition.of(if_match)
+        options = WriteOptions(condition, fitted_author(program_author(author)), fitted_message(message))
         try:
-            author = checked_note(author, "author", AUTHOR_SIZE_MAX)
-            message = checked_note(message, "message", MESSAGE_SIZE_MAX)
             draft = self._parts.writer.drafts.read(text)
             base = self._parts.store.current
-            state = await operation(draft, WriteOptions(condition, author, message))
+            state = await operation(draft, options)
         except (OneValueError, ProblemError) as error:
             problem = problem_of_error(error, self._parts.store)
             if problem is None:

@@ -16,7 +16,6 @@ from twisted.python.failure import Failure
 from onevalue.client.responses import Reading
 from onevalue.common.errors import JournalError
 from onevalue.common.types import host_port
-from onevalue.document.values import Value
 from onevalue.node.assembly import Parts
 from onevalue.node.embedding import EmbeddedValue
 from onevalue.web.service import WebService
@@ -72,21 +71,21 @@ class Node(MultiService):
         return Deferred.fromCoroutine(self._value.get())
 
     def set(
-        self, value: Value, *, if_match: str | None = None, author: str | None = None, message: str | None = None
+        self, value: Any, *, if_match: str | None = None, author: str | None = None, message: str | None = None
     ) -> Deferred[Reading]:
         """Write the value as `Client.set` does, once the node has started and finished its initial sync."""
-        return Deferred.fromCoroutine(self._value.set(value, if_match, author or "", message or ""))
+        return Deferred.fromCoroutine(self._value.set(value, if_match, author, message or ""))
 
     def patch(
         self,
-        changes: Mapping[str, Value],
+        changes: Mapping[str, Any],
         *,
         if_match: str | None = None,
         author: str | None = None,
         message: str | None = None,
     ) -> Deferred[Reading]:
         """Write some keys as `Client.patch` does, once the node has started and finished its initial sync."""
-        return Deferred.fromCoroutine(self._value.patch(changes, if_match, author or "", message or ""))
+        return Deferred.fromCoroutine(self._value.patch(changes, if_match, author, message or ""))
 
     def set_enabled(
         self,
@@ -97,7 +96,7 @@ class Node(MultiService):
         message: str | None = None,
     ) -> Deferred[Reading]:
         """Turn a flag on or off as `Client.set_enabled` does, once the node has finished its initial sync."""
-        return Deferred.fromCoroutine(self._value.set_enabled(name, author or "", message or "", enabled=enabled))
+        return Deferred.fromCoroutine(self._value.set_enabled(name, author, message or "", enabled=enabled))
 
     def observe(self, observer: Callable[[Reading], object], *, initial: bool = False) -> Callable[[], None]:
         """Call `observer` when the value changes, logging its errors. Return a function that unsubscribes.

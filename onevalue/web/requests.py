@@ -7,12 +7,12 @@ import base64
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TypeVar
-from unicodedata import category
 
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import ConflictError, RemoteProtocolError
 from onevalue.document.values import WHOLE_SIZE_MAX, Value, parse_value
+from onevalue.store.writing.credit import CONTROL_CHARACTERS
 from onevalue.web.responses import ProblemError
 
 # Query parameters ---------------------------------------------------------------------------------------------------
@@ -20,7 +20,6 @@ from onevalue.web.responses import ProblemError
 Parameters = Mapping[bytes, Sequence[bytes]]  # a query string as Twisted parses it
 _SECONDS = re.compile(r"[0-9]{1,40}(?:\.[0-9]{1,40})?(?:[eE][+-]?[0-9]{1,3})?")  # a JSON number; float() takes 1_0 too
 _INTEGER = re.compile(r"[0-9]{1,19}")  # 2**63 has 19 digits
-_UNPRINTABLE = ("Cc", "Zl", "Zp")  # not "Cf" nor "Zs": emoji and Japanese have such characters
 
 
 def text(args: Parameters, name: str) -> str | None:
@@ -53,13 +52,10 @@ def integer(args: Parameters, name: str, low: int, high: int) -> int | None:
 
 def note(args: Parameters, name: str, size_max: int) -> str:
     """Return a single-line string; "" if it is absent. Raise ProblemError (400) if it is too long or multi-line."""
-    return checked_note(text(args, name) or "", name, size_max)
-
-
-def checked_note(given: str, name: str, size_max: int) -> str:
+    given = text(args, name) or ""
     if len(given.encode()) > size_max:
         raise ProblemError(400, f"{name} is {len(given.encode())} bytes of UTF-8 (limit {size_max})")
-    if any(category(char) in _UNPRINTABLE for char in given):
+    if CONTROL_CHARACTERS.search(given):
         raise ProblemError(400, f"{name} must be one line of text, without control characters")
     return given
 

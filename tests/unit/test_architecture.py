@@ -80,7 +80,7 @@ PURE = (
     *(f"replication.trust.{name}" for name in ("cluster_name", "signing", "unrelated_histories")),
     *(f"store.{name}" for name in ("countdown", "crdt", "ramp_steps", "rollout_stage", "state", "state_patches")),
     *(f"store.{name}" for name in ("store", "transition", "validation")),
-    *(f"store.writing.{name}" for name in ("authorization", "drafts", "ids", "kinds", "options")),
+    *(f"store.writing.{name}" for name in ("authorization", "credit", "drafts", "ids", "kinds", "options")),
 )
 """Modules and packages that run in virtual time: no Twisted, clock, socket, log or global random source."""
 

@@ -8,7 +8,8 @@ from dataclasses import replace
 from pathlib import PurePath
 from typing import NamedTuple
 
-from onevalue.client.blocking.nodes import Nodes, variable
+from onevalue.client.blocking.nodes import Nodes
+from onevalue.client.environment import variable
 from onevalue.client.streams.receipts import Receipts
 from onevalue.common.errors import UnreachableError
 from onevalue.common.protocol.stream_ids import addressed_id, member_of

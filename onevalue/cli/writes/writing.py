@@ -3,10 +3,8 @@
 import argparse
 import getpass
 import os
-import re
 import socket
 import sys
-from argparse import ArgumentTypeError
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -43,7 +41,7 @@ from onevalue.document.values import Value, canonical, is_same
 from onevalue.flags.review.key_checks import Submission
 from onevalue.flags.shapes import rule_around
 from onevalue.store.crdt.rebasing import ends_rollout
-from onevalue.store.state import MESSAGE_SIZE_MAX, author_named
+from onevalue.store.writing.credit import fitted_author, fitted_message
 
 if TYPE_CHECKING:
     from onevalue.flags.review.change_review import Asked, Review
@@ -56,20 +54,10 @@ def add_message_option(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-m",
         "--message",
-        type=message,
+        type=fitted_message,
         metavar="TEXT",
         help="reason to record in `onevalue history`, such as a ticket number",
     )
-
-
-def message(text: str) -> str:
-    """Validate a write's message. Nodes accept only one line, so lines are joined."""
-    text = re.sub(r"\s*[\t\r\n]\s*", " ", text.strip("\r\n"))
-    text = text.encode(errors="replace").decode()  # `cut -c` may have split a character
-    size = len(text.encode())
-    if size > MESSAGE_SIZE_MAX:
-        raise ArgumentTypeError(f"must be at most {MESSAGE_SIZE_MAX} bytes, not {size}")
-    return text
 
 
 def author() -> str:
@@ -78,7 +66,7 @@ def author() -> str:
         user = os.environ.get("SUDO_USER") or getpass.getuser()
     except (ImportError, KeyError, OSError):  # a container may run as a user without a name
         user = str(os.getuid()) if hasattr(os, "getuid") else "unknown"
-    return author_named(printable(f"{user}@{socket.gethostname().partition('.')[0]}"))
+    return fitted_author(printable(f"{user}@{socket.gethostname().partition('.')[0]}"))
 
 
 @dataclass(frozen=True)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 from onevalue.client.blocking import http as wire
 from onevalue.client.blocking import plan_runner
 from onevalue.client.blocking.connecting import ADDRESSES
+from onevalue.client.environment import is_reporting, program_author, program_name, program_selector, variable
 from onevalue.client.node_choice.cluster_names import ClusterNames
 from onevalue.client.node_choice.policy import NodeChoice, starting_with
 from onevalue.client.node_choice.search import Need, Read
@@ -27,8 +28,7 @@ from onevalue.client.writes.failover import Write
 from onevalue.client.writes.findings_log import FindingsLog
 from onevalue.client.writes.request import value_write
 from onevalue.common.protocol.usage_report import USAGE_HEADER, Declaration
-from onevalue.common.text.option_values import bare
-from onevalue.document.values import Value, canonical
+from onevalue.document.values import canonical
 from onevalue.store.state import State
 
 if TYPE_CHECKING:
@@ -73,6 +73,7 @@ class Nodes:
         if warning := missing_scheme_warning(given):
             self._warn(warning)
         self._choice = NodeChoice(self.urls, ADDRESSES, _seconds, self._warn)
+        self._watch_name: str | None = None  # the first name that was given to `watch`
         self._findings = FindingsLog(self._warn)
 
     @property
@@ -99,7 +100,7 @@ class Nodes:
 
     def set(
         self,
-        value: Value,
+        value: Any,
         *,
         if_match: str | None = None,
         ack: int | str | None = None,
@@ -115,9 +116,8 @@ class Nodes:
             ack: wait until this many members have stored the value, including the contacted node: a number, "majority"
                 or "all".
             timeout_s: seconds to wait for those members; 5 by default.
-            author: who is writing, in at most 64 bytes. If the token file names the token's owner, that name is used
-                instead.
-            message: the reason, in at most 200 bytes.
+            author: who is writing; by default, the program's name. If the token has a name, that is used instead.
+            message: the reason. It becomes one line of at most 200 bytes, and the author one of at most 64.
 
         Raises:
             ConditionFailedError: the current state has a different tag. Nothing was written.
@@ -129,12 +129,13 @@ class Nodes:
             RemoteProtocolError: the response is invalid. The value may have been written.
             UnfitValueError: the value is not valid JSON, such as NaN or a dict with non-string keys. Nothing was sent.
         """
+        author = program_author(author, self._watch_name)
         write = value_write("PUT", value, if_match, ack, timeout_s, author, message)
         return self._written(reading(self._write(write)))
 
     def patch(
         self,
-        changes: Mapping[str, Value],
+        changes: Mapping[str, Any],
         *,
         if_match: str | None = None,
         ack: int | str | None = None,
@@ -148,6 +149,7 @@ class Nodes:
         off, use `set_enabled`. Arguments and errors are as for `set`. RefusedError can also mean that the value is not
         an object.
         """
+        author = program_author(author, self._watch_name)
         write = value_write("PATCH", dict(changes), if_match, ack, timeout_s, author, message)
         return self._written(reading(self._write(write)))
 
@@ -172,6 +174,7 @@ class Nodes:
         from onevalue.client.writes import set_enabled  # noqa: PLC0415  # `onevalue get` does not need the flags
 
         set_enabled.check_arguments(name, enabled)
+        author = program_author(author, self._watch_name)
         target = set_enabled.NodesTarget(self._choice, self.urls, self.timeout_s, author, message)
         try:
             return self._written(self._run(set_enabled.set_enabled(target, name, enabled=enabled)))
@@ -180,7 +183,7 @@ class Nodes:
 
     def watch(
         self,
-        default: Value = None,
+        default: Any = None,
         *,
         name: str | None = None,
         cache_dir: str | os.PathLike[str] | None = None,
@@ -196,6 +199,7 @@ class Nodes:
         """
         from onevalue.client.blocking.watched_value import Watched  # noqa: PLC0415  # the CLI does not need it
 
+        self._watch_name = self._watch_name or name
         cache_dir = cache_dir or variable("ONEVALUE_CACHE_DIR")
         return Watched(
             self, default, name or program_name(), cache_dir, program_selector(select), reports=is_reporting()
@@ -312,27 +316,6 @@ def _seconds() -> float:
 def here() -> Nodes:
     """Return a client configured by ONEVALUE_URL, ONEVALUE_TOKEN and ONEVALUE_CA_FILE; by default, the local node."""
     return _cached_client(*map(variable, ("ONEVALUE_URL", "ONEVALUE_TOKEN", "ONEVALUE_CA_FILE")))
-
-
-def program_name() -> str:
-    """Return ONEVALUE_PROGRAM, or else OTEL_SERVICE_NAME, or else a name for the running application."""
-    from onevalue.client.default_name import default_name, this_launch  # noqa: PLC0415  # the CLI does not need it
-
-    return variable("ONEVALUE_PROGRAM") or variable("OTEL_SERVICE_NAME") or default_name(this_launch())
-
-
-def program_selector(select: str | None) -> str | None:
-    return variable("ONEVALUE_SELECT") if select is None else select
-
-
-def is_reporting() -> bool:
-    """Return whether ONEVALUE_USAGE allows reports. A misspelt "no" must not send them."""
-    return (variable("ONEVALUE_USAGE") or "yes").lower() in {"yes", "true", "on", "1"}
-
-
-def variable(name: str) -> str | None:
-    """Return an environment variable without surrounding quotes and line breaks, or None if it is unset."""
-    return bare(os.environ.get(name, "")) or None
 
 
 @lru_cache(maxsize=1)  # remembers which node last responded

@@ -55,7 +55,7 @@ class Watched(FlagReader):
     def __init__(
         self,
         nodes: Streams,
-        default: Value = None,
+        default: Any = None,
         name: str | None = None,
         cache_dir: str | os.PathLike[str] | None = None,
         select: str | None = None,
@@ -68,7 +68,7 @@ class Watched(FlagReader):
         recorder = self._recorder if reports else None
         self._setup = Setup(nodes, name, replica, cache, has_default=default is not None, recorder=recorder)
         self._default = default
-        self._default_document = copy.deepcopy(default)
+        self._default_document: Value = copy.deepcopy(default)
         first_copy = Copy(copier=ValueCopier(self._recorder.note_raw_read))
         self._updater = Updater(self._setup, first_copy)  # never started; each process runs a successor
         self._is_started = False

@@ -58,11 +58,16 @@ class ProgramCaller(Caller):
                 "flag %r depends on %r, but was checked without it. Pass %s", name, attribute, argument_for(attribute)
             )
 
-    def user(self, user: object) -> object:
-        if isinstance(user, bool) and self._warned.is_first(self._flag_name, "has a boolean user"):
+    def note_boolean_user(self, user: object) -> None:
+        """Warn of `enabled(name, True)`, which was written like `dict.get`."""
+        if self._warned.is_first(self._flag_name, "has a boolean user"):
             _LOG.warning(
                 "flag %r was checked for the user %s. For a default, write default=%s", self._flag_name, user, user
             )
+
+    def user(self, user: object) -> object:
+        if isinstance(user, bool):
+            self.note_boolean_user(user)
         if type(user) in _JSON_SCALARS:
             return user
         if getattr(user, "is_anonymous", False) is True:  # all of Django's visitors print as "AnonymousUser"

@@ -66,6 +66,17 @@ class FlagReader(ABC):
         """Return why no node has sent a document, with its URL, if that is known."""
         return None
 
+    def __contains__(self, name: object) -> bool:
+        """Return whether a valid flag, setting or group has this name. A flag that is off exists too."""
+        if not isinstance(name, str):
+            return False
+        try:
+            self._flag(name, self._export_for(name))
+        except UnusableFlagError:
+            return False
+        self._record(name, None, None, None, {})  # removing the key would affect this program
+        return True
+
     def enabled(self, name: str, /, user: object = None, *, default: bool = False, **attributes: object) -> bool:
         """Return whether a flag such as "shop.checkout" is on for a user with the given attributes.
 
@@ -88,11 +99,10 @@ class FlagReader(ABC):
                 checks[name] = check, recorded
         if (  # inlined, because a call would slow every check
             default is not recorded.last_default
-            or (user is not None and not recorded.has_user)
+            or (user is not None and (not recorded.has_user or user is True or user is False))
             or (attributes and not recorded.keywords.issuperset(attributes))
         ):
-            self._recorder.record(recorded, call_of(bool, default, is_for_flag=True), user, attributes)
-            recorded.last_default = default
+            self._note_check(name, recorded, user, attributes, default=default)
         if check is True or check is False:
             return check
         if check is None:
@@ -168,6 +178,12 @@ class FlagReader(ABC):
             return self._look_up(name, flags, evaluate)
         except UnusableFlagError:
             return default
+
+    def _note_check(self, name: str, recorded: Checks, user: object, attributes: Attributes, *, default: bool) -> None:
+        self._recorder.record(recorded, call_of(bool, default, is_for_flag=True), user, attributes)
+        recorded.last_default = default
+        if isinstance(user, bool):
+            ProgramCaller(name, self._warned).note_boolean_user(user)
 
     def _record(
         self,

@@ -32,7 +32,7 @@ from twisted.web.client import (
 from twisted.web.http_headers import Headers
 from twisted.web.iweb import IPolicyForHTTPS, IResponse
 
-from onevalue.client.blocking.nodes import is_reporting, program_name, program_selector
+from onevalue.client.environment import is_reporting, program_author, program_name, program_selector
 from onevalue.client.node_choice.addresses import Addresses
 from onevalue.client.node_choice.policy import NodeChoice, starting_with
 from onevalue.client.node_choice.search import Need, Read
@@ -54,7 +54,6 @@ from onevalue.common.protocol.keep_open import KEEP_OPEN
 from onevalue.common.protocol.usage_report import USAGE_HEADER, Declaration
 from onevalue.common.scheduling.deferreds import InFlight
 from onevalue.common.types import Rng
-from onevalue.document.values import Value
 
 TIMEOUT_S = 10.0  # timeout per node, in addition to any time spent waiting for `ack`
 
@@ -103,6 +102,7 @@ class Client:
         self._addresses = Addresses()
         self._stream_addresses: dict[str, str] = {}  # where the last stream of each URL was opened
         self._choice = NodeChoice(self._urls, self._addresses, reactor.seconds, _warn)
+        self._watch_name: str | None = None  # the first name that was given to `watch`
         self._findings = FindingsLog(_warn)
         self._cooperator = Cooperator(scheduler=lambda call: reactor.callLater(0, call))  # not the global reactor
         self._in_flight = InFlight()
@@ -122,7 +122,7 @@ class Client:
 
     def set(
         self,
-        value: Value,
+        value: Any,
         *,
         if_match: str | None = None,
         ack: int | str | None = None,
@@ -134,11 +134,12 @@ class Client:
 
         Arguments and errors are as for `onevalue.Nodes.set`.
         """
+        author = program_author(author, self._watch_name)
         return self._track(self._write("PUT", value, if_match, ack, timeout_s, author, message))
 
     def patch(
         self,
-        changes: Mapping[str, Value],
+        changes: Mapping[str, Any],
         *,
         if_match: str | None = None,
         ack: int | str | None = None,
@@ -150,6 +151,7 @@ class Client:
 
         Arguments and errors are as for `onevalue.Nodes.patch`.
         """
+        author = program_author(author, self._watch_name)
         return self._track(self._write("PATCH", dict(changes), if_match, ack, timeout_s, author, message))
 
     def set_enabled(
@@ -170,6 +172,7 @@ class Client:
         """
         if self._stopped:
             raise UnreachableError("the client was stopped")
+        self._watch_name = self._watch_name or name
         name = name or program_name()
         select = program_selector(select)
         watched = TwistedWatch(
@@ -207,6 +210,7 @@ class Client:
 
     async def _set_enabled(self, name: str, author: str | None, message: str | None, *, enabled: bool) -> Reading:
         check_arguments(name, enabled)
+        author = program_author(author, self._watch_name)
         target = NodesTarget(self._choice, self._urls, self._timeout_s, author, message)
         try:
             return self._written(await self._run(set_enabled(target, name, enabled=enabled)))

@@ -9,6 +9,7 @@ from onevalue.common.errors import RemoteProtocolError, UnfitValueError
 from onevalue.common.protocol.hand_offs import HAND_OFF_HEADER, Reach
 from onevalue.common.protocol.limits import ACK_TIMEOUT_S
 from onevalue.document.values import Value, canonical, parse_json
+from onevalue.store.writing.credit import fitted_author, fitted_message
 
 
 def write_request(  # noqa: PLR0913  # one per write option
@@ -46,9 +47,9 @@ def write_request(  # noqa: PLR0913  # one per write option
         query["ack"] = ack
         query["timeout"] = ack_s
     if author:
-        query["author"] = author
+        query["author"] = fitted_author(author)
     if message:
-        query["message"] = message
+        query["message"] = fitted_message(message)
     if force:
         query["force"] = "true"
     if for_s is not None:

@@ -14,7 +14,7 @@ from tests.support.skips import skip_if_missing
 GUIDES = [*(page for page in PAGES if page != "CONTRIBUTING.md"), "client/README.md"]
 
 TYPES = """
-from typing import Any, assert_type
+from typing import Any, TypedDict, assert_type
 
 import onevalue
 from onevalue.client import Client
@@ -35,6 +35,25 @@ fixed.value = {}
 read(fixed)
 read(onevalue.watch())
 read(Client(None, ["127.0.0.1"]).watch())
+
+class Limits(TypedDict):
+    rps: int
+
+async def write(hosts: list[str], limits: Limits, client: Client) -> None:
+    mixed = {"hosts": hosts, "rps": 5}
+    onevalue.watch(default=switches)
+    onevalue.watch(default=mixed)
+    await onevalue.aio.watch(default=limits)
+    onevalue.set(hosts)
+    onevalue.patch(limits)
+    await onevalue.aio.patch(mixed)
+    await client.set(mixed)
+    await client.patch({"hosts": hosts})
+    onevalue.patch(hosts)  # type: ignore[arg-type]
+    try:
+        assert_type(onevalue.patch({"hosts": hosts}), onevalue.Reading)
+    except onevalue.errors.RefusedError:
+        assert_type("a" in fixed, bool)
 """
 
 

@@ -12,6 +12,7 @@ from tests.lab.sandbox import Sandbox
 from tests.support.browser.actions import NEEDS_BROWSER, RECENTLY, patch, shop, value_of
 from tests.support.browser.chromium import Browser
 from tests.support.browser.switchboard import ON_OFF, RULES, SHOP, Switchboard, row, switch
+from tests.support.client.awkward_messages import RECORDED_MESSAGES
 from tests.support.waiting import pause, started
 
 pytestmark = NEEDS_BROWSER
@@ -269,6 +270,21 @@ async def test_the_page_recovers_from_failed_requests(sandbox: Sandbox, browser:
     await page.confirm("true → false")
     assert page.get(row(".shop.rps", "input"), "value") == "900"
     assert browser.console_errors() == []
+
+
+@pytest_twisted.ensureDeferred
+async def test_no_pasted_reason_blocks_a_switch(sandbox: Sandbox, browser: Browser) -> None:
+    [node], page = await shop(sandbox, 1), Switchboard(browser)
+    browser.open(node.url)
+    for number, (message, recorded) in enumerate(RECORDED_MESSAGES.items()):
+        await patch(node, {"shop": {f"switch{number}": True}})
+        await page.click(switch(f".shop.switch{number}"))
+        for field, text in {"change-reason": message, "change-author": "ann\tlee"}.items():
+            browser.driver.execute_script("document.getElementById(arguments[0]).value = arguments[1]", field, text)
+        await page.confirm("true → false")
+        state = await node.value()
+        assert state["author"] == "ann lee"
+        assert state.get("message", "") == recorded
 
 
 @pytest.mark.extended

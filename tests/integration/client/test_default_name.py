@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.client.default_name import Launch, default_name
 from tests.lab.releases import ROOT
 
-PRINT_NAME = "from onevalue.client.blocking.nodes import program_name; print(program_name())"
+PRINT_NAME = "from onevalue.client.environment import program_name; print(program_name())"
 
 
 def name_of(command, directory="/srv/shop/releases/42", hostname="web-3", **environment):

@@ -119,8 +119,6 @@ class EmbeddingTests(WholeNodeTestCase):
             await node.set("seven")
         with pytest.raises(RefusedError, match=r"^413"):
             await node.set(10**12)
-        with pytest.raises(RefusedError, match=r"^400"):
-            await node.set(7, author="two\nlines")
         with pytest.raises(UnfitValueError):
             await node.set({1, 2})
         assert (await node.get()).generation == 0

@@ -8,7 +8,7 @@ from onevalue.common.membership.members import Status
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.programs.streams.records import Ending
-from onevalue.store.state import MESSAGE_SIZE_MAX, State
+from onevalue.store.state import State
 from tests.support.cli.command_in_memory import CommandTestCase, json_response
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
@@ -96,8 +96,6 @@ class SetTests(KeysTestCase):
         self.environ["SUDO_USER"] = "ü\n" * 50
         self.run_("set", "1")
         assert self.node.store.current.author == (r"ü\n" * 50).encode()[:64].decode(errors="ignore")
-        self.asked.clear()
-        assert f"at most {MESSAGE_SIZE_MAX} bytes" in self.usage("set", "1", "-m", "é" * 101)
 
 
 class SummaryTests(KeysTestCase):

@@ -4,7 +4,7 @@
 import { notesOf, showNotes } from "./check_notes.js";
 import { button, byId, element, enable, enabled, setText } from "./dom.js";
 import { DurationField, FOR_MAX_S } from "./durations.js";
-import { limitAttribution } from "./fields.js";
+import { fittedAuthor, fittedMessage, limitAttribution } from "./fields.js";
 import { titleOf } from "./generated_names.js";
 import { previewLines } from "./preview_lines.js";
 import { isSamePreview, previewOf, writeReviewed } from "./previews.js";
@@ -254,11 +254,11 @@ export class Change {
 
   async write() {
     const { preview, request } = this;
-    const author = byId("change-author-field").hidden ? "" : byId("change-author").value.trim();
+    const author = byId("change-author-field").hidden ? "" : fittedAuthor(byId("change-author").value);
     if (author !== "") forDevice.set(AUTHOR, author);
     const about = {
       author,
-      message: byId("change-reason").value.trim(),
+      message: fittedMessage(byId("change-reason").value),
       for: this.forS || "",
       force: preview.refusal ? "true" : "",
     };

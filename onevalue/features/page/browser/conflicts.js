@@ -1,6 +1,7 @@
 // Conflicts: changes that a concurrent write to the same key overwrote or hides. Each can be restored or dismissed.
 
 import { button, byId, element, enable, enabled, keyLink, setText } from "./dom.js";
+import { fittedAuthor } from "./fields.js";
 import { fetchBody } from "./requests.js";
 import { inView } from "./route.js";
 import { whyLocked } from "./session.js";
@@ -74,7 +75,7 @@ function winningChange({ stands }) {
   return stands === undefined ? "removed it" : `changed it to ${brief(stands)}`;
 }
 async function dismiss({ names }) {
-  const query = new URLSearchParams({ author: forDevice.get(AUTHOR) });
+  const query = new URLSearchParams({ author: fittedAuthor(forDevice.get(AUTHOR)) });
   const request = {
     method: "POST",
     headers: { "Content-Type": "application/json" },

@@ -2,16 +2,25 @@
 
 import { byId } from "./dom.js";
 
-export const MESSAGE_SIZE_MAX = 200; // the node's limits, in bytes
+const MESSAGE_SIZE_MAX = 200; // the node's limits, in bytes
 const AUTHOR_SIZE_MAX = 64;
 
 const encoder = new TextEncoder();
 
 /** The longest start of `text` that fits in `size` bytes of UTF-8. */
-export function fitted(text, size) {
+function fitted(text, size) {
   const { read } = encoder.encodeInto(text, new Uint8Array(Math.max(0, size)));
   return text.slice(0, read);
 }
+
+/** Join the lines with spaces, and truncate the result, as store/writing/credit.py does. Pasted text may have tabs. */
+function oneLine(text, size) {
+  const lines = text.split(/[\p{Cc}\p{Zl}\p{Zp}]/u).map((line) => line.trim());
+  return fitted(lines.filter(Boolean).join(" "), size);
+}
+
+export const fittedAuthor = (text) => oneLine(text, AUTHOR_SIZE_MAX);
+export const fittedMessage = (text) => oneLine(text, MESSAGE_SIZE_MAX);
 
 /** Keep a dialog's reason and author within the node's limits. */
 export function limitAttribution(reasonId, authorId) {

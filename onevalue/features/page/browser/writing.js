@@ -5,7 +5,7 @@ import { showNotes } from "./check_notes.js";
 import { byId, enable, enabled, setText } from "./dom.js";
 import { Edit } from "./edit_proposal.js";
 import { Editor, LINES_MAX } from "./editor.js";
-import { MESSAGE_SIZE_MAX, fitted, limitAttribution } from "./fields.js";
+import { fittedAuthor, fittedMessage, limitAttribution } from "./fields.js";
 import { indented, parsed, syntaxErrorOf } from "./json.js";
 import { writerOf } from "./proposal.js";
 import { Refusal } from "./requests.js";
@@ -163,9 +163,9 @@ export class Writing {
   }
 
   query() {
-    const author = byId("author").value.trim();
+    const author = fittedAuthor(byId("author").value);
     if (!byId("author-field").hidden) forDevice.set(AUTHOR, author);
-    const message = fitted(byId("message").value.trim(), MESSAGE_SIZE_MAX); // a suggested one may be too long
+    const message = fittedMessage(byId("message").value);
     const all = { author, message, force: this.forced ? "true" : "" };
     return new URLSearchParams(Object.entries(all).filter(([, text]) => text !== ""));
   }

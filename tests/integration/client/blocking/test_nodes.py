@@ -2,6 +2,10 @@
 
 import json
 import os
+import pickle
+import subprocess
+import sys
+from functools import partial
 from unittest import mock
 
 import pytest
@@ -30,7 +34,7 @@ class RequestTests(SynchronousTestCase):
             asked = onevalue.Nodes([node.url])
             written = asked.set([1], if_match="3-00", ack="all", timeout_s=2, author="ann", message="INC 4")
             assert written.generation == 4
-            asked.patch({"a": None}, if_match="*")
+            asked.patch({"a": None}, if_match="*", author="")
         head, _, body = node.requests[0].partition(b"\r\n\r\n")
         assert head.startswith(b"PUT /v1/value?ack=all&timeout=2&author=ann&message=INC+4 HTTP/1.1\r\n")
         assert head.endswith(b'\r\nIf-Match: "3-00"')
@@ -72,7 +76,29 @@ class PackageTests(SynchronousTestCase):
             assert nodes.here() is nodes.here()
         with mock.patch.dict(os.environ, clear=True):
             assert nodes.here().urls == ["http://127.0.0.1:8080"]
-            assert (onevalue.get, onevalue.set) == (nodes.here().get, nodes.here().set)
+
+    def test_an_imported_function_reads_the_variables_at_each_call(self) -> None:
+        calls = [
+            onevalue.get,
+            partial(onevalue.set, 1),
+            partial(onevalue.patch, {}),
+            partial(onevalue.set_enabled, "sale", enabled=False),
+        ]
+        for call in (onevalue.watch, *calls):
+            with mock.patch.dict(os.environ, {"ONEVALUE_URL": "ftp://late"}), pytest.raises(ValueError, match="late"):
+                call()
+
+    def test_a_function_can_be_mocked_with_its_signature(self) -> None:
+        mocked = mock.create_autospec(onevalue.set_enabled)
+        mocked("sale", enabled=False)
+        mocked.assert_called_once_with(name="sale", enabled=False)
+
+    def test_a_function_can_be_sent_to_a_process_pool(self) -> None:
+        assert pickle.loads(pickle.dumps(onevalue.get)) is onevalue.get  # our own bytes
+
+    def test_the_public_modules_need_no_import_of_their_own(self) -> None:
+        program = "import onevalue; assert onevalue.errors.ClientError is onevalue.client.ClientError"
+        subprocess.run([sys.executable, "-c", program], check=True)
 
     def test_all_public_names_are_exported(self) -> None:
         for name in ("patch", "watch", "aio", "Nodes", "Watched", "Reading", "ClientError"):

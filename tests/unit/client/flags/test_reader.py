@@ -22,7 +22,28 @@ def evaluations(flags, name):
     return [flags.enabled(name, "7", default=default) for default in (False, True)]
 
 
+class MembershipTests(TestCase):
+    def test_flags_settings_and_groups_exist_whatever_their_value(self):
+        flags = onevalue.FixedFlags({"shop": {"checkout": False, "rps": 0}, "flags": {"sale": True}})
+        for name in ("shop.checkout", ".shop.checkout", "shop.rps", "shop", "sale"):
+            assert name in flags
+
+    def test_a_missing_name_gets_no_warning(self):
+        with self.assertNoLogs("onevalue"):
+            for value in (None, 7, {"shop": {"checkout": True}}):
+                assert "checkout" not in onevalue.FixedFlags(value)
+                assert 7 not in onevalue.FixedFlags(value)
+
+
 class EnabledTests(TestCase):
+    def test_a_default_in_the_place_of_the_user_is_logged_once_for_any_flag(self):
+        flags = onevalue.FixedFlags({"plain": False, "off": {"enabled": False, "enabled_for": {"percent": 5}}})
+        for name in ("missing", "plain", "off"):
+            with self.assertLogs("onevalue") as logs:
+                for user in ("ann", True, True):
+                    assert flags.enabled(name, user) is False
+            assert "".join(logs.output).count("default=True") == 1
+
     def test_a_plain_boolean_ignores_the_default_and_the_user(self):
         flags = onevalue.FixedFlags({"shop": {"checkout": False}, "flags": {"sale": True}})
         assert evaluations(flags, "shop.checkout") == evaluations(flags, ".shop.checkout") == [False, False]

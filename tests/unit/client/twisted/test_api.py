@@ -146,7 +146,7 @@ class SetTests(ClientTestCase):
         self.client = Client(self.net, URLS[:1], token="secret")
 
     def test_set_returns_the_new_state(self) -> None:
-        setting = self.client.set({"a": [1, "é"]}, if_match=TAG, ack="majority", timeout_s=2)
+        setting = self.client.set({"a": [1, "é"]}, if_match=TAG, ack="majority", timeout_s=2, author="")
         peer = self.net.accept()
         head, _, body = peer.request.partition(b"\r\n\r\n")
         assert head.startswith(b"PUT /v1/value?ack=majority&timeout=2 HTTP/1.1\r\n")
@@ -165,7 +165,7 @@ class SetTests(ClientTestCase):
 
     def test_a_patch_changes_some_keys(self) -> None:
         """A patch that may have arrived is not retried, since its result depends on the node."""
-        patching = self.client.patch({"a": None}, if_match=TAG, ack=2, message="INC-4")
+        patching = self.client.patch({"a": None}, if_match=TAG, ack=2, author="", message="INC-4")
         peer = self.net.accept()
         assert peer.request.startswith(b"PATCH /v1/value?ack=2&timeout=5.0&message=INC-4 HTTP/1.1\r\n")
         assert peer.request.endswith(b'{"a":null}')

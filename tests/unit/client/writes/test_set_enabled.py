@@ -15,15 +15,18 @@ from twisted.trial.unittest import SynchronousTestCase
 import onevalue
 from onevalue import ClientError, FixedFlags, Nodes, RefusedError, aio
 from onevalue.cli import main as cli
+from onevalue.client.environment import program_name
 from onevalue.client.writes import findings_log
 from onevalue.client.writes.findings_log import FindingsLog
 from onevalue.common.protocol.limits import WRITE_ATTEMPTS_MAX
 from onevalue.common.types import Generation
 from onevalue.node.embedding import EmbeddedValue
 from onevalue.store.state import State
+from tests.support.client.awkward_messages import RECORDED_MESSAGES
 from tests.support.client.simulated_urls import Node, Other, SimulatedUrls
 from tests.support.environment.isolation import use_virtual_time
 from tests.support.golden import check_wording
+from tests.support.web.node import WebNode
 from tests.support.web.secured_node import ADMIN, SecuredNode
 
 URL = "http://10.0.0.1:8080"
@@ -49,6 +52,10 @@ class SwitchTestCase(SynchronousTestCase):
         self.servers = {URL: Node(self, 0)}
         self.urls = SimulatedUrls([self], self.servers)
         self.urls.patch_into(self)
+
+    def use_node_without_tokens(self):
+        self.node = WebNode(state=State(Generation(1), VALUE))
+        self.token = None
 
     def run_for(self, seconds):
         self.node.clock.advance(seconds)
@@ -144,6 +151,13 @@ class TokenRules(Rules):
 class UnattendedRules:
     """What holds for the callers that have no confirmation with a preview."""
 
+    def test_no_message_blocks_a_switch(self):
+        for message, recorded in {**RECORDED_MESSAGES, "Gr\udcc3": "Gr?"}.items():
+            self.write({"shop": {"checkout": True}})
+            self.switch("shop.checkout", enabled=False, message=message)
+            assert self.programs_get("shop.checkout") is False
+            assert self.node.store.current.message == recorded
+
     def test_a_switch_does_not_drop_the_flag_that_its_override_hides(self):
         self.write({"shop": {"nav": False}}, "?for=600")
         with pytest.raises(FailureError, match="override"):
@@ -191,11 +205,34 @@ class HttpRules(TokenRules, UnattendedRules):
 class LibraryRules:
     """`call` calls a method of the library, and `logged` returns what it logs meanwhile."""
 
-    def switch(self, name, *, enabled):
+    def switch(self, name, *, enabled, message=None):
         try:
-            self.call("set_enabled", name, enabled)
+            self.call("set_enabled", name, enabled, message=message)
         except ClientError as error:
             raise FailureError(error) from None
+
+    def authors(self, **options):
+        """Return the authors that each kind of write records."""
+        writes = (("set_enabled", "shop.checkout", False), ("patch", {"a": 1}), ("set", VALUE))
+        return {self.call(*write, **options).state.author for write in writes}
+
+    def test_the_default_author_is_the_program(self):
+        self.use_node_without_tokens()
+        assert self.authors() == {program_name()}
+        with patch.dict(os.environ, {"ONEVALUE_PROGRAM": "breaker"}):
+            assert self.authors() == {"breaker"}
+
+    def test_an_empty_author_stays_empty(self):
+        self.use_node_without_tokens()
+        assert self.authors(author="") == {""}
+
+    def test_no_author_blocks_a_write(self):
+        self.use_node_without_tokens()
+        assert self.authors(author="ann\n" + "é" * 64) == {"ann " + "é" * 30}
+
+    def test_a_message_need_not_be_a_string(self):
+        for number, message in enumerate((OSError("disk\nfull"), b"disk\nfull")):
+            assert self.call("patch", {"a": number}, message=message).state.message == "disk full"
 
     def test_only_a_boolean_is_accepted(self):
         for name, enabled in (("shop.checkout", "false"), ("shop.checkout", 0), ("shop.checkout", None), (7, False)):
@@ -233,11 +270,11 @@ class LibraryRules:
 
 
 class CommandTests(HttpRules, SwitchTestCase):
-    def switch(self, name, *, enabled):
+    def switch(self, name, *, enabled, message=""):
         err = io.StringIO()
         environ = {"ONEVALUE_URL": URL, "ONEVALUE_TOKEN": self.token}
         with redirect_stdout(io.StringIO()), redirect_stderr(err), patch.dict(os.environ, environ):
-            if cli.main(["flag", f".{name}", "on" if enabled else "off"]):
+            if cli.main(["flag", f".{name}", "on" if enabled else "off", "-m", message]):
                 raise FailureError(err.getvalue())
 
 
@@ -246,9 +283,9 @@ class BlockingTests(LibraryRules, HttpRules, SwitchTestCase):
         super().setUp()
         self.nodes = Nodes([URL])
 
-    def call(self, method, *arguments):
+    def call(self, method, *arguments, **options):
         self.nodes.token = self.token
-        return getattr(self.nodes, method)(*arguments)
+        return getattr(self.nodes, method)(*arguments, **options)
 
     def logged(self, function):
         with self.assertLogs("onevalue") as logs:
@@ -256,8 +293,13 @@ class BlockingTests(LibraryRules, HttpRules, SwitchTestCase):
         return [record.getMessage() for record in logs.records]
 
     def test_the_module_and_aio_have_the_method(self):
-        assert onevalue.set_enabled.__func__ is Nodes.set_enabled
+        assert onevalue.set_enabled.__wrapped__.__func__ is Nodes.set_enabled
         assert aio.set_enabled.__wrapped__ is Nodes.set_enabled
+
+    def test_the_name_of_a_watch_is_the_default_author(self):
+        self.use_node_without_tokens()
+        self.nodes.watch(name="shop").stop()
+        assert self.authors() == {"shop"}
 
     def test_the_message_is_recorded(self):
         self.nodes.token = ADMIN
@@ -276,21 +318,22 @@ class TwistedTests(LibraryRules, HttpRules, TwistedLogs, SwitchTestCase):
         super().setUp()
         self.client = None
 
-    def call(self, method, *arguments):
+    def call(self, method, *arguments, **options):
         self.client = self.client or self.urls.twisted_client(self, token=self.token)
-        return self.urls.result_of(getattr(self.client, method)(*arguments))
+        return self.urls.result_of(getattr(self.client, method)(*arguments, **options))
 
 
 class EmbeddedTests(LibraryRules, Rules, UnattendedRules, TwistedLogs, SwitchTestCase):
     def setUp(self):
         super().setUp()
-        self.own = self.embedded()
+        self.own = None
 
-    def call(self, method, *arguments):
-        if method == "patch":
-            work = self.own.patch(*arguments, None, "", "")
+    def call(self, method, *arguments, author=None, message=""):
+        self.own = self.own or self.embedded()
+        if method == "set_enabled":
+            work = self.own.set_enabled(arguments[0], author, message, enabled=arguments[1])
         else:
-            work = self.own.set_enabled(arguments[0], "", "", enabled=arguments[1])
+            work = getattr(self.own, method)(*arguments, None, author, message)
         return self.urls.result_of(Deferred.fromCoroutine(work))
 
 

@@ -1,0 +1,32 @@
+"""`onevalue.get`, `onevalue.watch` and the package's other functions: the methods of `Nodes`, for ONEVALUE_URL.
+
+Each call reads the variables, because a program may load them after its imports, as with `load_dotenv()`.
+"""
+
+from collections.abc import Callable
+from functools import wraps
+from types import MethodType
+from typing import Concatenate, ParamSpec, TypeVar
+
+from onevalue.client.blocking.nodes import Nodes, here
+
+_Arguments = ParamSpec("_Arguments")
+_Result = TypeVar("_Result")
+
+
+def _as_function(method: Callable[Concatenate[Nodes, _Arguments], _Result]) -> Callable[_Arguments, _Result]:
+    @wraps(MethodType(method, Nodes))  # bound, so that `help` and mock's `autospec` see no `self`
+    def function(*arguments: _Arguments.args, **options: _Arguments.kwargs) -> _Result:
+        bound: Callable[_Arguments, _Result] = getattr(here(), method.__name__)  # a program's test may have patched it
+        return bound(*arguments, **options)
+
+    function.__module__ = __name__  # pickle finds a function by these two
+    function.__qualname__ = method.__name__
+    return function
+
+
+get = _as_function(Nodes.get)
+set = _as_function(Nodes.set)  # noqa: A001  # as in the CLI
+patch = _as_function(Nodes.patch)
+set_enabled = _as_function(Nodes.set_enabled)
+watch = _as_function(Nodes.watch)
