@@ -10,6 +10,7 @@ from contextlib import closing
 from typing import Any, cast
 from urllib.parse import urlsplit
 
+from onevalue.client.blocking.transports import Deadline, TlsTransport, Transport
 from onevalue.client.blocking.trust import context_for
 from onevalue.client.node_choice.addresses import LOOKUP_LIFETIME_S, URLS_MAX, Addresses
 from onevalue.client.urls import PORTS
@@ -23,20 +24,6 @@ _CONNECTING = (errno.EINPROGRESS, errno.EWOULDBLOCK)
 
 _LOOKUPS: dict[str, tuple[Sequence[Any], float]] = {}
 """For each URL, the result of its last lookup, and when that expires."""
-
-
-class Deadline:
-    """A deadline on the monotonic clock."""
-
-    def __init__(self, seconds: float) -> None:
-        self._end = time.monotonic() + seconds
-
-    def left_s(self) -> float:
-        """Return the remaining seconds. Raise TimeoutError if there are none."""
-        left = self._end - time.monotonic()
-        if left <= 0:
-            raise TimeoutError("timed out")
-        return left
 
 
 def look_up(url: str, address: str | None = None) -> Sequence[Any]:
@@ -65,7 +52,7 @@ def in_order(url: str, found: Sequence[Any]) -> list[Any]:
     return [by_address[address] for address in ADDRESSES.ordered(url, by_address)]
 
 
-def connect(url: str, deadline: Deadline, ca_file: str | None, addresses: Sequence[Any] = ()) -> socket.socket:
+def connect(url: str, deadline: Deadline, ca_file: str | None, addresses: Sequence[Any] = ()) -> Transport:
     """Connect to a node, using TLS for https. Raise OSError or ValueError if all its addresses fail."""
     parts = urlsplit(url)
     name = (parts.hostname or "").removesuffix(".")  # a final dot is only for DNS, and no certificate has one
@@ -75,16 +62,18 @@ def connect(url: str, deadline: Deadline, ca_file: str | None, addresses: Sequen
             try:
                 if error:
                     raise OSError(error, os.strerror(error))  # noqa: TRY301  # handle all failures alike
-                sock.settimeout(deadline.left_s())
+                deadline.left_s()  # a later timeout would leave in doubt whether the request was sent
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                if parts.scheme == "https":
-                    return context_for(ca_file).wrap_socket(sock, server_hostname=name)
+                if parts.scheme != "https":
+                    return Transport(sock)
+                transport = TlsTransport(sock, context_for(ca_file), name)
+                transport.handshake(deadline)
             except OSError as reason:
                 sock.close()
                 ADDRESSES.note_failure(url, address)
                 refused = reason
             else:
-                return sock
+                return transport
     raise refused
 
 

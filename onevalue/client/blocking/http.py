@@ -5,7 +5,6 @@ Only the standard library is used, because `onevalue get` should take under 0.1 
 Only name resolution is outside that deadline.
 """
 
-import _socket
 import atexit
 import io
 import math
@@ -14,21 +13,14 @@ import socket
 import ssl
 import weakref
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from http.client import BadStatusLine, HTTPConnection, HTTPException, HTTPResponse, IncompleteRead, RemoteDisconnected
 from typing import Any
 from urllib.parse import urlsplit
 
-from onevalue.client.blocking.connecting import (
-    ADDRESSES,
-    Deadline,
-    connect,
-    forget_lookup,
-    in_order,
-    look_up,
-    recent_lookup,
-)
-from onevalue.client.blocking.kept_connection import KeptConnection, Route, clear_tls_errors, enable_keepalive
+from onevalue.client.blocking.connecting import ADDRESSES, connect, forget_lookup, in_order, look_up, recent_lookup
+from onevalue.client.blocking.kept_connection import KeptConnection, Route, enable_keepalive
+from onevalue.client.blocking.transports import CHUNK_SIZE, Deadline, Transport
 from onevalue.client.node_choice.addresses import URLS_MAX
 from onevalue.client.plans import CLOSED, RESET, TIMED_OUT, TRUNCATED, Lost, NotSent, Outcome, Request, is_disconnect
 from onevalue.client.responses import RESPONSE_SIZE_MAX, Response
@@ -37,8 +29,6 @@ from onevalue.client.urls import PORTS
 from onevalue.common.protocol.fitness import FITNESS_HEADER, parse_fitness
 from onevalue.common.protocol.keep_open import KEEP_OPEN
 from onevalue.common.protocol.usage_report import USAGE_PATH
-
-CHUNK_SIZE = 65536
 
 STREAM_PATHS = ("/v1/heartbeat", "/v1/applied", USAGE_PATH)
 """These requests go to the address of the stream, so that a program that gets a change can confirm it without DNS."""
@@ -99,7 +89,7 @@ class Link:
         self.is_interrupted = True
         if self._sock is not None and self._pid == os.getpid():
             with suppress(OSError):  # already closed
-                _shut_down(self._sock)
+                self._sock.shutdown(socket.SHUT_RDWR)
 
     def close_if_inherited(self) -> None:
         if self._sock is not None and self._pid != os.getpid():
@@ -114,14 +104,6 @@ _STREAMING: weakref.WeakValueDictionary[str, Link] = weakref.WeakValueDictionary
 
 _SERIES: dict[str, KeptConnection] = {}
 """For each URL, the connection of the last request from `in_series`."""
-
-
-def _shut_down(sock: Any) -> None:
-    """Call the method of the base class, because that of an SSLSocket would discard its reader's state."""
-    if isinstance(sock, _socket.socket):  # gevent may have replaced `socket.socket` since this one was opened
-        _socket.socket.shutdown(sock, socket.SHUT_RDWR)
-    else:
-        socket.socket.shutdown(sock, socket.SHUT_RDWR)
 
 
 def close_inherited_streams() -> None:
@@ -184,15 +166,15 @@ def _exchange(
     try:
         addresses = resolve()
         deadline = Deadline(timeout_s)  # only now, or one dead name server would make every node seem silent
-        if kept is not None and addresses and (sock := kept.take(Route(addresses[0][4][0], ca_file))):
-            outcome = _exchange_on(sock, deadline, url, request, ca_file, kept, is_reused=True)
+        if kept is not None and addresses and (transport := kept.take(Route(addresses[0][4][0], ca_file))):
+            outcome = _exchange_on(transport, deadline, url, request, ca_file, kept, is_reused=True)
             if not _may_repeat(request, outcome):
                 return outcome
-        sock = connect(url, deadline, ca_file, addresses)
+        transport = connect(url, deadline, ca_file, addresses)
     except (OSError, ValueError) as error:  # ValueError: invalid host name
         forget_lookup(url)
         return NotSent(reason_of(error))
-    return _exchange_on(sock, deadline, url, request, ca_file, kept)
+    return _exchange_on(transport, deadline, url, request, ca_file, kept)
 
 
 def _may_repeat(request: Request, outcome: Outcome) -> bool:
@@ -202,7 +184,7 @@ def _may_repeat(request: Request, outcome: Outcome) -> bool:
 
 
 def _exchange_on(
-    sock: socket.socket,
+    transport: Transport,
     deadline: Deadline,
     url: str,
     request: Request,
@@ -214,10 +196,10 @@ def _exchange_on(
     """Send a request on a connection, and then keep or close the connection."""
     peer = None
     with ExitStack() as closer:
-        closer.enter_context(sock)
+        closer.callback(transport.close)
         try:
-            peer = sock.getpeername()[0]
-            response = send_request(sock, deadline, url, request)
+            peer = transport.sock.getpeername()[0]
+            response = send_request(transport, deadline, url, request)
             outcome = _read_response(response, peer)
         except (OSError, HTTPException) as error:
             outcome = Lost(reason_of(error))
@@ -227,9 +209,9 @@ def _exchange_on(
             return outcome
         ADDRESSES.note_success(url, outcome.address)
         if kept is not None and not response.will_close and (is_reused or _may_keep(request, response)):
-            enable_keepalive(sock)
+            enable_keepalive(transport.sock)
             closer.pop_all()
-            kept.put(sock, Route(outcome.address, ca_file))
+            kept.put(transport, Route(outcome.address, ca_file))
     return outcome
 
 
@@ -264,10 +246,10 @@ def streaming(
         link.is_resolving = False
     ADDRESSES.note_failure(url, link.known_address)  # until it delivers, so that a second attempt begins elsewhere
     deadline = Deadline(timeout_s)
-    with connect(url, deadline, ca_file, addresses) as sock:
-        link.attach(sock)
+    with closing(connect(url, deadline, ca_file, addresses)) as transport:
+        link.attach(transport.sock)
         try:
-            response = send_request(sock, deadline, url, request)
+            response = send_request(transport, deadline, url, request)
             if response.status == 200:
                 yield _chunks(url, response, link)
             else:
@@ -292,7 +274,7 @@ def _chunks(url: str, response: HTTPResponse, link: Link) -> Iterator[bytes]:
         yield data
 
 
-def send_request(sock: socket.socket, deadline: Deadline, url: str, request: Request) -> HTTPResponse:
+def send_request(transport: Transport, deadline: Deadline, url: str, request: Request) -> HTTPResponse:
     """Send a request, and return the response once its headers arrive. The deadline also covers the body.
 
     Raises:
@@ -301,7 +283,7 @@ def send_request(sock: socket.socket, deadline: Deadline, url: str, request: Req
     parts = urlsplit(url)
     connection = HTTPConnection(parts.hostname or "", parts.port or PORTS[parts.scheme])
     connection.default_port = PORTS[parts.scheme]  # omit the default port from the Host header
-    connection.sock = _DeadlineSocket(sock, deadline)
+    connection.sock = _DeadlineSocket(transport, deadline)
     headers = {"Connection": "close", "User-Agent": "onevalue", **request.headers}
     connection.request(request.method, parts.path.rstrip("/") + request.path, request.body, headers)
     return connection.getresponse()
@@ -327,20 +309,15 @@ def reason_of(error: Exception) -> str:
 class _DeadlineSocket:
     """The socket interface that http.client needs, with a deadline. `close` leaves the real socket open."""
 
-    def __init__(self, sock: socket.socket, deadline: Deadline) -> None:
-        self._sock = sock
+    def __init__(self, transport: Transport, deadline: Deadline) -> None:
+        self._transport = transport
         self._deadline = deadline
 
     def sendall(self, data: bytes) -> None:
-        self._sock.settimeout(self._deadline.left_s())
-        try:
-            self._sock.sendall(data)
-        except OSError:
-            clear_tls_errors()
-            raise
+        self._transport.send(data, self._deadline)
 
     def makefile(self, _mode: str) -> io.BufferedReader:
-        return io.BufferedReader(_DeadlineReader(self._sock, self._deadline))
+        return io.BufferedReader(_DeadlineReader(self._transport, self._deadline))
 
     def close(self) -> None:
         pass
@@ -349,9 +326,9 @@ class _DeadlineSocket:
 class _DeadlineReader(io.RawIOBase):
     """A raw reader for a socket. Reads time out at `deadline`, which `_chunks` extends."""
 
-    def __init__(self, sock: socket.socket, deadline: Deadline) -> None:
+    def __init__(self, transport: Transport, deadline: Deadline) -> None:
         super().__init__()
-        self._sock = sock
+        self._transport = transport
         self.deadline = deadline
         self.link: Link | None = None
 
@@ -359,17 +336,13 @@ class _DeadlineReader(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
+        data = self._receive(len(buffer))
+        buffer[: len(data)] = data
+        return len(data)
+
+    def _receive(self, size_max: int) -> bytes:
         while self.link is not None and self.link.idle_s < self.deadline.left_s():
             with suppress(TimeoutError):
-                return self._receive(buffer, self.link.idle_s)
+                return self._transport.receive(size_max, Deadline(self.link.idle_s))
             self.link.on_idle()
-        return self._receive(buffer, self.deadline.left_s())
-
-    def _receive(self, buffer: Any, timeout_s: float) -> int:
-        self._sock.settimeout(timeout_s)
-        try:
-            count: int = self._sock.recv_into(buffer)
-        except OSError:
-            clear_tls_errors()
-            raise
-        return count
+        return self._transport.receive(size_max, self.deadline)

@@ -8,13 +8,13 @@ import _socket
 import math
 import os
 import socket
-import ssl
 import threading
 import time
 from collections import deque
 from contextlib import suppress
 from typing import NamedTuple
 
+from onevalue.client.blocking.transports import Transport
 from onevalue.common.protocol.keep_open import KEEPALIVE_INTERVAL_S
 
 
@@ -26,7 +26,7 @@ class Route(NamedTuple):
 
 
 class _Idle(NamedTuple):
-    sock: socket.socket
+    transport: Transport
     route: Route
     since_s: float
     thread_id: int
@@ -45,20 +45,20 @@ class KeptConnection:
         self._pid = os.getpid()
         self._is_closed = False
 
-    def take(self, route: Route) -> socket.socket | None:
+    def take(self, route: Route) -> Transport | None:
         """Return the connection if it is still usable. The caller must close it, or put it back."""
         try:
             idle = self._idle.pop()
         except IndexError:
             return None
         if idle.route == route and self._is_usable(idle):
-            return idle.sock
-        idle.sock.close()
+            return idle.transport
+        idle.transport.close()
         return None
 
-    def put(self, sock: socket.socket, route: Route) -> None:
+    def put(self, transport: Transport, route: Route) -> None:
         """Keep a connection whose response has just been read completely."""
-        self._idle.append(_Idle(sock, route, time.monotonic(), threading.get_native_id()))
+        self._idle.append(_Idle(transport, route, time.monotonic(), threading.get_native_id()))
         self._close_all_but(0 if self._is_closed or self._pid != os.getpid() else 1)
 
     def close(self) -> None:
@@ -69,27 +69,15 @@ class KeptConnection:
     def _close_all_but(self, count: int) -> None:
         with suppress(IndexError):  # another thread was faster
             while len(self._idle) > count:
-                self._idle.popleft().sock.close()
+                self._idle.popleft().transport.close()
 
     def _is_usable(self, idle: _Idle) -> bool:
         if self._pid != os.getpid() or time.monotonic() - idle.since_s > self._idle_max_s:
             return False
-        is_bound_to_thread = not isinstance(idle.sock, _socket.socket)  # as the sockets of gevent are
+        is_bound_to_thread = not isinstance(idle.transport.sock, _socket.socket)  # as the sockets of gevent are
         if is_bound_to_thread and idle.thread_id != threading.get_native_id():
             return False
-        return _is_silent(idle.sock)
-
-
-def _is_silent(sock: socket.socket) -> bool:
-    """Return whether the peer has neither closed a TLS connection nor sent anything, such as a proxy's 408."""
-    sock.settimeout(0)
-    try:
-        sock.recv(1)
-    except ssl.SSLWantReadError:
-        return True
-    except OSError:
-        clear_tls_errors()
-    return False
+        return idle.transport.is_silent()
 
 
 def enable_keepalive(sock: socket.socket) -> None:
@@ -97,12 +85,3 @@ def enable_keepalive(sock: socket.socket) -> None:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         idle_option = getattr(socket, "TCP_KEEPALIVE", None) or socket.TCP_KEEPIDLE  # the first is macOS's name
         sock.setsockopt(socket.IPPROTO_TCP, idle_option, KEEPALIVE_INTERVAL_S)
-
-
-def clear_tls_errors() -> None:
-    """Empty this thread's queue of OpenSSL errors, which Python does whenever it raises an SSLError.
-
-    Python 3.14 leaves a system error such as EPIPE there, and then raises it again for the thread's next connection.
-    """
-    with suppress(ssl.SSLError):
-        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).set_ciphers("no such cipher")

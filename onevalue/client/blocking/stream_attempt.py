@@ -1,15 +1,16 @@
 """Open one event stream with blocking I/O, in a thread of its own."""
 
 import threading
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, suppress
 from http.client import HTTPException
 from itertools import chain
 from typing import Protocol
 
-from onevalue.client.blocking.connecting import Deadline
 from onevalue.client.blocking.http import Link
 from onevalue.client.blocking.threads import start_thread
+from onevalue.client.blocking.transports import Deadline
 from onevalue.client.node_choice.cluster_names import ClusterNames
 from onevalue.client.plans import Outcome, Request
 from onevalue.client.responses import HostIdentity, Response, refusal
@@ -60,6 +61,11 @@ class Attempt:
         self._connection = ExitStack()
         self._lock = threading.Lock()
         self._is_opening = True
+        self._due_s = time.monotonic() + nodes.timeout_s
+
+    @property
+    def is_overdue(self) -> bool:
+        return time.monotonic() > self._due_s
 
     def start(self, requests: Sequence[Request], urls: Sequence[str]) -> None:
         """Open the stream. If the node may be stale and a later one of `urls` is better, that becomes `url`."""

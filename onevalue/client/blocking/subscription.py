@@ -21,6 +21,9 @@ from onevalue.client.streams.sse import EVENTS
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.types import Rng
 
+OVERDUE_ATTEMPTS_MAX = 8
+"""For each URL. No timeout ends a thread that hangs in OpenSSL, or on the disk that has the CA file."""
+
 
 @dataclass(frozen=True)
 class Received:
@@ -113,7 +116,7 @@ class Subscription:
         for url in itertools.cycle(urls):
             if self._is_closed:
                 break
-            if not self._is_resolving(url):  # under gevent, lookups would fill the application's thread pool
+            if self._may_try(url):
                 self._attempts.append(Attempt(self._nodes, url, self._finished.put))
                 self._attempts[-1].start(requests, urls)
             next_attempt_s = time.monotonic() + next(delays_s)
@@ -132,8 +135,11 @@ class Subscription:
                 next_attempt_s = min(next_attempt_s, time.monotonic() + pause_s)
         return None
 
-    def _is_resolving(self, url: str) -> bool:
-        return any(attempt.url == url and attempt.link.is_resolving for attempt in self._attempts)
+    def _may_try(self, url: str) -> bool:
+        attempts = [attempt for attempt in self._attempts if attempt.url == url]
+        if any(attempt.link.is_resolving for attempt in attempts):
+            return False  # under gevent, lookups would fill the application's thread pool
+        return sum(attempt.is_overdue for attempt in attempts) < OVERDUE_ATTEMPTS_MAX
 
     def _next_finished(self, timeout_s: float) -> Attempt | None:
         """Return the next open attempt that has a result; None after the timeout, or after `close`."""

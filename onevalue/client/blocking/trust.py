@@ -11,6 +11,7 @@ from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
 
+from onevalue.client.blocking.fork_safety import delaying_forks
 from onevalue.common.text.decoding import certificates_in
 
 CA_BUNDLE_SIZE_MAX = 16 << 20
@@ -53,7 +54,8 @@ def _context(certificates: str | None, _cache_key: object) -> ssl.SSLContext:
 def new_context(certificates: str | None) -> ssl.SSLContext:
     """Return a context that trusts only these certificates in PEM, or with None the system's trust store."""
     directory = _complete_system_directory() if certificates is None else None
-    context = ssl.create_default_context(cadata=certificates, capath=directory)
+    with delaying_forks():
+        context = ssl.create_default_context(cadata=certificates, capath=directory)
     # From Python 3.13, this flag rejects a CA without the keyUsage extension. `openssl req -x509` creates such
     # CAs by default, and nodes accept them.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT

@@ -117,7 +117,7 @@ class SeriesTests(SynchronousTestCase):
     def test_a_write_is_not_sent_on_a_connection_that_the_node_has_closed(self):
         self.send(READ)
         socket.socket.shutdown(self.node.served[0], socket.SHUT_WR)
-        select.select([http._SERIES[self.node.url]._idle[0].sock], [], [], PATIENCE_S)
+        select.select([http._SERIES[self.node.url]._idle[0].transport.sock], [], [], PATIENCE_S)
         assert self.send(WRITE).status == 200
         assert len(self.node.served) == 2
         assert self.node.connection_count == 2

@@ -20,7 +20,8 @@ from twisted.internet.threads import deferToThread
 from twisted.protocols.wire import Echo
 from twisted.trial.unittest import TestCase
 
-from onevalue.client.blocking.connecting import Deadline, connect
+from onevalue.client.blocking.connecting import connect
+from onevalue.client.blocking.transports import Deadline, TlsTransport
 from onevalue.common.security.expiry import DAY_S
 from onevalue.common.security.self_signed import new_certificate
 from onevalue.node.options.http_endpoint import endpoint_of
@@ -78,7 +79,7 @@ class CertificateMonitorTests(TestCase):
         self.monitor.startService()
         self.addCleanup(self.monitor.stopService)
 
-    async def connect(self, ca_file: Path) -> ssl.SSLSocket:
+    async def connect(self, ca_file: Path) -> TlsTransport:
         connection = await deferToThread(connect, self.url, Deadline(30), str(ca_file))
         self.addCleanup(connection.close)
         return connection
@@ -99,9 +100,9 @@ class CertificateMonitorTests(TestCase):
         self.install(self.authority.pair("new", HOST))
         await self.monitor.poll()
         after = await self.connect(self.authority.file)
-        assert after.getpeercert()["subject"] == ((("commonName", "new"),),)
-        before.sendall(b"x")
-        assert await deferToThread(before.recv, 1) == b"x"
+        assert after._tls.getpeercert()["subject"] == ((("commonName", "new"),),)
+        before.send(b"x", Deadline(30))
+        assert await deferToThread(before.receive, 1, Deadline(30)) == b"x"
 
     async def test_another_ca_of_the_same_name_waits_for_sighup(self) -> None:
         await self.start()
