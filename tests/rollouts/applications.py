@@ -75,6 +75,7 @@ class Application:
         is_named: whether it declares its name and selector.
         release: that of its client; None for the tree under test.
         life_s: after how long, at least, each process ends by itself.
+        has_one_host: whether all its replicas run in one pod.
     """
 
     kind: str
@@ -86,6 +87,7 @@ class Application:
     is_named: bool = True
     release: str | None = None
     life_s: float | None = None
+    has_one_host: bool = False
     variables: dict = field(default_factory=dict)
 
     @property

@@ -74,7 +74,8 @@ class RolledBack:
 
         require(lambda: not any(map(_runs_new_value, world.services())), "all programs read the old value")
         _check_members(world, has_new_value=False)
-        return f"rolled back after {took_s:.1f} s, {harmed} of {scenario.application.replicas} harmed"
+        size = len({replica.number for replica in world.own_replicas()})
+        return f"rolled back after {took_s:.1f} s, {harmed} of {size} harmed"
 
 
 def _confirmation(world):

@@ -16,6 +16,7 @@ from tests.rollouts.layouts import Layout
 from tests.rollouts.scenario import Scenario
 from tests.rollouts.steps import (
     AddAndRemoveReplica,
+    AddReplicasAt,
     AwaitCanary,
     EarlierAttempt,
     Idle,
@@ -26,6 +27,7 @@ from tests.rollouts.steps import (
     PartitionUntilProgramsMove,
     RestartMember,
     Retire,
+    SendTo,
     Start,
     StartProbes,
     StartWriter,
@@ -63,6 +65,18 @@ MISLEADING = (
         Application("script", BACKS_OFF, replicas=9, immune=3),
         CRASH,
         RolledBack(within_s=25, harmed_max=4),
+    ),
+    Scenario(
+        "two of a member's three programs crash, and restart outside its stage",
+        Layout.NAT,
+        Application("script", immune=1, has_one_host=True),
+        CRASH,
+        RolledBack(within_s=60, harmed_max=2),
+        first_members=("n1",),
+        before=(AddReplicasAt("n2", 3), AddReplicasAt("n3", 3), SendTo(("n2", "n3"))),
+        every_s=5,
+        options=("--stages", "n1,100%"),
+        why_no_ramp="a step reaches the programs of every member",
     ),
     Scenario(
         "a check passes, but the application is gone",

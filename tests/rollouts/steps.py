@@ -92,6 +92,29 @@ class AddAndRemoveReplica:
 
 
 @step
+class SendTo:
+    """Let NAT send new connections only to these members."""
+
+    names: tuple[str, ...]
+
+    def run(self, world):
+        world.send_to([world.members[name] for name in self.names])
+
+
+@step
+class AddReplicasAt:
+    """Start replicas at one member. NAT would spread those of one pod unevenly, because receipts take turns too."""
+
+    name: str
+    count: int
+
+    def run(self, world):
+        SendTo((self.name,)).run(world)
+        first = len(world.own_replicas())
+        world.add_replicas(world.scenario.application, range(first, first + self.count))
+
+
+@step
 class Migrate:
     """Run a script that has the application's name, until it ends."""
 

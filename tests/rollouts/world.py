@@ -75,6 +75,7 @@ class World:
             self.address_for_programs = ",".join(MEMBERS.values())
         self._began = time.monotonic()
         self._pod_numbers = count()
+        self._shared_pods = {}
         self._network = cleanup.enter_context(closing(Network()))
         self.operator = self._network.host(OPERATOR, "laptop")
         self.members = {}
@@ -126,9 +127,16 @@ class World:
             set_nat(self._network.router, members, is_staggered=True)
 
     def host_for(self, application, number):
-        """Return a member's host if every host has a node, and otherwise a new pod."""
+        """Return a member's host if every host has a node, and otherwise a pod."""
         if self.scenario.layout is Layout.HOSTS:
             return list(self.members.values())[number % len(self.members)].machine
+        if application.has_one_host:
+            if application.name not in self._shared_pods:
+                self._shared_pods[application.name] = self._new_pod(application)
+            return self._shared_pods[application.name]
+        return self._new_pod(application)
+
+    def _new_pod(self, application):
         pod_number = next(self._pod_numbers)
         return self._network.host(POD_ADDRESSES[pod_number], f"{application.name}-{pod_number + 1}")
 

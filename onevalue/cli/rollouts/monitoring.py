@@ -106,8 +106,12 @@ class ProgramMonitor:
 
     def require_witnesses(self, first: Selection, reporting: frozenset[str]) -> None:
         """Raise UsageError unless a check, a report or a program can prove the first stage."""
-        if not self._judge.has_checks and reporting.isdisjoint(first.on) and not self._judge.would_be_tried(first):
-            raise UsageError(_UNNOTICED)
+        if self._judge.has_checks or not reporting.isdisjoint(first.on) or self._judge.would_be_tried(first):
+            return
+        for name in sorted(self._hosts):
+            if self._judge.would_be_tried(Selection((name,))):  # a load balancer can leave a node without programs
+                raise UsageError(printable(f"{_UNNOTICED}. Or begin --stages with {name}, which has such a program"))
+        raise UsageError(_UNNOTICED)
 
     def start(self) -> None:
         """Take the last look before the first stage."""

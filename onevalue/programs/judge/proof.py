@@ -17,6 +17,7 @@ class Doubt(StrEnum):
     SILENT = "does not respond"
     FAILING = "exits more often than usual"
     MOVED = "has left the stage"
+    ESCAPED = "exited on getting it, and restarted outside the stage"
     UNTRIED = "has not run with it for long enough"
     DUE = "has yet to respond"  # as at the end of every stage, until the next probe
 
@@ -30,9 +31,29 @@ def doubt_about(history: History) -> Doubt | None:
         return None  # a later stage reaches it
     if history.awaited(history.whole):
         return Doubt.AWAITED
-    if any(map(_is_failing, history.per_entry_point())):
-        return Doubt.FAILING
-    return _doubt_about_running(history)
+    return _doubt_about_exits(history) or _doubt_about_running(history)
+
+
+def _doubt_about_exits(history: History) -> Doubt | None:
+    for own in history.per_entry_point():
+        if _is_failing(own):
+            return Doubt.FAILING
+        if _has_escaped(own):
+            return Doubt.ESCAPED
+    return None
+
+
+def _has_escaped(history: History) -> bool:
+    # A stage selects m1, and crashes two of its three programs. A balancer sends their successors to m2, where they get
+    # the old value. No replica is short of programs and none loops, but the survivor alone must not prove the change.
+    began_s = history.terms.began_s
+    reached = [run for run in history.added_runs if run.changed_s == began_s]
+    exited = sum(run.has_failed_within(AT_ONCE_S) for run in reached)
+    if exited <= UNUSUAL_FACTOR * history.usual_rate * AT_ONCE_S * len(reached):
+        return False
+    unreplaced = len(reached) - sum(run.ended_s == inf for run in history.added_runs)
+    started_outside = sum(run.began_s > began_s and run.changed_s == inf for run in history.runs)
+    return 2 * min(exited, unreplaced, started_outside) >= len(reached)
 
 
 def _doubt_about_running(history: History) -> Doubt | None:

@@ -6,6 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.features.rollouts.node_judge import UNWATCHED_AFTER_S
 from onevalue.features.rollouts.stream_updates import UpdateQuery
 from onevalue.features.rollouts.wording import stage_text
+from onevalue.programs.judge.proof import Doubt
 from onevalue.programs.streams.records import Application, Traits
 from tests.support.cli.fleet_command import FleetCommand, RespondingProgram
 from tests.support.golden import check_wording
@@ -230,6 +231,30 @@ class VerdictTests(FleetTestCase):
             assert "restarted 3 times" in self.command.watch(1)
             self.command.roll_back()
             self.roll_out()
+
+
+@pytest.mark.thorough
+class BalancerTests(FleetTestCase):
+    """A stage selects the first member. Two of its three programs crash, and reconnect to the other members."""
+
+    def check_the_survivor_proves_nothing(self, hosts):
+        programs = [self.start(host, index % 3) for index, host in enumerate(hosts)]
+        command = FleetCommand(self.cluster, NEW, every_s=5)
+        command.begin(0, named=command.hosts[:1])
+        for member, victim in enumerate(canaries(programs)[1:], start=1):
+            victim.exit()
+            self.start(victim.host, member)
+        command.watch(12)
+        assert command.missing_proof() == f"api {Doubt.ESCAPED}"
+
+    def test_programs_on_one_host(self):
+        self.check_the_survivor_proves_nothing(["web"] * 9)
+
+    def test_programs_that_name_no_host(self):
+        self.check_the_survivor_proves_nothing([""] * 9)
+
+    def test_programs_on_hosts_of_their_own(self):
+        self.check_the_survivor_proves_nothing([f"web-{index}" for index in range(9)])
 
 
 class StreamUpdateTests(FleetTestCase):

@@ -40,7 +40,9 @@ class MonitorTests(RampTestCase):
         self.options = []
         self.cluster.connect(1, address="")
         self.cluster.run_for(30)
-        assert self.roll_out(first=2)[0] == Exit.USAGE
+        status, err = self.roll_out(first=2)
+        assert status == Exit.USAGE
+        assert f"--stages with {self.cluster.hosts[1].name}," in err
         assert self.roll_out(first=1)[0] == Exit.DONE
 
     def test_a_node_that_sends_no_streams_is_named_and_not_awaited(self):

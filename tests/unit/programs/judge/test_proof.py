@@ -35,6 +35,21 @@ class ProofTests(SynchronousTestCase):
         assert judged(runs, 82.9).doubt is Doubt.AWAITED
         assert passes(runs, 83)
 
+    def test_fewer_than_half_may_exit_at_once_and_restart_without_the_change(self):
+        runs = [new("a", ended_s=3), old("a", 4), new("b")]
+        assert judged(runs, 70, share=0).doubt is Doubt.ESCAPED
+        assert passes([*runs, new("c")], 70, share=0)
+
+    def test_a_later_restart_without_the_change_is_taken_for_a_deployment(self):
+        assert passes([new("a", ended_s=3.1), old("a", 4), new("b")], 70, share=0)
+
+    def test_a_program_that_joins_the_stage_makes_up_for_such_a_restart(self):
+        assert passes([new("a", ended_s=3), old("a", 4), new("b"), new("c", 5)], 70, share=0)
+
+    def test_workers_that_are_often_recycled_may_restart_without_the_change(self):
+        past = repeated(old, "a", range(-900, -4, 4), 4)
+        assert passes([*past, new("a", -2, 2), old("a", 2), new("b")], 70, share=0)
+
     def test_a_new_replica_ends_the_wait(self):
         assert passes([new("a", ended_s=20), new("b", 70), *many(new, "web", 4)], 81)
 
