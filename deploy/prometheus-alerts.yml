@@ -198,6 +198,7 @@ groups:
 
       - alert: OneValueHostUnhealthy
         # Whatever makes `onevalue status --check` exit with 1, unless a more specific alert pages for this host.
+        # The metric leaves out suspected crash loops.
         expr: |
           onevalue_troubles{where="here"} > 0
           unless on (job, instance) ALERTS{severity="page", alertname!="OneValueHostUnhealthy"}

@@ -61,7 +61,7 @@ class HostStatus:
     Attributes:
         problem: why the node cannot write to disk; "" if it reports no disk problem.
         warning: any other problem, worded to name the host; "" if there is none.
-        advisory: the first of its warnings that fail no health check; "" if there is none, or no room.
+        advisory: the first of its warnings; "" if there is none, or no room.
         held_s: how long the node has had its state; None if not reported.
         rollout: the id of the rollout whose new value this host serves, or that has failed here; "" if there is none.
             If the query names a ramp's step, this and `works` are about that step.

@@ -2,10 +2,10 @@
 
 The judge of rollouts decides what is a loop and what is a job, with the write as one stage that reaches everyone. Its
 other rules do not apply: programs are stopped all day, and some write always came before. No node learns why a program
-has exited, so the result is a guess, and fails no health check.
+has exited, so the result is a guess. It fails the health check only if the evidence is strong, and never pages.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from math import inf
 from operator import attrgetter
@@ -34,24 +34,42 @@ STABLE_FACTOR: Final = 3
 
 
 class _Loop(NamedTuple):
-    """`delay_s` is the time from the write to the first exit, and `members` have served the programs that exited."""
+    """The restarts of one application since a write.
+
+    Attributes:
+        delay_s: the time from the write to the first exit.
+        was_running: whether a program had run before the write for much longer than its replacements do.
+        members: those that have served the programs that exited.
+    """
 
     write: SeenWrite
     replica: str
     delay_s: float
     stable_s: float
+    was_running: bool
+    is_reverted: bool = False
     restarts: int = 0
     members: frozenset[str] = frozenset()
 
+    @property
+    def suggests_undo(self) -> bool:
+        is_first_exit_late = self.delay_s > SOON_S  # some write precedes any exit, so this one is probably unrelated
+        return not (self.write.may_be_kill_switch or self.is_reverted or is_first_exit_late)
+
+    @property
+    def fails_check(self) -> bool:
+        return self.was_running and self.suggests_undo
+
 
 class CrashLoops:
-    """The caller calls `tick` regularly while `needs_ticks` is true. `advisories` only reads the last result."""
+    """The caller calls `tick` regularly while `needs_ticks` is true. The reports only read the last result."""
 
     def __init__(
         self, seconds: Callable[[], float], wall_clock: Callable[[], float], store: Store, table: StreamTable
     ) -> None:
         self._seconds = seconds
         self._wall_clock = wall_clock
+        self._store = store
         self._host = store.host
         self._table = table
         self._log = WriteLog()
@@ -66,9 +84,16 @@ class CrashLoops:
         return bool(self._log.writes or self._loops)
 
     def advisories(self) -> list[Problem]:
+        return self._describe(self._loops)
+
+    def problems(self) -> list[Problem]:
+        """Describe the loops that also fail the health check. A script may react by undoing the write."""
+        return self._describe({application: loop for application, loop in self._loops.items() if loop.fails_check})
+
+    def _describe(self, loops: Mapping[Application, _Loop]) -> list[Problem]:
         """Describe the first few loops. One at a single other member is left to that member, which reports it."""
-        advisories = []
-        for (name, _), loop in self._loops.items():
+        problems = []
+        for (name, _), loop in loops.items():
             tag = loop.write.tag
             evidence = f"{loop.write.summary}, {loop.delay_s:.1f} s before the first exit"
             text = (
@@ -76,10 +101,10 @@ class CrashLoops:
             )
             remedy = _remedy(name, loop)
             if loop.members == {self._host}:
-                advisories.append(Problem(text, remedy, here=True))
+                problems.append(Problem(text, remedy, here=True, is_guess=True))
             elif len(loop.members) > 1:
-                advisories.append(SharedProblem(text, remedy, here=self._host in loop.members))
-        return advisories[:NAMED_MAX]
+                problems.append(SharedProblem(text, remedy, here=self._host in loop.members, is_guess=True))
+        return problems[:NAMED_MAX]
 
     def alarms(self) -> Iterator[Alarm]:
         for application in self._loops:
@@ -92,6 +117,11 @@ class CrashLoops:
     def _changed(self, change: Change) -> None:
         if not self._table.is_empty:
             self._log.record(change, self._seconds(), self._wall_clock())
+        for application, loop in self._loops.items():
+            self._loops[application] = self._noting_revert(loop)
+
+    def _noting_revert(self, loop: _Loop) -> _Loop:
+        return loop._replace(is_reverted=loop.write.is_reverted_in(self._store.current.value))
 
     def tick(self) -> None:
         now = self._seconds()
@@ -129,7 +159,7 @@ class CrashLoops:
         written_s = loop.write.time_s
         restarts = max(loop.restarts, len(_exits(runs, written_s)))
         members = {stream.member for stream in streams if has_failed(stream) and stream.ended_s >= written_s}
-        self._loops[application] = loop._replace(restarts=restarts, members=loop.members | members)
+        self._loops[application] = self._noting_revert(loop._replace(restarts=restarts, members=loop.members | members))
 
     def _is_cured_by_rollback(self, loop: _Loop, runs: Sequence[Run], now: float) -> bool:
         # A stage crashes a program, but another team's write reaches it just before it exits, and gets the blame.
@@ -143,11 +173,10 @@ class CrashLoops:
 
 
 def _remedy(name: str, loop: _Loop) -> str:
-    write = loop.write
-    is_first_exit_late = loop.delay_s > SOON_S  # some write precedes any exit, so this one is probably unrelated
-    if write.may_be_kill_switch or is_first_exit_late:
-        return f"check its log. If these exits are normal: {dismiss_command(name)}"
-    return f"check its log. If that write is the cause: onevalue undo {write.tag} (if not: {dismiss_command(name)})"
+    dismiss = dismiss_command(name)
+    if loop.suggests_undo:
+        return f"check its log. If that write is the cause: onevalue undo {loop.write.tag} (if not: {dismiss})"
+    return f"check its log. If these exits are normal: {dismiss}"
 
 
 def _has_exited(run: Run) -> bool:
@@ -175,7 +204,8 @@ def _new_loop(runs: Sequence[Run], culprit: Callable[[Sequence[Run]], SeenWrite 
         if not write.tag:
             return None
         delay_s = _exits(runs, write.time_s)[0].ended_s - write.time_s
-        return _Loop(write, harm.replica, delay_s, max(STABLE_S, STABLE_FACTOR * crash_life_s))
+        stable_s = max(STABLE_S, STABLE_FACTOR * crash_life_s)
+        return _Loop(write, harm.replica, delay_s=delay_s, stable_s=stable_s, was_running=suspects is victims)
     return None
 
 

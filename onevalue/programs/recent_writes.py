@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 from onevalue.common.text.escaping import ellipsized, escape_controls
 from onevalue.common.text.wording import and_more
 from onevalue.document.diffs import Difference
-from onevalue.document.paths import path_text
-from onevalue.document.values import Value
+from onevalue.document.paths import Path, path_text, text_at
+from onevalue.document.values import Value, tag_of
 from onevalue.flags.controls import flag_around, is_off_in
 from onevalue.flags.export.selectors import selections
 from onevalue.flags.shapes import name_of
@@ -36,6 +36,8 @@ class SeenWrite(NamedTuple):
         roots: the first parts of the changed flags' names; None if it may have changed any flag.
         summary: such as ".shop.parser by ann".
         may_be_kill_switch: whether it turned a switch off, or has too many changes to check that.
+        paths: the keys that it changed; none if it may be a kill switch.
+        old_digest: of their values before the write.
     """
 
     time_s: float
@@ -44,6 +46,11 @@ class SeenWrite(NamedTuple):
     roots: frozenset[str] | None = None
     summary: str = ""
     may_be_kill_switch: bool = False
+    paths: tuple[Path, ...] = ()
+    old_digest: str = ""
+
+    def is_reverted_in(self, value: Value) -> bool:
+        return _digest(self.paths, value) == self.old_digest
 
     def may_reach(self, selector: str | None) -> bool:
         # `JudgedChange.reaches` is exact, but would keep two documents for each write.
@@ -79,8 +86,13 @@ class WriteLog:
                 self.rollbacks.append((self._rollout_began_s, now))
         elif differences := transition.differences:
             summary = _summary(differences, change.new.author or f"someone on {change.new.origin}")
-            may_kill = _may_be_kill_switch(change.old.value, change.new.value, differences)
-            self.writes.append(SeenWrite(now, transit_s, change.new.tag, _roots(differences), summary, may_kill))
+            write = SeenWrite(now, transit_s, change.new.tag, _roots(differences), summary)
+            if _may_be_kill_switch(change.old.value, change.new.value, differences):
+                write = write._replace(may_be_kill_switch=True)
+            else:
+                paths = tuple(difference.path for difference in differences)
+                write = write._replace(paths=paths, old_digest=_digest(paths, change.old.value))
+            self.writes.append(write)
 
     def forget_before(self, time_s: float) -> None:
         while self.writes and self.writes[0].time_s < time_s:
@@ -105,6 +117,10 @@ class WriteLog:
             if run.began_s <= writes[-1].time_s:
                 votes[writes[-1]] += 1
         return max(votes, key=lambda write: (votes[write], -write.time_s), default=None)
+
+
+def _digest(paths: Sequence[Path], value: Value) -> str:
+    return tag_of(b"\n".join(text_at(path, value) or b"" for path in paths))
 
 
 def _roots(differences: Sequence[Difference]) -> frozenset[str] | None:

@@ -136,7 +136,6 @@ def _details(document: Document, width: int | None = None) -> str:
 
 
 def _warnings(document: Document) -> list[str]:
-    """Describe what needs attention, but fails no health check."""
     lines = []
     for warning in document.get("warnings") or ():
         clauses = filter(None, (warning["text"], warning["mend"]))

@@ -10,12 +10,14 @@ class Problem(NamedTuple):
 
     Attributes:
         remedy: what to do. Empty if the problem resolves itself, or if `text` already says what to do.
+        is_guess: whether it may be a false alarm, which must page nobody. It needs a metric of its own.
     """
 
     text: str
     remedy: str = ""
     here: bool = False
     waits: bool = False
+    is_guess: bool = False
 
 
 class SharedProblem(Problem):

@@ -153,8 +153,9 @@ def _members(context: Context, figures: EngineFigures) -> Iterator[Metric]:
     problems = GaugeMetricFamily(
         "onevalue_troubles", "Known health problems, on this host or elsewhere.", labels=["where"]
     )
-    here = sum(problem.here for problem in health.problems)
-    yield _rows(problems, [(["here"], here), (["elsewhere"], len(health.problems) - here)])
+    certain = [problem for problem in health.problems if not problem.is_guess]
+    here = sum(problem.here for problem in certain)
+    yield _rows(problems, [(["here"], here), (["elsewhere"], len(certain) - here)])
     tally = context.program_count.own()
     yield _gauge("onevalue_programs", "Programs that confirm the values that this node streams.", tally.connected)
     overdue = len(context.programs.overdue())

@@ -421,7 +421,7 @@ def _fleet() -> Part:
 
 
 def warnings() -> Part:
-    return {"warnings": listed(record({"text": TEXT, "mend": TEXT}), description="these fail no health check")}
+    return {"warnings": listed(record({"text": TEXT, "mend": TEXT}), description="most fail no health check")}
 
 
 def shown() -> Part:

@@ -8,14 +8,17 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import pytest
 import pytest_twisted
 
+from onevalue.cli.subcommand import Exit
 from tests.lab.command_process import run
 from tests.lab.processes import Process
 from tests.lab.programs import FRAGILE, LIKE_SYSTEMD_S, python_program
 from tests.lab.releases import code_of, commit_of
 from tests.lab.sandbox import SEEN_WITHIN_S
-from tests.support.waiting import eventually
+from tests.support.waiting import eventually, pause
 
 pytestmark = pytest.mark.clients
+
+RUNNING_S = 5  # much longer than a program lives that crashes on reading
 
 ROLLOUT_TIME_MAX_S = 120
 
@@ -59,6 +62,7 @@ async def test_a_plain_write_that_crashes_a_program_is_named_and_stays(sandbox):
         canary, peer = fleet.nodes
         await fleet.serve(canary.host)
         await fleet.counts(1)
+        await pause(RUNNING_S)
         written = (await peer.call("PATCH", "/v1/value", data=b'{"shop": {"parser": "crash"}}')).json()
 
         async def warning():
@@ -69,6 +73,16 @@ async def test_a_plain_write_that_crashes_a_program_is_named_and_stays(sandbox):
         assert "program checkout-api on n1 has restarted" in line
         assert written["tag"] in line
         assert json.loads(await canary.get()) == {"shop": {"parser": "crash"}}
+
+        async def check(node):
+            status, _, _ = await run(node, sandbox, "status", "--check")
+            return status
+
+        assert await check(canary) == Exit.ERROR
+        assert await check(peer) == Exit.OTHERS
+        status, _, errors = await run(canary, sandbox, "undo", written["tag"], "--yes")
+        assert status == Exit.DONE, errors
+        assert await check(canary) == Exit.DONE
 
 
 @pytest.mark.extended

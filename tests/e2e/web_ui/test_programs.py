@@ -21,7 +21,7 @@ import os, time, onevalue
 for _ in range(6):
     if os.fork() == 0:
         flags = onevalue.watch(name="worker")
-        while flags.get("pay.retries", 0) != 9:
+        while flags.enabled("pay.wallet"):
             time.sleep(0.05)
         time.sleep(0.3)  # for its receipt
         os._exit(1)
@@ -75,15 +75,16 @@ async def test_the_last_program_disconnects(sandbox, browser):
 @pytest_twisted.ensureDeferred
 async def test_a_suspected_crash_loop_is_a_folded_warning(sandbox, browser):
     (node,), page = await shop(sandbox, 1), Switchboard(browser)
+    await patch(node, {"pay": {"wallet": True}})
     command = [sys.executable, "-c", CRASHING_WORKERS]
     program = Process("program", command, {"ONEVALUE_URL": node.url}, sandbox.directory)
     try:
         browser.open(node.url, 390, touch=True)
         await page.until("document.getElementById('programs').textContent.includes('1 of 1')", within_s=20)
-        await patch(node, {"pay": {"retries": 9}})
+        await patch(node, {"pay": {"wallet": False}})  # a kill switch never makes the cluster unhealthy
         await page.shows("#warnings-summary", "Warning: program worker", 30)
         await page.shows("#now[data-level=good]")
-        assert "undo" not in page.get("#warnings", "innerText")
+        assert "dismiss" not in page.get("#warnings", "innerText")
         assert browser.overflow() == 0
         assert violations(browser) == []
         await page.tap("#warnings-summary")

@@ -71,6 +71,9 @@ class PlainWriteTests(ProgramsTestCase):
         self.wait(1)
         return [warning.text for warning in self.node.context.health.advisories()]
 
+    def problems(self):
+        return [problem["text"] for problem in self.node.get("/v1/status").json["health"]["troubles"]]
+
     def test_the_write_before_a_crash_loop_is_named_and_stays(self):
         program = self.start()
         self.write(search=0)
@@ -106,7 +109,39 @@ class PlainWriteTests(ProgramsTestCase):
         flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
         assert "undo" not in self.remedy_after(flag, {"defaultVariant": "off"})
 
-    def test_a_crash_loop_has_a_metric_and_fails_no_check(self):
+    def test_a_fatal_write_fails_the_check_and_stays_a_warning(self):
+        self.remedy_after(1, 2)
+        [warning] = self.warnings()
+        assert self.problems() == [warning]
+
+    def test_a_kill_switch_fails_no_check(self):
+        self.remedy_after(old=True, new=False, banner="sorry")
+        assert not self.problems()
+
+    def test_the_check_passes_as_soon_as_all_keys_are_reverted(self):
+        self.remedy_after(1, 2, banner="new")
+        self.write(banner=None, search=1)
+        assert self.problems()
+        self.write(checkout=1)
+        assert not self.problems()
+        [warning] = self.node.context.health.advisories()
+        assert "undo" not in warning.remedy
+
+    def test_the_check_fails_again_if_the_fatal_value_returns(self):
+        self.remedy_after(1, 2)
+        self.write(checkout=1)
+        self.write(checkout=2)
+        assert self.problems()
+
+    def test_a_write_that_was_reverted_before_the_loop_was_found_fails_no_check(self):
+        old = self.value["release"]
+        program = self.crash_after_a_write(2)
+        self.write(release=old)
+        self.crash(program, 4)
+        assert self.warnings()
+        assert not self.problems()
+
+    def test_a_crash_loop_counts_only_in_its_own_metric(self):
         self.remedy_after(1, 2)
         metrics = self.node.get("/metrics").body
         assert b'onevalue_troubles{where="here"} 0.0' in metrics
@@ -121,6 +156,7 @@ class PlainWriteTests(ProgramsTestCase):
         self.wait(1)
         [warning] = self.node.context.health.advisories()
         assert "undo" not in warning.remedy
+        assert not self.problems()
 
     def write_during_a_crashing_rollout(self):
         """Return the tag of another team's write, and the program that runs after the rollback."""
@@ -146,11 +182,12 @@ class PlainWriteTests(ProgramsTestCase):
         program.end()
         assert f"5 times since write {tag}" in self.warnings()[0]
 
-    def test_a_program_that_had_only_just_started_is_reported(self):
+    def test_a_program_that_had_only_just_started_is_only_a_warning(self):
         program = self.start()
         tag = self.write(release="bad")
         self.crash(program, 5)
         assert tag in self.warnings()[0]
+        assert not self.problems()
 
     def test_writes_outside_a_selector_are_not_blamed(self):
         program = self.start(selector="release")
@@ -314,7 +351,8 @@ class ClusterTests(SynchronousTestCase):
             status = cluster.status(member)
             [warning] = status["warnings"]
             assert f"4 times since write {cluster.parts(0).store.current.tag}" in warning
-            assert status["problems"] == []
+            [problem] = status["problems"]
+            assert cluster.parts(0).store.current.tag in problem
 
     def test_a_loop_that_a_balancer_spreads_over_members_is_found(self):
         self.check_each_member_reports_once([1, 2, 0, 1])

@@ -1,4 +1,4 @@
-// The warnings of `onevalue status`. They fail no health check, so they stay folded below the headline.
+// The warnings of `onevalue status`. They stay folded, because the headline has whatever fails the health check.
 
 import { byId, element, refresh, setText } from "./dom.js";
 import { counted, sentence } from "./words.js";
