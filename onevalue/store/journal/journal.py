@@ -33,6 +33,7 @@ from onevalue.common.types import Reactor
 from onevalue.store.journal.background_saves import BackgroundSaves, attributed
 from onevalue.store.journal.condition import JournalCondition
 from onevalue.store.journal.durable_waiters import DurableWaiters
+from onevalue.store.journal.history.pages import PagedRead, Pages
 from onevalue.store.journal.history.queries import read_history
 from onevalue.store.journal.history.read_limits import HistoryReads
 from onevalue.store.journal.records import (
@@ -252,7 +253,11 @@ class Journal:
         Fail with JournalError if too many reads are waiting, the file is unreadable, or the disk stalls for STALL_S.
         """
         limit = max(0, min(limit, self.history_max))
-        return self.read(lambda connection: read_history(connection, limit, max_generation, size_max))
+        return self.read_pages(lambda connection: read_history(connection, limit, max_generation, size_max))
+
+    def read_pages(self, reading: Callable[[sqlite3.Connection], PagedRead[T]]) -> Deferred[T]:
+        """Like `read`, but let commits go between the pages."""
+        return Deferred.fromCoroutine(Pages(reading).read_all(self.read))
 
     def read(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
         """Run a function on the SQLite connection in the journal's thread. The Deferred can fail as `history` does."""

@@ -84,7 +84,7 @@ class HistoryRoutes:
             return _whole_parts(await journal.history(limit, max_generation), journal.history_max)
         bound = GENERATION_MAX if max_generation is None else max_generation
         reading = partial(read_patched_history, limit=min(limit, journal.history_max), max_generation=bound)
-        return _patched_parts(await journal.read(reading), journal.history_max)
+        return _patched_parts(await journal.read_pages(reading), journal.history_max)
 
 
 @implementer(IPushProducer)

@@ -15,6 +15,15 @@ from onevalue.store.state import State
 from onevalue.store.store import Source
 
 
+def read_whole(paged_read):
+    """Run a `PagedRead` without a pause, and return its result."""
+    while True:
+        try:
+            next(paged_read)
+        except StopIteration as end:
+            return end.value
+
+
 class MemoryJournal(Journal):
     """The journal of a node with --no-journal. With `on_disk`, it claims to be persistent."""
 

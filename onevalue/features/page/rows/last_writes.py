@@ -21,6 +21,7 @@ from onevalue.features.page.rows.segments import prefixes
 from onevalue.flags.controls import flag_around, is_off_in
 from onevalue.flags.shapes import Kind, kind_of
 from onevalue.store.crdt.registers import changed_registers, value_at
+from onevalue.store.journal.history.pages import PagedRead
 from onevalue.store.journal.history.queries import HistoryRow, history_rows, place_of
 from onevalue.store.journal.history.stored_values import HistoryValues
 from onevalue.store.journal.journal import Journal
@@ -81,7 +82,7 @@ class LastWrites:
             if state.generation and journal.problem is None:
                 await journal.when_durable(state).addTimeout(READ_TIME_MAX_S, self._clock)
             read = partial(_read_writes, since=since, limit=unread + OVERLAP, limit_max=journal.history_max)
-            writes, offs = await journal.read(read).addTimeout(READ_TIME_MAX_S, self._clock)
+            writes, offs = await journal.read_pages(read).addTimeout(READ_TIME_MAX_S, self._clock)
             self._writes |= writes
             self._offs |= offs
             changed.update(writes, offs)
@@ -144,17 +145,18 @@ def _is_older_than_switch(state: State, flag: Path, switch: Path) -> bool:
 
 def _read_writes(
     connection: sqlite3.Connection, since: int | None, limit: int, limit_max: int
-) -> tuple[_Writes, _Offs]:
+) -> PagedRead[tuple[_Writes, _Offs]]:
     """Return the last change of each key and switch after the generation `since`. This runs in the journal's thread."""
-    rows = _newest_rows(connection, min(limit, limit_max))
+    rows = yield from _newest_rows(connection, min(limit, limit_max))
     if since is not None and rows and rows[-1].header.state.generation > since:  # more writes have arrived meanwhile
-        rows = _newest_rows(connection, min(limit + rows[-1].header.state.generation - since, limit_max))
+        rows = yield from _newest_rows(connection, min(limit + rows[-1].header.state.generation - since, limit_max))
     rows = [row for row in rows if row.header.source is not Source.COPY]
     states = (row.header.state for row in reversed(rows))
     messages = {(state.origin, int(state.generation)): state.message for state in states}
     writes: _Writes = {}
     offs: _Offs = {}
-    for entry, old, new in _changes_in(connection, rows):
+    values = HistoryValues(connection)
+    for entry, old, new in _changes_in(connection, rows, values):
         written: _Writes = {}
         flags: dict[Path, LastWrite] = {}
         for path in _written_keys(old, new):
@@ -169,6 +171,7 @@ def _read_writes(
         offs.update(_switchings(old, new, {flag: flags[flag] for flag in flags.keys() - offs.keys()}))
         if len(writes) > KEYS_READ_MAX:
             break
+        yield values.size
     return writes, offs
 
 
@@ -190,17 +193,22 @@ def _written_keys(old: Value, new: Value) -> Iterator[Path]:
             found += [((*path, name), child) for name, child in value.items()]
 
 
-def _newest_rows(connection: sqlite3.Connection, limit: int) -> list[HistoryRow]:
-    return sorted(history_rows(connection, limit), key=lambda row: place_of(row.header), reverse=True)
+def _newest_rows(connection: sqlite3.Connection, limit: int) -> PagedRead[list[HistoryRow]]:
+    rows = []
+    for row in history_rows(connection, limit):
+        rows.append(row)
+        yield 0
+    return sorted(rows, key=lambda row: place_of(row.header), reverse=True)
 
 
 def _changes_in(
-    connection: sqlite3.Connection, rows: Sequence[HistoryRow]
+    connection: sqlite3.Connection, rows: Sequence[HistoryRow], values: HistoryValues
 ) -> Iterator[tuple[HistoryEntry, Value, Value]]:
     """Yield each entry with the value before and after it, newest first. End at a damaged one, or at the size limit."""
-    values = HistoryValues(connection)
     with skipping_damage(connection):
         for row, earlier in zip_longest(rows, rows[1:]):
+            if values.is_pruned(min(row.number, (earlier or row).number)):
+                return
             new = plain(values.at(row.number))
             if earlier is not None:
                 yield row.header, plain(values.at(earlier.number)), new

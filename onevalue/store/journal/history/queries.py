@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from onevalue.document.patches import make_patch
 from onevalue.document.values import Value, canonical
+from onevalue.store.journal.history.pages import PagedRead
 from onevalue.store.journal.history.stored_values import HistoryValues
 from onevalue.store.journal.records import HISTORY_READ_SIZE_MAX, HistoryEntry
 from onevalue.store.journal.sqlite.rows import (
@@ -67,7 +68,7 @@ class SizeLimit:
 
 def read_history(
     connection: sqlite3.Connection, limit: int, max_generation: int | None = None, size_max: int | None = None
-) -> list[HistoryEntry]:
+) -> PagedRead[list[HistoryEntry]]:
     """Return the newest accepted states, newest first: at most `limit`, and the first that exceeds a `SizeLimit`.
 
     With `max_generation`, skip the later states, except those of a copied journal. Damaged entries are left out.
@@ -88,10 +89,11 @@ def read_history(
             entries.append(entry)
         if size_limit.is_exceeded(row.header.state.generation, size):
             break
+        yield size + values.size
     return sorted(entries, key=place_of, reverse=True)
 
 
-def read_patched_history(connection: sqlite3.Connection, limit: int, max_generation: int) -> PatchedHistory:
+def read_patched_history(connection: sqlite3.Connection, limit: int, max_generation: int) -> PagedRead[PatchedHistory]:
     """Return what `read_history` does, at the cost of the changes alone. A stored patch is passed on unchecked."""
     values = HistoryValues(connection)
     size_limit = SizeLimit(HISTORY_READ_SIZE_MAX)
@@ -116,6 +118,7 @@ def read_patched_history(connection: sqlite3.Connection, limit: int, max_generat
                 earlier.append((row, patch))
                 size += len(patch)
             last = row.number
+        yield size + values.size
     return PatchedHistory(newest, earlier, is_truncated=False)
 
 
@@ -127,7 +130,10 @@ def history_rows(connection: sqlite3.Connection, limit: int, max_generation: int
     copied = _last_copied(connection)
     query = "SELECT source, tag, generation, origin, time FROM history WHERE id = ?"
     for number in _history_ids(connection, limit, max_generation, copied):
-        [(source, tag, *header)] = connection.execute(query, (number,))
+        rows = connection.execute(query, (number,)).fetchall()
+        if not rows:  # a commit between two pages has pruned it
+            continue
+        [(source, tag, *header)] = rows
         with skipping_damage(connection):
             state = credit_of(header_in(header), tag)
             arrived_by = Source.COPY if number <= copied else Source(source)

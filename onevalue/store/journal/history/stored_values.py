@@ -87,6 +87,10 @@ class HistoryValues:
                 del self._kept[next(iter(self._kept))]
         return self._kept[number]
 
+    def is_pruned(self, number: int) -> bool:
+        """Return whether a commit between two pages has deleted a row. `at` would return a later row's value."""
+        return not self._connection.execute("SELECT 1 FROM history WHERE id = ?", (number,)).fetchall()
+
     def _rebuild(self, number: int) -> Value:
         patches: list[bytes] = []
         # An open cursor would block checkpoints.

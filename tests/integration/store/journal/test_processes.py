@@ -33,6 +33,7 @@ from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, Contents
 from onevalue.store.journal.sqlite.database import FILE_NAME, connect, open_file
 from onevalue.store.state import State
 from onevalue.store.store import Source
+from tests.support.store.journals import read_whole
 
 PROGRAM = Path(__file__).resolve()
 PROCESS_TIMEOUT_S = 60.0
@@ -149,7 +150,9 @@ class ProcessTests(SynchronousTestCase):
         assert contents.state is not None
         assert contents.state.generation >= acknowledged[-1]
         with closing(connect(self.path)) as connection:
-            kept = [entry.state.generation for entry in reversed(read_history(connection, HISTORY_MAX_DEFAULT))]
+            kept = [
+                entry.state.generation for entry in reversed(read_whole(read_history(connection, HISTORY_MAX_DEFAULT)))
+            ]
         assert kept == list(range(1, contents.state.generation + 1))[-HISTORY_MAX_DEFAULT:]
 
     @pytest.mark.slow
@@ -165,7 +168,7 @@ class ProcessTests(SynchronousTestCase):
             assert stored is not None
             assert stored.generation >= acknowledged[-1]
         with closing(connect(self.path)) as connection:
-            kept = [entry.state for entry in read_history(connection, HISTORY_MAX_DEFAULT)]
+            kept = [entry.state for entry in read_whole(read_history(connection, HISTORY_MAX_DEFAULT))]
         assert kept == [large_state(generation) for generation in range(stored.generation, 0, -1)][:HISTORY_MAX_DEFAULT]
 
     def test_another_process_is_refused(self) -> None:

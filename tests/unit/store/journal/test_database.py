@@ -35,6 +35,7 @@ from onevalue.store.journal.sqlite.database import FILE_NAME
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.environment.unprivileged import as_nobody
+from tests.support.store.journals import read_whole
 
 PAGE_SIZE = 4096
 
@@ -66,7 +67,7 @@ def read_generation(path: Path) -> int:
 
 def read_history(path: Path) -> list[HistoryEntry]:
     with closing(sqlite_file.connect(path)) as connection:
-        return history_queries.read_history(connection, 2 * HISTORY_MAX_DEFAULT)
+        return read_whole(history_queries.read_history(connection, 2 * HISTORY_MAX_DEFAULT))
 
 
 class DirectoryTestCase(SynchronousTestCase):

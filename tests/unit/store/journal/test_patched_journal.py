@@ -27,6 +27,7 @@ from onevalue.store.rollout_stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.skips import takes_long
+from tests.support.store.journals import read_whole
 
 LARGE = CausalContext(is_large=True)
 LEAVES = (None, True, False, 0, 1, 1.0, -0.0, "", "ä", [], [1], [0, 1, []], [None], {}, {"a": None}, {"a": {"b": 1}})
@@ -88,11 +89,11 @@ def facts(state):
 
 
 def listing(connection, limit, max_generation):
-    return [(facts(entry.state), entry.source) for entry in read_history(connection, limit, max_generation)]
+    return [(facts(entry.state), entry.source) for entry in read_whole(read_history(connection, limit, max_generation))]
 
 
 def patched_listing(connection, limit, max_generation):
-    newest, earlier, _ = read_patched_history(connection, limit, max_generation)
+    newest, earlier, _ = read_whole(read_patched_history(connection, limit, max_generation))
     entries = [newest] if newest else []
     for row, patch in earlier:
         whole = entries[-1].state.whole
@@ -111,7 +112,7 @@ class RolloutTests(SynchronousTestCase):
         new = {**old, "release": "v2"}
         commit(connection, large(1, staged(old, Stage(("n1",), new))))
         commit(connection, large(2, new))
-        past = read_history(connection, 2)[-1].state
+        past = read_whole(read_history(connection, 2))[-1].state
         assert past.newest == new
         assert past.newest["shop"] is past.value["shop"]
 
@@ -173,23 +174,27 @@ class StorageTests(SynchronousTestCase):
 
     def test_an_old_state_shares_what_has_not_changed(self):
         value = toggle(self.journal, flags(100), range(1, 11))
-        [oldest] = read_history(self.journal, 1, 1)
+        [oldest] = read_whole(read_history(self.journal, 1, 1))
         assert oldest.state.whole["flag_50"] is value["flag_50"]
 
     def test_a_read_has_a_write_and_its_predecessor_however_large(self):
         toggle(self.journal, flags(100), range(1, 11))
-        assert [entry.state.generation for entry in read_history(self.journal, 100, 7, size_max=1)] == [7, 6, 5]
+        assert [entry.state.generation for entry in read_whole(read_history(self.journal, 100, 7, size_max=1))] == [
+            7,
+            6,
+            5,
+        ]
 
     def test_writes_that_changed_nothing_do_not_fill_a_read(self):
         value = flags(100)
         commit(self.journal, *(large(generation, value) for generation in range(1, 31)))
-        assert len(read_history(self.journal, 100, size_max=2 * len(canonical(value)))) == 30
+        assert len(read_whole(read_history(self.journal, 100, size_max=2 * len(canonical(value))))) == 30
 
     def test_large_changes_are_pruned_by_size(self):
         self.journal.size_max = 500_000
         for generation in range(1, 31):
             commit(self.journal, large(generation, {"text": f"{generation:02}" * 20_000}))
-        kept = [entry.state.generation for entry in read_history(self.journal, 100)]
+        kept = [entry.state.generation for entry in read_whole(read_history(self.journal, 100))]
         assert used_size(self.journal) <= self.journal.size_max
         assert len(kept) > stored_values.ENTRIES_MIN
         assert kept == list(range(30, 30 - len(kept), -1))
@@ -215,7 +220,7 @@ class StorageTests(SynchronousTestCase):
         value = toggle(self.journal, flags(50), range(1, 6))
         self.journal.execute("UPDATE history SET value = ? WHERE generation = 5", (damage,))
         toggle(self.journal, value, [6, 7])
-        assert [entry.state.generation for entry in read_history(self.journal, 100)] == [7, 6]
+        assert [entry.state.generation for entry in read_whole(read_history(self.journal, 100))] == [7, 6]
 
 
 class FileTests(SynchronousTestCase):
