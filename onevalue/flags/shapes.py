@@ -157,6 +157,13 @@ def is_inside_segment(path: Path) -> bool:
     return "segments" in path[:-2]
 
 
+def segment_around(path: Path) -> Path | None:
+    """Return the path of the segment that a key is a part of, whether or not that segment exists."""
+    if not is_inside_segment(path):
+        return None
+    return path[: path.index("segments") + 2]
+
+
 def is_browser_entry(path: Path) -> bool:
     """Return whether a path is like `.shop.browser_flags.nav`, where `true` lists a name and is not a switch."""
     return path[-2:-1] == (BROWSER_FLAGS,)

@@ -18,7 +18,7 @@ from onevalue.simulation.cluster import Cluster, Settings
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.crdt.conflict_reports import conflict_reports
 from onevalue.store.journal.storage import MemoryStorage
-from onevalue.store.undo.planning import CannotUndoError, UnknownStateError
+from onevalue.store.undo.refusals import CannotUndoError, UnknownStateError
 from tests.simulation.seeds import parser_for, run_seeds, violation_of
 
 HOSTS = 3

@@ -54,6 +54,7 @@ from onevalue.document.paths import (
 )
 from onevalue.document.sharing import shared
 from onevalue.document.values import Value, is_same
+from onevalue.flags.kills import revived_flags
 from onevalue.flags.shapes import rule_around
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within
@@ -235,7 +236,8 @@ def _explaining_creation(change: Transition, path: Path) -> Iterator[None]:
     try:
         yield
     except RefusedError as error:
-        if error.status != 409 or not _is_creation(change, path):
+        is_killed = overlaps([path], map(path_of, error.document.get("killed", ())))
+        if error.status != 409 or is_killed or not _is_creation(change, path):
             raise
         name = printable(path_text(path))
         why = (
@@ -271,8 +273,10 @@ def _rebased(
         return None
     retry = replace(write, method="PUT", sent=value, makes=value, if_match=new.tag)
     # A patch cannot restore a TTL or a null, or end a rollout. The node can, but only for a whole write.
+    # Nor do a patch's conditions notice a second kill, which leaves the value as it is.
     is_whole_write = "before" in proposal
-    if "timers" in proposal or (is_whole_write and not retry.narrowed(new).if_keys):
+    needs_node = not retry.narrowed(new).if_keys or revived_flags(new.value, value)
+    if "timers" in proposal or (is_whole_write and needs_node):
         condition = new.tag if tag == new.tag else None  # the current tag may stand for another write later
         retry = replace(retry, method="POST /v1/undo", sent={"tag": tag}, if_match=condition)
     return retry, new

@@ -112,7 +112,7 @@ class Effect:
         if self.old is None:
             return False
         if self.new is None:
-            return _has_switch(self.old)  # even if it was off: the default in the code may be true
+            return has_switch(self.old)  # even if it was off: the default in the code may be true
         if is_on_for_anyone(self.old) and _loses_variants(self.old, self.new):
             return True
         return self.old.path != self.new.path or is_same(self.old.source, self.new.source)
@@ -401,7 +401,7 @@ def _of_definitions(old: ExportedFlag, new: ExportedFlag, before: _Flags, after:
 
 def _gives_boolean(flag: ExportedFlag) -> bool:
     if flag.kind is not FLAGD:
-        return _has_switch(flag)
+        return has_switch(flag)
     has_value = flag.definition["state"] == "ENABLED" and flag.definition["defaultVariant"] is not None
     return has_value and is_boolean(flag)
 
@@ -420,7 +420,7 @@ def _is_within(inner: ExportedFlag, outer: ExportedFlag) -> bool:
     return keeps_out_no_fewer and audience_is_within(inner.audience.included, outer.audience.included)
 
 
-def _has_switch(flag: ExportedFlag) -> bool:
+def has_switch(flag: ExportedFlag) -> bool:
     return flag.kind in {AUDIENCE, FLAGD} or (is_switch(flag.source) and not is_browser_entry(flag.path))
 
 

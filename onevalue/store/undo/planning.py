@@ -8,13 +8,13 @@ For a merged state, undo reverts the newest change, whichever side made it. Pass
 instead reverts what the history shows for that tag: everything that the other side brought to this node.
 """
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from itertools import pairwise
 
-from onevalue.common.errors import OneValueError, RemoteProtocolError
+from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
-from onevalue.document.diffs import Difference, MergeConflictError, differences, merged
-from onevalue.document.paths import ABSENT, Path, find, path_text, text_at
+from onevalue.document.diffs import MergeConflictError, differences, merged
+from onevalue.document.paths import Path, path_text, text_at, with_keys
 from onevalue.document.values import Value, is_same
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.attribution import credited_to, last_write
@@ -38,6 +38,8 @@ from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HistoryEntry
 from onevalue.store.rollout_stage import STAGE_PATH, is_same_stage
 from onevalue.store.state import EPOCH_SIZE, State, context_of, generation_of
 from onevalue.store.store import Store
+from onevalue.store.undo.later_writes import LaterWrites
+from onevalue.store.undo.refusals import CannotUndoError, UnknownStateError, untouched_keys
 from onevalue.store.undo.reversal import Reversal, is_passed_step, is_same_rollout, step_reversal
 from onevalue.store.undo.write_search import (
     ANY_VALUE,
@@ -51,35 +53,6 @@ from onevalue.store.undo.write_search import (
     states_with_overrides,
 )
 from onevalue.store.validation.rule_guards import partly_undone_rule
-
-CANDIDATES_MAX = 10  # the most states that an error suggests as alternatives
-
-
-class UnknownStateError(OneValueError):
-    """The history has no state with this tag."""
-
-
-class CannotUndoError(OneValueError):
-    """A write cannot be reverted automatically.
-
-    Args:
-        history: this node's states, newest first, beginning with the current state.
-
-    Attributes:
-        untouched: the previous value of each key that the write changed and no later write touched, by path. The
-            value is None if the key did not exist, or was null.
-        states: the write as "undoes", and its predecessor as "before", if there are untouched keys.
-        candidates: earlier states with distinct values that can be written instead, newest first.
-    """
-
-    def __init__(
-        self, message: str, history: Sequence[State], untouched: Mapping[str, Value] | None = None, **states: State
-    ) -> None:
-        super().__init__(message)
-        self.untouched = untouched or {}
-        self.states = states if untouched else {}
-        newest = {_text(state): state for state in reversed(history) if _text(state) != _text(history[0])}
-        self.candidates = sorted(newest.values(), reverse=True)[:CANDIDATES_MAX]
 
 
 class Undo:
@@ -120,7 +93,7 @@ class Undo:
             CannotUndoError: the preceding state is unknown, or a later write changed the same key.
             JournalError: the history cannot be read.
         """
-        entries = await self._journal.history(HISTORY_MAX_LIMIT)
+        entries = await self._entries()
         if tag is not None:
             try:
                 generation = generation_of(tag)
@@ -136,7 +109,7 @@ class Undo:
             return reversal
         incoming = _incoming_merge(tag, history, entries)
         if incoming is not None and await self._means_merge(*incoming, key, current):
-            return await self._reversal(current, *incoming, history)
+            return await self._reversal(*incoming, history, key)
         if tag is not None and key:
             write, before = await self._change_of(key, await self._tagged(tag, history), history, entries)
         elif tag in {None, current.tag} and current.is_merged:
@@ -149,7 +122,7 @@ class Undo:
             if write not in history and _is_step(before, write, current):
                 return Reversal(current, current, current.without_stage, current.value)
         _require_one_write(before, write, history)
-        return await self._reversal(current, write, before, history)
+        return await self._reversal(write, before, history, key)
 
     async def _means_merge(self, state: State, before: State, key: Path, current: State) -> bool:
         """Return whether to revert what a merge brought to this node, instead of one write."""
@@ -201,6 +174,16 @@ class Undo:
             write = before
         raise CannotUndoError(unknown, history)
 
+    async def _entries(self) -> list[HistoryEntry]:
+        """Return the history, including the writes that were committed between its pages."""
+        began = self._store.current
+        entries = await self._journal.history(HISTORY_MAX_LIMIT)
+        if self._store.current == began:
+            return entries
+        newest = await self._journal.history(self._store.current.generation - began.generation + WINDOW_LENGTH)
+        known = {entry.state.tag for entry in newest}
+        return newest + [entry for entry in entries if entry.state.tag not in known]
+
     async def _older(self, newest: Sequence[HistoryEntry], generation: int) -> list[HistoryEntry]:
         """Return the entries up to a generation that `newest` lacks. A read of large values ends early."""
         known = {entry.state.tag for entry in newest}
@@ -210,45 +193,31 @@ class Undo:
     async def _states_until(self, generation: int, limit: int = WINDOW_LENGTH) -> list[State]:
         return states_with_overrides(await self._journal.history(limit, generation))
 
-    async def _reversal(self, current: State, write: State, before: State, history: Sequence[State]) -> Reversal:
+    async def _reversal(self, write: State, before: State, history: Sequence[State], key: Path) -> Reversal:
+        current = history[0]
         is_layered = changes_overrides(before, write, current) and not is_passed_step(before, write, current)
         old, new, now = (Layers.of(state) if is_layered else Layers(state.value) for state in (before, write, current))
-        untouched = {} if is_layered else _untouched(differences(before.value, write.value), current.value)
+        later = LaterWrites(write, current, self._states_until)
         try:
             target = _with_shared_objects(old.permanent, new.permanent, now.permanent)
             layers = undone(old, new, now, merged(new.permanent, now.permanent, target), self._remaining_s)
         except MergeConflictError as error:
             what = "the document" if not error.path else path_text(error.path)
             why = f"{what} was changed again after {write.tag}"
-            raise CannotUndoError(why, history, untouched, undoes=write, before=before) from None
-        if layers.overrides == now.overrides and is_same(layers.permanent, now.permanent):
-            raise CannotUndoError(f"change {write.tag} has already been reverted or overwritten", history)
-        path = await self._reasserted_key(changed_registers(now.permanent, layers.permanent), write, current)
-        if path is not None:
-            who = current.view.stamp(path).author or "someone"
-            why = f"{who} wrote {path_text(path)} again after {write.tag}"
-            raise CannotUndoError(why, history, untouched, undoes=write, before=before)
-        _require_whole_rules(before, current, layers, history, is_layered=is_layered)
-        return Reversal(current, write, before, layers.visible, layers if is_layered else None)
-
-    async def _reasserted_key(self, paths: Iterable[Path], write: State, current: State) -> Path | None:
-        """Return one of these keys that a later write has named without changing it.
-
-        A write that changed the key back has undone the one before it, so writes can be undone in reverse order.
-        Neither a rollback counts, nor rewriting a document that is a single value: some programs do that every minute.
-        """
-        by_generation: dict[int, list[Path]] = {}
-        for path in paths:
-            stamp = current.view.stamp(path)
-            if path and stamp.writer and stamp.generation > write.generation and not stamp.clock:
-                by_generation.setdefault(stamp.generation, []).append(path)
-        for generation, named in by_generation.items():
-            earlier = await self._states_until(generation - 1)
-            before = max((state for state in earlier if state.generation > write.generation), default=write)
-            for path in named:
-                if register_text(before.view.permanent, path) == register_text(current.view.permanent, path):
-                    return path
-        return None
+        else:
+            result = layers if is_layered else _after_permanent_write(current, layers.visible)
+            why = await later.objection(result, changed_registers(now.permanent, layers.permanent), key)
+            if layers.overrides == now.overrides and is_same(layers.permanent, now.permanent):
+                why = f"change {write.tag} has already been reverted or overwritten"
+            if not why:
+                _require_whole_rules(before, result, history)
+                return Reversal(current, write, before, layers.visible, layers if is_layered else None)
+        # No alternative that the error offers may end a kill either.
+        written = differences(before.value, write.value)
+        reverted = with_keys(current.value, [(change.path, change.old) for change in written])
+        kills = await later.standing_kills(_after_permanent_write(current, reverted))
+        untouched = {} if is_layered else untouched_keys(written, current.value, kills)
+        raise CannotUndoError(why, history, untouched, kills, undoes=write, before=before)
 
     async def _newest_change(self, current: State, history: Sequence[State]) -> Reversal:
         context = context_of(current)
@@ -274,7 +243,7 @@ class Undo:
         if layers.overrides == now.overrides and is_same(layers.permanent, now.permanent):
             raise CannotUndoError("the newest write changed nothing; name a key or a tag", history)
         is_layered = bool(old.overrides or now.overrides)
-        _require_whole_rules(before, current, layers, history, is_layered=is_layered)
+        _require_whole_rules(before, layers, history)
         return Reversal(current, credited_to(current, newest), before, layers.visible, layers if is_layered else None)
 
     async def _last_change(self, current: State, history: Sequence[State]) -> tuple[State, State]:
@@ -312,14 +281,13 @@ class Undo:
         return before if before.context is not None else before.changed(context=own.context)
 
 
-def _require_whole_rules(
-    before: State, current: State, undone: Layers, history: Sequence[State], *, is_layered: bool
-) -> None:
-    now = Layers.of(current)
-    if not is_layered:  # it will be an ordinary permanent write
-        rest, patch = now.edit(undone.visible)
-        undone = Layers(overlay(rest.permanent, patch), rest.overrides)
-    if rule := partly_undone_rule(Layers.of(before), now, undone):
+def _after_permanent_write(current: State, value: Value) -> Layers:
+    rest, patch = Layers.of(current).edit(value)
+    return Layers(overlay(rest.permanent, patch), rest.overrides)
+
+
+def _require_whole_rules(before: State, undone: Layers, history: Sequence[State]) -> None:
+    if rule := partly_undone_rule(Layers.of(before), Layers.of(history[0]), undone):
         why = f"that would leave only a part of the rule {path_text(rule)}, which matches more users; edit or remove it"
         raise CannotUndoError(why, history)
 
@@ -405,7 +373,7 @@ def _incoming_merge(
 
 
 def _is_no_change(before: State, write: State, current: State) -> bool:
-    return _text(before) == _text(write) and not changes_overrides(before, write, current)
+    return before.without_stage.text == write.without_stage.text and not changes_overrides(before, write, current)
 
 
 def _with_shared_objects(before: Value, written: Value, current: Value) -> Value:
@@ -420,17 +388,6 @@ def _with_shared_objects(before: Value, written: Value, current: Value) -> Value
         name for name, value in written.items() if isinstance(value, dict) and isinstance(current.get(name), dict)
     )
     return {**{name: {} for name in objects if not is_same(written[name], current[name])}, **before}
-
-
-def _untouched(written: Iterable[Difference], current: Value) -> dict[str, Value]:
-    """Return the previous value of each key that a write changed and no later write touched, by path."""
-    kept = (change for change in written if is_same(find(current, change.path), change.new))
-    return {path_text(path): None if old is ABSENT else old for path, old, _ in kept}
-
-
-def _text(state: State) -> bytes:
-    """Return the JSON of the state's value, ignoring any rollout in progress."""
-    return state.without_stage.text
 
 
 def _largest(history: Sequence[State]) -> dict[int, State]:

@@ -102,7 +102,12 @@ def newest_stamp(state: State, key: Path) -> Stamp:
     return max(stamps, key=lambda stamp: (stamp.generation, stamp.key))
 
 
-def _stamps_within(state: State, key: Path) -> list[Stamp]:
+def stamps_by_key(state: State) -> list[tuple[Path, Stamp]]:
+    """Return the stamps of both the permanent keys and the overrides."""
     context = context_of(state)
     overrides = [(override.path, override.stamp) for override in context.overrides]
-    return [stamp for path, stamp in (*context.stamps.items(), *overrides) if path[: len(key)] == key]
+    return [*context.stamps.items(), *overrides]
+
+
+def _stamps_within(state: State, key: Path) -> list[Stamp]:
+    return [stamp for path, stamp in stamps_by_key(state) if path[: len(key)] == key]

@@ -202,7 +202,14 @@ def _value(value_size_max: int) -> Part:
                     "names": listed(TEXT, description="the path as a list"),
                     "change": words(("started", "extended", "shortened", "made_permanent", "ended")),
                 },
-                {"until": {**SECONDS, "description": "the new deadline, in seconds since 1970"}, "for_s": SECONDS},
+                {
+                    "until": {**SECONDS, "description": "the new deadline, in seconds since 1970"},
+                    "for_s": SECONDS,
+                    "replaces": record(
+                        {"author": TEXT, "until": SECONDS},
+                        description="the override that had the same value for longer",
+                    ),
+                },
             ),
             description="the keys whose TTL the write changes",
         ),
@@ -256,6 +263,7 @@ def _errors() -> Part:
             "undoes": {**ref("State"), "description": "with `parts`: the write that cannot be undone whole"},
             "before": {**ref("State"), "description": "with `parts`: the state before that write"},
             "candidates": listed(ref("State"), description="with /v1/undo: values that can be written again"),
+            "killed": listed(TEXT, description="internal: with /v1/undo, the flags that a later write keeps off"),
             "acks": ref("Acks"),
             "last_contact_s": ref("LastContact"),
         },

@@ -9,13 +9,14 @@ from twisted.web.iweb import IRequest
 from onevalue.common.errors import ConflictError, JournalError
 from onevalue.common.types import Generation
 from onevalue.document.encoding import encoded
-from onevalue.document.paths import Path, PathError, path_of
+from onevalue.document.paths import Path, PathError, path_of, path_text
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Condition, Store
 from onevalue.store.transition import timer_changes
-from onevalue.store.undo.planning import CannotUndoError, Undo, UnknownStateError
+from onevalue.store.undo.planning import Undo
+from onevalue.store.undo.refusals import CannotUndoError, UnknownStateError
 from onevalue.store.undo.reversal import Reversal
 from onevalue.store.writing.options import WriteOptions
 from onevalue.store.writing.writer import Writer
@@ -125,6 +126,8 @@ class UndoRoutes:
             raise ProblemError(404, str(error)) from None
         except CannotUndoError as error:
             extras = {"candidates": error.candidates, "parts": error.untouched, **error.states}
+            if error.killed:
+                extras["killed"] = [*map(path_text, error.killed)]
             raise ProblemError(409, str(error), extras=extras) from None
         except JournalError as error:
             raise ProblemError(503, str(error)) from None

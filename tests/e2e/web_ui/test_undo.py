@@ -38,6 +38,19 @@ async def test_the_history_undoes_one_write_of_another_host(sandbox: Sandbox, br
 
 
 @pytest_twisted.ensureDeferred
+async def test_an_undo_leaves_a_second_kill_alone(sandbox: Sandbox, browser: Browser) -> None:
+    [node] = await shop(sandbox)
+    page = Switchboard(browser)
+    await patch(node, {"shop": {"checkout": False}})
+    await patch(node, {"shop": {"checkout": False}})
+    browser.open(f"{node.url}/?view=history")
+    await page.click("#audit-entries li:nth-child(2) > button")
+    await page.shows("#writing-news", "wrote .shop.checkout again")
+    assert "Set the key" not in browser.script("return document.getElementById('writing-news').textContent")
+    assert page.is_locked("#writing-go")
+
+
+@pytest_twisted.ensureDeferred
 async def test_a_row_keeps_the_focus_and_explains_that_it_is_too_old(sandbox: Sandbox, browser: Browser) -> None:
     [node] = await shop(sandbox, options=["--history-max", "10"])
     page = Switchboard(browser)

@@ -80,6 +80,7 @@ export class Undo extends Proposal {
   /** The change cannot be undone on its own. List the earlier states, unless a revert would change other keys too. */
   async offer({ text, response }) {
     this.timers = this.byNode = undefined;
+    if (response.killed) return setText("writing-news", `Cannot undo this change: ${response.detail}.`);
     if (this.page.state.has_keys)
       return setText("writing-news", `Cannot undo this change: ${response.detail}. ${SET_KEY_HINT}`);
     if (!(await this.load())) return;

@@ -10,13 +10,8 @@ from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.state import EPOCH_SIZE, State, with_context
 from onevalue.store.store import Source, Store
-from onevalue.store.undo.planning import (
-    CANDIDATES_MAX,
-    CannotUndoError,
-    Undo,
-    UnknownStateError,
-    state_before,
-)
+from onevalue.store.undo.planning import Undo, state_before
+from onevalue.store.undo.refusals import CANDIDATES_MAX, CannotUndoError, UnknownStateError
 from onevalue.store.undo.reversal import Reversal
 from onevalue.store.undo.write_search import ANY_VALUE, QUERIES_MAX, WriteSearch
 from tests.support.golden import check_wording

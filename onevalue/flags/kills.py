@@ -1,0 +1,42 @@
+"""What counts as bringing a killed feature back.
+
+A kill is a write that takes a feature from users. It stands until someone means to give the feature back. `undo` and
+`apply` repeat a decision from the past, so both look here for the flags that they would give to anyone. For those
+flags an equal value proves nothing, and they must ask who wrote it (store/undo/later_writes.py and
+cli/apply/taken_back.py).
+"""
+
+from onevalue.document.paths import Path, leaves
+from onevalue.document.values import Value
+from onevalue.flags.controls import is_on, switch
+from onevalue.flags.export.exported_flag import ExportedFlag
+from onevalue.flags.export.partial_documents import around_changes
+from onevalue.flags.review.effects import Effect, flag_effects, has_switch, is_on_for_anyone
+from onevalue.flags.review.findings import Code
+
+
+def revived_flags(old: Value, new: Value) -> list[ExportedFlag]:
+    """Return the flags of `old` that `new` may give to users who do not have them."""
+    effects = filter(_gives, flag_effects(*around_changes(old, new)))
+    return [effect.old for effect in effects if effect.old is not None and has_switch(effect.old)]
+
+
+def gives_feature(old: Value, new: Value) -> bool:
+    """Like `revived_flags`, but a new flag counts, and a removed flag does not."""
+    effects = flag_effects(*around_changes(old, new))
+    return any(effect.new is not None and _gives(effect) for effect in effects)
+
+
+def _gives(effect: Effect) -> bool:
+    if effect.code is Code.WIDENS:
+        return True
+    if effect.old is None or not has_switch(effect.old) or is_on_for_anyone(effect.old):
+        return False
+    return effect.new is None or is_on_for_anyone(effect.new)  # without the flag, a program's default may be on
+
+
+def off_keys(flag: ExportedFlag) -> list[Path]:
+    """Return the keys that `flag off` writes, if the flag is off."""
+    if is_on(flag):
+        return []
+    return [path for path, _ in leaves(switch(flag, on=False), flag.path)]
