@@ -58,7 +58,7 @@ CONSTANTS = {
     "logged keys of a write": "features.audit.changes.KEYS_MAX",
     "logged bytes of a write": "features.audit.changes.WRITE_SIZE_MAX",
     "entries that `apply` searches for a cancelled job's write": "cli.apply.stale_base.ENTRIES_MAX",
-    "such lookups": "cli.apply.stale_base.LOOKUPS_MAX",
+    "such lookups": "cli.audit.past_writes.LOOKUPS_MAX",
     # Tokens
     "tokens in the token file": "common.security.tokens.TOKENS_MAX",
     "scoped tokens ever created": "features.tokens.ledger.ISSUED_MAX",

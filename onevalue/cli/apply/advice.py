@@ -1,4 +1,4 @@
-"""Say why a plan has conflicts or keeps part of an audience, and how to resolve that."""
+"""Say why a plan has conflicts or keeps a kill or part of an audience, and how to resolve that."""
 
 import shlex
 from collections.abc import Sequence
@@ -6,10 +6,18 @@ from collections.abc import Sequence
 from onevalue.cli.apply.cluster import Live
 from onevalue.cli.apply.plan import Action, Policy, Step, replaces_group
 from onevalue.cli.rollouts.runner import BACK
-from onevalue.cli.subcommand import printable
-from onevalue.document.paths import ABSENT, Path, find, path_text
+from onevalue.cli.subcommand import json_text, printable
+from onevalue.document.paths import ABSENT, Path, command_for, find, path_text, with_key
 from onevalue.document.values import Value, type_name
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, has_segment_form, is_audience_flag, is_rule_path
+from onevalue.flags.controls import flag_around, is_off_in
+from onevalue.flags.shapes import (
+    DISABLED_FOR,
+    ENABLED_FOR,
+    has_segment_form,
+    is_audience_flag,
+    is_inside_segment,
+    is_rule_path,
+)
 from onevalue.store.crdt.rebasing import overlaps
 
 
@@ -82,6 +90,24 @@ def _replacing_first(flags: Sequence[Path]) -> str:
         " To write the file's values anyway, first replace each of these flags. In one run for each line, add:"
     )
     return "\n".join([advice, *map(_replacing_line, flags)])
+
+
+def relaunch_note(steps: Sequence[Step], live: Live) -> str:
+    """Return a note about the keys that stay because their feature was killed, or ""."""
+    if not steps:
+        return ""
+    note = "onevalue: note: people have launched and then taken back what the file turns on. To relaunch it, run:"
+    commands = [_relaunch_command(step, live.reading.value) for step in steps]
+    return "\n  ".join([note, *commands]) + "\n"
+
+
+def _relaunch_command(step: Step, live: Value) -> str:
+    flag = flag_around(live, step.path)
+    is_switched_on = is_off_in(live, flag) and not is_off_in(with_key(live, step.path, step.file), flag)
+    if is_switched_on and type(step.live) is type(step.file) and not is_inside_segment(flag):
+        return f"onevalue flag {_argument(flag)} on"
+    text = "" if step.file is ABSENT else json_text(step.file)
+    return printable(command_for({step.path: text}))
 
 
 def kept_audience_note(steps: Sequence[Step], file: Value, at: Path) -> str:

@@ -2,7 +2,7 @@
 
 import shlex
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, TextIO
 
@@ -133,9 +133,14 @@ class Report:
 
 @dataclass(frozen=True, slots=True)
 class ReviewedReport(Report):
-    """The report of a plan that is to be written, unlike that of `diff`."""
+    """The report of a plan that is to be written, unlike that of `diff`.
+
+    Attributes:
+        taken_back: the keys that stay because the file would relaunch a killed feature with them.
+    """
 
     review: Review
+    taken_back: Collection[Path]
 
 
 def _in_file(step: Step) -> str:

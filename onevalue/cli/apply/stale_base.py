@@ -15,6 +15,7 @@ from urllib.parse import urlencode
 
 from onevalue.cli.apply.cluster import Live, last_writes
 from onevalue.cli.apply.plan import Step
+from onevalue.cli.audit.past_writes import LOOKUP_TIME_MAX_S, LOOKUPS_MAX
 from onevalue.cli.subcommand import printable
 from onevalue.client.blocking.nodes import Nodes
 from onevalue.client.responses import Document, document_of
@@ -25,15 +26,13 @@ from onevalue.document.values import Value, canonical
 from onevalue.flags.audiences.spellings import names_of
 from onevalue.store.crdt.registers import json_at, value_at
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
+from onevalue.store.writing.kinds import is_undo
 
 ENTRIES_MAX = 1000
 """The most audit entries to read in one query. With more, `apply` looks up each key that differs."""
 
-LOOKUPS_MAX = 50  # The most keys to query one by one. Each query reaches all hosts.
-LOOKUP_TIME_MAX_S = 10  # After this time, or LOOKUPS_MAX keys, `apply` uses the node's history for the remaining keys.
-
 _STAGE_PREFIX_SIZE = 33  # a rollout begins the message with "rollout: 2 of 30 hosts: "
-_MARK = re.compile(r"\(apply (?P<base>[0-9a-f]{8})\.\.(?P<file>[0-9a-f]{8})\)$")
+_MARK = re.compile(r"\(apply (?P<base>[0-9a-f]{8})\.\.(?P<file>[0-9a-f]{8})\)( \(.*\))?$")  # nodes add notes
 _LASTING_EVENTS = ("set", "promote", "permanent")
 
 
@@ -67,6 +66,11 @@ class Mark:
         """Return whether a write applied the file that is this base."""
         found = _MARK.search(message)
         return found is not None and found["file"] == self.base
+
+
+def is_from_pipeline(message: str) -> bool:
+    """Return whether `apply --base` made a write. The web UI's undo quotes the message of the write that it undoes."""
+    return _MARK.search(message) is not None and not is_undo(message)
 
 
 def _digest(document: Value, at: Path) -> str:

@@ -13,15 +13,16 @@ from onevalue.features.audit.records import Query
 FROM_HISTORY = "history"  # the `event` of these entries
 
 
-def entries_from_history(nodes: Nodes, hosts: Collection[str], query: Query) -> Iterator[Document]:
-    """Yield the changes that these hosts made, newest first."""
+def entries_from_history(nodes: Nodes, hosts: Collection[str] | None, query: Query) -> Iterator[Document]:
+    """Yield the changes that these hosts made, newest first. None means all hosts."""
     for reading, transition in History(nodes).transitions():
         writers = {path_of(change["path"]): change for change in reading.document.get("changes") or ()}
-        if transition.old is None or (reading.state.origin not in hosts and not writers):
+        is_wanted = hosts is None or reading.state.origin in hosts or writers
+        if transition.old is None or not is_wanted:
             continue
         for difference in reversed(changed_leaves(transition.differences)):
             entry = _entry(reading, difference, _writer_of(difference.path, writers) or reading.document)
-            if entry["host"] in hosts and query.selects(entry):
+            if (hosts is None or entry["host"] in hosts) and query.selects(entry):
                 yield entry
 
 

@@ -16,6 +16,7 @@ from onevalue.store.countdown import Countdown
 from onevalue.store.journal.journal import Journal
 from onevalue.store.state import context_of
 from onevalue.store.store import Store
+from onevalue.store.writing.kinds import EXPIRY_MESSAGE
 from onevalue.store.writing.options import WriteOptions
 from onevalue.store.writing.writer import Writer
 
@@ -67,7 +68,7 @@ class Expirer(Service):
             self._next_tick = self._reactor.callLater(max(0.0, turn - now), self._tick)
         for timer in expired:
             author = context_of(state).timers[timer].author
-            expiring = self._writer.expire(timer, WriteOptions(author=author, message="override expired"))
+            expiring = self._writer.expire(timer, WriteOptions(author=author, message=EXPIRY_MESSAGE))
             Deferred.fromCoroutine(expiring).addErrback(self._log_unexpected)
 
     def _log_unexpected(self, failure: Failure) -> None:

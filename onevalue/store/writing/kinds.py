@@ -10,6 +10,7 @@ UNDO_PREFIX = "undo of "
 ROLLBACK_PREFIX = "rollout taken back: "
 RAMP_ROLLBACK_PREFIX = "ramp rolled back: "
 RESTORE_MARK = "restored the backup"  # follows the user's own message, if there is one
+EXPIRY_MESSAGE = "override expired"
 _TTL_MARK = re.compile(r"\(for \d[^()]*\)$")
 
 

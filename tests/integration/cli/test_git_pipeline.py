@@ -176,6 +176,17 @@ class PipelineTests(CommandTestCase):
             assert self.job(0) == 1
             assert self.settings["checkout"] is False
 
+    def test_a_late_job_leaves_a_killed_launch_off(self):
+        self.start()
+        self.commit(SWITCHED_OFF)
+        assert self.job(1) == 0
+        self.edit("checkout", True)
+        self.commit({**FIRST, "rps": 25})
+        self.edit("checkout", False)
+        assert self.job(2) == 0, self.output
+        assert self.settings == {**SWITCHED_OFF, "rps": 25}
+        assert "onevalue flag .shop.checkout on" in self.output
+
     def succeed(self, directory, script):
         assert self.shell(directory, script) == 0, self.output
         return self.output
