@@ -17,7 +17,7 @@ from onevalue.common.errors import ForbiddenError, InputError, NoJsonError, Sche
 from onevalue.common.scheduling.scheduler import TimeSlices
 from onevalue.document.diffs import Difference, differences, within_lists
 from onevalue.document.key_tags import key_tags
-from onevalue.document.paths import ABSENT, Path, PathError, leaves, patched, path_of, path_text
+from onevalue.document.paths import ABSENT, Path, PathError, find, leaves, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
 from onevalue.features.page.edits.confirmations import serialize_review
 from onevalue.features.page.edits.exception_edits import EXCEPTION_ACTIONS, plan_exception, plan_removal
@@ -37,7 +37,7 @@ from onevalue.flags.export.exported_document import export
 from onevalue.flags.review.change_review import Asked
 from onevalue.flags.rule_edits import require_existing_rules
 from onevalue.flags.shapes import Kind
-from onevalue.flags.switching import why_still_on
+from onevalue.flags.switching import depends_on_rules, why_still_on
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.registers import is_within, value_at
 from onevalue.store.journal.journal import Journal
@@ -308,7 +308,9 @@ def _plan(state: State, path: Path, action: str, text: str, base: str | None) ->
     if action == "set" and base is not None:
         patch, overwritten = _edit(state, path, base, text)
         keys = map(path_text, overwritten[:DIFFERENCES_SHOWN_MAX])
-        return Plan(patch), [f"this overwrites someone's change of {key}" for key in keys]
+        # A flag in flagd's format is turned off in its rules, so new rules would overwrite a kill since the preview.
+        read = (path,) if depends_on_rules(find(patch, path, None)) else ()
+        return Plan(patch, read=read), [f"this overwrites someone's change of {key}" for key in keys]
     return Plan(_patch_for(state, path, action, text)), []
 
 

@@ -76,6 +76,13 @@ class PreviewTests(SynchronousTestCase):
         found = self.node.preview("set", ".shop", json.dumps(dict.fromkeys(range(50), 1))).json
         assert (len(found["differences"]), found["differences_count"]) == (DIFFERENCES_SHOWN_MAX, 52)
 
+    def test_new_rules_do_not_overwrite_a_kill_since_their_preview(self):
+        node = PageNode({"flags": {"f": RULES}})
+        edited = {**RULES, "targeting": {"if": [{"var": "staff"}, "on", "off"]}}
+        preview = node.preview("set", ".flags.f", json.dumps(edited), base=json.dumps(RULES)).json
+        node.change("off", ".flags.f")
+        assert node.write_reviewed(preview) == 412
+
     def test_only_a_change_of_its_keys_ends_a_rollout(self):
         self.node.write("PUT", {"id": "r", "on": ["n1"], "next": {**self.node.value, "on": False}}, "/v1/rollout")
         assert self.node.preview("off", ".on").json["ends_rollout"]
