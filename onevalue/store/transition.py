@@ -22,6 +22,7 @@ class TimerChange(NamedTuple):
     old: Timer | None
     new: Timer | None
     keeps_value: bool
+    old_author: str
 
 
 @dataclass(frozen=True)
@@ -99,7 +100,10 @@ def timer_changes(base: State, state: State) -> list[TimerChange]:
         {(override.path, override.timer) for override in context_of(side).overrides} for side in (base, state)
     )
     old, new = (dict(sorted(timers, key=lambda pair: pair[1].until)) for timers in (before - after, after - before))
-    return [
-        TimerChange(path, old.get(path), new.get(path), json_at(base.value, path) == json_at(state.value, path))
-        for path in sorted(old | new)
-    ]
+    stamps = context_of(base).timers
+    changes = []
+    for path in sorted(old | new):
+        keeps_value = json_at(base.value, path) == json_at(state.value, path)
+        old_author = stamps[old[path]].author if path in old else ""
+        changes.append(TimerChange(path, old.get(path), new.get(path), keeps_value, old_author))
+    return changes

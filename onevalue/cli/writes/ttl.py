@@ -47,6 +47,9 @@ def timer_lines(timers: Sequence[Document]) -> list[str]:
         deadline = ""
         if "until" in timer:
             deadline = f": expires at {utc(timer['until'])} (in {span(timer.get('for_s'))})"
+        if replaced := timer.get("replaces"):
+            earlier = f"{cell(replaced['author'])} had set it until {utc(replaced['until'])}"
+            deadline += f". Warning: {earlier}, and that override does not return"
         template = _CHANGES.get(str(timer.get("change")), "TTL changed for {}")
         outcomes.setdefault((template, deadline), []).append(cell(timer.get("path")))
     lines = []

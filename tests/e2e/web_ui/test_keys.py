@@ -187,6 +187,10 @@ async def test_overrides_and_rollouts_are_badges(sandbox: Sandbox, browser: Brow
     await page.shows("#change-override", "instead of")
     await page.confirm()
     await page.shows("#temporary", "4:14:")  # added to the time that was left
+    await page.click(switch(".shop.checkout"))
+    page.choose("#change-for", "15 minutes")
+    await page.shows("#change-override", "This shortens the override that")
+    await page.click("#change-cancel")
     await page.click("[aria-label='Make permanent: shop.checkout']")
     await page.confirm()
     await page.lacks("#temporary")

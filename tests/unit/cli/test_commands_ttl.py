@@ -1,6 +1,7 @@
 """Test what `set` and `undo` do to TTLs, and what they say about it."""
 
 import json
+import re
 import shlex
 import time
 
@@ -83,6 +84,13 @@ class SetTests(TtlTestCase):
         ):
             assert notice in self.ok("set", *words)
         assert (self.ok("set", '.x="a"'), self.after(7200)) == ("", "a")
+
+    def test_a_shorter_ttl_names_the_override_that_it_replaces(self) -> None:
+        self.environ["SUDO_USER"] = "ann"
+        self.ok("set", ".x=false", "--for", "1h")
+        deadline = re.search(r"expires at (\S+) \(in 4 h\)$", self.ok("flag", ".x", "off", "--for", "4h"))[1]
+        self.environ["SUDO_USER"] = "job"
+        assert re.search(f"Warning: ann@.* until {deadline}", self.ok("flag", ".x", "off", "--for", "2s"))
 
     def test_a_new_deadline_is_not_called_no_change(self) -> None:
         self.ok("set", '.x="a"', "--for", "1h")

@@ -236,7 +236,9 @@ export class Change {
     if (forS === 0) return "This key has an override. Without a duration, your change is permanent.";
     const before = clock(override.until, page.now());
     const after = clock(page.now() + forS, page.now());
-    return `The override will expire at ${after} instead of ${before}.`;
+    const effect = `The override will expire at ${after} instead of ${before}.`;
+    if (page.now() + forS >= override.until) return effect;
+    return `This shortens the override that ${override.author || override.origin} set. ${effect}`;
   }
 
   /** Keep the preview up to date while the dialog is open. */
