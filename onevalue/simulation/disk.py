@@ -100,7 +100,7 @@ class Disk:
             self._in_doubt = contents
             raise InDoubtCommitError("disk I/O error")
         if self.history is not None:
-            self.history.write(Transaction(transaction.entries, replaces=transaction.replaces))
+            self.history.write(transaction)
         self.contents = contents
         self._in_doubt = None
 

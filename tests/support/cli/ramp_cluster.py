@@ -42,7 +42,7 @@ class RampTestCase(CommandTestCase):
 
     def start_cluster(self, seed=1):
         self.cluster = ProgramCluster(seed=seed, tags=[(VERSION_TAG, RELEASE)])
-        for host in self.cluster.hosts[:2]:  # commands reach only these
+        for host in self.cluster.hosts:
             host.disk.history = MemoryStorage(HISTORY_MAX_DEFAULT)
             self.addCleanup(host.disk.history.close)
         self.cluster.start_all()

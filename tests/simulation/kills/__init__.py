@@ -1,0 +1,4 @@
+"""A kill switch stays off, whatever else people, pipelines and programs write.
+
+checker.py states the rule and its exceptions, writers.py has each way to write, and run.py combines them by a seed.
+"""

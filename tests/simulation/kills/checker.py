@@ -1,0 +1,76 @@
+"""After a kill, a flag stays off until someone means to turn it on. The checker sees only what users see.
+
+These may turn it on:
+
+- an explicit "on", including a rollout of it, `--overwrite`, and the web UI's End of the kill's override;
+- the undo of that very kill;
+- its TTL;
+- a file that changes it to on, unless people have launched and killed it by hand since a file last wrote it.
+
+The documented exceptions:
+
+- A TTL replaces the earlier TTL.
+- A staged "off" is not a kill until it is promoted, so its rollback is no violation.
+- A permanent "off" that follows an "on" has undone that "on", so the write before the two can be undone.
+- Writes of the whole document, `restore`, concurrent writes and cancelled jobs, which no run makes.
+"""
+
+from dataclasses import dataclass, field
+from math import inf
+
+
+@dataclass(frozen=True)
+class Kill:
+    tag: str
+    follows_on: bool
+    until_s: float = inf
+
+
+@dataclass
+class FlagChecker:
+    """The rule for one flag.
+
+    Attributes:
+        kills: the writes that said "off" and still stand, oldest first.
+        on_times_s: when a node served the flag to anyone, since the last check.
+        is_given: whether a person has turned it on since a file last wrote it.
+        is_taken_back: whether a person has turned it off after that.
+    """
+
+    name: str
+    kills: list = field(default_factory=list)
+    on_times_s: list = field(default_factory=list)
+    is_given: bool = False
+    is_taken_back: bool = False
+
+    def check(self):
+        for kill in self.kills:
+            is_revived = any(time_s < kill.until_s for time_s in self.on_times_s)
+            assert not is_revived, f"{self.name} is on again after the kill {kill.tag}"
+        self.on_times_s.clear()
+
+    def killed(self, kill):
+        self.check()
+        self.override_ended()
+        self.kills.append(kill)
+
+    def meant_on(self):
+        self.kills.clear()
+
+    def override_ended(self):
+        self.kills = [kill for kill in self.kills if kill.until_s == inf]
+
+    def undone(self, tag):
+        self.kills = [kill for kill in self.kills if kill.tag != tag]
+        if self.on_times_s:
+            self.kills = [kill for kill in self.kills if not (kill.follows_on and kill.until_s == inf)]
+
+    def switched_by_hand(self, *, is_on):
+        if is_on:
+            self.is_given = True
+        elif self.is_given:
+            self.is_taken_back = True
+
+    def written_by_file(self):
+        self.is_given = False
+        self.is_taken_back = False

@@ -1,0 +1,323 @@
+"""One seeded history of two people, two pipelines and a program."""
+
+import json
+import re
+from contextlib import contextmanager
+from dataclasses import dataclass
+from math import inf
+from random import Random
+
+from onevalue.document.paths import patched
+from tests.simulation.kills.checker import FlagChecker, Kill
+from tests.simulation.kills.writers import Writers
+from tests.simulation.seeds import violation_of
+
+STEPS = 40
+SPREAD_S = 0.3  # after this time, all nodes have a write, so the next write is not concurrent
+PEOPLE = ("ann", "bob")
+TTLS_S = (None, None, None, 5, 3600)
+
+FLAGD = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
+RULE = {"if": [{"==": [{"var": "country"}, "DE"]}, "on", "off"]}
+OFF = {
+    "checkout": False,
+    "nav": {"enabled": False, "enabled_for": {"percent": 10}},
+    "sale": FLAGD,
+    "geo": {**FLAGD, "targeting": {"if": [True, "off", RULE]}},
+}
+ON = patched(
+    OFF, {"checkout": True, "nav": {"enabled": True}, "sale": {"defaultVariant": "on"}, "geo": {"targeting": RULE}}
+)
+SWITCH_FIELDS = {"nav": "enabled", "sale": "defaultVariant", "geo": "targeting"}
+
+
+def position(flags, name):
+    """Return the key of a flag's switch, and its value."""
+    if name not in SWITCH_FIELDS:
+        return f".shop.{name}", flags[name]
+    return f".shop.{name}.{SWITCH_FIELDS[name]}", flags[name][SWITCH_FIELDS[name]]
+
+
+def is_on(flags, name):
+    return position(flags, name) != position(OFF, name)
+
+
+def assignment(flags, name):
+    key, value = position(flags, name)
+    return f"{key}={json.dumps(value)}"
+
+
+@dataclass
+class Pipeline:
+    """The flags in git or in staging, and those of the last successful job."""
+
+    name: str
+    options: tuple
+    file: dict
+    base: dict
+
+
+class Run:
+    def __init__(self, seed, writers):
+        self.rng = Random(seed)
+        self.writers = writers
+        self.cluster = writers.cluster
+        self.flags = [FlagChecker(name) for name in self.rng.sample([*OFF], 2)]
+        first = {name: self.rng.choice((OFF, OFF, ON))[name] for name in OFF} | {"rps": 0}
+        self.pipelines = [
+            Pipeline("git", ("--prune", "--warnings-as-errors"), first, first),
+            Pipeline("staging", ("--at", ".shop"), first, first),
+        ]
+        self.tags = []
+        self.kill_count = 0
+        writers.command("ci", "set", ".shop=null", "--yes")
+        writers.command("ci", "apply", writers.file("first.json", {"shop": first}))
+        self.cluster.run_for(SPREAD_S)
+        for node in self.cluster.nodes:
+            node.parts.store.observe(self._observe)
+
+    def _observe(self, change):
+        state = change.new
+        if state.tag not in self.tags:
+            self.tags.append(state.tag)
+        for flag in self.flags:
+            if is_on(state.value["shop"], flag.name) or is_on(state.newest["shop"], flag.name):
+                flag.on_times_s.append(self.cluster.clock.now)
+
+    @property
+    def state(self):
+        return self.writers.states()[self.writers.member]
+
+    def is_on(self, flag):
+        return is_on(self.state.value["shop"], flag.name) or is_on(self.state.newest["shop"], flag.name)
+
+    def settle(self):
+        """Let a write spread, and let any override expire that would do so during the next command."""
+        self.cluster.run_for(SPREAD_S)
+        countdown = self.cluster.parts(0).countdown
+        while any(countdown.remaining_s(timer) < 2 for timer in self.writers.states()[0].context.timers):
+            self.cluster.run_for(2 + SPREAD_S)
+        for flag in self.flags:
+            flag.check()
+
+    def person(self, *words):
+        return self.writers.command(self.rng.choice(PEOPLE), *words)
+
+    @contextmanager
+    def by_hand(self):
+        were_on = [self.is_on(flag) for flag in self.flags]
+        yield
+        for flag, was_on in zip(self.flags, were_on, strict=True):
+            if self.is_on(flag) != was_on:
+                flag.switched_by_hand(is_on=not was_on)
+
+    def _switch(self, flag, word, for_s):
+        """Turn a flag on or off with any writer, which must accept that. Return the write's tag."""
+        path = f".shop.{flag.name}"
+        ttl = ("--for", f"{for_s}s") if for_s else ()
+        match self.rng.choice(("flag", "set", "library", "web UI")):
+            case "library" if not for_s:
+                return self.writers.set_enabled(f"shop.{flag.name}", is_on=word == "on")
+            case "web UI":
+                return self.writers.confirm(self.rng.choice(PEOPLE), self.writers.preview(path, word), for_s)
+            case "set":
+                switch = assignment(ON if word == "on" else OFF, flag.name)
+                status, out, err = self.person("set", switch, f".limit={len(self.tags)}", *ttl)
+            case _:
+                status, out, err = self.person("flag", path, word, *ttl)
+        assert status == 0, err
+        return out.strip()
+
+    def kill(self, flag):
+        for_s = self.rng.choice(TTLS_S)
+        until_s = self.cluster.clock.now + (for_s or inf)
+        follows_on = is_on(self.state.view.permanent["shop"], flag.name)
+        with self.by_hand():
+            tag = self._switch(flag, "off", for_s)
+        assert not self.is_on(flag), f"the kill of {flag.name} had no effect"
+        flag.killed(Kill(tag, follows_on, until_s))
+        self.kill_count += 1
+
+    def launch(self, flag):
+        flag.meant_on()
+        with self.by_hand():
+            self._switch(flag, "on", self.rng.choice(TTLS_S))
+
+    def maybe_kill(self, flag):
+        """Let a kill interrupt someone's work."""
+        if self.rng.random() < 0.4:
+            self.settle()
+            self.kill(flag)
+            self.settle()
+
+    def undo(self, flag):
+        if not self.tags:
+            return
+        tag = self.rng.choice(self.tags[-5:])
+        form = self.rng.choice(("last", "key", "key", "tag", "web UI"))
+        if form == "web UI":
+            undone = self._undo_in_web_ui(flag, tag)
+        else:
+            words = {"last": [], "key": [f".shop.{flag.name}"], "tag": [tag]}[form]
+            undone = self._undo_with_command(words)
+        if undone:
+            for each in self.flags:
+                each.undone(undone)
+
+    def _undo_with_command(self, words):
+        _, _, plan = self.person("undo", *words)
+        found = re.search(r"This reverts .*?(\d+-[0-9a-f]{16})", plan)
+        if found is None or found[1] not in self.tags:  # undoing the first apply would remove the flags
+            return None
+        with self.by_hand():
+            status, _, _ = self.person("undo", *words, "--yes")
+        return found[1] if status == 0 else None
+
+    def _undo_in_web_ui(self, flag, tag):
+        if not self.writers.request("GET", f"/v1/undo?tag={tag}"):
+            return None
+        self.maybe_kill(flag)
+        with self.by_hand():
+            return self.writers.request("POST", "/v1/undo", json.dumps({"tag": tag})) and tag
+
+    def edit(self, flag):
+        """Change something other than the switch, in a dialog that was opened before a kill."""
+        path = f".shop.{flag.name}"
+        opened = self.state.value["shop"][flag.name]
+        if not isinstance(opened, dict):
+            return
+        self.maybe_kill(flag)
+        if flag.name == "nav":
+            edited = patched(opened, {"enabled_for": {"percent": self.rng.randint(1, 30)}})
+        else:
+            edited = patched(opened, {"metadata": {"owner": self.rng.choice(PEOPLE)}})
+        preview = self.writers.preview(path, "set", base=json.dumps(opened), text=json.dumps(edited))
+        self.maybe_kill(flag)
+        self.writers.confirm("ann", preview, self.rng.choice(TTLS_S))
+
+    def change_override(self, flag):
+        key, _ = position(OFF, flag.name)
+        action = self.rng.choice(("keep", "end"))
+        if preview := self.writers.preview(key, action):
+            flag.override_ended()
+            with self.by_hand():
+                self.writers.confirm("bob", preview)
+
+    def commit(self, flag):
+        """Mostly record what the cluster has. The job runs at once, after a kill, or with a later commit."""
+        pipeline = self.rng.choice(self.pipelines)
+        live = self.state.value["shop"]
+        source = self.rng.choice((live, live, ON, OFF))
+        pipeline.file = {**pipeline.file, flag.name: source[flag.name]}
+        self.writers.trace.append(f"{pipeline.name}: commit {assignment(source, flag.name)}")
+        self.maybe_kill(flag)
+        if self.rng.random() < 0.7:
+            self._run_job(pipeline)
+
+    def overwrite(self, flag):
+        self._run_job(self.rng.choice(self.pipelines), flag)
+
+    def _run_job(self, pipeline, overwritten=None):
+        file = self.writers.file("file.json", {"shop": pipeline.file})
+        base = self.writers.file("base.json", {"shop": pipeline.base})
+        options = [*pipeline.options]
+        if overwritten:
+            options += ["--overwrite", f".shop.{overwritten.name}"]
+        before = self.state.value["shop"]
+        status, out, _ = self.writers.command(pipeline.name, "apply", file, "--base", base, "--json", *options)
+        if status != 0:
+            return
+        for flag in self.flags:
+            wants_on = is_on(pipeline.file, flag.name)
+            is_changed = wants_on != is_on(pipeline.base, flag.name)
+            if flag is overwritten or (is_changed and not (wants_on and flag.is_taken_back)):
+                assert self.is_on(flag) == wants_on, f"the job did not switch {flag.name}"
+                if wants_on:
+                    flag.meant_on()
+            self._record_job(flag, json.loads(out), was_on=is_on(before, flag.name))
+        pipeline.base = pipeline.file
+
+    def _record_job(self, flag, report, *, was_on):
+        key, _ = position(OFF, flag.name)
+        if any(key.startswith(change["path"]) and change["action"] != "keep" for change in report["changes"]):
+            flag.written_by_file()
+            flag.override_ended()
+            if was_on and not self.is_on(flag):
+                flag.killed(Kill(report["written"], follows_on=True))
+
+    def promote_flag(self, flag):
+        path = f".shop.{flag.name}"
+        options = self.rng.choice(((), ("--prune", "--overwrite", path)))
+        if options:
+            flag.meant_on()
+        with self.by_hand():
+            self.person("apply", self.writers.file("on.json", {"shop": ON}), "--at", path, *options)
+
+    def _run_checked(self, flag, *words):
+        """Run a ramp or rollout whose checks may fail, or take long enough for a kill."""
+
+        def check(_):
+            self.maybe_kill(flag)
+            return int(self.rng.random() < 0.2)
+
+        self.writers.check = check
+        return self.person(*words, "--every", "2s", "--check", "true")
+
+    def ramp(self, flag):
+        if flag.name == "nav":
+            self._run_checked(flag, "flag", ".shop.nav", "40%,50%")
+
+    def roll_out(self, flag):
+        flags = self.rng.choice((ON, OFF, None))
+        stages = ("--stages", f"{self.cluster.hosts[0].name},100%")
+        if flags is None:
+            self._run_checked(flag, "rollout", f".limit={len(self.tags)}", *stages)
+            return
+        if any(timer.for_s < 60 for timer in self.state.context.timers) or self.is_on(flag) == (flags is ON):
+            return  # the checker could not tell what switched the flag
+        if flags is ON:
+            flag.meant_on()
+        count = len(self.tags)
+        status, _, _ = self._run_checked(flag, "rollout", assignment(flags, flag.name), *stages)
+        if len(self.tags) == count:
+            return
+        if flags is ON:
+            flag.switched_by_hand(is_on=True)
+        if not self.is_on(flag):
+            flag.switched_by_hand(is_on=False)
+        if flags is OFF and status == 0:
+            self.settle()
+            flag.killed(Kill(self.state.tag, follows_on=True))
+
+    def wait(self, _):
+        self.cluster.run_for(6)
+
+    def simulate(self):
+        weights = {
+            self.kill: 6,
+            self.launch: 4,
+            self.undo: 6,
+            self.commit: 6,
+            self.overwrite: 1,
+            self.promote_flag: 1,
+            self.edit: 1,
+            self.change_override: 1,
+            self.ramp: 1,
+            self.roll_out: 1,
+            self.wait: 1,
+        }
+        for step in self.rng.choices([*weights], [*weights.values()], k=STEPS):
+            self.writers.member = self.rng.randrange(2)
+            [flag] = self.rng.choices(self.flags, (3, 1))
+            step(flag)
+            self.settle()
+
+
+def simulate(seed):
+    """Return the seed, its violation with the history that led to it, and the numbers of writes and kills."""
+    with Writers.started() as writers:
+        run = Run(seed, writers)
+        violation = violation_of(run.simulate)
+    if violation:
+        violation = "\n  ".join([violation, *writers.trace])
+    return seed, violation, len(run.tags), run.kill_count
