@@ -100,7 +100,7 @@ class HostCheck:
         host = _host_of(asked_for.decode("latin-1"))
         if _is_address(host) or self._is_ours(_bare(host)):
             return
-        if is_loopback(arrived_at) or _is_from_browser(request.requestHeaders):
+        if is_loopback(arrived_at) or is_from_browser(request.requestHeaders):
             raise ProblemError(
                 421,
                 f"{host!r} is not a known name of this host: start the node with --host-names {quote(host)}, or use its"
@@ -111,7 +111,7 @@ class HostCheck:
         return name in self._names or name == "localhost" or name.endswith(".localhost")
 
 
-def _is_from_browser(headers: Headers) -> bool:
+def is_from_browser(headers: Headers) -> bool:
     """Distinguish browsers from programs. A page can change User-Agent and Accept-Language, but not remove them."""
     if headers.hasHeader(b"Sec-Fetch-Mode") and not headers.hasHeader(b"Sec-Fetch-Site"):
         return False  # fetch() of Node.js, which sends Accept-Language too; browsers send both of these or neither

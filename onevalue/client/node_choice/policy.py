@@ -6,7 +6,7 @@ URLs are judged by a read, which is safe to repeat. In a healthy cluster, the se
 - Slow is not dead. After a second the next URL is tried too, and the earlier attempt stays open.
 - If a node responds but is unfit, all other URLs are tried at once, and get a little time to prove better. Otherwise
   the unfit node is used, because it may be the last survivor.
-- A write goes only to a node that has responded within the last second. A frozen node would apply it when it resumes,
+- A write goes only to a node that has responded within the last second. A frozen node may apply it when it resumes,
   which could undo a later kill switch. `failover.write` says when a write that was sent may go to another node.
 
 `search.py` runs one search. `NodeChoice` is what a client remembers between searches.
@@ -52,7 +52,7 @@ class NodeChoice:
 
     Args:
         seconds: a monotonic clock.
-        warn: logs that a URL leads to another cluster, or has missed a hand-off.
+        warn: logs that a URL leads to another cluster, has missed a hand-off, or may apply a write late.
     """
 
     def __init__(
@@ -97,7 +97,8 @@ class NodeChoice:
         if not self._has_alternatives:
             return (yield from failover.write(urls, write, timeout_s))
         write = replace(write, request=write.request.with_header(FITNESS_HEADER, "true"))
-        response = yield from failover.write(urls, write, timeout_s, partial(self._node_for_write, timeout_s))
+        choose = partial(self._node_for_write, timeout_s)
+        response = yield from failover.write(urls, write, timeout_s, choose, self._warn)
         self.names.note(response.url, response.cluster_name)
         if is_good(response, Need.WRITE) and not response.failures and not self.names.is_foreign(response.url):
             self._writable = (response.url, self.seconds())

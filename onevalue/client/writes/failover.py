@@ -1,10 +1,11 @@
-"""Send a write to one node after another, without ever applying it twice, and without I/O.
+"""Send a write to one node after another, without I/O.
 
 A write moves on to another node only in two cases:
 
 - It was certainly not applied: the connection failed, or the node responded with 503.
-- It is a compare-and-swap (`If-Match: TAG`), which is idempotent: the same value on top of the same state yields the
-  same new state on every node.
+- It is a compare-and-swap (`If-Match: TAG`): the same value on top of the same state yields the same new value on every
+  node. But a frozen node would give its copy a later stamp. It drops that copy if it sees that the connection is closed
+  (store/validation/abandoned_writes.py). A paused VM may not see that, so the caller is warned.
 """
 
 import json
@@ -40,12 +41,17 @@ class Write:
 
 
 def write(
-    urls: Sequence[str], write: Write, timeout_s: float, choose: Callable[[Sequence[str]], Plan[str]] | None = None
+    urls: Sequence[str],
+    write: Write,
+    timeout_s: float,
+    choose: Callable[[Sequence[str]], Plan[str]] | None = None,
+    warn: Callable[[str], object] = lambda _: None,
 ) -> Plan[Response]:
     """Try one node after another, until one applies or rejects the write.
 
     Args:
         choose: picks the next of the remaining URLs, or raises UnreachableError. By default, that is the first.
+        warn: reports a node that may still apply its copy of a write that has succeeded elsewhere.
 
     Raises:
         UnreachableError: no node accepted the write. Nothing was written.
@@ -55,7 +61,7 @@ def write(
     remaining = list(urls)
     tried: list[tuple[str, Outcome]] = []
     others = UnreachableError("")  # why the remaining URLs were not tried
-    is_uncertain = False
+    uncertain_urls: list[str] = []
     while remaining:
         try:
             url = remaining[0] if choose is None else (yield from choose([*remaining]))
@@ -66,18 +72,27 @@ def write(
         outcome = yield from exchange(url, write.request, timeout_s + write.more_s)
         tried.append((url, outcome))
         if isinstance(outcome, Response) and _is_final(outcome):
-            if not is_uncertain or outcome.status == 200 or "written" in problem_of(outcome):
+            if not uncertain_urls or outcome.status == 200 or "written" in problem_of(outcome):
+                for uncertain_url in uncertain_urls:
+                    warn(_late_copy_warning(uncertain_url, url))
                 return _from(url, outcome, write, tried)
             if (found := _found_applied(outcome, write, tried)) is not None:
                 return replace(found, url=url)
         if not isinstance(outcome, NotSent) and not (isinstance(outcome, Response) and outcome.status == 503):
-            is_uncertain = True
+            uncertain_urls.append(url)
             if write.proposed is None:
                 break
     why = "; ".join(filter(None, [reasons(tried), str(others)]))
-    if is_uncertain:
+    if uncertain_urls:
         raise OutcomeOpenError(f"it is unknown whether {write.fact}: {why}")
     raise UnreachableError(why, failures=[*unreachable(tried).failures, *others.failures])
+
+
+def _late_copy_warning(first_url: str, url: str) -> str:
+    return (
+        f"{first_url} did not confirm this write, so it was repeated at {url}. The first copy can still apply, "
+        "and undo later changes. If that node is frozen, kill it instead of letting it resume"
+    )
 
 
 def _from(url: str, response: Response, write: Write, tried: Sequence[tuple[str, Outcome]]) -> Response:

@@ -16,6 +16,7 @@ KEEPALIVE_PROBES: Final = 3
 
 SILENT_AFTER_S: Final = 45.0  # longer than a live host can go without a keepalive probe
 
+_ESTABLISHED: Final = b"\x01"  # tcpi_state, the first field
 _TCP_INFO: Final = struct.Struct("=2xBB52xI")  # tcpi_retransmits, tcpi_probes and tcpi_last_ack_recv
 
 
@@ -51,6 +52,14 @@ def silence_s(transport: object) -> float:
     is_unanswered = retransmits > 0 or probes > 1
     last_ack_s: float = last_ack_ms / 1000
     return last_ack_s if is_unanswered and last_ack_s >= SILENT_AFTER_S else 0.0
+
+
+def is_closed_by_peer(transport: object) -> bool:
+    """Return whether the kernel has seen the peer's close. Twisted reports that only after all data before it."""
+    if (handle := _socket_of(transport)) is not None:
+        with suppress(OSError):
+            return handle.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, len(_ESTABLISHED)) != _ESTABLISHED
+    return False
 
 
 def _socket_of(transport: object) -> socket.socket | None:

@@ -3,7 +3,7 @@
 import zlib
 from base64 import b64decode
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from klein import Klein
 from twisted.web.iweb import IRequest
@@ -159,7 +159,7 @@ class BackupRoutes:
             self.journal.save_countdown(self.countdown.encoded())
         program_cursors = self.cursors.ahead()
         if plan.writes:
-            options = WriteOptions(Condition.of(base.tag), client.author, client.message, force=True)
+            options = replace(client, condition=Condition.of(base.tag), force=True)
             result = await writer.derive(lambda _: plan.draft, options, plan.intent)
         if not dry_run and not base.count:
             self.programs.note_rebuild()

@@ -164,7 +164,7 @@ class Review:
         return [finding.as_note() if self._is_waived(finding) else finding for finding in findings]
 
     def _is_waived(self, finding: Finding) -> bool:
-        if finding.level is Level.NOTE or self._may_give:
+        if finding.level is Level.NOTE or self.may_give:
             return False
         if finding.code is Code.EMPTY_RULE and self._asked is not None:  # its last value was excluded
             return True
@@ -189,7 +189,7 @@ class Review:
         return reference_warnings(self._old, self._new, self._expiries())
 
     @cached_property
-    def _may_give(self) -> bool:
+    def may_give(self) -> bool:
         if self._publications or not self.has_earlier_flags:
             return True
         return any(effect.may_give for effect in self.effects)

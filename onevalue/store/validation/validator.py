@@ -16,6 +16,7 @@ from onevalue.store.crdt.rebasing import carry_over
 from onevalue.store.state import MESSAGE_SIZE_MAX, State, context_of, shortened
 from onevalue.store.store import Store
 from onevalue.store.transition import timer_changes
+from onevalue.store.validation.abandoned_writes import check_abandoned
 from onevalue.store.validation.capacity import Capacity, require_room_to_turn_off
 from onevalue.store.validation.flag_guards import (
     broken_audience,
@@ -102,6 +103,9 @@ class Validator:
             for guard in self.guards:
                 if refusal := guard(base, state):
                     raise SchemaError(refusal, may_force=authorizer is None)
+
+        # 7. Whether the client still waits. The write has its stamp, so any further delay is harmless.
+        check_abandoned(write, base, state)
         return state
 
     def _draft(self, write: ClientWrite, base: State, generation: int) -> State:

@@ -18,6 +18,7 @@ class WriteOptions:
     Attributes:
         force: skip the guards, the schema and the size limit. The state's message mentions a schema violation.
         for_s: the changed keys revert after this many seconds. Strict clusters do not support it.
+        is_abandoned: returns whether the client has stopped waiting; None if that cannot be known.
     """
 
     condition: Condition | None = None
@@ -26,6 +27,7 @@ class WriteOptions:
     force: bool = False
     for_s: float = 0.0
     authorizer: Authorizer | None = None
+    is_abandoned: Callable[[], bool] | None = None
 
     @property
     def permitted(self) -> Self:

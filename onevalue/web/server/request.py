@@ -8,6 +8,7 @@ from twisted.python.failure import Failure
 from twisted.web.http import parse_qs
 from twisted.web.server import Request
 
+from onevalue.common.net.tcp_keepalive import is_closed_by_peer
 from onevalue.common.protocol.keep_open import KEEP_OPEN
 from onevalue.common.scheduling.scheduler import next_turn
 from onevalue.document.values import is_dense
@@ -60,6 +61,13 @@ class LimitedRequest(Request):
         self.transport = None
         self.channel.site.bodies_size -= self.held_size
         self.held_size = 0
+
+    def is_closed_by_client(self) -> bool:
+        """Return whether the client of an unanswered request is known to have closed its side of the connection."""
+        if self.transport is None:
+            return True
+        transport = self.channel.transport
+        return self.channel.is_half_closed or is_closed_by_peer(transport)
 
     def answer_keep_open(self, *, is_allowed: bool) -> None:
         """If the client asks to keep the connection for its next receipt, agree, or close it after the response."""

@@ -4,6 +4,8 @@ Each function raises ProblemError (400) for malformed input. The client sees onl
 encounters.
 """
 
+from typing import cast
+
 from twisted.web.iweb import IRequest
 
 from onevalue.common.protocol.hand_offs import HAND_OFF_HEADER, Reach
@@ -23,8 +25,10 @@ from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX, author_named
 from onevalue.store.store import Condition
 from onevalue.store.writing.options import DEFAULTS, WriteOptions
 from onevalue.web.access import Access
-from onevalue.web.requests import header, is_true, note, seconds, tags_of, word_or_integer
+from onevalue.web.requests import header, is_own_client, is_true, note, seconds, tags_of, word_or_integer
 from onevalue.web.responses import ProblemError
+from onevalue.web.security import is_from_browser
+from onevalue.web.server.request import LimitedRequest
 
 TAG_LENGTH_MAX = 64  # The length to which a tag in a condition is truncated. A state's tag has at most 36 characters.
 _ONE_KEY = 'To write one key, use PATCH with a body such as {"checkout": false}'
@@ -82,7 +86,17 @@ def with_client(request: IRequest, access: Access, options: WriteOptions = DEFAU
     author = author_named(access.comment_on(request)) or note(request.args, "author", AUTHOR_SIZE_MAX)
     message = note(request.args, "message", MESSAGE_SIZE_MAX)
     authorizer = access.authorizer_of(request)
-    return WriteOptions(options.condition, author, message, options.force, options.for_s, authorizer)
+    # Other clients, such as `nc`, may close their side of the connection and still wait for the response.
+    waits_with_open_connection = is_own_client(request) or is_from_browser(request.requestHeaders)
+    return WriteOptions(
+        condition=options.condition,
+        author=author,
+        message=message,
+        force=options.force,
+        for_s=options.for_s,
+        authorizer=authorizer,
+        is_abandoned=cast("LimitedRequest", request).is_closed_by_client if waits_with_open_connection else None,
+    )
 
 
 def ttl_of(request: IRequest, *, strict: bool) -> float:

@@ -55,6 +55,13 @@ class WriteTests(SynchronousTestCase):
             run_plan(write(URLS), [REFUSED, problem(503), REFUSED])
         assert str(raised.value) == "http://a: refused; http://b: 503 is 503; http://c: refused"
 
+    def test_a_repeated_write_warns_only_of_the_node_that_may_still_apply_it(self) -> None:
+        warnings: list[str] = []
+        swap = Write(Request("PUT", "/v1/value"), proposed_state(TAG, 2))
+        run_plan(failover.write(URLS, swap, 10.0, warn=warnings.append), [problem(503), GONE, GOOD])
+        [warning] = warnings
+        assert warning.startswith("http://b ")
+
     def test_a_write_with_an_unknown_outcome_is_not_retried(self) -> None:
         outcomes: list[Outcome] = [GONE, problem(500), problem(502), problem(504)]
         for outcome in outcomes:
