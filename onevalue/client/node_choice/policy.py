@@ -82,6 +82,12 @@ class NodeChoice:
             search = yield from self._search_own_cluster(urls, read.asking_for_fitness())
         return search.result()
 
+    def read_for_switch(self, urls: Sequence[str], read: Read) -> Plan[Response]:
+        """Like `read` of /v1/value, but the node probes its disk, even if it took a write a moment ago."""
+        if self._has_alternatives:
+            return self._choose_for_write(urls, read)
+        return self.read(urls, read)
+
     def ask(self, urls: Sequence[str], read: Read) -> Plan[Response]:
         """Like `read`, for a POST that is safe to repeat. Only one node at a time gets it."""
         if self._has_alternatives:

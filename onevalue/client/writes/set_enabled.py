@@ -137,10 +137,12 @@ class NodesTarget:
         self._message = message
 
     def read(self) -> Plan[Reading]:
-        return reading((yield from self._get("/v1/value")))
+        choosing = self._choice.read_for_switch(self.urls, self._read_of("/v1/value"))
+        return reading((yield from self._follow(choosing)))
 
     def overrides(self) -> Plan[Sequence[Document]]:
-        return document_of((yield from self._get("/v1/status"))).get("temporary") or ()
+        status = yield from self._follow(self._choice.read(self.urls, self._read_of("/v1/status")))
+        return document_of(status).get("temporary") or ()
 
     def patch(self, patch: Value, base: Reading, depends_on: Sequence[Path]) -> Plan[Reading]:
         request = write_request(
@@ -155,8 +157,8 @@ class NodesTarget:
         writing = self._choice.write_patiently(self.urls, Write(request), self._timeout_s)
         return reading((yield from self._follow(writing)))
 
-    def _get(self, path: str) -> Plan[Response]:
-        return self._follow(self._choice.read(self.urls, Read(Request("GET", path), self._timeout_s, Need.WRITE)))
+    def _read_of(self, path: str) -> Read:
+        return Read(Request("GET", path), self._timeout_s, Need.WRITE)
 
     def _follow(self, plan: Plan[Response]) -> Plan[Response]:
         response = yield from plan

@@ -315,6 +315,19 @@ class DiskProbeTests(FirstUrlTestCase):
         self.hang_disk()
         assert not self.can_write(self.start_read(FITNESS_FOR_WRITE), 0.6)
 
+    def test_a_switch_probes_a_disk_that_took_a_write_a_moment_ago(self):
+        nodes = Nodes(URLS)
+        client = self.urls.twisted_client(self)
+        nodes.patch({"limit": 1})
+        self.urls.result_of(client.patch({"limit": 2}))
+        self.servers[FIRST].requests.clear()
+        self.hang_disk()
+        switching = client.set_enabled("checkout", enabled=False)
+        nodes.set_enabled("checkout", enabled=False)
+        self.urls.result_of(switching)
+        assert self.servers[FIRST].writes == []
+        assert self.cluster.value(1)["checkout"] is False
+
     def test_concurrent_writers_share_a_probe(self):
         disk = self.cluster.hosts[0].disk
         self.cluster.run_for(2.0)  # until the journal has saved its peers
