@@ -166,12 +166,14 @@ class Fleet:
     def reaches_majority(self) -> bool | None:
         """Return whether more than half of the expected hosts respond, including this one; None if it expects no other.
 
-        A node that has lost its peers' addresses must not claim a majority of one.
+        A node that has lost its peers' addresses must not claim a majority of one. A host whose state this node cannot
+        fetch does not count. If only n1's link is bad, n1 loses both peers in that way, and they lose only n1.
         """
         expected = self.cluster_size or self.hosts().count
         if expected == 1:
             return None
-        return 2 * sum(not member.suspect for member in self.up()) > expected
+        responsive = {member.name for member in self.up() if not member.suspect}
+        return 2 * len(responsive - self._replicator.unfetched.holders(self._seconds())) > expected
 
     def unresponsive_since_s(self, name: str) -> float:
         return self._absences.unresponsive_since_s(name)

@@ -85,7 +85,7 @@ class Broadcaster(Service):
         self._membership.observe_events(self._receive_events)
         self._writer.committed.connect(self._pump_now)  # the event leaves before the responses are built
         self._membership.observe_addresses_tried(self._addresses_tried)
-        self._membership.compare_digests(lambda: self._replicator.ack_digest, self._replicator.compare)
+        self._membership.compare_digests(lambda: self._replicator.ack_digest, self._compare)
         if self._has_peers:
             self._replicator.observe_ready(self._log_ready)
             self.log.info("not accepting writes yet: fetching the value from the other members")
@@ -122,6 +122,9 @@ class Broadcaster(Service):
         request = replace(self._replicator.sync_message(), before=tag, wants_write=wants_write)
         asked = self._exchange(Exchange(contact, Source.ANTI_ENTROPY), request)
         return asked.addCallbacks(_state_before, lambda _: None)
+
+    def _compare(self, name: str, ack_digest: bytes) -> None:
+        self._replicator.compare(name, ack_digest, self._reactor.seconds())
 
     def _members_changed(self) -> None:
         members = self._membership.members()

@@ -1,12 +1,13 @@
 """Rumour mongering: announce this node's writes, and handle the states, patches and tags that other nodes push."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.membership.members import EVENT_NAME, Member, UserEvent
 from onevalue.common.types import Generation, Rng
 from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.admission import refuse_pushed
+from onevalue.replication.anti_entropy.digest_comparison import ack_digest_of
 from onevalue.replication.anti_entropy.fetching import Fetcher
 from onevalue.replication.anti_entropy.patch_responses import PatchResponses
 from onevalue.replication.anti_entropy.pending_exchanges import PendingExchanges
@@ -213,6 +214,11 @@ class Dissemination:
         if message.digest == current.digest:
             return current
         return message.state or self._bases.with_digest(message.digest)
+
+    def recent_digests(self) -> Iterator[bytes]:
+        """Yield how probe acks name the current state, and then earlier states, whose digests are costly."""
+        yield ack_digest_of(self._store.current)
+        yield from map(str.encode, self._bases.digests)
 
     def refuse(self, generation: Generation, sender: str, now: float) -> str | None:
         """Return why a pushed state of this generation is rejected; None if it may be merged.

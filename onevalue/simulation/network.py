@@ -25,6 +25,7 @@ from onevalue.gossip.wire.streams import StreamDecoder
 from onevalue.simulation.clock import Clock, NodeClock
 
 IP_AND_UDP_HEADERS = 28  # the overhead per packet, in bytes
+SMALL_PACKET_SIZE_MAX = 200  # enough for a probe and its ack
 RETRANSMISSION_S = 0.2  # TCP's initial retransmission timeout. It doubles with each loss.
 BUFFERED_MAX = 256  # The packets that the kernel buffers for a stalled process. Further ones are dropped.
 TRIPS_PER_REQUEST = 3  # one-way trips until a request arrives: two for the handshake, one for the request
@@ -143,6 +144,7 @@ class Network:
     Attributes:
         cuts: the (source, destination) pairs of hosts that are partitioned.
         without_udp: hosts whose UDP is blocked in both directions; TCP works.
+        without_large_packets: hosts whose link passes only packets up to SMALL_PACKET_SIZE_MAX, and so no stream.
         gone: hosts that are powered off.
         digest: a checksum of all delivered packets and their times, to verify determinism.
     """
@@ -151,6 +153,7 @@ class Network:
         self.link = link
         self.cuts: dict[tuple[str, str], None] = {}
         self.without_udp: dict[str, None] = {}
+        self.without_large_packets: dict[str, None] = {}
         self.gone: dict[str, None] = {}
         self.digest = 0
         self._clock = clock
@@ -178,11 +181,16 @@ class Network:
         target = address[0]
         if (source, target) in self.cuts or source in self.without_udp or target in self.without_udp:
             return
+        if self._loses_large_packets(source, target) and len(data) > SMALL_PACKET_SIZE_MAX:
+            return
         if link.loss and rng.random() < link.loss:
             return
         self._deliver(sender.address, data, address)
         if link.copies and rng.random() < link.copies:
             self._deliver(sender.address, data, address)
+
+    def _loses_large_packets(self, a: str, b: str) -> bool:
+        return a in self.without_large_packets or b in self.without_large_packets
 
     def _deliver(self, source: Address, data: bytes, address: Address) -> None:
         endpoint = self._endpoints.get(address)
@@ -292,7 +300,8 @@ class Network:
         self, a: str, b: str, owner: NodeClock | None, then: Callable[[], None], until: float, *, trips: int
     ) -> None:
         """Run a callback after `trips` one-way TCP trips between two hosts, unless `until` passes first."""
-        if b in self.gone or (a, b) in self.cuts or (trips > 1 and (b, a) in self.cuts):
+        is_cut = b in self.gone or (a, b) in self.cuts or (trips > 1 and (b, a) in self.cuts)
+        if is_cut or self._loses_large_packets(a, b):
             if self._clock.now + 5 * RETRANSMISSION_S < until:
                 self._clock.call(5 * RETRANSMISSION_S, None, self._carry, a, b, owner, then, until, trips=trips)
             return

@@ -25,6 +25,10 @@ def turn_off(site):
     _type(site, *TURN_OFF)
 
 
+def turn_off_newer_flag(site):
+    _type(site, "flag", ".shop.newer", "off")
+
+
 def start_writer(site):
     site.writer = site.start_python(WRITER)
     require(lambda: "ready" in site.writer.output, "the writer has reached a node")

@@ -5,6 +5,7 @@ import time
 from base64 import b64encode
 from contextlib import closing
 from itertools import combinations
+from random import Random
 
 from tests.conformance.world import require
 from tests.lab.certificates import Authority
@@ -12,7 +13,8 @@ from tests.lab.disks import FailingDisk, fill, small_disk
 
 SECONDS_PER_DAY = 86400
 SHORT_LIFE_S = 60  # of a secret that must last until all readers have connected
-PASSING_PACKET_SIZE_MAX = 256  # more than a probe has, and less than any write
+PASSING_PACKET_SIZE_MAX = 256  # more than a probe has, and less than any write of the command
+TUNNEL_PACKET_SIZE_MAX = 1200  # small writes pass, and so does the announcement of a large write
 
 
 def set_variables(site, **variables):
@@ -118,11 +120,35 @@ def partition_all_nodes(site):
         site.network.partition([one.machine], [other.machine])
 
 
-def drop_large_packets(site):
+def drop_large_packets(site, size_max=PASSING_PACKET_SIZE_MAX):
     first, *others = (node.machine for node in site.nodes)
-    first.drop_large_packets([other.address for other in others], PASSING_PACKET_SIZE_MAX)
+    first.drop_large_packets([other.address for other in others], size_max)
     for other in others:
-        other.drop_large_packets([first.address], PASSING_PACKET_SIZE_MAX)
+        other.drop_large_packets([first.address], size_max)
+
+
+def make_node_stale(site, size_max=TUNNEL_PACKET_SIZE_MAX):
+    drop_large_packets(site, size_max)
+    site.write("PATCH", {"shop": {"newer": True}, "banner": _large_text(0)})
+
+
+def strand_writes(site):
+    drop_large_packets(site, TUNNEL_PACKET_SIZE_MAX)
+    _write_at_first_node(site)
+
+
+def write_on_both_sides(site):
+    make_node_stale(site)
+    _write_at_first_node(site)
+
+
+def _write_at_first_node(site):
+    for seed in (1, 2, 3):  # its generation stays the highest, even after the switch
+        assert site.nodes[0].request("PATCH", "/v1/value", {"stranded": _large_text(seed)}).status == 200
+
+
+def _large_text(seed):
+    return Random(seed).randbytes(2 * TUNNEL_PACKET_SIZE_MAX).hex()
 
 
 def mount_small_disk(site):

@@ -4,6 +4,7 @@ The switch comes either at once, or after the nodes and proxies have had 30 s to
 """
 
 from dataclasses import replace
+from functools import partial
 from itertools import product
 from math import inf
 
@@ -27,6 +28,7 @@ CONDITIONS = {
 
 _ROW = Fault("", ARRIVES, ARRIVES, may_fail_check=True, switch=commands.turn_off)
 _UNSEEN = Arrives(may_be_named=True)  # the operator's node cannot see the programs of the others
+_AHEAD = Arrives(may_be_named=True)  # programs that have moved keep the writes which only their old node has
 
 
 def _with_three_urls(name, **fields):
@@ -71,9 +73,21 @@ def _each_node_at_once():
     yield _at_once_from_python("two nodes are dead", inject=do.power_off_two_nodes)
 
 
+def _stale_node():
+    """n1 loses large packets, so no node suspects another."""
+    for layout in (_with_three_urls, _behind_haproxy):
+        row = partial(layout, afterwards=commands.turn_off_newer_flag)
+        yield row("n1 is stale", inject=do.make_node_stale)
+        yield row("n1 is stale and has stranded writes", inject=do.write_on_both_sides, programs=_AHEAD)
+    silently = partial(do.make_node_stale, size_max=do.PASSING_PACKET_SIZE_MAX)
+    yield _with_three_urls("n1 is stale and gets no announcement", inject=silently)
+    yield _with_three_urls("n1 has stranded writes", inject=do.strand_writes, programs=_UNSEEN)
+
+
 NODE_FAULTS = (
     *_each_node_at_once(),
     *_each_node_in_turn(),
+    *_stale_node(),
     _with_three_urls("two nodes are dead", inject=do.power_off_two_nodes),
     _behind_haproxy("two nodes are dead", inject=do.power_off_two_nodes),
     _with_three_urls("no node has a majority", inject=do.partition_all_nodes, programs=_UNSEEN),

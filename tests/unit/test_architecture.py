@@ -76,7 +76,7 @@ PURE = (
     *(f"replication.{name}" for name in ("dissemination", "events", "hand_offs", "original_program", "peers")),
     "replication.sync_messages",
     *(f"replication.anti_entropy.{name}" for name in ("digest_comparison", "fetching", "patch_responses")),
-    "replication.anti_entropy.pending_exchanges",
+    *(f"replication.anti_entropy.{name}" for name in ("pending_exchanges", "unfetched_states")),
     *(f"replication.trust.{name}" for name in ("cluster_name", "signing", "unrelated_histories")),
     *(f"store.{name}" for name in ("countdown", "crdt", "ramp_steps", "rollout_stage", "state", "state_patches")),
     *(f"store.{name}" for name in ("store", "transition", "validation")),

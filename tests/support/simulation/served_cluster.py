@@ -53,6 +53,9 @@ class ServedCluster(Cluster):
                     self.network.cuts[inside.address, outside.address] = None
                     self.network.cuts[outside.address, inside.address] = None
 
+    def drop_large_packets(self, index):
+        self.network.without_large_packets[self.hosts[index].address] = None
+
     def start_request(self, index, method, path, body=b"", headers=None):
         clock = self.hosts[index].node.clock
         lines = {"Host": "10.0.0.1:8080", "Content-Length": len(body), **(headers or {})}

@@ -382,7 +382,7 @@ class OvertimeTests(SynchronousTestCase):
         return node
 
     def ack(self, node: Node, name: str, held: State) -> None:
-        node.replicator.compare(name, Node(name, initial=held).replicator.ack_digest)
+        node.replicator.compare(name, Node(name, initial=held).replicator.ack_digest, 0.0)
         node.turn()
 
     def in_overtime(self) -> Node:
@@ -422,7 +422,7 @@ class OvertimeTests(SynchronousTestCase):
         node = self.join()
         self.ack(node, "agent", state(7, 70))
         self.ack(node, "b", state(0, 42))
-        node.replicator.compare("c", b"")
+        node.replicator.compare("c", b"", 0.0)
         node.run(TIMEOUT_S)
         assert not node.replicator.learning
 

@@ -71,6 +71,11 @@ class FirstUrlTestCase(SynchronousTestCase):
         self.partition()
         self.servers[SECOND].delay_s = self.servers[THIRD].delay_s = 1.3
 
+    def make_stale(self):
+        self.cluster.drop_large_packets(0)
+        self.cluster.call(1, "PATCH /v1/value", {"source": "newer"})
+        self.cluster.run_for(DETECTION_TIME_S)
+
     def fill_disk(self):
         self.cluster.hosts[0].disk.broken = "the disk is full"
 
@@ -98,6 +103,7 @@ FAULTS = {
     "slow": Fault(lambda test: test.lead_to(Node(test.cluster, 0, delay_s=3.0)), 1.5),
     "partitioned": Fault(FirstUrlTestCase.partition, 1.5),
     "partitioned_while_the_others_are_slow": Fault(FirstUrlTestCase.partition_and_slow_others, 9.0),
+    "stale_node": Fault(FirstUrlTestCase.make_stale, 1.5),
     "full_disk": Fault(FirstUrlTestCase.fill_disk),
     "disk_that_begins_to_hang": Fault(FirstUrlTestCase.hang_disk, 1.0),
     "404": Fault(lambda test: test.lead_to(Other(404, b'{"detail": "Not Found"}'))),

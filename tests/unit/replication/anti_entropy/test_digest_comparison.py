@@ -22,7 +22,7 @@ class ComparingTests(SynchronousTestCase):
         node, called = _settled(), []
         for compared in (0, 1, WANTED, WANTED + 1, 0):
             for each in members(compared):
-                node.replicator.compare(each.name, node.replicator.ack_digest)
+                node.replicator.compare(each.name, node.replicator.ack_digest, 0.0)
             asked = node.round()
             called.append(len(asked))
             for name in asked:
@@ -34,7 +34,7 @@ class ComparingTests(SynchronousTestCase):
         node, called = _settled(), 0
         for _ in range(3 * CALLED_EVERY):
             for each in members(WANTED):
-                node.replicator.compare(each.name, node.replicator.ack_digest)
+                node.replicator.compare(each.name, node.replicator.ack_digest, 0.0)
             asked = node.round()
             called += len(asked)
             for name in asked:
@@ -45,7 +45,7 @@ class ComparingTests(SynchronousTestCase):
         for mark in (ack_digest_of(state(7, 1)), b"of a later release"):
             node = _settled()
             before = len(node.asked)
-            node.replicator.compare("m00003", mark)
+            node.replicator.compare("m00003", mark, 0.0)
             node.turn()
             assert [name for _, name in node.asked[before:]] == ["m00003"]
 
@@ -53,18 +53,18 @@ class ComparingTests(SynchronousTestCase):
         node = _settled()
         node.write(43)
         assert node.replicator.holds("m00003") is None
-        node.replicator.compare("m00003", node.replicator.ack_digest)
+        node.replicator.compare("m00003", node.replicator.ack_digest, 0.0)
         assert node.replicator.holds("m00003") is True
 
     def test_ignored_acks(self) -> None:
         foreign, idle = _settled(), _settled(settings=ReplicationSettings(members_to_notify=0))
-        foreign.replicator.compare("serf", b"?")
-        idle.replicator.compare("m00003", b"?")
+        foreign.replicator.compare("serf", b"?", 0.0)
+        idle.replicator.compare("m00003", b"?", 0.0)
         learning = Node()
         learning.start()
         learning.set_peers(*members(10))
         assert learning.replicator.ack_digest == b""
-        learning.replicator.compare("m00009", b"?")
+        learning.replicator.compare("m00009", b"?", 0.0)
         for node in (foreign, idle, learning):
             before = len(node.asked)
             node.turn()
@@ -79,5 +79,5 @@ class ComparingTests(SynchronousTestCase):
         for name in list(node.under_way):
             node.respond(name, None if name == "old" else node.store.current)
         for name in ("b", "c"):
-            node.replicator.compare(name, node.replicator.ack_digest)
+            node.replicator.compare(name, node.replicator.ack_digest, 0.0)
         assert len(node.round()) == WANTED

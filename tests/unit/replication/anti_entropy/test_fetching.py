@@ -355,13 +355,13 @@ class ConcurrentWriteTests(SynchronousTestCase):
         assert self.node.replicator.next_deadline() is None
 
     def test_a_busy_origin_is_queried_as_soon_as_it_is_idle(self) -> None:
-        self.node.replicator.compare("a", b"another digest")
+        self.node.replicator.compare("a", b"another digest", 0.0)
         self.announce(self.low)
         self.node.respond("a", self.base)
         assert list(self.node.under_way) == ["a"]
 
     def test_others_are_queried_if_the_origin_stays_busy(self) -> None:
-        self.node.replicator.compare("a", b"another digest")
+        self.node.replicator.compare("a", b"another digest", 0.0)
         self.announce(self.low)
         self.node.run(PAUSE_S)
         assert len(self.node.under_way) == 2
