@@ -1,17 +1,19 @@
 """Remember the recent writes, and guess which of them made programs exit."""
 
 from collections import Counter, deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from math import inf
 from typing import Final, NamedTuple
 
 from onevalue.common.text.escaping import ellipsized, escape_controls
 from onevalue.common.text.wording import and_more
 from onevalue.document.diffs import Difference
-from onevalue.document.paths import Path, path_text, text_at
-from onevalue.document.values import Value, tag_of
+from onevalue.document.paths import Path, find, path_text, text_at
+from onevalue.document.values import Value, canonical, tag_of
 from onevalue.flags.controls import flag_around, is_off_in
 from onevalue.flags.export.selectors import selections
+from onevalue.flags.review.effects import flag_effects
+from onevalue.flags.review.findings import Code
 from onevalue.flags.shapes import name_of
 from onevalue.programs.judge.runs import Run
 from onevalue.store.store import Change
@@ -21,6 +23,7 @@ WRITES_MAX: Final = 4096
 ROLLBACKS_MAX: Final = 64
 ROOTS_MAX: Final = 8  # a write to more top-level keys is taken to concern every program
 DIFFERENCES_CHECKED_MAX: Final = 64  # checking more for a kill switch would delay the write
+FLAGS_CHECKED_SIZE_MAX: Final = 16 * 1024  # likewise, in bytes
 KEY_SHOWN_MAX: Final = 60
 TRANSIT_TIME_MAX_S: Final = 1.0  # a write that seems to have taken longer may come from a slow clock
 
@@ -35,7 +38,7 @@ class SeenWrite(NamedTuple):
         tag: "" for a stage or a rollback, which the rollout judges itself.
         roots: the first parts of the changed flags' names; None if it may have changed any flag.
         summary: such as ".shop.parser by ann".
-        may_be_kill_switch: whether it turned a switch off, or has too many changes to check that.
+        may_be_kill_switch: whether it turned a switch off or took a flag from some users, or is too large to check.
         paths: the keys that it changed; none if it may be a kill switch.
         old_digest: of their values before the write.
     """
@@ -134,7 +137,23 @@ def _may_be_kill_switch(old: Value, new: Value, differences: Sequence[Difference
     if len(differences) > DIFFERENCES_CHECKED_MAX:
         return True
     flags = {flag_around(new, difference.path) for difference in differences}
-    return any(is_off_in(new, flag) and not is_off_in(old, flag) for flag in flags)
+    return any(is_off_in(new, flag) and not is_off_in(old, flag) for flag in flags) or _may_narrow(old, new, flags)
+
+
+def _may_narrow(old: Value, new: Value, flags: Iterable[Path]) -> bool:
+    """Compare each flag by itself. With the rest of the document, that would delay the write."""
+    size = 0
+    for flag in flags:
+        before = find(old, flag)
+        after = find(new, flag)
+        if not isinstance(before, dict) or not isinstance(after, dict):
+            continue
+        size += len(canonical([before, after]))
+        if size > FLAGS_CHECKED_SIZE_MAX:
+            return True
+        if any(effect.code is Code.NARROWS for effect in flag_effects({"flag": before}, {"flag": after})):
+            return True
+    return False
 
 
 def _summary(differences: Sequence[Difference], author: str) -> str:

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.programs import recent_writes
 from onevalue.programs.registry import Programs
 from onevalue.programs.streams.records import Ending, Traits
 from tests.support.features.rollout_node import NEXT, RolloutTestCase
@@ -116,6 +117,26 @@ class PlainWriteTests(ProgramsTestCase):
 
     def test_a_kill_switch_fails_no_check(self):
         self.remedy_after(old=True, new=False, banner="sorry")
+        assert not self.problems()
+
+    def change_audience(self, patch):
+        self.remedy_after({"enabled": True, "enabled_for": {"percent": 5}}, patch)
+
+    def test_a_lower_percentage_fails_no_check(self):
+        self.change_audience({"enabled_for": {"percent": 0}})
+        assert not self.problems()
+
+    def test_an_exclusion_fails_no_check(self):
+        self.change_audience({"disabled_for": {"users": {"acme": True}}})
+        assert not self.problems()
+
+    def test_a_higher_percentage_fails_the_check(self):
+        self.change_audience({"enabled_for": {"percent": 50}})
+        assert self.problems()
+
+    def test_a_flag_that_is_too_large_to_compare_fails_no_check(self):
+        self.patch(recent_writes, "FLAGS_CHECKED_SIZE_MAX", 10)
+        self.change_audience({"enabled_for": {"percent": 50}})
         assert not self.problems()
 
     def test_the_check_passes_as_soon_as_all_keys_are_reverted(self):
