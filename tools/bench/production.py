@@ -185,21 +185,18 @@ def _many_programs(cluster: Cluster, count: int, writes: int) -> Figures:
     """Measure the programs of the first node, and then kill that node."""
     node = cluster.nodes[0]
     programs = Programs(count, cluster.hosts, HTTP_PORT, cluster.read_token)
-    can_keep = cluster.code == ROOT
-    programs.keeps_connections.value = can_keep
+    programs.keeps_connections.value = True
     empty_mib = node.rss_mib()
     with programs.running() as script_pid:
         _time_until(programs.confirmed, 1, time.monotonic())
         time.sleep(SHARING_TIME_S)
         connected_mib = node.rss_mib()
-        direct_ms, direct_s = _switches(cluster, programs, writes if can_keep else 1)  # with handshakes, each is slow
+        direct_ms, direct_s = _switches(cluster, programs, writes)
         written_mib = node.rss_mib()
-        proxied_ms, proxied_s = direct_ms, direct_s
-        if can_keep:
-            programs.keeps_connections.value = False
-            _switches(cluster, programs, 1)  # its receipts close the kept connections
-            proxied_ms, proxied_s = _switches(cluster, programs, 1)
-            programs.keeps_connections.value = True
+        programs.keeps_connections.value = False
+        _switches(cluster, programs, 1)  # its receipts close the kept connections
+        proxied_ms, proxied_s = _switches(cluster, programs, 1)
+        programs.keeps_connections.value = True
         after_death = _kill_first_node(cluster, programs, script_pid)
     return {
         "the node's CPU per program and write, ms": direct_ms,
