@@ -136,6 +136,8 @@ def _roots(differences: Sequence[Difference]) -> frozenset[str] | None:
 def _may_be_kill_switch(old: Value, new: Value, differences: Sequence[Difference]) -> bool:
     if len(differences) > DIFFERENCES_CHECKED_MAX:
         return True
+    if any("segments" in difference.path for difference in differences):  # only the whole document says who loses
+        return True
     flags = {flag_around(new, difference.path) for difference in differences}
     return any(is_off_in(new, flag) and not is_off_in(old, flag) for flag in flags) or _may_narrow(old, new, flags)
 

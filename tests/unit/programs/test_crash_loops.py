@@ -130,6 +130,10 @@ class PlainWriteTests(ProgramsTestCase):
         self.change_audience({"disabled_for": {"users": {"acme": True}}})
         assert not self.problems()
 
+    def test_a_smaller_segment_fails_no_check(self):
+        self.remedy_after({"segments": {"beta": {"users": ["acme"]}}}, {"segments": {"beta": {"users": []}}})
+        assert not self.problems()
+
     def test_a_higher_percentage_fails_the_check(self):
         self.change_audience({"enabled_for": {"percent": 50}})
         assert self.problems()
