@@ -61,6 +61,7 @@ class ScriptedNodes:
     def __init__(self, urls: list[str], *streams: Exception | Response | list[bytes]) -> None:
         self.place = HostIdentity()
         self.urls = urls
+        self.timeout_s = Nodes.timeout_s
         self.cluster_names = ClusterNames(urls, time.monotonic)
         self.asked: list[tuple[str, str | None]] = []
         self._streams = list(streams)
