@@ -14,19 +14,19 @@ _Arguments = ParamSpec("_Arguments")
 _Result = TypeVar("_Result")
 
 
-def _as_function(method: Callable[Concatenate[Nodes, _Arguments], _Result]) -> Callable[_Arguments, _Result]:
+def _as_function(name: str, method: Callable[Concatenate[Nodes, _Arguments], _Result]) -> Callable[_Arguments, _Result]:
     @wraps(MethodType(method, Nodes))  # bound, so that `help` and mock's `autospec` see no `self`
     def function(*arguments: _Arguments.args, **options: _Arguments.kwargs) -> _Result:
-        bound: Callable[_Arguments, _Result] = getattr(here(), method.__name__)  # a program's test may have patched it
+        bound: Callable[_Arguments, _Result] = getattr(here(), name)  # a program's test may have patched it
         return bound(*arguments, **options)
 
     function.__module__ = __name__  # pickle finds a function by these two
-    function.__qualname__ = method.__name__
+    function.__qualname__ = name
     return function
 
 
-get = _as_function(Nodes.get)
-set = _as_function(Nodes.set)  # noqa: A001  # as in the CLI
-patch = _as_function(Nodes.patch)
-set_enabled = _as_function(Nodes.set_enabled)
-watch = _as_function(Nodes.watch)
+get = _as_function("get", Nodes.get)
+set = _as_function("set", Nodes.set)  # noqa: A001  # as in the CLI
+patch = _as_function("patch", Nodes.patch)
+set_enabled = _as_function("set_enabled", Nodes.set_enabled)
+watch = _as_function("watch", Nodes.watch)

@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.cli import cluster, main
 from onevalue.cli.subcommand import Subcommand
+from onevalue.client import functions
 from onevalue.client.blocking.nodes import Nodes
 from onevalue.node.options.config import OPTIONS
 from onevalue.node.service import Node
@@ -82,7 +83,7 @@ class RemovalTests(SynchronousTestCase):
     def test_a_removed_python_function_or_argument_is_detected(self) -> None:
         page = "`onevalue.Nodes(urls).set(43)`"
         before = {*promises.python(page)}
-        with patch.object(Nodes, "set", Nodes.get):
+        with patch.object(Nodes, "set", Nodes.get), patch.object(functions, "set", functions.get):
             gone = self.gone(before, {*promises.python(page)})
         assert {"python onevalue.Nodes.set takes message = None", "python onevalue.set takes 1: value"} <= gone
         with patch.object(Nodes, "set", None):
