@@ -15,6 +15,8 @@ from onevalue.client.plans import Request
 from tests.support.cli.command_in_memory import URL
 from tests.support.cli.ramp_cluster import RampTestCase
 
+REQUEST_TIME_S = 0.001  # or else a long poll of less than a millisecond would repeat endlessly
+
 
 class Writers(RampTestCase):
     """`trace` lists what was done."""
@@ -31,6 +33,10 @@ class Writers(RampTestCase):
             writers.directory = Path(stack.enter_context(TemporaryDirectory()))
             writers.trace = []
             yield writers
+
+    def exchange(self, *arguments):
+        self.cluster.run_for(REQUEST_TIME_S)
+        return super().exchange(*arguments)
 
     def command(self, author, *words):
         self.environ["SUDO_USER"] = author
