@@ -29,7 +29,7 @@ from onevalue.common.types import Address, Reactor, host_port
 
 STOP_GRACE_S = 1.0  # how long connected clients have to read their responses when a service stops
 
-ACCEPT_QUEUE_MAX = 1024
+ACCEPT_QUEUE_MAX = 4096
 """The listen backlog.
 
 Twisted's default is 50. When thousands of watchers reconnect at once, the kernel drops the excess, and those clients

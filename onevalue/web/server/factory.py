@@ -22,6 +22,7 @@ from onevalue.common.scheduling.scheduler import RequestTime, Scheduler
 from onevalue.document.values import TEXT_SIZE_MAX, VALUE_SIZE_MAX
 from onevalue.web.counters import Served, Traffic
 from onevalue.web.responses import ErrorLog
+from onevalue.web.server.handshakes import Handshakes
 from onevalue.web.server.kept_connections import KeptConnections
 from onevalue.web.server.response_cache import ResponseCache
 
@@ -58,6 +59,7 @@ class Channel(Protocol):
     is_half_closed: bool
 
     def getPeer(self) -> IAddress: ...
+    def isSecure(self) -> bool: ...
     def refuse(self, status: int, detail: str) -> None: ...
     def respond_within(self, limit_s: float) -> None: ...
     def expire(self) -> None: ...
@@ -129,6 +131,7 @@ class LimitedSite(Site):
         self.headers_for_sites = headers_for_sites
         self._channels: dict[Channel, str | None] = {}  # each with its key in `_hosts`
         self._hosts = ConnectionsPerHost(CONNECTIONS_PER_ADDRESS_PERCENT_MAX + address_reserve_percent)
+        self._handshakes = Handshakes(reactor)
         self._on_refusal = on_refusal
         self._sweep_call: IDelayedCall | None = None
         self._stops: list[Deferred[None]] = []
@@ -153,6 +156,8 @@ class LimitedSite(Site):
         if self._uses_address_reserve(channel):
             self._evict(self._channels[channel])
         self._protect_reserve()
+        if channel.isSecure():
+            self._handshakes.add(channel)
 
     def keep_open(self, channel: Channel) -> bool:
         """Return whether a connection may stay open for a program's next receipt."""
@@ -186,6 +191,7 @@ class LimitedSite(Site):
 
     def _forget(self, channel: Channel) -> None:
         self.kept.discard(channel)
+        self._handshakes.discard(channel)
         self._hosts.remove(self._channels.pop(channel, None))
         self.traffic.connections = self._count()
 
@@ -195,6 +201,7 @@ class LimitedSite(Site):
         if not self._channels:
             self.read_time.stop()
             self.write_time.stop()
+            self._handshakes.stop()
             if self._sweep_call is not None:
                 self._sweep_call.cancel()
                 self._sweep_call = None
