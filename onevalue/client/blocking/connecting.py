@@ -5,7 +5,7 @@ import os
 import selectors
 import socket
 import time
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from contextlib import closing
 from typing import Any, cast
 from urllib.parse import urlsplit
@@ -24,6 +24,10 @@ _CONNECTING = (errno.EINPROGRESS, errno.EWOULDBLOCK)
 
 _LOOKUPS: dict[str, tuple[Sequence[Any], float]] = {}
 """For each URL, the result of its last lookup, and when that expires."""
+
+
+class NotNeededError(ConnectionAbortedError):
+    """The client has given up a connection that it was opening."""
 
 
 def look_up(url: str, address: str | None = None) -> Sequence[Any]:
@@ -52,8 +56,17 @@ def in_order(url: str, found: Sequence[Any]) -> list[Any]:
     return [by_address[address] for address in ADDRESSES.ordered(url, by_address)]
 
 
-def connect(url: str, deadline: Deadline, ca_file: str | None, addresses: Sequence[Any] = ()) -> Transport:
-    """Connect to a node, using TLS for https. Raise OSError or ValueError if all its addresses fail."""
+def connect(
+    url: str,
+    deadline: Deadline,
+    ca_file: str | None,
+    addresses: Sequence[Any] = (),
+    on_connected: Callable[[socket.socket], None] = lambda _: None,
+) -> Transport:
+    """Connect to a node, using TLS for https. Raise OSError or ValueError if all its addresses fail.
+
+    `on_connected` gets the socket before the handshake, for which a busy node may keep the client waiting.
+    """
     parts = urlsplit(url)
     name = (parts.hostname or "").removesuffix(".")  # a final dot is only for DNS, and no certificate has one
     refused = OSError("the host name has no address")
@@ -64,12 +77,15 @@ def connect(url: str, deadline: Deadline, ca_file: str | None, addresses: Sequen
                     raise OSError(error, os.strerror(error))  # noqa: TRY301  # handle all failures alike
                 deadline.left_s()  # a later timeout would leave in doubt whether the request was sent
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                on_connected(sock)
                 if parts.scheme != "https":
                     return Transport(sock)
                 transport = TlsTransport(sock, context_for(ca_file), name)
                 transport.handshake(deadline)
             except OSError as reason:
                 sock.close()
+                if isinstance(reason, NotNeededError):  # the address is not at fault
+                    raise
                 ADDRESSES.note_failure(url, address)
                 refused = reason
             else:

@@ -18,7 +18,15 @@ from http.client import BadStatusLine, HTTPConnection, HTTPException, HTTPRespon
 from typing import Any
 from urllib.parse import urlsplit
 
-from onevalue.client.blocking.connecting import ADDRESSES, connect, forget_lookup, in_order, look_up, recent_lookup
+from onevalue.client.blocking.connecting import (
+    ADDRESSES,
+    NotNeededError,
+    connect,
+    forget_lookup,
+    in_order,
+    look_up,
+    recent_lookup,
+)
 from onevalue.client.blocking.kept_connection import KeptConnection, Route, enable_keepalive
 from onevalue.client.blocking.transports import CHUNK_SIZE, Deadline, Transport
 from onevalue.client.node_choice.addresses import URLS_MAX
@@ -82,7 +90,7 @@ class Link:
         self.address = sock.getpeername()[0]
         _LINKS.add(self)
         if self.is_interrupted:
-            raise ConnectionAbortedError("the stream is not needed")
+            raise NotNeededError("the stream is not needed")
 
     def interrupt(self) -> None:
         """End the connection, which wakes its reader. A forked process leaves its parent's connection alone."""
@@ -246,8 +254,7 @@ def streaming(
         link.is_resolving = False
     ADDRESSES.note_failure(url, link.known_address)  # until it delivers, so that a second attempt begins elsewhere
     deadline = Deadline(timeout_s)
-    with closing(connect(url, deadline, ca_file, addresses)) as transport:
-        link.attach(transport.sock)
+    with closing(connect(url, deadline, ca_file, addresses, link.attach)) as transport:
         try:
             response = send_request(transport, deadline, url, request)
             if response.status == 200:

@@ -20,11 +20,14 @@ from twisted.web.server import Site
 
 from onevalue import Nodes
 from onevalue.client import Client, UnreachableError
+from onevalue.client.blocking.stream_attempt import Attempt
+from onevalue.client.plans import Request
 from onevalue.node.options.http_endpoint import endpoint_of
 from tests.lab.certificates import Authority, Pair
 from tests.support.client.scripted_node import Loopback, state_json
 
 HOST = "127.0.0.1"
+TLS_HANDSHAKE = b"\x16"
 
 
 class Node(Resource):
@@ -140,6 +143,18 @@ class TlsTests(TestCase):
         with pytest.raises(CancelledError):
             await written
         await closed
+
+    def test_a_blocking_attempt_that_loses_is_closed_during_its_handshake(self) -> None:
+        with socket.create_server((HOST, 0)) as busy:
+            url = f"https://{HOST}:{busy.getsockname()[1]}"
+            attempt = Attempt(Nodes([url], timeout_s=600), url, lambda _: None)
+            attempt.start([Request("GET", "/v1/watch")], [url])
+            connection, _ = busy.accept()
+        with connection, connection.makefile("rb") as received:
+            connection.settimeout(30)
+            assert received.read(1) == TLS_HANDSHAKE
+            attempt.close()
+            received.read()  # this ends only with the connection
 
     async def test_a_policy_may_expect_another_name_or_none(self) -> None:
         named = await self.serve(self.good, self.authority.pair("named", "n1.example"))
