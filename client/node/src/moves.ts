@@ -16,6 +16,10 @@ const SILENT_HEARTBEATS_JITTER = 0.6;
 const FAST_HEARTBEAT_MIN_S = 0.05; // so that no server can make the program spin
 const FAST_HEARTBEAT_MAX_S = 5;
 
+/** While a stream stays silent, the pause after each search doubles up to this time, plus the jitter. */
+const SEARCH_PAUSE_MAX_MS = 3000;
+const SEARCH_PAUSE_JITTER_MS = 2000;
+
 const SILENT_QUERY_TIME_MAX_MS = 1000; // for the silent node itself
 const QUERY_TIME_MAX_MS = 2000;
 const OPENING_QUERY_TIME_MAX_MS = 1000; // shorter, because the program has no stream meanwhile
@@ -144,14 +148,19 @@ export class Mover {
   }
 
   async #watchForSilence(silenceMs: number): Promise<void> {
+    let silentSinceMs = this.old.receivedMs;
     let searchedMs = -Infinity;
+    let pauseMs = silenceMs;
     while (!this.ended.aborted && !this.hasMoved) {
-      const leftMs = Math.max(this.old.receivedMs, searchedMs) + silenceMs - performance.now();
+      if (this.old.receivedMs !== silentSinceMs) pauseMs = silenceMs;
+      silentSinceMs = this.old.receivedMs;
+      const leftMs = Math.max(silentSinceMs, searchedMs) + Math.max(pauseMs, silenceMs) - performance.now();
       if (leftMs > 0) {
-        await pause(leftMs, this.ended);
+        await pause(Math.min(leftMs, silenceMs), this.ended); // data ends the backoff
       } else {
         await this.#searchOnce(() => this.#searchAfterSilence());
         searchedMs = performance.now();
+        pauseMs = Math.min(2 * pauseMs, SEARCH_PAUSE_MAX_MS + SEARCH_PAUSE_JITTER_MS * Math.random());
       }
     }
   }

@@ -185,6 +185,15 @@ test("a silent node that responds to queries costs the others nothing", async ()
   assert.equal(onQuery.mock.callCount(), 0);
 });
 
+test("searches back off while the stream stays silent", async () => {
+  const first = await nodeWith(GOOD);
+  (await startAt(first, await nodeWith(GOOD))).write(FAST_HEARTBEATS);
+  for (let count = 0; count < 3; count++) await once(first, "query");
+  const startMs = performance.now();
+  await once(first, "query");
+  assert.ok(performance.now() - startMs > 700); // the first pause was at least 100 ms
+});
+
 test("data from a silent node ends the search", async () => {
   const [first, good] = [await nodeWith(GOOD), await nodeWith(GOOD)];
   const onQuery = mock.fn();

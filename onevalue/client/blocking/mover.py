@@ -49,6 +49,7 @@ class Mover:
 
     def note_data(self) -> None:
         """Record that the old stream has had data. The reader calls this before it takes the lock."""
+        self._triggers.note_data()
         if self._search is not None:
             self._search.note_data()
 

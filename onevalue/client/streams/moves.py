@@ -32,6 +32,9 @@ FITNESS_QUERY = Request("HEAD", EVENTS, headers={FITNESS_HEADER: "true"})
 SILENT_HEARTBEATS = (2.0, 2.6)
 """The silence that starts a search, in fast heartbeats. It is a range, which spreads the moves of many programs."""
 
+SEARCH_PAUSE_MAX_S = (3.0, 5.0)
+"""While a stream stays silent, the pause after each search doubles up to a time in this range."""
+
 SILENT_QUERY_TIME_MAX_S = 1.0  # for the silent node itself
 QUERY_TIME_MAX_S = 2.0
 OPENING_QUERY_TIME_MAX_S = 1.0  # shorter, because the program has no stream meanwhile
@@ -218,13 +221,18 @@ class MoveTriggers:
         self._url = url
         self._queries = [Query(other, QUERY_TIME_MAX_S) for other in urls if other != url]
         self._silent_heartbeats = rng.uniform(*SILENT_HEARTBEATS)
+        self._rng = rng
+        self._pause_s = 0.0  # after the last search, unless data has arrived since
 
     @property
     def silence_s(self) -> float:
         """How long the stream may be silent before `after_silence` applies; infinity without fast heartbeats."""
         if self._follower.fast_heartbeat_s is None or not self._queries:
             return inf
-        return self._silent_heartbeats * self._follower.fast_heartbeat_s
+        return max(self._pause_s, self._silent_heartbeats * self._follower.fast_heartbeat_s)
+
+    def note_data(self) -> None:
+        self._pause_s = 0.0
 
     def after_data(self) -> Search | None:
         """Return a search if the node has just reported that it is unfit."""
@@ -234,6 +242,7 @@ class MoveTriggers:
 
     def after_silence(self) -> Search:
         """Return a search that treats the node like a partitioned one which has the program's document."""
+        self._pause_s = min(2 * self.silence_s, self._rng.uniform(*SEARCH_PAUSE_MAX_S))
         reading = self._follower.reading
         ours = Fitness(can_write=True, has_majority=False, has_document=False)
         if reading is not None:

@@ -170,6 +170,7 @@ class Supervisor:
 
     def note_data(self) -> None:
         """Call this after the follower has received the data."""
+        self._triggers.note_data()
         if self._search is not None:
             self._search.note_data()
         elif not self._is_stopped and (search := self._triggers.after_data()):

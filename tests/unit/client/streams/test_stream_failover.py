@@ -219,7 +219,7 @@ class SilenceTests(ThreeUrlsTestCase):
 
     def freeze(self):
         """Let the stream and the query of its node go unanswered."""
-        self.net.advance(LONGEST_SILENCE_S)
+        self.time_until_query_s()
         self.net.accept()
         self.net.advance(moves.SILENT_QUERY_TIME_MAX_S)
 
@@ -245,6 +245,21 @@ class SilenceTests(ThreeUrlsTestCase):
         assert self.respond(GOOD).startswith(b"HEAD ")
         self.net.advance(moves.SILENT_QUERY_TIME_MAX_S)
         assert self.attempts == [81]
+
+    def time_until_query_s(self):
+        count = len(self.attempts)
+        start_s = self.net.seconds()
+        while len(self.attempts) == count:
+            self.net.advance(0.01)
+        return self.net.seconds() - start_s
+
+    def test_searches_back_off_until_data_arrives(self):
+        self.time_until_query_s()
+        self.respond(GOOD)
+        assert LONGEST_SILENCE_S < self.time_until_query_s() < max(moves.SEARCH_PAUSE_MAX_S) + 0.02
+        self.respond(GOOD)
+        self.old.send("", HEARTBEAT)
+        assert self.time_until_query_s() < LONGEST_SILENCE_S + 0.02
 
     def test_the_error_of_its_proxy_is_no_response(self):
         self.net.advance(LONGEST_SILENCE_S)
