@@ -18,7 +18,6 @@ from onevalue.client.blocking.nodes import Nodes
 from onevalue.client.plans import Request
 from onevalue.client.responses import Response
 from tests.lab.certificates import Authority
-from tests.lab.errors import LabError
 from tests.lab.http_client import HTTP_PORT
 from tests.lab.nodes import ONEVALUE, NodeProcess
 from tests.lab.processes import environment
@@ -26,7 +25,7 @@ from tests.lab.releases import PREVIOUS, ROOT, VERSIONS, code_of
 from tests.support.flags.company import described_flags
 from tests.support.waiting import until
 from tools.bench.flag_delivery import FLAGD_PORT
-from tools.bench.processes import TIMEOUT_S, Server, addresses, cpu_s_of, piped, serving
+from tools.bench.processes import TIMEOUT_S, Server, addresses, piped, serving
 from tools.bench.production_programs import Programs
 from tools.bench.tables import table
 
@@ -35,9 +34,7 @@ FLAG_COUNT = 60
 PUBLIC_PORT = 8017
 SETTLE_S = 0.3  # for the work that follows a change
 SHARING_TIME_S = 2.0  # nodes share and save their programs within a second
-SWITCH_AFTER_DEATH_S = 0.2
 STORM_TIME_MAX_S = 300.0
-FAILOVER_TIME_MAX_S = 60.0
 STORM_POLL_S = 0.02
 
 WATCHING = "import onevalue\nfor _ in onevalue.watch(): print(flush=True)"
@@ -182,13 +179,13 @@ def _watching(cluster: Cluster, trust: Mapping[str, str]) -> Iterator[Server]:
 
 
 def _many_programs(cluster: Cluster, count: int, writes: int) -> Figures:
-    """Measure the programs of the first node, and then kill that node."""
+    """Measure the programs of the first node."""
     node = cluster.nodes[0]
     programs = Programs(count, cluster.hosts, HTTP_PORT, cluster.read_token)
     programs.keeps_connections.value = True
     empty_mib = node.rss_mib()
-    with programs.running() as script_pid:
-        _time_until(programs.confirmed, 1, time.monotonic())
+    with programs.running():
+        time_until(programs.confirmed, 1, time.monotonic())
         time.sleep(SHARING_TIME_S)
         connected_mib = node.rss_mib()
         direct_ms, direct_s = _switches(cluster, programs, writes)
@@ -196,8 +193,6 @@ def _many_programs(cluster: Cluster, count: int, writes: int) -> Figures:
         programs.keeps_connections.value = False
         _switches(cluster, programs, 1)  # its receipts close the kept connections
         proxied_ms, proxied_s = _switches(cluster, programs, 1)
-        programs.keeps_connections.value = True
-        after_death = _kill_first_node(cluster, programs, script_pid)
     return {
         "the node's CPU per program and write, ms": direct_ms,
         "the same behind a proxy, ms": proxied_ms,
@@ -205,25 +200,6 @@ def _many_programs(cluster: Cluster, count: int, writes: int) -> Figures:
         "the same after a write, KiB": 1024 * (written_mib - empty_mib) / count,
         f"a switch, until {count:,} programs of one node have confirmed it, s": direct_s,
         "the same behind a proxy, s": proxied_s,
-        **after_death,
-    }
-
-
-def _kill_first_node(cluster: Cluster, programs: Programs, script_pid: int) -> Figures:
-    victim, survivor, _ = cluster.nodes
-    survivor_before_s = survivor.cpu_s()
-    script_before_s = cpu_s_of(script_pid)
-    victim.process.close()
-    time.sleep(SWITCH_AFTER_DEATH_S)
-    start_s = time.monotonic()
-    generation = cluster.switch()
-    received_s = _time_or_limit(programs.received, generation, start_s)
-    confirmed_s = _time_or_limit(programs.confirmed, generation, start_s)
-    return {
-        "a switch 0.2 s after that node's death, until all have received it, s": received_s,
-        "until all have confirmed it, s": confirmed_s,
-        "meanwhile, the CPU of a node that takes half of them, s": survivor.cpu_s() - survivor_before_s,
-        "meanwhile, the CPU of the script, s": cpu_s_of(script_pid) - script_before_s,
     }
 
 
@@ -235,20 +211,13 @@ def _switches(cluster: Cluster, programs: Programs, writes: int) -> tuple[float,
     for _ in range(writes):
         before_s = node.cpu_s()
         start_s = time.monotonic()
-        times_s.append(_time_until(programs.confirmed, cluster.switch(), start_s))
+        times_s.append(time_until(programs.confirmed, cluster.switch(), start_s))
         time.sleep(SHARING_TIME_S)
         costs_ms.append(1000 * (node.cpu_s() - before_s) / programs.count)
     return statistics.median(costs_ms), statistics.median(times_s)
 
 
-def _time_or_limit(generations: Sequence[int], generation: int, start_s: float) -> float | str:
-    try:
-        return _time_until(generations, generation, start_s, start_s + FAILOVER_TIME_MAX_S - time.monotonic())
-    except LabError:
-        return f"over {FAILOVER_TIME_MAX_S:.0f}"
-
-
-def _time_until(
+def time_until(
     generations: Sequence[int], generation: int, start_s: float, within_s: float = STORM_TIME_MAX_S
 ) -> float:
     what = f"all programs have reached generation {generation}"

@@ -10,30 +10,48 @@ import multiprocessing
 import re
 import resource
 import ssl
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address
-from typing import Any
+from itertools import cycle
+from random import Random
+from typing import Any, NamedTuple
 
+from onevalue.client.blocking.nodes import TIMEOUT_S
+from onevalue.client.streams.receipts import RETRY_S
+from onevalue.client.streams.reconnection import Reconnection, failure_pauses, hedge_delays
+from onevalue.common.protocol.fitness import FITNESS_HEADER
 from onevalue.common.protocol.keep_open import KEEP_OPEN
+from onevalue.store.state import generation_of
 from tools.bench.processes import POLL_S
 
 FIRST_ADDRESS = IPv4Address("127.250.0.1")  # beyond those of tools/loopback.py
 PROGRAMS_PER_HOST = 20
 EVENT_SIZE_MAX = 1 << 20
 STARTING_MAX = 40  # the programs that start at the same time
+END_OF_CHUNK = b"\n\n\r\n"
+FAILURES = (OSError, asyncio.IncompleteReadError)
 
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
+class _Stream(NamedTuple):
+    host: str
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+    first_events: bytes
+
+
 @dataclass
 class Programs:
-    """Programs that follow the first of `hosts`. When it dies, they divide among the others at once.
+    """Programs that follow the first of `hosts`. When it dies, they reconnect on the real client's schedule.
 
     Attributes:
         keeps_connections: its `value` says whether they ask to keep the connections of their receipts.
         received, confirmed: the generation of each program's last state, and of its last successful receipt.
+        handshakes: its `value` counts the completed TLS handshakes.
     """
 
     count: int
@@ -43,9 +61,11 @@ class Programs:
     keeps_connections: Any = field(init=False)
     received: Any = field(init=False)
     confirmed: Any = field(init=False)
+    handshakes: Any = field(init=False)
 
     def __post_init__(self) -> None:
         self.keeps_connections = multiprocessing.RawValue("b", 0)
+        self.handshakes = multiprocessing.RawValue("q", 0)
         self.received = multiprocessing.RawArray("q", self.count)
         self.confirmed = multiprocessing.RawArray("q", self.count)
 
@@ -88,36 +108,86 @@ class _Program:
         self._held = ""
 
     async def run(self) -> None:
-        host, *others = self._programs.hosts
+        hosts = self._programs.hosts
+        reconnection = Reconnection(hosts, Random(self._number))
+        stream = await self._open(hosts[0])
         while True:
-            with suppress(OSError, asyncio.IncompleteReadError):
-                await self._follow(host)
-            host = others[self._number % len(others)]
+            reconnection.backoff.reset()
+            with closing(stream.writer), suppress(*FAILURES):
+                await self._follow(stream)
             self._kept = None
+            await asyncio.sleep(reconnection.after_loss(stream.host, 0.0, time.monotonic(), had_state=True))
+            stream = await self._race(reconnection)
 
-    async def _follow(self, host: str) -> None:
+    async def _race(self, reconnection: Reconnection) -> _Stream:
+        """Try the nodes as `Subscription` does, and close the attempts that lose."""
+        hosts = cycle(reconnection.urls)
+        delays_s = hedge_delays(len(reconnection.urls))
+        pauses_s = failure_pauses(len(reconnection.urls), reconnection.backoff)
+        attempts: set[asyncio.Task[_Stream]] = set()
+        while True:
+            attempts.add(asyncio.create_task(self._open(next(hosts))))
+            next_attempt_s = time.monotonic() + next(delays_s)
+            while attempts and (left_s := next_attempt_s - time.monotonic()) > 0:
+                done, attempts = await asyncio.wait(attempts, timeout=left_s, return_when=asyncio.FIRST_COMPLETED)
+                if streams := [attempt.result() for attempt in done if attempt.exception() is None]:
+                    for attempt in attempts:
+                        attempt.cancel()
+                    for stream in streams[1:]:
+                        stream.writer.transport.abort()
+                    return streams[0]
+                if done:
+                    next_attempt_s = min(next_attempt_s, time.monotonic() + next(pauses_s))
+            if not attempts:
+                delays_s = hedge_delays(len(reconnection.urls))
+                await asyncio.sleep(next_attempt_s - time.monotonic())
+
+    async def _open(self, host: str) -> _Stream:
         headers = f"OneValue-Program: app{self._number % 50}\r\nOneValue-Process: {self._number:016x}\r\n"
         headers += f"OneValue-Patches: true\r\nOneValue-Cursor: {{}}\r\n{self._held}"
-        reader, writer = await self._connect(host)
-        with closing(writer):
-            writer.write(self._head("GET /v1/watch", host, headers))
-            stream_id = ""
+        headers += f"{FITNESS_HEADER}: true\r\n"
+        async with asyncio.timeout(TIMEOUT_S):
+            reader, writer = await self._connect(host)
+            try:
+                writer.write(self._head("GET /v1/watch", host, headers))
+                return _Stream(host, reader, writer, await reader.readuntil(END_OF_CHUNK))
+            except BaseException:
+                writer.transport.abort()
+                raise
+
+    async def _follow(self, stream: _Stream) -> None:
+        receipts: asyncio.Queue[dict[str, str]] = asyncio.Queue()
+        sender = asyncio.create_task(self._send_receipts(stream.host, receipts))
+        stream_id = ""
+        events = stream.first_events
+        try:
             while True:
-                events = await reader.readuntil(b"\n\n\r\n")  # the end of a chunk
                 if found := re.search(rb"event: receipts\ndata: (.*)\n", events):
                     stream_id = found[1].decode()
                 if tags := re.findall(rb"\nid: (.*)\n", events):
                     tag = tags[-1].decode()
                     self._held = f"OneValue-Held: {tag}\r\n"
-                    generation = int(tag.partition("-")[0])
-                    self._programs.received[self._number] = generation
-                    await self._confirm(host, json.dumps({"id": stream_id, "tag": tag}).encode())
-                    self._programs.confirmed[self._number] = generation
+                    self._programs.received[self._number] = generation_of(tag)
+                    receipts.put_nowait({"id": stream_id, "tag": tag})
+                events = await stream.reader.readuntil(END_OF_CHUNK)
+        finally:
+            sender.cancel()
+
+    async def _send_receipts(self, host: str, receipts: asyncio.Queue[dict[str, str]]) -> None:
+        while True:
+            receipt = await receipts.get()
+            while receipts.empty():  # or else a newer receipt replaces it
+                with suppress(*FAILURES):
+                    async with asyncio.timeout(TIMEOUT_S):
+                        await self._confirm(host, json.dumps(receipt).encode())
+                    self._programs.confirmed[self._number] = generation_of(receipt["tag"])
+                    break
+                await asyncio.sleep(RETRY_S)
 
     async def _confirm(self, host: str, body: bytes) -> None:
         if (kept := self._kept) is not None:
             self._kept = None
-            with suppress(OSError, asyncio.IncompleteReadError):  # the node needed the room
+            with suppress(*FAILURES):  # the node needed the room
                 await self._post(kept, host, body)
                 return
         await self._post(await self._connect(host), host, body)
@@ -140,7 +210,9 @@ class _Program:
     async def _connect(self, host: str) -> Connection:
         source = (str(FIRST_ADDRESS + self._number // PROGRAMS_PER_HOST), 0)
         port = self._programs.port
-        return await asyncio.open_connection(host, port, ssl=self._context, local_addr=source, limit=EVENT_SIZE_MAX)
+        opened = await asyncio.open_connection(host, port, ssl=self._context, local_addr=source, limit=EVENT_SIZE_MAX)
+        self._programs.handshakes.value += 1
+        return opened
 
     def _head(self, line: str, host: str, headers: str) -> bytes:
         common = f"Host: {host}\r\nUser-Agent: onevalue\r\nAuthorization: Bearer {self._programs.token}\r\n"

@@ -1,0 +1,182 @@
+"""What a fleet's programs do to the other nodes when their own node dies or stalls."""
+
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+from tests.lab.certificates import Authority
+from tests.lab.errors import LabError
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.nodes import ONEVALUE
+from tests.lab.processes import environment
+from tests.lab.releases import PREVIOUS, ROOT, VERSIONS, code_of
+from tests.support.waiting import until
+from tools.bench.processes import Server, cpu_s_of
+from tools.bench.production import SHARING_TIME_S, Cluster, Figures, time_until
+from tools.bench.production_programs import Programs
+from tools.bench.tables import table
+
+TIME_MAX_S = 60.0
+OVER_TIME_MAX = f"over {TIME_MAX_S:.0f}"
+
+SCRIPTED_COUNT = 3000
+SWITCH_AFTER_DEATH_S = 0.2
+
+REAL_COUNT = 240
+STALL_S = 3.0
+SWITCH_AFTER_STALL_S = 14.0
+FIRST_REPORTS_S = 5.0  # programs report the flags that they evaluate within this time
+CPU_SHARE = 0.05
+CPU_PERIOD_S = 0.1  # as in a cgroup
+CPU_POLL_S = 0.002
+
+REAL_PROGRAMS = """
+import os, sys, time
+from onevalue import Watched, watch
+
+for _ in range(int(sys.argv[1]) - 1):
+    if not os.fork():
+        break
+    time.sleep(0.03)  # if all started at once, some would take another node
+sys.addaudithook(lambda event, details: event == "socket.connect" and os.write(1, f"{details[1][0]}\\n".encode()))
+for _ in watch():
+    os.write(1, b"value\\n")
+"""
+
+
+def storms(directory: Path, *, quick: bool) -> str:
+    """A kill switch while thousands of programs reconnect, in this release and the previous one."""
+    authority = Authority.new(directory / "ca")
+    divisor = 20 if quick else 1
+    columns: dict[str, Figures] = {}
+    for name, code in {"current": ROOT, "previous": Path(code_of(PREVIOUS))}.items():
+        columns[name] = {}
+        for scene, count in ((_death, SCRIPTED_COUNT), (_stall, REAL_COUNT)):
+            with ExitStack() as stack:
+                cluster = Cluster(stack, directory / f"{name}{count}", code, authority)
+                columns[name] |= scene(cluster, count // divisor)
+    header = ("A storm of connections", "This release", VERSIONS[PREVIOUS].removesuffix(".0"))
+    return table(header, [(label, figure, columns["previous"][label]) for label, figure in columns["current"].items()])
+
+
+def _death(cluster: Cluster, count: int) -> Figures:
+    victim, survivor, _ = cluster.nodes
+    programs = Programs(count, cluster.hosts, HTTP_PORT, cluster.read_token)
+    programs.keeps_connections.value = True
+    with programs.running() as script_pid:
+        time_until(programs.confirmed, 1, time.monotonic())
+        time.sleep(SHARING_TIME_S)
+        generation = max(programs.received[:]) + 1
+        survivor_before_s = survivor.cpu_s()
+        script_before_s = cpu_s_of(script_pid)
+        handshakes_before = programs.handshakes.value
+        victim.process.close()
+        time.sleep(SWITCH_AFTER_DEATH_S)
+        start_s = time.monotonic()
+        with ThreadPoolExecutor(1) as pool:
+            command = pool.submit(_flag_off_s, cluster)
+            received_s = _time_or_limit(programs.received, generation, start_s)
+            confirmed_s = _time_or_limit(programs.confirmed, generation, start_s)
+        return {
+            f"a node with {count:,} programs dies: `flag off`, s": command.result(),
+            "until the last program has the switch, s": received_s,
+            "until all have confirmed it, s": confirmed_s,
+            "handshakes per program": (programs.handshakes.value - handshakes_before) / count,
+            "the CPU of the node at their second URL, s": survivor.cpu_s() - survivor_before_s,
+            "the CPU of the script, s": cpu_s_of(script_pid) - script_before_s,
+        }
+
+
+def _time_or_limit(generations: Sequence[int], generation: int, start_s: float) -> float | str:
+    try:
+        return time_until(generations, generation, start_s, start_s + TIME_MAX_S - time.monotonic())
+    except LabError:
+        return OVER_TIME_MAX
+
+
+def _stall(cluster: Cluster, count: int) -> Figures:
+    with _real_programs(cluster, count) as log, ExitStack() as stack:
+        time.sleep(FIRST_REPORTS_S)
+        earlier_count = len(log.read_text().split())
+        stack.enter_context(_starved(cluster.nodes[0], STALL_S))
+        for node in cluster.nodes[1:]:
+            stack.enter_context(_starved(node))
+        time.sleep(STALL_S + SWITCH_AFTER_STALL_S)
+        connections = log.read_text().split()[earlier_count:]
+        return {
+            f"a starved node with {count} programs stalls: `flag off`, s": _flag_off_s(cluster),
+            "connections to the other nodes before that": str(sum(map(connections.count, cluster.hosts[1:]))),
+        }
+
+
+@contextmanager
+def _real_programs(cluster: Cluster, count: int) -> Iterator[Path]:
+    """Yield a file with a line for each value that a program gets, and the address of each of its connections."""
+    log = cluster.directory / "programs.log"
+    command = [sys.executable, "-c", REAL_PROGRAMS, str(count)]
+    environ = _environment(cluster, cluster.read_token)
+    with (
+        log.open("ab") as out,
+        subprocess.Popen(
+            command, env=environ, cwd=cluster.directory, stdout=out, stderr=subprocess.DEVNULL, process_group=0
+        ) as parent,
+    ):
+        try:
+            until(lambda: log.read_text().count("value") >= count, TIME_MAX_S, "all programs have a value")
+            yield log
+        finally:
+            os.killpg(parent.pid, signal.SIGKILL)
+
+
+@contextmanager
+def _starved(node: Server, stall_s: float = 0.0) -> Iterator[None]:
+    """Stall a node, and then stop it whenever it has used its share of a core. A cgroup would need root."""
+    ended = threading.Event()
+
+    def stop_for(time_s: float) -> None:
+        os.kill(node.process.pid, signal.SIGSTOP)
+        ended.wait(time_s)
+        os.kill(node.process.pid, signal.SIGCONT)
+
+    def throttle() -> None:
+        stop_for(stall_s)
+        while not ended.is_set():
+            start_s = time.monotonic()
+            before_s = node.cpu_s()
+            while node.cpu_s() - before_s < CPU_SHARE * CPU_PERIOD_S and not ended.is_set():
+                time.sleep(CPU_POLL_S)
+            stop_for(start_s + (node.cpu_s() - before_s) / CPU_SHARE - time.monotonic())
+
+    with ThreadPoolExecutor(1) as pool:
+        throttling = pool.submit(throttle)
+        try:
+            yield
+        finally:
+            ended.set()
+            throttling.result()
+
+
+def _flag_off_s(cluster: Cluster) -> float | str:
+    """Return the time until the command succeeds. An operator would repeat it after a failure."""
+    command = [*ONEVALUE, "flag", ".shop.feature_0", "off"]
+    environ = _environment(cluster, cluster.write_token)
+    start_s = time.monotonic()
+    with suppress(subprocess.TimeoutExpired):
+        while (left_s := start_s + TIME_MAX_S - time.monotonic()) > 0:
+            run = subprocess.run(
+                command, env=environ, cwd=cluster.directory, capture_output=True, timeout=left_s, check=False
+            )
+            if run.returncode == 0:
+                return time.monotonic() - start_s
+    return OVER_TIME_MAX
+
+
+def _environment(cluster: Cluster, token: str) -> dict[str, str]:
+    return {**environment(cluster.directory), **cluster.variables(token), "ONEVALUE_CA_FILE": str(cluster.ca_file)}
