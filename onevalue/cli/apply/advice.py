@@ -96,7 +96,7 @@ def relaunch_note(steps: Sequence[Step], live: Live) -> str:
     """Return a note about the keys that stay because their feature was killed, or ""."""
     if not steps:
         return ""
-    note = "onevalue: note: people have launched and then taken back what the file turns on. To relaunch it, run:"
+    note = "onevalue: note: the file turns on a feature that was launched and then killed. To relaunch it, run:"
     commands = [_relaunch_command(step, live.reading.value) for step in steps]
     return "\n  ".join([note, *commands]) + "\n"
 

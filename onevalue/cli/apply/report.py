@@ -136,11 +136,11 @@ class ReviewedReport(Report):
     """The report of a plan that is to be written, unlike that of `diff`.
 
     Attributes:
-        taken_back: the keys that stay because the file would relaunch a killed feature with them.
+        killed_launches: the keys that stay because the file would relaunch a killed feature with them.
     """
 
     review: Review
-    taken_back: Collection[Path]
+    killed_launches: Collection[Path]
 
 
 def _in_file(step: Step) -> str:

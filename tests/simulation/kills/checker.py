@@ -34,14 +34,14 @@ class FlagChecker:
         kills: the writes that said "off" and still stand, oldest first.
         on_times_s: when a node served the flag to anyone, since the last check.
         is_given: whether a person has turned it on since a file last wrote it.
-        is_taken_back: whether a person has turned it off after that.
+        is_killed_by_hand: whether a person has turned it off after that.
     """
 
     name: str
     kills: list = field(default_factory=list)
     on_times_s: list = field(default_factory=list)
     is_given: bool = False
-    is_taken_back: bool = False
+    is_killed_by_hand: bool = False
 
     def check(self):
         for kill in self.kills:
@@ -69,8 +69,8 @@ class FlagChecker:
         if is_on:
             self.is_given = True
         elif self.is_given:
-            self.is_taken_back = True
+            self.is_killed_by_hand = True
 
     def written_by_file(self):
         self.is_given = False
-        self.is_taken_back = False
+        self.is_killed_by_hand = False

@@ -230,7 +230,7 @@ class Run:
         for flag in self.flags:
             wants_on = is_on(pipeline.file, flag.name)
             is_changed = wants_on != is_on(pipeline.base, flag.name)
-            if flag is overwritten or (is_changed and not (wants_on and flag.is_taken_back)):
+            if flag is overwritten or (is_changed and not (wants_on and flag.is_killed_by_hand)):
                 assert self.is_on(flag) == wants_on, f"the job did not switch {flag.name}"
                 if wants_on:
                     flag.meant_on()

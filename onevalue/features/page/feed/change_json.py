@@ -33,7 +33,7 @@ def serialize_change(transition: Transition, others: Mapping[Path, Stamp] | None
 def _serialize_timers(transition: Transition) -> dict[str, object]:
     timers = transition.timers
     fields = []
-    for path, old, new, _, _ in timers[:DIFFERENCES_LISTED_MAX]:
+    for path, old, new, *_ in timers[:DIFFERENCES_LISTED_MAX]:
         if old is not None and new is not None:
             note = "override extended" if new.until >= old.until else "override shortened"
         else:

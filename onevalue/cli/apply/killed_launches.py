@@ -26,8 +26,8 @@ from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within, value_at
 
 
-def taken_back(nodes: Nodes, live: Value, steps: Sequence[Step], policy: Policy) -> dict[Path, SetBy]:
-    """Return the keys that must stay as they are, each with the write that took the feature back."""
+def killed_launches(nodes: Nodes, live: Value, steps: Sequence[Step], policy: Policy) -> dict[Path, SetBy]:
+    """Return the keys that must stay as they are, each with the write that killed the feature."""
     changes = [step for step in steps if step.action is not Action.KEEP]
     wanted = with_keys(live, [(step.path, step.file) for step in changes])
     launches = _launches(live, wanted, [step for step in changes if not is_within(step.path, policy.overwrite)])

@@ -22,7 +22,7 @@ HALF = {"nav": {"enabled_for": {"percent": "50%"}}}
 NEW_FLAG = {"enabled": True, "enabled_for": {"percent": 25}}
 
 
-class TakenBackTestCase(ApplyTestCase):
+class LaunchTestCase(ApplyTestCase):
     def setUp(self):
         super().setUp()
         self.base = BASE
@@ -58,7 +58,7 @@ class TakenBackTestCase(ApplyTestCase):
         assert self.run_("diff", self.file(self.base))[0] == 0
 
 
-class KeptTests(TakenBackTestCase):
+class KeptTests(LaunchTestCase):
     def test_the_plan_says_who_turned_it_off_and_why(self):
         self.people("flag .wallet on", "flag .wallet off -m INC-412")
         [line] = [line for line in self.check_kept(WALLET).splitlines() if ".wallet" in line]
@@ -78,7 +78,7 @@ class KeptTests(TakenBackTestCase):
 
 
 @pytest.mark.thorough
-class OtherLaunchesTests(TakenBackTestCase):
+class OtherLaunchesTests(LaunchTestCase):
     def test_a_percentage(self):
         self.people("flag .nav 25%", "flag .nav 75%", "flag .nav 0%")
         self.check_kept(HALF)
@@ -145,7 +145,7 @@ class OtherLaunchesTests(TakenBackTestCase):
 
 
 @pytest.mark.thorough
-class WrittenTests(TakenBackTestCase):
+class WrittenTests(LaunchTestCase):
     def test_a_first_launch_even_after_a_needless_kill(self):
         self.people("flag .wallet off")
         self.check_written(WALLET)
