@@ -5,22 +5,17 @@ installation keeps its value and settings. A reload either applies every changed
 repository, staged upgrade, rollback and upgrade of the system work. Run this on Debian 12, which earlier releases need.
 """
 
-import json
 import re
 import shutil
-import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 from tests.lab.releases import DEBIAN_RELEASES, commit_of
-from tools.build_debian import CLONE, LOCK, debian_version, make_reproducible, output, put
+from tools.build_debian import CLONE, LOCK, make_reproducible, output, put
+from tools.check_production import check_production
+from tools.debian_hosts import BUILD, SPAWN, bare_copy, booted, expect, until, version_of
 from tools.debian_systems import CACHE, DEBIAN_12, DEBIAN_13, System
 
-BUILD = CLONE / "build" / "debian"
 UNCOMPRESSED = "DPKG_DEB_COMPRESSOR_TYPE=none"  # compression would take most of a build's time
 BUILDER = """\
 from pathlib import Path
@@ -29,8 +24,6 @@ from build_debian import build_package, make_reproducible
 build_package(wheel, wheel.parent, make_reproducible())
 """
 
-SPAWN = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--private-network"]
-WAIT_TIME_MAX_S = 60.0
 PREVIOUS_UNIT = f"{commit_of('0.1')}:dist/onevalue.service"
 """The unit that manual installations use."""
 
@@ -69,99 +62,6 @@ TRANSIENT = (
     "etc/.updated",  # systemd writes these two while it boots
     "var/.updated",
 )
-
-
-def expect(found: object, expected: object, what: str) -> None:
-    """Exit with an error unless `found` equals `expected`."""
-    if found != expected:
-        sys.exit(f"{what}: got {found!r}, expected {expected!r}")
-
-
-class Host:
-    """A booted Debian container."""
-
-    def __init__(self, root: Path, pid: int) -> None:
-        self.root = root
-        self._pid = pid
-
-    def run(self, *command: str) -> str:
-        """Run a command in the container and return its output. Exit if it fails."""
-        enter = ["nsenter", f"--target={self._pid}", "--all", "--root", "--wdns=/"]
-        return output(*enter, "env", "-i", "PATH=/usr/local/bin:/usr/sbin:/usr/bin", "HOME=/root", *command)
-
-    def succeeds(self, *command: str) -> bool:
-        """Return whether a command exits with status 0 in the container."""
-        return self.run("sh", "-c", '"$@" >/dev/null 2>&1; echo $?', "sh", *command) == "0\n"
-
-    def log(self) -> str:
-        return self.run("journalctl", "--unit=onevalue", "--output=cat")
-
-    def install(self, package: Path) -> None:
-        shutil.copy(package, self.root / "root")
-        self.run("apt-get", "install", "--yes", "--allow-downgrades", f"/root/{package.name}")
-        self.expect_version(package)
-
-    def expect_version(self, package: Path) -> None:
-        """Wait until the node is ready, and check that it runs the version of `package`."""
-        until(lambda: self.run("sh", "-c", "systemctl is-active onevalue || true") == "active\n", "the service starts")
-        expect(debian_version(self.status()["version"]), version_of(package), "version of the node")
-
-    def status(self) -> dict[str, Any]:
-        return json.loads(self.run("onevalue", "status", "--json"))
-
-    def listening_addresses(self) -> set[str]:
-        """Return the listening addresses, in the format of /proc/net."""
-        lines = [
-            line.split()
-            for table in ("tcp", "udp", "tcp6", "udp6")
-            for line in Path(f"/proc/{self._pid}/net/{table}").read_text().splitlines()[1:]
-        ]
-        return {address for _, address, _, state, *_ in lines if state in {"0A", "07"}}  # listening TCP, and UDP
-
-
-def until(check: Callable[[], bool], what: str) -> None:
-    """Poll until `check` is true. Exit on timeout."""
-    deadline = time.monotonic() + WAIT_TIME_MAX_S
-    while not check():
-        if time.monotonic() > deadline:
-            sys.exit(f"timed out waiting until {what}")
-        time.sleep(0.2)
-
-
-def version_of(package: Path) -> str:
-    return package.name.split("_")[1]
-
-
-def bare_copy(system: System, name: str) -> Path:
-    """Return a new root with Python and systemd."""
-    root = BUILD / f"{system.codename}-{name}"
-    shutil.rmtree(root, ignore_errors=True)
-    BUILD.mkdir(parents=True, exist_ok=True)
-    output("cp", "--archive", system.root_with("python3", "systemd-sysv"), root)
-    return root
-
-
-@contextmanager
-def booted(root: Path) -> Iterator[Host]:
-    """Boot a root file system, and shut it down afterwards."""
-    with (BUILD / f"{root.name}.log").open("wb") as log:
-        spawn = subprocess.Popen(
-            [*SPAWN, "--console=pipe", "--boot", f"--directory={root}"],
-            stdin=subprocess.DEVNULL,
-            stdout=log,
-            stderr=log,
-        )
-    children = Path(f"/proc/{spawn.pid}/task/{spawn.pid}/children")
-
-    def systemd_is_ready() -> bool:
-        return any(Path(f"/proc/{pid}/root/run/systemd/private").exists() for pid in children.read_text().split())
-
-    try:
-        until(systemd_is_ready, "systemd starts")
-        yield Host(root, int(children.read_text()))
-    finally:
-        spawn.terminate()  # makes systemd stop its services
-        spawn.wait()
 
 
 def check_new_host(system: System, before: Path, current: Path) -> None:
@@ -421,10 +321,12 @@ def main() -> None:
     for_12 = CLONE / output("env", UNCOMPRESSED, sys.executable, "tools/build_debian.py").strip()
     check_settings(released, for_12)
     check_system(DEBIAN_12, released[-1], for_12)
+    check_production(DEBIAN_12, for_12, has_own_certificate=False)
 
     for_13 = build_on(DEBIAN_13, CLONE, "current")
     before = build_on(DEBIAN_13, source_of(DEBIAN_RELEASES[-1]), "before")
     check_system(DEBIAN_13, before, for_13)
+    check_production(DEBIAN_13, for_13, has_own_certificate=True)
     check_system_upgrade(for_12, for_13)
     print("the node survives the upgrade from Debian 12 to 13")
 

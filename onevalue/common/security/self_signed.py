@@ -9,6 +9,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from onevalue.common.security.certificate_chains import is_valid_for
+
 COMMON_NAME = "onevalue"
 STANDARD_HOSTS = (COMMON_NAME, "localhost", "127.0.0.1", "::1")
 """nginx ignores IP addresses, and checks one name for all nodes."""
@@ -48,13 +50,13 @@ def new_certificate(hosts: Iterable[str]) -> tuple[str, str]:
 
 
 def hosts_missing_from(pem: bytes, hosts: Iterable[str]) -> list[str]:
-    """Return the hosts that a certificate does not list. Raise ValueError if it is invalid."""
+    """Return the hosts that a certificate does not cover. Raise ValueError if it is invalid."""
     try:
-        extensions = x509.load_pem_x509_certificate(pem).extensions
-        names = list(extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
+        certificate = x509.load_pem_x509_certificate(pem)
+        certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
     except (ValueError, x509.ExtensionNotFound):
         raise ValueError("is not a PEM certificate that lists hosts") from None
-    return [host for host in hosts if _name_of(host) not in names]
+    return [host for host in hosts if not is_valid_for(certificate, str(_name_of(host).value))]
 
 
 def _name_of(host: str) -> x509.GeneralName:

@@ -25,7 +25,7 @@ def why_clients_may_reject(old: KeyPair, new: KeyPair, authorities: Chain) -> st
     Args:
         authorities: those of `--ca-file`, unless that is only the node's own chain.
     """
-    stores = [store for store in _trust_stores(old.chain, authorities) if _rejection(old, store) is None]
+    stores = [store for store in _trust_stores(old.chain, authorities) if _rejection(old.spare_context, store) is None]
     if not stores:
         old_path = certification_path(old.chain)
         if len(old_path) <= 1:
@@ -34,9 +34,14 @@ def why_clients_may_reject(old: KeyPair, new: KeyPair, authorities: Chain) -> st
             return "its CA or its chain may be new to clients"
         stores = [_trusting(old_path[-1:])]
     for store in stores:
-        if (rejection := _rejection(new, store)) is not None:
+        if (rejection := _rejection(new.spare_context, store)) is not None:
             return f"clients that accept the old one would reject it: {rejection}"
     return None
+
+
+def why_rejected(server: SSL.Context, authorities: Chain | None) -> str | None:
+    """Return None if a client that trusts these CAs, or else the platform's, accepts the server's chain."""
+    return _rejection(server, _trusting(authorities))
 
 
 def _trust_stores(old: Chain, authorities: Chain) -> Iterator[ssl.SSLContext]:
@@ -58,12 +63,12 @@ def _trusting(authorities: Chain | None) -> ssl.SSLContext:
     return context
 
 
-def _rejection(pair: KeyPair, store: ssl.SSLContext) -> str | None:
-    """Return why a client with this trust store cannot connect to a server with this pair."""
+def _rejection(context: SSL.Context, store: ssl.SSLContext) -> str | None:
+    """Return why a client with this trust store cannot connect to a server with this context."""
     to_client = ssl.MemoryBIO()
     to_server = ssl.MemoryBIO()
     client = store.wrap_bio(to_client, to_server)
-    server = SSL.Connection(pair.spare_context, None)
+    server = SSL.Connection(context, None)
     server.set_accept_state()
     try:
         for _ in range(ROUND_TRIPS_MAX):

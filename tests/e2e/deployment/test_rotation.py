@@ -16,7 +16,8 @@ import pytest
 from tests.lab.certificates import Authority
 from tests.lab.namespaces import PATH
 from tests.lab.network import Network, why_not
-from tests.support.manual.production import ADDRESSES, APPLICATIONS, NODES, OPERATOR, PROXY, Production, block
+from tests.support.manual.blocks import block
+from tests.support.manual.production import ADDRESSES, APPLICATIONS, NODES, OPERATOR, PROXY, Production
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import until
 

@@ -11,7 +11,8 @@ from unittest.mock import patch
 
 import pytest
 
-from onevalue.cli import init
+from onevalue.cli.init import command as init
+from onevalue.cli.subcommand import CommandError
 from onevalue.common.security.secret_files import key_file
 from onevalue.common.security.tokens import Right, token_file
 from onevalue.node.options.http_endpoint import read_http
@@ -216,7 +217,10 @@ class InitTests(CommandTestCase):
         assert (status, "--dir" in err) == (1, True)
 
     def test_root_keeps_secrets_in_etc(self) -> None:
-        with patch.object(init, "_create", return_value=True) as make, patch("os.geteuid", return_value=0):
+        with (
+            patch.object(init, "create", side_effect=CommandError("read-only")) as make,
+            patch("os.geteuid", return_value=0),
+        ):
             self.run_("init")
             assert make.call_args_list[0].args[0] == Path("/etc/onevalue.key")
         self.environ["HOME"] = str(self.directory)

@@ -188,6 +188,12 @@ def code_of(page: str) -> Iterator[Block]:
         yield Block("", code=code, language=piece["language"] or "", introduction=introduction)
 
 
+def block(page: str, containing: str) -> str:
+    """Return the one block of a page that contains these words."""
+    [code] = [found.code for found in code_of((ROOT / "docs" / page).read_text("utf-8")) if containing in found.code]
+    return code
+
+
 def prose_of(page: str) -> str:
     return _CODE.sub("\n", page)
 

@@ -1,6 +1,6 @@
 """The hosts of docs/guides/production.md, set up with that page's commands, and an operator's shell.
 
-Nodes, HAProxy and Prometheus are real. Each host has its own network and /etc. `ssh` and `systemctl` are stand-ins.
+Nodes, HAProxy and Prometheus are real. Each host has its own network and /etc. The rest is in stand_ins/.
 """
 
 import json
@@ -18,7 +18,7 @@ from tests.lab.network import Network
 from tests.lab.node_provider import link_packages
 from tests.lab.processes import Process, environment
 from tests.lab.programs import LIKE_SYSTEMD_S, Program
-from tests.support.manual.blocks import ROOT, code_of
+from tests.support.manual.blocks import ROOT, block
 from tests.support.waiting import until
 
 NODES = ("n1.flags.example", "n2.flags.example", "n3.flags.example")
@@ -67,12 +67,6 @@ for ((flips = 1; ; flips++)); do
     wait
 done
 """
-
-
-def block(page: str, containing: str) -> str:
-    """Return the one block of a page that contains these words."""
-    [code] = [found.code for found in code_of((ROOT / "docs" / page).read_text("utf-8")) if containing in found.code]
-    return code
 
 
 class Outcome(NamedTuple):
@@ -142,7 +136,7 @@ class Production:
 
     def deploy(self, name: str) -> None:
         """Start an application with the current read token, and then stop its previous process."""
-        token = (self.directory / OPERATOR / "etc/onevalue-read.token").read_text().strip()
+        token = (self.directory / OPERATOR / "production/onevalue-read.token").read_text().strip()
         interpreter, source = _READERS[name]
         variables = f"ONEVALUE_URL={self._urls} ONEVALUE_CA_FILE=trusted.pem ONEVALUE_TOKEN={token}"
         run = self._start_counter(name, APPLICATIONS[name], f"{variables} exec {interpreter} {shlex.quote(source)}")
@@ -221,19 +215,16 @@ class Production:
     def _follow_the_guide(self) -> None:
         guide = "guides/production.md"
         self.trust(self.issue_node_certificate(), OPERATOR, *APPLICATIONS.values())
-        self.run(f"cp ../{OPERATOR}/onevalue.{{crt,tls-key}} .", NODES[0])
-        for words in ("onevalue init", "for host in"):
-            self.run(block(guide, words), NODES[0])
-        start = shlex.quote(block(guide, "daemon-reload"))
-        self.run(f"for node in {' '.join(NODES)}; do ssh $node {start} & done; wait", OPERATOR)
-        self.run(f"mv /etc/onevalue-*.token ../{OPERATOR}/etc", NODES[0])
-        self.run("echo export ONEVALUE_CA_FILE=trusted.pem > session", OPERATOR)
-        self.run(block(guide, "export ONEVALUE_URL"))
+        for words in ("--tls", "for host in"):
+            self.run(block(guide, words), OPERATOR)
+        self.run(f"for node in {' '.join(NODES)}; do ssh $node systemctl restart onevalue & done; wait", OPERATOR)
+        self.run("touch session", OPERATOR)
+        self.run(block(guide, "export ONEVALUE_URL") + "export ONEVALUE_CA_FILE=trusted.pem")
         until(lambda: self.attempt("onevalue status --check").status == 0, START_TIME_MAX_S, "the cluster is healthy")
         self.run("onevalue set .shop.checkout=true .shop.flips=0")
         self.run(block(guide, "token create ann"))
         self.run(f"cp ../{OPERATOR}/{{ca.pem,prometheus.token}} .", MONITOR)
-        self.run(block(guide, "restart prometheus").replace("/etc/ssl/certs/ca-certificates.crt", "ca.pem"), MONITOR)
+        self.run(block(guide, "restart prometheus").replace("production/onevalue.ca.pem", "ca.pem"), MONITOR)
 
     def _add_proxy(self) -> None:
         self.trust(self.issue_proxy_certificate("first-year"), OPERATOR, *APPLICATIONS.values())
