@@ -58,6 +58,7 @@ class Joiner:
         lines: LimitedLog,
         begin: Callable[[Address, str], int],
         changed: Callable[[], None],
+        is_name_disputed: Callable[[], bool],
     ) -> None:
         self.about_to_join: Callable[[Address], object] = lambda _: None
         self.has_joined: Callable[[Address], object] = lambda _: None
@@ -67,6 +68,7 @@ class Joiner:
         self._resolver = Resolver(reactor)
         self._begin = begin
         self._changed = changed
+        self._is_name_disputed = is_name_disputed
         self._lookups = InFlight()
         self._waiting: dict[int, Deferred[Errors]] = {}
         self._responded: dict[str, bool] = {}  # whether each join address responded last time
@@ -155,12 +157,23 @@ class Joiner:
         if responses == self._responded.get(target) or (not responses and self._dialler.is_satisfied(target)):
             return
         self._responded[target] = responses
-        if responses:
-            self._lines.info("joined at {target}", target=target)
+        if not responses:
+            self._log_failure(target, errors[0])
+        elif self._is_name_disputed():
+            line = "reached {target}, but this node cannot join while another has its name (--name)"
+            self._lines.warn(line, target=target)
         else:
-            line = "nobody to join at {target} yet, will keep trying: {reason}"
-            log = self._lines.warn if errors[0] == _UNRESOLVED else self._lines.info
-            log(line, target=target, reason=errors[0])
+            self._lines.info("joined at {target}", target=target)
+
+    def _log_failure(self, target: str, reason: str | None) -> None:
+        line = "nobody to join at {target} yet, will keep trying: {reason}"
+        if reason == _UNRESOLVED:
+            self._lines.warn(line, target=target, reason=reason)
+            return
+        _, port = split_host_port(target.rpartition("/")[2], GOSSIP_PORT_DEFAULT)
+        if port != GOSSIP_PORT_DEFAULT:
+            line += ". Check that {port} is that node's gossip port ({default} by default), not its HTTP port"
+        self._lines.info(line, target=target, reason=reason, port=port, default=GOSSIP_PORT_DEFAULT)
 
 
 def _gathered(push_pulls: list[Deferred[Errors]]) -> Deferred[Errors]:

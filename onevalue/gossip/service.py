@@ -103,6 +103,7 @@ class GossipService(Observable, Service):
             lines=self._lines,
             begin=lambda address, name: serf.join(address, reactor.seconds(), name),
             changed=self._joining_changed,
+            is_name_disputed=lambda: serf.names.dispute is not None,
         )
         self._queries = QueryManager(
             reactor=reactor,

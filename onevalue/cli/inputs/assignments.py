@@ -83,11 +83,7 @@ def patch_of(keys: Mapping[Path, Value], old: Value, at: Path = ()) -> Value:
     patch: dict[str, Value] = {}
     for name, inner in children.items():
         if not isinstance(old, dict) and find(old, (name,)) is ABSENT:
-            kind = f"{type_name(old)}, not an object"
-            if isinstance(old, list):
-                kind = f"a list of length {len(old)}"
-                if is_browser_entry((*at, name)):
-                    kind += ". Add the name to that list in your file, or with `onevalue edit`"
+            kind = _obstacle(old, at, name)
             raise CommandError(f"cannot set {key_name(next(iter(inner)))}: {key_name(at)} is {kind}")
         child = find(old, (name,))
         if child is not ABSENT or any(new is not None or path == (*at, name) for path, new in inner.items()):
@@ -96,6 +92,18 @@ def patch_of(keys: Mapping[Path, Value], old: Value, at: Path = ()) -> Value:
         return patch
     elements = ((item, patch.get(str(index), ABSENT)) for index, item in enumerate(old))
     return [item if change is ABSENT else patched(item, change) for item, change in elements if change is not None]
+
+
+def _obstacle(old: Value, at: Path, name: str) -> str:
+    """Describe a value that cannot get the key `name`, with any remedy."""
+    kind = f"{type_name(old)}, not an object"
+    if isinstance(old, list):
+        kind = f"a list of length {len(old)}"
+        if is_browser_entry((*at, name)):
+            kind += ". Add the name to that list in your file, or with `onevalue edit`"
+    elif not at:
+        kind += ". To replace it: onevalue set '{}'"
+    return kind
 
 
 def sets_list_element(keys: Mapping[Path, Value], value: Value) -> bool:

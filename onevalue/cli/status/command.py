@@ -329,6 +329,8 @@ def _changed(state: Document) -> str:
     when, author, message = (state.get(name) for name in ("time", "author", "message"))
     if not state.get("generation") or not isinstance(when, int | float):
         return "never: this is the initial value"
+    if not when and not state.get("origin"):  # that route carries only a value and a generation
+        return "at an unknown time, through /notify"
     node = cell(state.get("origin"))
     by = cell(author) if author else node
     where = "" if by == node or by.endswith(f"@{node}") else f" on {node}"

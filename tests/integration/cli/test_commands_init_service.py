@@ -1,9 +1,9 @@
 """`onevalue init --service`. tools/check_production.py starts nodes with its files."""
 
-import os
 import re
 import shlex
 import socket
+from os import environ as real_environ  # CommandTestCase replaces os.environ, but OpenSSL reads this
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from textwrap import indent
@@ -159,7 +159,8 @@ class OwnCertificateTests(ServiceTestCase):
         assert "made " not in self.init("--tls", bundle)
 
     def test_a_public_ca_needs_no_file(self):
-        self.enterContext(patch.dict(os.environ, SSL_CERT_FILE=str(self.root.file)))
+        self.environ["SSL_CERT_FILE"] = str(self.root.file)
+        self.enterContext(patch.dict(real_environ, SSL_CERT_FILE=str(self.root.file)))
         assert "onevalue.ca.pem" not in self.init("--tls", self.pair.certificate, self.pair.key)
         assert "CA_FILE" not in self.settings()
 

@@ -6,6 +6,7 @@ a node, and compares them after each block.
 
 import json
 import os
+import ssl
 import time
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPSConnection
@@ -21,7 +22,7 @@ TEAMS: dict[str, dict[str, Any]] = {
 }
 KEY_COUNT = sum(len(keys) for keys in TEAMS.values())
 
-TOKEN_FILES = ("secrets/onevalue.tokens", "/etc/onevalue-admin.token")
+TOKEN_FILES = ("production/onevalue-admin.token", "secrets/onevalue.tokens", "/etc/onevalue-admin.token")
 """Where `onevalue init` puts the administrator's token in the pages and their setups."""
 
 PATIENCE_S = 120.0
@@ -107,7 +108,8 @@ def _connection() -> HTTPConnection:
     """Connect to port 8080 of this host. If the page has given it TLS, use the name in its certificate."""
     scheme, _, address = os.environ.get("ONEVALUE_URL", "").split(",")[0].partition("://")
     if scheme == "https":
-        return HTTPSConnection(address, timeout=PATIENCE_S)
+        context = ssl.create_default_context(cafile=os.environ.get("ONEVALUE_CA_FILE"))
+        return HTTPSConnection(address, context=context, timeout=PATIENCE_S)
     return HTTPConnection("127.0.0.1", 8080, timeout=PATIENCE_S)
 
 

@@ -213,6 +213,7 @@ class StatusTests(CommandTestCase):
             ({"state": state | {"author": "ann@n2"}}, f"{utc(when)} (5 min ago) by ann@n2"),
             ({"changed": state}, f"{utc(when)} (5 min ago) by n2"),
             ({"state": state | {"generation": 0}}, "never: this is the initial value"),
+            ({"state": state | {"time": 0.0, "origin": ""}}, "at an unknown time, through /notify"),
         ]
         for changed, shown in cases:
             assert self.lines(**changed)["changed"] == shown

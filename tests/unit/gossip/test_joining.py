@@ -22,6 +22,7 @@ class JoinerLinesTests(SynchronousTestCase):
         self.lines: list[str] = []
         self.begun: list[Address] = []
         self.names: list[str] = []
+        self.is_name_disputed = False
         log = Logger("test", observer=lambda event: self.lines.append(formatEvent(event)))
         self.log = LimitedLog(log, self.clock.seconds)
 
@@ -37,6 +38,7 @@ class JoinerLinesTests(SynchronousTestCase):
             lines=self.log,
             begin=self.begin,
             changed=lambda: None,
+            is_name_disputed=lambda: self.is_name_disputed,
         )
 
     def attempt(self, joiner: Joiner, error: str | None) -> None:
@@ -56,6 +58,17 @@ class JoinerLinesTests(SynchronousTestCase):
         for error in ["refused", None, None, "refused", "refused", None]:
             self.attempt(joiner, error)
         assert [line.split()[0] for line in self.lines] == ["nobody", "joined", "nobody", "joined"]
+
+    def test_a_silent_port_may_be_the_http_port(self) -> None:
+        self.attempt(self.make("10.0.0.2:8080"), "timed out")
+        assert "gossip port (7946 by default)" in self.lines[0]
+
+    def test_a_node_whose_name_is_taken_does_not_claim_to_have_joined(self) -> None:
+        self.is_name_disputed = True
+        self.attempt(self.make("10.0.0.2"), None)
+        [line] = self.lines
+        assert "joined" not in line
+        assert "--name" in line
 
     def test_a_peer_is_dialled_by_its_name(self) -> None:
         for text, name, address in [
