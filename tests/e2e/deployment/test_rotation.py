@@ -228,7 +228,7 @@ def test_an_expired_certificate_is_explained_and_can_be_replaced(site: Productio
     authority = Authority.new(site.directory / OPERATOR, "old")
     authority.pair("expired", "*.flags.example", days=-1)
     site.trust(authority.file, OPERATOR)
-    follow(site, "cp old.pem ca.pem", TRUST_BOTH)
+    follow(site, "cp old.pem ca.pem", TRUST_BOTH, "each put ca.pem /etc/onevalue.ca.pem")
     follow(site, "each put expired.crt /etc/onevalue.crt", "each put expired.key /etc/onevalue.tls-key")
     follow(site, "each ssh systemctl restart onevalue")
     wait_for_alarm(site, "proxy.*certificate has expired" if site.has_proxy else "certificate has expired")
