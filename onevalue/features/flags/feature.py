@@ -40,9 +40,8 @@ def feature(config: NodeConfig, runtime: Runtime, parts: Parts) -> list[Feature]
     health = FlagHealth(parts, has_ofrep=config.ofrep, has_flagd=bool(config.flagd or config.flags_file))
     built = Feature(serves_flags=True)
     if config.ofrep:
-        built = replace(built, routes=partial(_ofrep_routes, health))
+        built = replace(built, routes=partial(_ofrep_routes, health, parts))
         built = replace(built, status=health.ofrep_status, description=_ofrep_description)
-        built = replace(built, readers=[UnlistedReader("OFREP clients")])
     if not (config.flagd or config.flags_file or config.ofrep_public):
         return [built]
     gate = ExportGate(parts, has_peers=bool(join_targets(config, runtime)), join_timeout_s=config.join_timeout_s)
@@ -54,7 +53,7 @@ def feature(config: NodeConfig, runtime: Runtime, parts: Parts) -> list[Feature]
     return [built]
 
 
-def _ofrep_routes(health: FlagHealth, context: Context, http: HttpParts) -> list[Routes]:
+def _ofrep_routes(health: FlagHealth, parts: Parts, context: Context, http: HttpParts) -> list[Routes]:
     from onevalue.features.flags.ofrep.routes import OfrepRoutes
 
     routes = OfrepRoutes(
@@ -64,6 +63,7 @@ def _ofrep_routes(health: FlagHealth, context: Context, http: HttpParts) -> list
         access=context.access,
         watchers=http.watchers,
         health=health,
+        on_use=partial(parts.readers.add, UnlistedReader("OFREP clients")),
     )
     return [routes]
 

@@ -8,7 +8,7 @@ The protocol: https://github.com/open-feature/protocol. flagd's format: https://
 
 import hashlib
 import json
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import suppress
 
 from klein import Klein
@@ -89,7 +89,9 @@ class OfrepRoutes:
         access: Access,
         watchers: Watchers,
         health: FlagHealth,
+        on_use: Callable[[], None],
     ) -> None:
+        self._on_use = on_use
         self._store = store
         self._access = access
         self._watchers = watchers
@@ -101,6 +103,7 @@ class OfrepRoutes:
     @app.route(f"{FLAGS_PATH}/<path:key>", methods=["POST"])
     @operation(Level.READ)
     def evaluate(self, request: LimitedRequest, key: str) -> bytes:
+        self._on_use()
         try:
             public = self._current()
             if not public.export.is_public(key):
@@ -122,6 +125,7 @@ class OfrepRoutes:
 
         A browser fetches only once per event, and perhaps from another member than the one that sent the event.
         """
+        self._on_use()
         self._watchers.limit_keep_alive(request)
         tag = request.args.get(b"flagConfigEtag", [b""])[0].decode(errors="replace").strip('"')
         if self._lacks(tag):

@@ -107,7 +107,6 @@ class OtherReaderTests(SynchronousTestCase):
 
     def test_each_feature_names_its_readers(self):
         for option, name in (
-            ("--ofrep", "OFREP clients"),
             ("--ofrep-public=8017", "browsers"),
             ("--redis=6379", "Redis clients"),
             ("--value-file=/srv/value", "readers of files"),
@@ -117,6 +116,15 @@ class OtherReaderTests(SynchronousTestCase):
             node = UsageNode(options=[option])
             node.clock.advance(1)
             assert node.not_reporting() == f"Not reporting: {name}"
+
+    def test_ofrep_clients_are_named_only_after_a_request(self):
+        for route in ("flags", "flags/shop.checkout"):
+            node = UsageNode(options=["--ofrep"])
+            node.clock.advance(1)
+            assert node.not_reporting() == ""
+            node.start_request("POST", f"/ofrep/v1/evaluate/{route}", b'{"context": {}}')
+            node.clock.advance(SCAN_INTERVAL_S)
+            assert node.not_reporting() == "Not reporting: OFREP clients"
 
     def test_browsers_are_named_only_for_the_keys_that_they_get(self):
         node = UsageNode(options=["--ofrep-public=8017"])
