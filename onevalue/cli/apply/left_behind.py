@@ -1,16 +1,12 @@
 """Say what `apply --at` leaves behind: a flag's segments, exceptions and public mark lie outside its own key."""
 
 import shlex
-from collections.abc import Iterator
 
 from onevalue.cli.subcommand import printable
 from onevalue.document.paths import ABSENT, Path, find, path_text
 from onevalue.document.values import Value, canonical
-from onevalue.flags.audiences.spellings import segment_names
 from onevalue.flags.browser_flags import browser_list_path, is_listed
-from onevalue.flags.review.affected_keys import flags_below
-from onevalue.flags.setting_exceptions import ExceptionEntry, exceptions_in
-from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, ENABLED_FOR, is_audience_flag, segment_path
+from onevalue.flags.related_keys import exceptions_of, segments_of
 from onevalue.store.crdt.registers import is_within
 
 
@@ -21,10 +17,10 @@ def left_behind_note(file_name: str, file: Value, result: Value, at: Path) -> st
     """
     if not at:
         return ""
-    entries = _exceptions_of(file, at)
+    entries = exceptions_of(file, at)
     needed: dict[Path, str] = {}
     for key in (at, *(entry.flag_path for entry in entries)):
-        needed |= dict.fromkeys(_segments_of(file, key), "a segment")
+        needed |= dict.fromkeys(segments_of(file, key), "a segment")
     for entry in entries:
         needed[entry.setting_path] = "an exception's setting"
         needed[entry.flag_path] = "an exception's flag"
@@ -40,21 +36,6 @@ def left_behind_note(file_name: str, file: Value, result: Value, at: Path) -> st
         return ""
     heading = f"onevalue: note: {path_text(at)} has more in the file, which this cluster lacks. To add it:"
     return "\n  ".join(map(printable, [heading, *lines])) + "\n"
-
-
-def _exceptions_of(document: Value, key: Path) -> list[ExceptionEntry]:
-    group = find(document, key[:-1])
-    return [entry for entry in exceptions_in(group, key[:-1]) if key in {entry.flag_path, entry.setting_path}]
-
-
-def _segments_of(document: Value, key: Path) -> Iterator[Path]:
-    """Yield the segments of a flag, or of all flags in a group."""
-    item = find(document, key)
-    flags = {key: item} if is_audience_flag(item) else flags_below(document, key, AUDIENCE)
-    for path, flag in flags.items():
-        for name, is_used in segment_names(flag.get(ENABLED_FOR), flag.get(DISABLED_FOR)).items():
-            if is_used and (segment := segment_path(document, path, name)):
-                yield segment
 
 
 def _listings(document: Value, keys: list[Path]) -> list[str]:
