@@ -6,10 +6,11 @@ A key is *listed* if its group's list names it, even if it does not exist. It is
 reason. To all other readers, the list is an ordinary key.
 """
 
+from collections.abc import Collection
 from typing import Any
 
 from onevalue.common.errors import InputError
-from onevalue.document.paths import Path, find, path_text
+from onevalue.document.paths import ABSENT, Path, find, path_text
 from onevalue.document.values import Value
 from onevalue.flags.export.exported_document import Export
 from onevalue.flags.export.exported_flag import ExportedFlag
@@ -71,6 +72,28 @@ def changed_listings(old: Value, new: Value) -> tuple[list[Path], list[Path]]:
             unlisted += old_keys - new_keys
             listed += new_keys - old_keys
     return sorted(unlisted), sorted(listed)
+
+
+def left_listed(old: Value, new: Value) -> list[Path]:
+    """Return the keys that a change removes, and whose names it leaves in their lists."""
+    return [path for path, _, after in changed_keys(old, new) if after is ABSENT and is_listed(new, path)]
+
+
+def unlistings(old: Value, new: Value, kept: Collection[Path]) -> dict[Path, Value]:
+    """Return the leaves of the merge patch that unlists the keys which a change removes, apart from those in `kept`.
+
+    An array repeats the other names. So write it conditionally, and keep it if it has an override, or those names
+    would become permanent.
+    """
+    changes: dict[Path, Any] = {}
+    for key in left_listed(old, new):
+        path = browser_list_path(key)
+        given = changes.get(path, find(new, path))
+        if isinstance(given, list):
+            changes[path] = [name for name in given if name != key[-1]]
+        else:
+            changes[*path, key[-1]] = None
+    return {path: value for path, value in changes.items() if path not in kept}
 
 
 def why_not_served(flags: Export, key: Path) -> str:

@@ -76,6 +76,8 @@ def publications(old: Value, new: Value) -> list[Finding]:
                 found.append(note(f"{name} becomes public: any visitor can evaluate it", Code.BECOMES_PUBLIC, key))
             case True, False:
                 text = f"{name} stops being public, so browsers fall back to the default in their code"
+                if is_listed(new, key) and find(new, key) is ABSENT:
+                    text += f". Its name stays in {BROWSER_FLAGS}, so a new key of that name would be public"
                 found.append(note(text, Code.BECOMES_PRIVATE, key))
             case False, False if not is_listed(old, key):
                 text = f"{name} is in {BROWSER_FLAGS}, but browsers do not get it: {why_not_served(after, key)}"
