@@ -193,10 +193,10 @@ def flags(cluster: Cluster, camera: Camera) -> None:
         query = f"?for={for_s}" if for_s else ""
         cluster.request("PATCH", f"v1/value{query}", patch_at(path_of(path), patch), author, message)
     url = cluster.url(1)
-    camera.shoot("flags", url, "Nobody yet")
+    camera.shoot("flags", url, "nobody yet")
     camera.shoot("flags-filtered", f"{url}?state=partly&sort=owner", "No owner")
     form = fill("#new-name", "gift cards") + click("#new-who [value=segments]") + click("#new-segments input")
-    camera.shoot("new-flag", url, "Nobody yet", click("#add-flag") + form)
+    camera.shoot("new-flag", url, "nobody yet", click("#add-flag") + form)
     camera.shoot("flag", f"{url}?key=.shop.new_menu", "Turned off", fill("#check-user", "globex"), is_whole=True)
     camera.shoot("percent", f"{url}?key=.shop.new_menu", "Turned off", click("#percent-steps :last-child"))
     camera.shoot("variants", f"{url}?key=.search.ranking", "at web-1", fill("#check-user", "acme"))

@@ -266,8 +266,8 @@ def _default_value(flag: ExportedFlag) -> Any:
     return find(flag.definition, ("variants",)).get(flag.definition["defaultVariant"])
 
 
-def describe(flag: ExportedFlag, on: str = "on:", *, is_brief: bool = False) -> str:
-    """Say what programs get, as in `off; when on: 25% of users`. `on` precedes who gets a flag that is on."""
+def describe(flag: ExportedFlag, on: str = "on:", *, off: str = "off; when on:", is_brief: bool = False) -> str:
+    """Say what programs get, as in `off; when on: 25% of users`. `on` or `off` precedes the audience."""
     source = flag.source
     if flag.audience is not None:
         when_on = flag.audience.describe(is_brief=is_brief)
@@ -283,7 +283,7 @@ def describe(flag: ExportedFlag, on: str = "on:", *, is_brief: bool = False) -> 
         when_on = "its targeting rules decide"
     else:
         return _describe_constant(_default_value(flag))
-    return f"{on} {when_on}" if is_on(flag) else f"off; when on: {when_on}"
+    return f"{on} {when_on}" if is_on(flag) else f"{off} {when_on}"
 
 
 def _describe_constant(value: Value) -> str:

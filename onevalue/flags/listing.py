@@ -30,6 +30,7 @@ class FlagSummary(NamedTuple):
     Attributes:
         audience: who gets the flag while its switch is on, such as "25% of users, except the user acme".
         current_audience: the same, but "nobody" or "when on: 25% of users" for a flag that is off.
+        is_on_for_nobody: whether its state is OFF although its switch is on, as at 0%.
     """
 
     name: str
@@ -40,6 +41,7 @@ class FlagSummary(NamedTuple):
     description: str
     owner: str
     problems: list[str]
+    is_on_for_nobody: bool
 
 
 def list_flags(flags: Export, group: Path = ()) -> list[FlagSummary]:
@@ -75,6 +77,7 @@ def summary_of(flags: Export, flag: ExportedFlag) -> FlagSummary:
         description,
         owner,
         problems,
+        is_on_for_nobody=state_of(flag) is FlagState.OFF and is_on(flag),
     )
 
 

@@ -154,9 +154,13 @@ def _row(flag: FlagSummary, change: Document, *, is_terminal: bool) -> tuple[str
     description = flag.description
     changed_at = change.get("time", 0)
     changed = utc(changed_at)
+    state: str = flag.state.value
+    if is_terminal and flag.is_on_for_nobody:  # the states in a pipe are promised
+        state = "on for nobody"
+        audience = flag.audience
     if is_terminal:
         audience = ellipsized(audience, TEXT_SHOWN_MAX)
         description = ellipsized(description, TEXT_SHOWN_MAX)
         changed = ago(time.time() - changed_at) if changed_at else "-"
-    texts = (path_text(flag.path), flag.state.value, audience, flag.owner, changed, change.get("author"), description)
+    texts = (path_text(flag.path), state, audience, flag.owner, changed, change.get("author"), description)
     return tuple(cell(text or None) for text in texts)

@@ -3,6 +3,8 @@
 from onevalue.common.text.option_values import SECONDS
 from onevalue.common.text.wording import counted
 
+EXACT_COUNT_MAX = 180  # a reader would have to convert more of one unit
+
 
 def span(seconds: object) -> str:
     """Format a duration, such as "5 min" or "3 days", or a dash if it is not a number."""
@@ -46,8 +48,11 @@ def exact_duration(seconds: float) -> str:
 
 
 def duration_in_words(seconds: float) -> str:
-    """Format a duration for a sentence: "14 days", "90 minutes"."""
+    """Format a duration for a sentence: "14 days", "90 minutes", and "about 40 hours" for 2403 minutes."""
     count, unit = _in_exact_unit(seconds, "day", "hour", "minute", "second")
+    for larger in ("day", "hour", "minute"):
+        if count > EXACT_COUNT_MAX and seconds >= 2 * SECONDS[larger]:
+            return f"about {counted(round(seconds / SECONDS[larger]), larger)}"
     return counted(int(count), unit)
 
 

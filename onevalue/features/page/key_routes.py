@@ -20,23 +20,28 @@ from onevalue.document.key_tags import key_tags
 from onevalue.document.paths import ABSENT, Path, PathError, find, leaves, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
 from onevalue.features.page.edits.confirmations import serialize_review
+from onevalue.features.page.edits.copying import FlagCopy
 from onevalue.features.page.edits.exception_edits import EXCEPTION_ACTIONS, plan_exception, plan_removal
 from onevalue.features.page.edits.flag_edits import FLAG_ACTIONS, alternative_to, comparison, plan_for
 from onevalue.features.page.edits.key_edits import rebased, rewriting_override, setting, switching, with_hiding_key
+from onevalue.features.page.edits.pasting import paste_label, plan_paste
 from onevalue.features.page.edits.plans import Plan, keeping_rules_whole, rule_at
-from onevalue.features.page.edits.publishing import PUBLISHING_ACTIONS, plan_publishing
+from onevalue.features.page.edits.publishing import PUBLISHING_ACTIONS, plan_publishing, with_unlisting
 from onevalue.features.page.feed.descriptions import narrate
 from onevalue.features.page.feed.row_updates import Batch, RowUpdates
+from onevalue.features.page.rows.flag_rows import describe_state
 from onevalue.features.page.rows.key_rows import Rows
 from onevalue.features.page.rows.last_writes import LastWrites
 from onevalue.features.page.rows.schema_annotations import Annotations
 from onevalue.features.page.user_check import evaluation
 from onevalue.flags.browser_flags import browser_list_path
-from onevalue.flags.controls import describe
+from onevalue.flags.controls import flag_around, is_boolean
 from onevalue.flags.export.exported_document import export
+from onevalue.flags.export.exported_flag import ExportedFlag
 from onevalue.flags.review.change_review import Asked
+from onevalue.flags.review.effects import has_switch
 from onevalue.flags.rule_edits import require_existing_rules
-from onevalue.flags.shapes import Kind
+from onevalue.flags.shapes import Kind, is_inside_segment
 from onevalue.flags.switching import depends_on_rules, why_still_on
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.registers import is_within, value_at
@@ -64,14 +69,16 @@ ACTIONS = (
     "off",
     "keep",
     "end",
+    "paste",
     *FLAG_ACTIONS,
     *EXCEPTION_ACTIONS,
     *PUBLISHING_ACTIONS,
+    "copy",
     "evaluate",
     "narrate",
     "review",
 )
-"""What a user can do to a key. `keep` and `end` refer to its override. The last three only ask a question."""
+"""What a user can do to a key. `keep` and `end` refer to its override. The last four only ask a question."""
 
 DIFFERENCES_SHOWN_MAX = 20
 
@@ -180,20 +187,36 @@ class KeyRoutes:
         if action == "review":  # of a whole value, as in an undo
             new = parse_value(text.encode(), VALUE_SIZE_MAX)
             return respond_json(request, serialize_review(self._reviews.of_plan(state, new, old=state.value)))
-        path = _path_in(body)
-        is_first_flag = action == "create" and state.is_placeholder
+        pasted = FlagCopy.parse(text) if action == "paste" else None
+        path = pasted.path if pasted else _path_in(body)
+        is_first_flag = action in {"create", "paste"} and state.is_placeholder
         if not (isinstance(state.value, dict) or is_first_flag):
             raise ProblemError(409, "the document is not an object, so it has no keys")
         if action == "evaluate":
             return respond_json(request, evaluation(state.value, path, body.optional("user", (str,), ""), text))
+        if action == "copy":
+            return respond_json(request, {"text": FlagCopy.of(state, path).text})
+        base = body.optional("base", (str,), None)
         try:
-            plan, warnings = _plan(state, path, action, text, body.optional("base", (str,), None))
+            plan, warnings = plan_paste(state, pasted) if pasted else _plan(state, path, action, text, base)
         except NoJsonError as error:
             raise ProblemError(400, error.what, extras={"excerpt": error.excerpt}) from None
         authorizer = self._access.dry_run_authorizer_of(request)
+        preview = await self._preview_of(state, _Request(path, action, text), plan, warnings, authorizer)
+        return respond_json(request, preview)
+
+    async def _preview_of(
+        self, state: State, request: _Request, plan: Plan, warnings: list[str], authorizer: Authorizer | None
+    ) -> dict[str, object]:
+        path, action, _ = request
+        preview: dict[str, object] = {}
         unfinished = None
+        if action == "remove":
+            preview["temporary_patch"] = canonical(plan.patch).decode()  # a key that returns must be public again
+            plan = await self._extended_if_allowed(plan, with_unlisting(state, plan), authorizer)
         if action == "off":
-            plan = await self._turning_off_hiding_key(state, path, plan, authorizer)
+            extended = plan._replace(patch=with_hiding_key(state, path, plan.patch))
+            plan = await self._extended_if_allowed(plan, extended, authorizer)
             unfinished = why_still_on(patched(state.value, plan.patch), path)
             warnings += filter(None, [unfinished])
         plan = keeping_rules_whole(state, plan)
@@ -205,15 +228,19 @@ class KeyRoutes:
             await self._writer.dry_run().change(lambda _: new, WriteOptions(authorizer=authorizer), named)
         except SchemaError as error:  # the only refusal that the web UI offers to force
             refusal = error.reason
+        except ForbiddenError as error:
+            if action != "paste":
+                raise
+            raise ForbiddenError(f"{error}. Send the copied text to a colleague who may") from None
         scope = _shown_scope(path, action, named)
         found = [*within_lists(differences(value_at(state.value, scope), value_at(new, scope), scope))]
-        preview: dict[str, object] = {
+        preview |= {
             "path": path_text(path),
             "patch": canonical(patch).decode(),
             "differences": [*map(_serialize, found[:DIFFERENCES_SHOWN_MAX])],
             "differences_count": len(found),
             "refusal": refusal,
-            **self._review(state, new, _Request(path, action, text), plan, warnings),
+            **self._review(state, new, request, plan, warnings),
             "ends_rollout": state.stage is not None and ends_rollout(state.stage, state.value, new, named),
         }
         schema = self._writer.schema
@@ -221,15 +248,15 @@ class KeyRoutes:
             preview["own_refusal"] = refusal
         if unfinished:
             preview["unfinished"] = unfinished
+        if action == "paste":
+            preview["label"] = paste_label(state, patch, path)
         preview |= _conditions(state, plan)
         preview |= _in_words(state.value, new, path, named, action)
-        return respond_json(request, preview)
+        return preview
 
-    async def _turning_off_hiding_key(
-        self, state: State, path: Path, plan: Plan, authorizer: Authorizer | None
-    ) -> Plan:
-        """Add the key that hides the flag, unless the node would refuse that. The flag itself must still go off."""
-        patch = with_hiding_key(state, path, plan.patch)
+    async def _extended_if_allowed(self, plan: Plan, extended: Plan, authorizer: Authorizer | None) -> Plan:
+        """Return the plan that also changes related keys, unless the node would refuse it. The rest must still work."""
+        patch = extended.patch
         if patch == plan.patch:
             return plan
         named = [key for key, _ in leaves(patch)]
@@ -238,7 +265,7 @@ class KeyRoutes:
             await self._writer.dry_run().change(lambda value: patched(value, patch), options, named)
         except (ForbiddenError, SchemaError):
             return plan
-        return plan._replace(patch=patch)
+        return extended
 
     def _review(self, state: State, new: Value, request: _Request, plan: Plan, of_form: list[str]) -> dict[str, object]:
         """`of_form` has the warnings that concern only the web UI's form."""
@@ -255,6 +282,8 @@ class KeyRoutes:
 def _shown_scope(path: Path, action: str, named: list[Path]) -> Path:
     """Return the key whose differences a preview shows. If exceptions change, that is the whole group."""
     if action == "off" and not all(is_within(key, [path]) for key in named):  # it includes a key that hides the flag
+        return ()
+    if action == "paste":  # it includes segments
         return ()
     if action in EXCEPTION_ACTIONS or (action == "remove" and len(named) > 1):
         return path[:-1]
@@ -283,14 +312,30 @@ def _in_words(old: Value, new: Value, path: Path, named: list[Path], action: str
     fields: dict[str, object] = {"named": [*map(path_text, named)]}
     if action in PUBLISHING_ACTIONS:  # the review says it all
         return {**fields, "hides_json": True}
-    if action in {*FLAG_ACTIONS, *EXCEPTION_ACTIONS, "remove"}:
+    if action in {*FLAG_ACTIONS, *EXCEPTION_ACTIONS, "remove", "paste"}:
         return {**fields, "comparison": comparison(old, new, path), "is_new": value_at(old, path) is ABSENT}
+    if action in {"keep", "end"}:
+        return _outcome_of_override(old, new, path)
     if not isinstance(value_at(new, path), dict):
         return {}
     flag = export(new).at(path)
     if flag is None or flag.kind is Kind.GROUP:
         return {}
-    return {**fields, "outcome": describe(flag, is_brief=True), "hides_json": action in {"on", "off"}}
+    return {**fields, "outcome": _outcome(flag, action), "hides_json": action in {"on", "off"}}
+
+
+def _outcome_of_override(old: Value, new: Value, key: Path) -> dict[str, object]:
+    """Say who gets the flag around an overridden key, once the override has been ended or kept."""
+    flag = export(new).at(flag_around(old, key))
+    if flag is None or is_inside_segment(key) or not has_switch(flag):
+        return {}
+    return {"outcome": describe_state(flag), "hides_json": True}
+
+
+def _outcome(flag: ExportedFlag, action: str) -> str:
+    if action == "off" and is_boolean(flag):  # its audience does not matter to someone who is turning it off
+        return "off for everyone"
+    return describe_state(flag)
 
 
 def _plan(state: State, path: Path, action: str, text: str, base: str | None) -> tuple[Plan, list[str]]:
@@ -311,7 +356,8 @@ def _plan(state: State, path: Path, action: str, text: str, base: str | None) ->
         # A flag in flagd's format is turned off in its rules, so new rules would overwrite a kill since the preview.
         read = (path,) if depends_on_rules(find(patch, path, None)) else ()
         return Plan(patch, read=read), [f"this overwrites someone's change of {key}" for key in keys]
-    return Plan(_patch_for(state, path, action, text)), []
+    read = (path,) if action in {"keep", "end"} else ()  # Keep on must not overwrite a kill since the preview
+    return Plan(_patch_for(state, path, action, text), read=read), []
 
 
 def _path_in(body: Body) -> Path:

@@ -1,6 +1,7 @@
 """The page lists a change that a concurrent write overwrote, and restores it."""
 
 import json
+import re
 import time
 
 import pytest
@@ -43,7 +44,9 @@ async def test_an_overwritten_change_can_be_restored(sandbox: Sandbox, browser: 
     browser.driver.find_element("css selector", "#conflicts button").send_keys(Keys.ENTER)
     await browser.wait_for_text("diff", '"release": "v1.5"')
     lines = '  {\n-   "release": "v1.4",\n+   "release": "v1.5",\n    "retries": 3\n  }'
-    assert browser.text("diff") == f"This change will expire in 60 min.\n{lines}"
+    expiry, diff = browser.text("diff").split("\n", 1)
+    assert re.fullmatch(r"This change will expire in 60 min, .+ at \d\d:\d\d\.", expiry)
+    assert diff == lines
     await write(browser)
     await browser.wait_for_text("by", "Changed")
     await browser.wait_for_text("value", "v1.5")

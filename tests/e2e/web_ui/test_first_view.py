@@ -24,7 +24,7 @@ async def test_details_appear_on_request_and_hosts_when_one_fails(sandbox, brows
     await page.shows("#headline", "2 of 2 nodes", within_s=20)
     await page.shows(switch(".shop.checkout"))
     await page.lacks("#hosts-card")
-    assert browser.script(VISIBLE_CONTROLS) == ["Flags", "History", "search", "add-flag", "tools-toggle"]
+    assert browser.script(VISIBLE_CONTROLS) == ["Flags", "History", "search", "add-flag", "paste-flag", "tools-toggle"]
     assert violations(browser) == []
 
     await page.click("#tools-toggle")

@@ -38,8 +38,8 @@ async def test_an_audience_is_edited_and_evaluated_without_json(sandbox, browser
     await page.shows("#check-result", "Gets it: the user is listed")
     await page.click("[aria-label='Remove <b> from users']")
     await write(nav={"enabled": False})
-    await page.confirm("Off; when on")
-    await page.shows("#flag-state", "Off; when on: the users acme, ann@example.com.")
+    await page.confirm("Off for everyone. Once turned on")
+    await page.shows("#flag-state", "Off for everyone. Once turned on: the users acme, ann@example.com.")
     for width, dark in ((1280, False), (390, True)):
         browser.set_viewport(width, dark=dark)
         assert (violations(browser), browser.overflow()) == ([], 0)
@@ -116,7 +116,7 @@ async def test_a_plain_switch_gets_trials_that_end_one_by_one(sandbox, browser):
     assert not browser.shown("change-override")  # acme's trial is not affected
     await page.confirm()
     await page.shows("#temporary", "globex's trial ends")
-    await page.click("[aria-label='End: shop.checkout.enabled_for.users.globex']")
+    await page.click("[aria-label='End trial now: shop.checkout.enabled_for.users.globex']")
     await page.confirm("globex's trial ends now")
     flag = {"enabled": True, "enabled_for": {"percent": 100, "users": {"acme": True}}}
     assert (await value_of(node))["shop"]["checkout"] == flag

@@ -53,7 +53,9 @@ class Launch(Switchboard):
 
 async def create_a_flag_for_staff(page):
     await page.shows(row(".shop.checkout"))
-    await page.click("#add-segment")
+    await page.click("#add-flag")
+    await page.click("#new-who [value=segments]")
+    await page.click("#new-first-segment")
     page.fill("#new-name", "staff")
     page.fill("#new-users", "ann, bob")
     page.fill("#change-author", "pam")
@@ -85,7 +87,7 @@ async def launch_it(page):
     await page.confirm("the user acme")
     await page.program_has(range(70, 131), acme=True)
     await page.shows(row(FLAG, ".badge"), "acme's trial ends in 14 days")
-    await page.shows("#temporary", "shop.new_menu: acme's trial ends on")
+    await page.shows("#temporary", "shop.new_menu: acme's trial ends ")
     await page.shows("#included .badge", "trial")
 
     await page.click("#percent-steps :last-child")

@@ -24,12 +24,12 @@ async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> N
     listed = browser.text("temporary")
     assert re.search(r"(1:00:00|59:\d\d) left", listed), listed
     assert "(set by ann)." in listed, listed
-    assert re.search(r"log\.level reverts to 1 (at|on \d+ \w+,) \d\d:\d\d", listed), listed  # tomorrow, after 23:00
+    assert re.search(r"log\.level reverts to 1 (today|\w+ \d+ \w+) at \d\d:\d\d", listed), listed
     assert violations(browser) == []
     await node.call("PATCH", "/v1/value", json={"debug": True, "log": {"level": 2}})  # makes both permanent
     await browser.wait_for_text("by", "n1")
     browser.press("u")
-    await browser.wait_for_text("diff", "The override of debug will expire in 60 min.")
+    await browser.wait_for_text("diff", "The override of debug will expire in 60 min, ")
     await write(browser)
     await browser.wait_for_text("by", "undo of")
     await browser.wait_for_text("temporary", "debug reverts to false ")

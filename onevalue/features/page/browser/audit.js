@@ -6,7 +6,7 @@ import { changeLine, lockUndoButtons, time, undoButton } from "./history.js";
 import { storiesOf, storyLine } from "./narration.js";
 import { fetchBody } from "./requests.js";
 import { adjust, linkTo, route } from "./route.js";
-import { counted, quoted, sentence } from "./words.js";
+import { counted, quoted, sentence, withEndTime } from "./words.js";
 
 const PAGE_SIZE = 26; // entries. The last write waits for the next page, which may have more of its entries.
 const SEARCHED_MAX = 200; // entries, among which a key's newest change is looked for
@@ -202,7 +202,8 @@ const changeOf = ({ key, old_text: old, new_text: next, event, ttl }) => ({ key,
 
 /** The lines of a write. In a key's own view they omit its name, unless `namesKey` is set. */
 function describe(entries, story, namesKey = false) {
-  const { author, host, message } = entries[0];
+  const { author, host } = entries[0];
+  const message = withEndTime(entries[0], Date.now() / 1000);
   const others = story.others.map((at) => entries[at]).reverse(); // by key
   const lines = story.lines.map((line) => storyLine(line, namesKey || line.path !== route.key));
   const detailed = entries.filter((entry) => others.includes(entry) || !TOLD_EVENTS.includes(entry.event));

@@ -6,6 +6,7 @@ import { arrange, byId, element, enable, enabled, refresh, retitleKeyLinks, setI
 import { ExceptionsView } from "./exceptions.js";
 import { withExpiries } from "./expiries.js";
 import { FlagView } from "./flag.js";
+import { CopyButton, PasteForm } from "./flag_copies.js";
 import { includesWrite } from "./hosts.js";
 import { JsonForm } from "./json_form.js";
 import { rememberTitles } from "./generated_names.js";
@@ -32,6 +33,7 @@ const NOUNS = { switches: "flag", segments: "segment", settings: "setting" };
 const SECTION_NAMES = Object.keys(NOUNS);
 
 const idOf = ({ control, path }) => `${control} ${path}`;
+const showKey = (key) => navigate(linkTo({ key }));
 const sectionOf = ({ control }) => SECTIONS[control] ?? "settings";
 
 export class Board {
@@ -52,6 +54,7 @@ export class Board {
     this.exceptions = new ExceptionsView(byId("exceptions"), this);
     this.userCheck = new UserCheck(byId("check"));
     this.usage = new UsageView(this);
+    this.copyButton = new CopyButton();
     this.tools = new ListTools();
     this.newFlag = new NewFlagForm();
     const when = (id, press) => byId(id).addEventListener("click", () => this.pressed(byId(id), press));
@@ -59,6 +62,8 @@ export class Board {
     for (const id of ["add", "key-add"]) when(id, add);
     for (const id of ["add-flag", "key-add-flag"]) when(id, () => this.create("create"));
     when("add-segment", () => this.create("create_segment"));
+    when("new-first-segment", () => this.create("create_segment", undefined, byId("new-group").value));
+    when("paste-flag", () => this.change({ action: "paste", path: "", form: new PasteForm(), done: showKey }));
     when("key-edit", () => this.single.editJson());
     when("key-remove", () => this.change({ action: "remove", path: route.key }));
     for (const section of SECTION_NAMES) {
@@ -90,10 +95,10 @@ export class Board {
   }
 
   /** Open the form for a new flag or segment, and afterwards its own view. A `path` fills in the group and the name. */
-  create(action, path) {
+  create(action, path, group = route.key) {
     const { access } = this.page;
-    this.newFlag.reset({ isSegment: action === "create_segment", rows: this.allRows, access, group: route.key, path });
-    this.change({ action, path: "", form: this.newFlag, done: (key) => navigate(linkTo({ key })) });
+    this.newFlag.reset({ isSegment: action === "create_segment", rows: this.allRows, access, group, path });
+    this.change({ action, path: "", form: this.newFlag, done: showKey });
     const { rule } = this.newFlag;
     loadAttributes(path ?? ".").then((passed) => rule.suggestPassed(passed));
   }
@@ -326,6 +331,7 @@ export class Board {
     this.drawChecks((this.single ?? around)?.data);
     this.flag.render((this.single ?? around)?.data, page);
     for (const view of [this.exceptions, this.userCheck, this.usage]) view.render((this.single ?? around)?.data);
+    this.copyButton.render(this.single?.data);
     this.userCheck.suggest(this.checks.attributes);
     byId("board").classList.toggle("single", (this.single ?? around) !== undefined);
     byId("board").classList.toggle("many", visible.length > MANY_ROWS);
@@ -380,8 +386,10 @@ function groupLink(path) {
 
 /** How many flags have each state: "12 on, 3 partly on, 1 off". */
 function flagCounts(rows) {
-  const count = (status) => rows.filter((data) => data.control === "switch" && data.status === status).length;
+  const statusOf = ({ on, status }) => (on && status === "off" ? "on for nobody" : status);
+  const count = (status) => rows.filter((data) => data.control === "switch" && statusOf(data) === status).length;
   const unlessNone = (status) => count(status) > 0 && `${count(status)} ${status}`;
-  const parts = [`${count("on")} on`, unlessNone("partly on"), `${count("off")} off`, unlessNone("invalid")];
+  const between = ["partly on", "on for nobody"].map(unlessNone);
+  const parts = [`${count("on")} on`, ...between, `${count("off")} off`, unlessNone("invalid")];
   return parts.filter(Boolean).join(", ");
 }

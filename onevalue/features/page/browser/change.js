@@ -6,16 +6,18 @@ import { button, byId, element, enable, enabled, setText } from "./dom.js";
 import { DurationField, FOR_MAX_S } from "./durations.js";
 import { fittedAuthor, fittedMessage, limitAttribution } from "./fields.js";
 import { titleOf } from "./generated_names.js";
+import { labelsOf, positionAfter } from "./override_labels.js";
 import { previewLines } from "./preview_lines.js";
 import { isSamePreview, previewOf, writeReviewed } from "./previews.js";
 import { Refusal } from "./requests.js";
 import { overlap } from "./route.js";
 import { AUTHOR, forDevice } from "./storage.js";
-import { clock, sentence } from "./words.js";
+import { endTime, sentence } from "./words.js";
 
 const CONFIRM_DELAY_MS = 350; // so that a double tap on a switch cannot confirm it
 const TYPING_PAUSE_MS = 250;
 const RETRY_MS = 1000;
+const CHANGED = "Someone has changed this key in the meantime.";
 const RETRY_HINT = " Retrying.";
 
 /** The heading and the button for each kind of change. A request may have its own `heading`. */
@@ -27,6 +29,7 @@ const WORDS = {
   remove: ["Remove KEY?", "Remove"],
   create: ["New flag", "Create"],
   create_segment: ["New segment", "Create"],
+  paste: ["Paste a flag", "Paste"],
   label: ["Change the description or owner of KEY?", "Save"],
   percent: ["Set KEY to NAME?", "Save"],
   split: ["Change the variants of KEY?", "Save"],
@@ -39,15 +42,16 @@ const WORDS = {
   exception: ["Change an exception of KEY", "Save"],
   remove_exception: ["Remove the exception for NAME from KEY?", "Remove"],
   publish: ["Make KEY public?", "Make public"],
-  unpublish: ["Stop KEY being public?", "Make private"],
-  extend: ["Extend the override of KEY?", "Extend"],
-  keep: ["Make the override of KEY permanent?", "Make permanent"],
-  end: ["End the override of KEY?", "End override"],
+  unpublish: ["Make KEY private?", "Make private"],
+  extend: ["Extend the temporary change of KEY?", "Extend"],
+  keep: ["Make the temporary change of KEY permanent?", "Make permanent"],
+  end: ["End the temporary change of KEY?", "Revert now"],
 };
 
 const ALWAYS_PERMANENT = [
   "create",
   "create_segment",
+  "paste",
   "keep",
   "end",
   "label",
@@ -56,6 +60,9 @@ const ALWAYS_PERMANENT = [
   "publish",
   "unpublish",
 ];
+
+/** These repeat values that the user has not typed. After a colleague's change, that could undo a kill unnoticed. */
+const REVIEWED_AGAIN = ["paste", "keep", "extend"];
 
 /** A new rule without a percentage is no mistake, so its button only says what it does. */
 const isLaunch = ({ code }) => code === "unlimited_rule";
@@ -77,7 +84,7 @@ export class Change {
       byId(id).addEventListener("input", () => this.typed());
     }
     limitAttribution("change-reason", "change-author");
-    this.duration = new DurationField(() => this.ready());
+    this.duration = new DurationField(() => this.ready(), () => page.now());
   }
 
   /**
@@ -105,7 +112,7 @@ export class Change {
   show(request) {
     const { action, form, path } = request;
     this.request = request;
-    this.preview = null;
+    this.preview = this.firstReviewed = null;
     this.busy = false;
     this.state = this.page.state;
     this.requestId += 1;
@@ -132,7 +139,7 @@ export class Change {
   }
 
   typed() {
-    this.preview = null;
+    this.preview = this.firstReviewed = null;
     this.requestId += 1;
     this.ready();
     clearTimeout(this.typing);
@@ -164,11 +171,12 @@ export class Change {
     if (isSilent) this.retryAt = performance.now() + RETRY_MS;
     const reviewed = (each) => JSON.stringify([each?.differences, each?.rules]);
     const isChanged = reviewed(this.preview) !== reviewed(preview);
-    if (!failed && this.preview !== null && isChanged) {
-      setText("change-news", "Someone has changed this key in the meantime.");
-    }
+    if (!failed && this.preview !== null && isChanged) setText("change-news", CHANGED);
     const isNew = failed || !isSamePreview(preview, this.preview);
     this.preview = failed ? null : preview;
+    this.firstReviewed ??= this.preview;
+    if (this.isOutdated) setText("change-news", `${CHANGED} Find out why before you press Review again.`);
+    if (current.action === "paste") setText("change-heading", failed ? WORDS.paste[0] : this.pasteHeading());
     // Writes of other keys change nothing here, so they do not wipe out the error of a failed write.
     if (isNew) {
       const problem = failed ? preview.message : (preview.refusal ?? "");
@@ -185,8 +193,23 @@ export class Change {
     this.ready();
   }
 
-  /** A button for what the user has probably meant instead of a surprise. */
+  pasteHeading() {
+    const cluster = byId("cluster").textContent;
+    return `Paste ${titleOf(this.preview.path)} into ${cluster || "this cluster"}?`;
+  }
+
+  /** Whether the change would now overwrite something else than when the user first saw it. */
+  get isOutdated() {
+    const { firstReviewed, preview, request } = this;
+    if (preview === null || !REVIEWED_AGAIN.includes(request.action)) return false;
+    const effect = ({ patch, differences, label }) => JSON.stringify([patch, differences, label]);
+    return effect(preview) !== effect(firstReviewed);
+  }
+
+  /** A button for what the user has probably meant instead of a surprise, or one that accepts a colleague's change. */
   alternatives({ alternative }) {
+    const again = () => this.busy || this.show({ ...this.request, heading: undefined });
+    if (this.isOutdated) return [button("Review again", again)];
     if (alternative === undefined) return [];
     const { label, text } = alternative;
     const request = { ...this.request, form: undefined, heading: "NAME?", name: label, text };
@@ -201,12 +224,13 @@ export class Change {
     const allowed = !forces || page.access.scope === undefined;
     const hasEffect = preview !== null && preview.patch !== "{}";
     const canSend = !busy && page.live && !Number.isNaN(this.duration.seconds);
-    enable(byId("change-go"), hasEffect && waited && allowed && canSend);
-    let label = WORDS[request.action][1];
+    enable(byId("change-go"), hasEffect && waited && allowed && canSend && !this.isOutdated);
+    let label = preview?.label ?? labelsOf(this.override)[request.action] ?? WORDS[request.action][1];
     const surprises = preview?.findings?.filter(({ level }) => level === "surprise") ?? [];
     if ((forces && allowed) || !surprises.every(isLaunch)) label += " anyway";
     else if (surprises.length > 0) label = "Include them all";
     setText("change-go", busy ? "Saving" : label);
+    setText("change-end", this.ending());
     setText("change-override", this.effectOnOverride());
   }
 
@@ -223,22 +247,31 @@ export class Change {
   /** The duration of the write in seconds; 0 if it is permanent. An extension adds to the time that is left. */
   get forS() {
     const chosen = this.duration.seconds;
-    if (this.request.action !== "extend" || this.override === undefined) return chosen;
+    if (this.request.action !== "extend" || this.override === undefined || this.duration.isDate) return chosen;
     // The node writes the duration into the history, so it is rounded up to whole minutes.
     const leftS = Math.ceil(Math.max(0, this.override.until - this.page.now()) / 60) * 60;
     return Math.min(chosen + leftS, FOR_MAX_S);
   }
 
+  /** What happens when the chosen duration is over, and when that is. */
+  ending() {
+    const { forS, override, page, preview, request } = this;
+    if (!(forS > 0)) return "";
+    let position;
+    if (override === undefined && preview?.differences_count > 0) position = { on: "off", off: "on" }[request.action];
+    if (override !== undefined && request.action === "extend") position = positionAfter(override);
+    const what = position === undefined ? "This change ends" : `The flag turns ${position} again`;
+    return `${what} ${endTime(page.now() + forS, page.now())}, your local time.`;
+  }
+
   effectOnOverride() {
     const { forS, override, page, request } = this;
-    if (Number.isNaN(forS)) return "Enter a duration from 1 second to 31 days.";
-    if (override === undefined || ["keep", "end", "add"].includes(request.action)) return "";
-    if (forS === 0) return "This key has an override. Without a duration, your change is permanent.";
-    const before = clock(override.until, page.now());
-    const after = clock(page.now() + forS, page.now());
-    const effect = `The override will expire at ${after} instead of ${before}.`;
-    if (page.now() + forS >= override.until) return effect;
-    return `This shortens the override that ${override.author || override.origin} set. ${effect}`;
+    if (Number.isNaN(forS)) return this.duration.remedy;
+    if (override === undefined || ["keep", "end", "add", "paste"].includes(request.action)) return "";
+    if (forS === 0) return "This replaces a temporary change. Without a duration, yours is permanent.";
+    const before = endTime(override.until, page.now());
+    if (page.now() + forS >= override.until) return `That is instead of ${before}.`;
+    return `This shortens the change that ${override.author || override.origin} made until ${before}.`;
   }
 
   /** Keep the preview up to date while the dialog is open. */
@@ -255,6 +288,7 @@ export class Change {
   }
 
   async write() {
+    if (Number.isNaN(this.forS)) return this.ready(); // the date has just passed
     const { preview, request } = this;
     const author = byId("change-author-field").hidden ? "" : fittedAuthor(byId("change-author").value);
     if (author !== "") forDevice.set(AUTHOR, author);

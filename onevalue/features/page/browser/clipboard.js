@@ -8,8 +8,9 @@ const CONFIRMATION_MS = 1500;
 export async function copy(text, button) {
   if (navigator.clipboard) await navigator.clipboard.writeText(text);
   else copyBySelection(text, button); // over plain HTTP browsers have no clipboard for scripts
+  button.dataset.label ??= button.textContent;
   button.textContent = "Copied";
-  setTimeout(() => (button.textContent = "Copy"), CONFIRMATION_MS);
+  setTimeout(() => (button.textContent = button.dataset.label), CONFIRMATION_MS);
 }
 
 function copyBySelection(text, button) {
@@ -17,7 +18,8 @@ function copyBySelection(text, button) {
   area.value = text;
   document.body.append(area);
   area.select();
-  document.execCommand("copy");
+  const isCopied = document.execCommand("copy");
   area.remove();
   button.focus();
+  if (!isCopied) throw new Error("the browser has denied the clipboard");
 }

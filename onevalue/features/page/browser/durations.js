@@ -1,16 +1,20 @@
-// The confirmation's duration: a common one from a list, or any other that a node accepts.
+// The confirmation's duration: a common one from a list, any other that a node accepts, or the time until a date.
 
 import { byId, setText } from "./dom.js";
 import { withDecimalPoint } from "./fields.js";
 
 export const FOR_MAX_S = 31 * 86400; // the longest duration that a node accepts
+const CLOCK_ERROR_S = 1; // the page knows the node's time only roughly, and 09:00 must not become 08:59
+const MORNING_HOUR = 9;
 
 export class DurationField {
-  /** `onChange()` is called when the user has changed the duration. */
-  constructor(onChange) {
-    for (const id of ["change-count", "change-unit"]) byId(id).addEventListener("input", onChange);
+  /** `onChange()` is called when the user has changed the duration. `now()` returns the node's time. */
+  constructor(onChange, now) {
+    this.now = now;
+    for (const id of ["change-count", "change-unit", "change-date"]) byId(id).addEventListener("input", onChange);
     byId("change-for").addEventListener("change", () => {
       byId("change-other").hidden = !this.isOther;
+      byId("change-date-field").hidden = !this.isDate;
       onChange();
     });
   }
@@ -22,7 +26,17 @@ export class DurationField {
     setText("change-for-label", label);
     byId("change-for").value = initialS || "";
     byId("change-count").value = "";
-    byId("change-other").hidden = true;
+    byId("change-date").value = tomorrowMorning(this.now());
+    byId("change-other").hidden = byId("change-date-field").hidden = true;
+  }
+
+  get isDate() {
+    return byId("change-for").value === "date";
+  }
+
+  /** What to do if `seconds` is NaN. */
+  get remedy() {
+    return this.isDate ? "Enter a date and time in the next 31 days." : "Enter a duration from 1 second to 31 days.";
   }
 
   get isOther() {
@@ -32,9 +46,18 @@ export class DurationField {
   /** The duration; 0 if the change is permanent, and NaN if the input is invalid. */
   get seconds() {
     if (byId("change-for-field").hidden) return 0;
+    if (this.isDate) return valid(Math.ceil(new Date(byId("change-date").value) / 1000 - this.now()) + CLOCK_ERROR_S);
     if (!this.isOther) return Number(byId("change-for").value);
     const count = Number(withDecimalPoint(byId("change-count").value));
-    const seconds = Math.round(count * Number(byId("change-unit").value));
-    return seconds >= 1 && seconds <= FOR_MAX_S ? seconds : NaN;
+    return valid(Math.round(count * Number(byId("change-unit").value)));
   }
+}
+
+const valid = (seconds) => (seconds >= 1 && seconds <= FOR_MAX_S ? seconds : NaN);
+
+/** The value of a `datetime-local` field, which has no time zone. */
+function tomorrowMorning(now) {
+  const today = new Date(now * 1000);
+  const tomorrow = Date.UTC(today.getFullYear(), today.getMonth(), today.getDate() + 1, MORNING_HOUR);
+  return new Date(tomorrow).toISOString().slice(0, "2000-01-01T00:00".length);
 }

@@ -3,7 +3,7 @@
 import { byId, setText } from "./dom.js";
 import { indented, merged, parsed, syntaxErrorOf, withFloats, withKey } from "./json.js";
 import { Proposal } from "./proposal.js";
-import { duration } from "./words.js";
+import { duration, endTime } from "./words.js";
 
 export class Edit extends Proposal {
   heading = "Change the document";
@@ -90,7 +90,9 @@ export class Restoration extends Edit {
 
   timerNotes() {
     const notes = super.timerNotes();
-    if (this.forS !== undefined) notes.push(`This change will expire in ${duration(this.forS)}.`);
+    const { forS } = this;
+    const now = this.page.now();
+    if (forS !== undefined) notes.push(`This change will expire in ${duration(forS)}, ${endTime(now + forS, now)}.`);
     return notes;
   }
 

@@ -5,7 +5,7 @@ import { isWithin } from "./route.js";
 /**
  * Return the overrides, with one entry for each overridden field of a flag. That entry has an `expiry`, with the
  * `flag`, a `subject` such as "acme's trial", and an `outcome`. Inside a rule, it also has that `rule`.
- * For an exception, `flag` is its setting.
+ * For an exception, `flag` is its setting. The override of a whole key gets that key's `current` JSON.
  *
  * If trials have created the list `users`, the node reports the last of them as the removal of that list. Ending that
  * key would end every trial, so the entry gets the path of its own name instead.
@@ -16,7 +16,8 @@ export function withExpiries(temporary, rows) {
     const deeper = temporary.filter(({ path }) => path.startsWith(`${override.path}.`));
     const isOwn = ({ path }) => isWithin(path, override.path) && !deeper.some((other) => isWithin(path, other.path));
     const fields = expiring.filter((field) => isOwn(field) && !isWithin(field.flag, override.path));
-    if (fields.length === 0) return [override]; // it is of a whole key, or the rows are older than the overrides
+    // It is of a whole key, or the rows are older than the overrides.
+    if (fields.length === 0) return [{ ...override, current: rows.find(({ path }) => path === override.path)?.text }];
     return fields.map(({ path, names, ...expiry }) => ({ ...override, path, names, expiry }));
   });
 }

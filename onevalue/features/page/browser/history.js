@@ -3,7 +3,7 @@
 import { button, byId, element, enable, keyLink, refresh, setIfChanged, setText } from "./dom.js";
 import { storiesOf, storyLine, untold } from "./narration.js";
 import { whyNoUndo, whyUnavailable } from "./session.js";
-import { clock, duration } from "./words.js";
+import { clock, duration, withEndTime } from "./words.js";
 
 const ROWS_MAX = 5;
 const ROLLED_BACK = "taken back"; // the name of this rollout step in the API
@@ -53,7 +53,7 @@ export class HistoryView {
 
   row(state, previous, now) {
     const change = { tag: state.tag, time: state.time, paths: state.differences.map(({ path }) => path) };
-    const describe = () => [...changes(state, this.stories.get(state.tag), listedLine), about(state)];
+    const describe = () => [...changes(state, this.stories.get(state.tag), listedLine), about(state, now)];
     const what = element("div", {}, ...describe());
     if (state.differences_count === 0 && state.generation > previous?.generation + 1) {
       const text = "This node missed earlier writes, which this write may have reverted.";
@@ -134,10 +134,11 @@ export function changes(change, story = untold(change.differences), lineOf = cha
 }
 
 /** Author, reason and replication time. */
-function about({ author, message, origin, spread_s: spread }) {
+function about(state, now) {
+  const { author, origin, spread_s: spread } = state;
   const who = element("b", { text: author ?? `at ${origin || "an unknown node"}` });
   const soon = typeof spread === "number" && `replicated in ${duration(spread)}`;
-  const reason = message?.replace(/^rollout taken back: /, "");
+  const reason = withEndTime(state, now).replace(/^rollout taken back: /, "");
   const line = element("p", { class: "muted small" }, who, reason ? ` · ${reason}` : "");
   if (soon) line.append(element("span", { class: "detail", text: ` · ${soon}` }));
   return line;

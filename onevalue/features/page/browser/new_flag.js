@@ -83,7 +83,7 @@ export class NewFlagForm {
       return element("label", { class: "choice" }, box, name);
     });
     byId("new-segments").replaceChildren(...boxes);
-    setText("new-no-segments", boxes.length > 0 ? "" : "This group has no segments yet. Create one with New segment.");
+    byId("new-no-segments").hidden = boxes.length > 0;
   }
 
   get tickedSegments() {

@@ -33,6 +33,7 @@ export function isSamePreview(one, other) {
  * It is sent again only while its preview stays the same.
  */
 export async function writeReviewed(change, reviewed, about) {
+  if (about.for && reviewed.temporary_patch !== undefined) return patch(reviewed.temporary_patch, about);
   if (reviewed.if_match === undefined) return patch(reviewed.patch, about);
   let preview = reviewed;
   for (let attempt = 1; ; attempt += 1) {

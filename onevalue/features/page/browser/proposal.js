@@ -89,7 +89,8 @@ export class Proposal {
   }
 
   timerNotes() {
-    return endedBy(this.page.state.temporary ?? [], this.base.text, this.wanted).map(timerChange);
+    const ended = endedBy(this.page.state.temporary ?? [], this.base.text, this.wanted);
+    return ended.map((timer) => timerChange(timer, this.page.now()));
   }
 
   async onConcurrentWrite(state) {

@@ -2,9 +2,10 @@
 
 import { button, element, enable, enabled, setIfChanged } from "./dom.js";
 import { JsonForm } from "./json_form.js";
+import { positionAfter } from "./override_labels.js";
 import { previewOf } from "./previews.js";
 import { linkTo } from "./route.js";
-import { ago, brief, capitalized, countdown, counted, quoted, sentence } from "./words.js";
+import { ago, brief, capitalized, countdown, counted, quoted, sentence, withEndTime } from "./words.js";
 
 const TYPING_PAUSE_MS = 250; // then the node validates what was typed
 const EXCEPTIONS_NAMED_MAX = 2;
@@ -74,7 +75,8 @@ export class Row {
     const about = [data.description, uses, ...exceptionsOf(data), isOwnerNamed && `owner: ${data.owner}`];
     setIfChanged(this.description, "text", about.filter(Boolean).join(" · "));
     const { by, off_by: offBy } = data;
-    const message = by?.time === offBy?.time ? "" : by?.message; // the reason for turning it off is shown once
+    // The reason for turning it off is shown once.
+    const message = by && by.time !== offBy?.time && withEndTime(by, now);
     const last = by && [by.author, ago(Math.max(0, now - by.time)), message].filter(Boolean).join(" · ");
     setIfChanged(this.last, "text", last ?? "");
     setIfChanged(this.last, "title", last);
@@ -226,7 +228,7 @@ export class Row {
 function reachOf({ on, status, who = "everyone", is_disabled: isDisabled, who_begins_with_name: beginsWithName }) {
   if (status === "invalid") return "Programs use their default";
   if (isDisabled) return "Disabled";
-  if (status === "off") return on ? "Nobody yet" : "Nobody";
+  if (status === "off") return on ? "On, but for nobody yet" : "Off for everyone";
   return brief(beginsWithName ? who : capitalized(who), 160);
 }
 
@@ -241,7 +243,9 @@ function exceptionsOf({ exceptions = [], settings = [], title }) {
   ];
 }
 
-function turnedOff({ author, time, message }, now) {
+function turnedOff(write, now) {
+  const { author, time } = write;
+  const message = withEndTime(write, now);
   return `Turned off by ${author} ${ago(Math.max(0, now - time))}${message && `: ${message}`}`;
 }
 
@@ -262,7 +266,9 @@ function badgesOf(data, { override, conflict, stale }, now) {
 export function expiryOf(override, now) {
   if (override.ramp_percent !== undefined) return `ramp at ${override.ramp_percent}%`;
   const subject = override.expiry?.subject;
-  const what = subject === undefined ? "reverts" : `${brief(subject, 32)} ends`;
+  let what = subject === undefined ? "reverts" : `${brief(subject, 32)} ends`;
+  const position = positionAfter(override);
+  if (position !== undefined) what = `turns ${position}`;
   return `${what} in ${countdown(override, now)}`;
 }
 

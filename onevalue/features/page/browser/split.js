@@ -8,7 +8,7 @@ export class SplitForm {
   /** `view` is the FlagView, which carries out changes. */
   constructor(view) {
     this.view = view;
-    const hint = element("span", { text: "They divide those who get it, as for an A/B test." });
+    const hint = element("span", { text: "Divide the flag's users for an A/B test." });
     const save = element("button", { id: "split-go", type: "submit", text: "Save" });
     byId("split-form").append(
       element("h3", {}, "Variants ", hint),

@@ -3,11 +3,11 @@
 import { button, byId, element, enable, enabled, keyLink, setIfChanged, setText } from "./dom.js";
 import { titleOf } from "./generated_names.js";
 import { matchesSearch } from "./listing.js";
+import { labelsOf, positionAfter } from "./override_labels.js";
 import { inView, isWithin, route } from "./route.js";
 import { whyLocked } from "./session.js";
-import { brief, clock, countdown, counted, duration } from "./words.js";
+import { brief, countdown, counted, duration, endTime } from "./words.js";
 
-const ACTIONS = { extend: "Extend", keep: "Make permanent", end: "End" };
 const ROUTINE_SHOWN_MAX = 2; // more trials are folded into one line
 const SHOWN_MAX = 3; // so are other overrides beyond this many, or they would push the switches off a phone's screen
 
@@ -33,7 +33,8 @@ export class TemporaryView {
   }
 
   list(id, overrides, page) {
-    const signature = JSON.stringify(overrides.map(({ path, expiry, ramp_percent: step }) => [path, expiry, step]));
+    const drawn = (override) => [override.path, override.expiry, override.ramp_percent, labelsOf(override)];
+    const signature = JSON.stringify(overrides.map(drawn));
     if (signature !== this.signatures[id]) byId(id).replaceChildren(...overrides.map((each) => this.row(each)));
     this.signatures[id] = signature;
     overrides.forEach((override, at) => {
@@ -56,9 +57,10 @@ export class TemporaryView {
     return oncePerRule(all.filter((override) => isShown(override) && isFound(override) && isListed(override)));
   }
 
-  row({ path, expiry, ramp_percent: step }) {
-    const buttons = Object.entries(ACTIONS).map(([action, text]) => {
-      const request = { action, path, ...wordsFor(action, expiry) };
+  row(override) {
+    const { path, expiry, ramp_percent: step } = override;
+    const buttons = Object.entries(labelsOf(override)).map(([action, text]) => {
+      const request = { action, path, ...wordsFor(action, override) };
       const press = () => (enabled(control) ? this.change(request) : this.board.refuse());
       const control = button(text, press, { "aria-label": `${text}: ${path.slice(1)}` });
       return control;
@@ -81,8 +83,16 @@ function summaryOf(overrides, isRest, now) {
   return `${count}. The first ends in ${countdown(next, now)}`;
 }
 
-/** What the confirmation says about an override inside a flag. */
-function wordsFor(action, expiry) {
+/** What the confirmation says about the override of a switch, or one inside a flag. */
+function wordsFor(action, override) {
+  const { expiry, path } = override;
+  const later = positionAfter(override);
+  if (later !== undefined) {
+    const now = later === "on" ? "off" : "on";
+    const keep = `Keep NAME ${now}`;
+    const headings = { extend: `${keep} longer?`, keep: `${keep} permanently?`, end: `Turn ${later} NAME now?` };
+    return { heading: headings[action], name: titleOf(expiry?.flag ?? path) };
+  }
   if (expiry === undefined) return {};
   const flag = titleOf(expiry.flag);
   const headings = { extend: "Extend NAME?", keep: "Make NAME permanent?", end: "End NAME?" };
@@ -93,7 +103,8 @@ function wordsFor(action, expiry) {
 /** A ramp's command renews its override, so the time that is left says nothing. */
 const badgeOf = (override, now) => (override.ramp_percent === undefined ? `${countdown(override, now)} left` : "ramp");
 
-function sentence({ back, until, author, origin, expiry, ramp_percent: step }, now) {
+function sentence(override, now) {
+  const { back, until, author, origin, expiry, ramp_percent: step } = override;
   if (step !== undefined) {
     const where = expiry?.rule ? ` in ${expiry.rule.title}` : "";
     const remedy = "To end the ramp, set that percentage or turn the flag off.";
@@ -101,9 +112,8 @@ function sentence({ back, until, author, origin, expiry, ramp_percent: step }, n
   }
   let then = back === undefined ? " will be removed" : ` reverts to ${brief(back)}`;
   if (expiry !== undefined) then = `: ${expiry.outcome}`;
-  const time = clock(until, now);
-  const when = time.includes(",") ? `on ${time}` : `at ${time}`;
-  return `${then} ${until > now ? when : "now"} (set by ${author || origin || "someone"}).`;
+  if (positionAfter(override) !== undefined) then = ` turns ${positionAfter(override)} again`;
+  return `${then} ${until > now ? endTime(until, now) : "now"} (set by ${author || origin || "someone"}).`;
 }
 
 /** The overrides that end if the document `before` is replaced by `after`, both JSON, as entries of `timers`. */
@@ -116,8 +126,10 @@ export function endedBy(temporary, before, after) {
 }
 
 /** Describe an entry of `timers` in the preview of a write. */
-export function timerChange({ path, change, for_s: forS }) {
+export function timerChange({ path, change, for_s: forS }, now) {
   const key = path.slice(1) || "the document";
-  if (forS !== undefined) return `The override of ${key} will expire in ${duration(forS)}.`;
+  if (forS !== undefined) {
+    return `The override of ${key} will expire in ${duration(forS)}, ${endTime(now + forS, now)}.`;
+  }
   return `The override of ${key} will ${change === "ended" ? "end" : "become permanent"}.`;
 }

@@ -32,11 +32,12 @@ export class Toolbar {
     byId("search").hidden = view === "history" || (!hasKeys && (state?.size ?? 0) < 100);
     if (byId("search") !== document.activeElement) byId("search").value = route.q;
     byId("tools-toggle").hidden = view === "json";
-    for (const id of ["add-flag", "add-segment", "add"]) {
+    for (const id of ["add-flag", "paste-flag", "add-segment", "add"]) {
       byId(id).hidden = view !== "keys";
       enable(byId(id), writable && access.write);
     }
-    if (state?.generation === 0) byId("add-flag").hidden = false; // the first flag replaces the initial value
+    // The first flag replaces the initial value.
+    if (state?.generation === 0) byId("add-flag").hidden = byId("paste-flag").hidden = false;
     enable(byId("edit"), writable && (access.write || !access.signed_in));
     setText("why-not", writable || !live ? "" : "This node is not accepting writes right now.");
     byId("crumbs").hidden = key === "";

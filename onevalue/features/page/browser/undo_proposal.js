@@ -113,7 +113,7 @@ export class Undo extends Proposal {
   }
 
   timerNotes() {
-    return this.timers?.map(timerChange) ?? super.timerNotes();
+    return this.timers?.map((timer) => timerChange(timer, this.page.now())) ?? super.timerNotes();
   }
 
   async onConcurrentWrite(state) {

@@ -61,6 +61,23 @@ export function clock(unixSeconds, nowSeconds) {
   return `${date.toLocaleDateString("en-GB", { day: "numeric", month: "short" })}, ${time}`;
 }
 
+/** When something ends, in local time: "today at 22:35", "Mon 4 Jan at 09:00". */
+export function endTime(unixSeconds, nowSeconds) {
+  const date = new Date(unixSeconds * 1000);
+  const isToday = date.toDateString() === new Date(nowSeconds * 1000).toDateString();
+  const day = date.toLocaleDateString("en-GB", { weekday: "short", day: "numeric", month: "short" });
+  return `${isToday ? "today" : day.replace(",", "")} at ${clock(unixSeconds, unixSeconds)}`;
+}
+
+const TTL_MARK = /\bfor ([\d.]+) (d|h|min|s)(?=\)$)/; // as in store/writing/kinds.py
+const UNIT_S = { d: 86400, h: 3600, min: 60, s: 1 };
+
+/** A write's message, in which the node's mark "(for 2403 min)" has become "(until Mon 4 Jan at 09:00)". */
+export function withEndTime({ message = "", time }, now) {
+  const until = (_, count, unit) => `until ${endTime(time + count * UNIT_S[unit], now)}`;
+  return message.replace(TTL_MARK, until).replace(/^\((until [^()]*)\)$/, "$1");
+}
+
 const NAMED_MAX = 3; // hosts; more are only counted
 
 /** Which hosts have the new value: web-1 and web-9 have the new value, 2 of 12 nodes. */

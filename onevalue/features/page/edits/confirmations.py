@@ -28,4 +28,8 @@ def serialize_review(review: Review, path: Path = (), action: str = "set") -> di
 def _needs_line(effect: Effect, path: Path, action: str) -> bool:
     if action in EXCEPTION_ACTIONS:  # their confirmations show the setting, with the users of each flag
         return False
+    if action == "paste" and effect.old is None:
+        return False
+    if action == "end" and path == (*effect.path, "enabled"):
+        return False
     return effect.is_side_effect or not (effect.path == path and action in _SELF_EXPLANATORY)

@@ -15,6 +15,7 @@ from onevalue.features.page.edits.key_edits import setting
 from onevalue.features.page.edits.plans import Plan
 from onevalue.features.page.edits.rule_forms import rule_edit, rule_removal
 from onevalue.features.page.rows.exception_rows import describe_setting
+from onevalue.features.page.rows.flag_rows import describe_state
 from onevalue.features.page.rows.segments import audience_of, flags_by_segment
 from onevalue.flags import controls
 from onevalue.flags.audiences.audience import Audience
@@ -198,4 +199,4 @@ def _facts(document: Value, path: Path, *, is_brief: bool) -> dict[str, str]:
     if flag.exceptions:
         return {"Who gets it": describe_setting(flags, flag)}
     description, owner = controls.labels_of(flag)
-    return {"Who gets it": controls.describe(flag, is_brief=is_brief), "Description": description, "Owner": owner}
+    return {"Who gets it": describe_state(flag, is_brief=is_brief), "Description": description, "Owner": owner}

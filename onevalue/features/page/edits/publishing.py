@@ -1,15 +1,22 @@
 """Turn the web UI's checkbox for a public key into a merge patch of its group's `browser_flags`."""
 
 from onevalue.common.errors import InputError
-from onevalue.document.paths import Path, patch_at, path_text
+from onevalue.document.paths import Path, patch_at, patched, path_text, with_keys
 from onevalue.features.page.edits.flag_edits import require_no_override
 from onevalue.features.page.edits.plans import Plan
-from onevalue.flags.browser_flags import browser_list_path, listing_patch, why_not_served
+from onevalue.flags.browser_flags import browser_list_path, listing_patch, unlistings, why_not_served
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.shapes import BROWSER_FLAGS
-from onevalue.store.state import State
+from onevalue.store.state import State, context_of
 
 PUBLISHING_ACTIONS = ("publish", "unpublish")
+
+
+def with_unlisting(state: State, removal: Plan) -> Plan:
+    """Extend the removal of a public key to its name in the list."""
+    overridden = [override.path for override in context_of(state).overrides]
+    changes = unlistings(state.value, patched(state.value, removal.patch), overridden)
+    return Plan(with_keys(removal.patch, changes.items()), read=tuple(changes))
 
 
 def plan_publishing(state: State, path: Path, *, is_public: bool) -> Plan:

@@ -20,6 +20,7 @@ from onevalue.features.page.rows.exception_rows import exception_subject
 from onevalue.features.page.rows.segments import prefixes
 from onevalue.flags.audiences.conditions import NameList, describe_names
 from onevalue.flags.audiences.rules import AnyRule
+from onevalue.flags.browser_flags import changed_listings
 from onevalue.flags.controls import written_audience
 from onevalue.flags.edits import as_object
 from onevalue.flags.export.exported_document import export
@@ -27,6 +28,7 @@ from onevalue.flags.flagd.limits import unwrapped_rules
 from onevalue.flags.flagd.rules import shown
 from onevalue.flags.setting_exceptions import can_have_exceptions
 from onevalue.flags.shapes import (
+    BROWSER_FLAGS,
     DISABLED_FOR,
     ENABLED_FOR,
     EXCEPTIONS,
@@ -94,6 +96,7 @@ def _side(text: Value) -> Any:
 def _narrate_write(document: Value, changes: Sequence[Change | None]) -> dict[str, object]:
     """Return a line for each flag, and the positions of the changes that no line covers."""
     named = {flag for change in changes if change and (flag := _flag_named_in(change.path))}
+    named |= {change.path[:-1] for change in changes if change and _removes_default_variant(change)}
     by_flag: dict[Path, dict[int, Change]] = {}
     for position, change in enumerate(changes):
         if change and (flag := _flag_of(document, change, named)):
@@ -104,6 +107,10 @@ def _narrate_write(document: Value, changes: Sequence[Change | None]) -> dict[st
         current = find(document, flag, None)
         is_segment = flag not in named and has_segment_form(current, flag)
         inner = {position: _within(flag, change, is_segment=is_segment) for position, change in own.items()}
+        if _is_removal([*inner.values()]):
+            lines.append({"path": path_text(flag), "text": "removed the flag"})
+            covered.update(own)
+            continue
         before, after = _partial_flags([change for change in inner.values() if change.path[:1] == ("targeting",)])
         is_switched = _is_wrapped(before, current) != _is_wrapped(after, current)
         known = {position: change for position, change in inner.items() if _has_words(change, is_switched=is_switched)}
@@ -111,10 +118,33 @@ def _narrate_write(document: Value, changes: Sequence[Change | None]) -> dict[st
             lines.append({"path": path_text(flag), "text": ", ".join(phrases)})
             covered.update(known)
     for position, change in enumerate(changes):
-        if change and (found := _exception_lines(document, change)):
+        if change and (found := _exception_lines(document, change) or _publishing_lines(change)):
             lines += found
             covered.add(position)
     return {"lines": lines, "others": [position for position in range(len(changes)) if position not in covered]}
+
+
+def _removes_default_variant(change: Change) -> bool:
+    return change.path[-1] == "defaultVariant" and change.new is ABSENT
+
+
+def _is_removal(changes: list[Change]) -> bool:
+    """Return whether these changes remove a flag permanently. That also covers its fields that have no words."""
+    if any(change.new is not ABSENT or change.event != "set" for change in changes):
+        return False
+    before, _ = _partial_flags(changes)
+    return isinstance(before, dict) and _is_whole(before)
+
+
+def _publishing_lines(change: Change) -> list[dict[str, str]]:
+    """Return a line for each key that a permanent change of `browser_flags` lists or unlists."""
+    if BROWSER_FLAGS not in change.path[-2:] or change.event != "set":
+        return []
+    unlisted, listed = changed_listings(*_partial_flags([change]))
+    texts = dict.fromkeys(unlisted, "no longer public") | dict.fromkeys(listed, "made public")
+    if len(texts) > NAMES_SHOWN_MAX:
+        return []
+    return [{"path": path_text(key), "text": text} for key, text in texts.items()]
 
 
 def _exception_lines(document: Value, change: Change) -> list[dict[str, str]]:
@@ -204,6 +234,9 @@ def _phrases(changes: list[Change], current: Value) -> Iterator[str]:
         elif event != "unchanged":
             suffix = f" for {duration_in_words(for_s)}" if for_s else ""
             before, after = _partial_flags(group)
+            if _is_whole(before) and not after:
+                yield f"removed the flag{suffix}"
+                continue
             phrases = list(_differences(before, after, current))
             phrases += rule_phrases(before, after, [change.path for change in group], current)
             phrases += _splitting(before.get(SPLIT, {}), after.get(SPLIT, {}))
@@ -238,13 +271,12 @@ def _with_field(flag: Value, path: Path, value: Any) -> Value:
     return patched(flag, patch_at(path, value))
 
 
+def _is_whole(partial: dict[str, Any]) -> bool:
+    return ("enabled" in partial or "state" in partial) and len(partial) > 1
+
+
 def _differences(before: dict[str, Any], after: dict[str, Any], current: Value) -> Iterator[str]:
-    is_whole_before = "enabled" in before or "state" in before
-    is_whole_after = "enabled" in after or "state" in after
-    if is_whole_before and not after and len(before) > 1:
-        yield "removed the flag"
-        return
-    is_created = is_whole_after and not before and len(after) > 1
+    is_created = _is_whole(after) and not before
     if is_created:
         yield "created the flag, turned off" if after.get("enabled") is False else "created the flag"
     else:

@@ -39,7 +39,7 @@ def flag_fields(path: Path, flags: Export) -> Row:
         "control": "switch",
         "on": is_on(flag),
         "status": state_of(flag).value,
-        "state": describe(flag, is_brief=True),
+        "state": describe_state(flag),
         "labels": {"description": description, "owner": owner},
     }
     if problems := problems_of(flags, flag):
@@ -56,6 +56,14 @@ def flag_fields(path: Path, flags: Export) -> Row:
     if flag.split is not None:
         audience["split"] = _variants_of(flag.split)
     return fields | {"audience": audience} | context_fields(flag)
+
+
+def describe_state(flag: ExportedFlag, *, is_brief: bool = True) -> str:
+    """Say who gets a flag, in fuller words than the command's."""
+    audience = flag.audience
+    if audience is not None and not (audience.included.conditions or audience.has_exclusions or flag.split):
+        return "on, but for nobody yet" if flag.enabled else "off for everyone"
+    return describe(flag, off="off for everyone. Once turned on:", is_brief=is_brief)
 
 
 def _variants_of(split: Split) -> list[Row]:

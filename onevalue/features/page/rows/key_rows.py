@@ -22,8 +22,10 @@ from onevalue.features.page.rows.schema_annotations import Annotations
 from onevalue.features.page.rows.segments import flags_by_segment, prefixes
 from onevalue.flags.audiences.spellings import percent_of
 from onevalue.flags.browser_flags import is_browser_list, served_flags
+from onevalue.flags.controls import is_off_in
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.exported_flag import ExportedFlag
+from onevalue.flags.flagd.rules import PERCENT
 from onevalue.flags.lint.near_misses import near_misses
 from onevalue.flags.listing import FlagState, removable_from
 from onevalue.flags.setting_exceptions import can_have_exceptions
@@ -34,6 +36,8 @@ from onevalue.store.state import State, context_of
 DESCRIPTION_LENGTH_MAX = 300  # characters of a description or an owner
 INLINE_LENGTH_MAX = 200  # a longer string is edited as JSON
 OPTIONS_MAX = 100  # a key with more allowed values gets a text field instead of a list
+
+_SWITCH_FIELDS = {("enabled",), ("state",), ("defaultVariant",), ("targeting",)}
 
 Scope: TypeAlias = "dict[str, Scope] | None"
 """Some rows of a group, as a tree of names. None stands for all rows at and below a key."""
@@ -236,23 +240,31 @@ class Rows:
         if path in self._overridden:
             field = (ENABLED_FOR,) if fields.get("control") == "segment" else ()
             keys = sorted(self._overridden[path])
-            fields["expiring"] = [self._expiry(key, (*field, *key[len(path) :])) for key in keys]
+            fields["expiring"] = [self._expiry(path, key, (*field, *key[len(path) :])) for key in keys]
         return fields
 
-    def _expiry(self, key: Path, inner: Path) -> Row:
+    def _expiry(self, flag: Path, key: Path, inner: Path) -> Row:
         """Say what an override in a flag is, and what happens when it expires. `inner` is its path in the flag."""
         rule = rule_at(key)
         if rule is not None and not isinstance(value_at(self._state.value, rule), bool):
             title = rule_title(inner[0], rule[-1], find(self._state.value, rule, None))
             return self._expiry_in_rule(key, rule, title)
-        subject = override_subject(inner, value_at(self._state.value, key))
-        permanent = value_at(self._state.view.permanent, key)
-        outcome = f"{subject} ends"
-        if inner == ("enabled",):
-            outcome = "turns on again" if permanent is True else "turns off again"
-        elif inner == (ENABLED_FOR, "percent"):
-            outcome = f"returns to {percent_of(permanent) or 0:g}%"
-        return {"path": path_text(key), "names": key, "subject": subject, "outcome": outcome}
+        current = value_at(self._state.value, key)
+        subject = override_subject(inner, current)
+        words = _expiry_words(inner, current, value_at(self._state.view.permanent, key))
+        if inner[:1] in _SWITCH_FIELDS:
+            words = self._switch_words(flag)
+        return {"path": path_text(key), "names": key, "subject": subject, "outcome": f"{subject} ends", **words}
+
+    def _switch_words(self, flag: Path) -> Row:
+        permanent = self._state.view.permanent
+        if value_at(permanent, flag) is ABSENT:
+            return {}
+        is_off = is_off_in(self._state.value, flag)
+        if is_off == is_off_in(permanent, flag):
+            return {"outcome": "stays off"} if is_off else {}
+        later = "on" if is_off else "off"
+        return {"outcome": f"turns {later} again", "turns": later}
 
     def _expiry_in_rule(self, key: Path, rule: Path, title: str) -> Row:
         subject = title if is_temporary(self._state, rule) else f"the change of {title}"
@@ -262,7 +274,33 @@ class Rows:
             subject = title
             outcome = f"{title} returns to 0%"
         about = {"path": path_text(rule), "name": rule[-1], "title": title}
-        return {"path": path_text(key), "names": key, "subject": subject, "outcome": outcome, "rule": about}
+        words: Row = {"subject": subject, "outcome": outcome, "rule": about}
+        if key == (*rule, "percent") and self._overridden[rule] == {key}:
+            now = percent_of(find(self._state.value, key, PERCENT)) or 0
+            words |= _labels(f"Keep {now:g}%", f"Back to {PERCENT if percent is None else percent:g}% now")
+        return {"path": path_text(key), "names": key, **words}
+
+
+def _expiry_words(inner: Path, current: Any, permanent: Any) -> Row:
+    """Return the outcome and the buttons of an override in an audience, if there are better words than the usual."""
+    if inner == (ENABLED_FOR, "percent"):
+        now = f"{percent_of(current) or 0:g}%"
+        later = f"{percent_of(permanent) or 0:g}%"
+        return {"outcome": f"returns to {later}", **_labels(f"Keep {now}", f"Back to {later} now")}
+    match inner, current is True, permanent is True:
+        case ("enabled_for", _, _), True, False:
+            return _labels("Keep included", "End trial now")
+        case ("enabled_for", _, _), False, True:
+            return _labels("Keep removed", "Include again now")
+        case ("disabled_for", _, _), True, False:
+            return _labels("Always keep out", "Stop keeping out")
+        case ("disabled_for", _, _), False, True:
+            return _labels("Never keep out", "Keep out again now")
+    return {}
+
+
+def _labels(keep: str, end: str) -> Row:
+    return {"labels": {"keep": keep, "end": end}}
 
 
 def _values_of(name: str, objects: list[Any]) -> tuple[Any, Any, Any]:

@@ -5,6 +5,7 @@ import json
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.text.durations import duration_in_words
+from onevalue.document.paths import leaves, path_text
 from onevalue.features.page.feed.descriptions import CHANGES_MAX
 from tests.support.features.page_node import ON_OFF, RULES, PageNode
 
@@ -99,6 +100,19 @@ class NarrationTests(SynchronousTestCase):
         created = [entry(key, None, value) for key, value in fields.items()]
         assert self.words(*created) == "created the flag, added the segment staff"
         assert self.words(*(entry(key, value) for key, value in fields.items())) == "removed the flag"
+
+    def test_a_removed_flag_does_not_list_its_parts(self):
+        launch = {"enabled": True, "enabled_for": {"rules": {"de": {"country": "DE"}}}, "split": {"a": 1}, "jira": 7}
+        for flag in (launch, RULES):
+            parts = [entry(path_text(key), value) for key, value in leaves(flag, ("old",))]
+            assert self.words(*parts) == "removed the flag"
+
+    def test_a_change_of_the_public_keys(self):
+        assert self.words(entry(".browser_flags", ["nav", "sale"], ["sale"])) == "no longer public"
+        assert self.words(entry(".browser_flags.nav", None, True)) == "made public"
+
+    def test_the_time_until_a_date_is_rounded(self):
+        assert self.words(entry(".nav.enabled", True, False, ttl=2403 * 60)) == "turned off for about 40 hours"
 
     def test_a_conversion_shows_only_what_it_changes(self):
         assert self.words(entry(".nav.enabled_for.users", ["a"], {"a": True, "b": True})) == "added the user b"

@@ -1,0 +1,100 @@
+"""The text that takes a flag to another cluster through the clipboard. pasting.py writes it there.
+
+The two clusters may run different releases, so a reader ignores fields that it does not know.
+"""
+
+from dataclasses import dataclass
+from typing import Self
+
+from onevalue.common.errors import InputError, RemoteProtocolError
+from onevalue.document.paths import ABSENT, Path, PathError, patched, path_of, path_text, with_keys
+from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, parse_value
+from onevalue.flags.browser_flags import is_listed
+from onevalue.flags.controls import flag_at, is_off_in, is_on, switch
+from onevalue.flags.export.exported_document import export
+from onevalue.flags.export.exported_flag import ExportedFlag
+from onevalue.flags.related_keys import exceptions_of, segments_of
+from onevalue.flags.review.effects import has_switch
+from onevalue.flags.shapes import FLAGD
+from onevalue.store.crdt.rebasing import overlaps
+from onevalue.store.crdt.registers import value_at
+from onevalue.store.state import State, context_of
+
+_NOT_A_COPY = "this is not a copied flag. Open the flag in the other cluster, press Copy flag, and paste the whole text"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FlagCopy:
+    """A flag without its overrides.
+
+    Attributes:
+        document: has only the flag and its segments.
+        has_overrides: whether the original or its segments have any.
+        settings: the names of those that have an exception for the original.
+    """
+
+    path: Path
+    document: Value
+    has_overrides: bool
+    is_public: bool
+    settings: tuple[str, ...]
+
+    @classmethod
+    def of(cls, state: State, path: Path) -> Self:
+        _flag_in(state.value, path)
+        permanent = state.view.permanent
+        if value_at(permanent, path) is ABSENT:
+            raise InputError(f"{path_text(path)[1:]} exists only temporarily. Make it permanent first")
+        flag = _flag_in(permanent, path)
+        keys = {key: value_at(permanent, key) for key in (path, *segments_of(permanent, path))}
+        if is_on(flag) and is_off_in(state.value, path):  # leaving out this override would launch a killed feature
+            keys[path] = patched(flag.source, switch(flag, on=False))
+        return cls(
+            path=path,
+            document=with_keys({}, keys.items()),
+            has_overrides=overlaps(keys, [override.path for override in context_of(state).overrides]),
+            is_public=is_listed(permanent, path),
+            settings=tuple(entry.setting for entry in exceptions_of(permanent, path)),
+        )
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        try:
+            fields = parse_value(text.encode(), VALUE_SIZE_MAX)
+            match fields:
+                case {"copied_flag": str(key), "document": document, "settings": list(settings), **others}:
+                    path = path_of(key)
+                case _:
+                    raise InputError(_NOT_A_COPY)
+        except (PathError, RemoteProtocolError):
+            raise InputError(_NOT_A_COPY) from None
+        _flag_in(document, path)
+        return cls(
+            path=path,
+            document=document,
+            has_overrides=others.get("has_overrides") is True,
+            is_public=others.get("is_public") is True,
+            settings=tuple(map(str, settings)),
+        )
+
+    @property
+    def text(self) -> str:
+        fields: Value = {
+            "copied_flag": path_text(self.path),
+            "document": self.document,
+            "has_overrides": self.has_overrides,
+            "is_public": self.is_public,
+            "settings": [*self.settings],
+        }
+        return canonical(fields).decode()
+
+
+def _flag_in(document: Value, path: Path) -> ExportedFlag:
+    flag = flag_at(export(document), path)
+    if not has_switch(flag) or value_at(document, path) is ABSENT:
+        raise InputError(f"{path_text(path)[1:]} cannot be copied, because it is a setting or inside a list")
+    if flag.audience is not None and flag.problems:  # once repaired or merged, it might reach other users
+        raise InputError(f"correct {path_text(path)[1:]} before you copy it: {flag.problems[0]}")
+    if flag.kind is FLAGD and b'"$ref":' in canonical(flag.source):
+        raise InputError(f"{path_text(path)[1:]} uses shared rules. Ask a developer to copy it with `onevalue apply`")
+    return flag
