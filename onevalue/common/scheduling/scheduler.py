@@ -109,10 +109,13 @@ class FanOut(Generic[T]):
             self._call_item(self._left.pop())
 
 
+DELIVERY_TURNS = 3
+
+
 class AfterDelivery:
     """Calls a function once a change has left for the first programs, which should not wait for it.
 
-    That is two reactor turns later: in the next one a `FanOut` fills their buffers, and the reactor then sends them.
+    That is three reactor turns later: a `FanOut` fills their buffers, TLS encrypts those, and the reactor sends them.
     """
 
     def __init__(self, reactor: IReactorTime, call: Callable[[], object]) -> None:
@@ -126,13 +129,16 @@ class AfterDelivery:
 
     def schedule(self) -> None:
         if not self.is_scheduled:
-            self._next = self._reactor.callLater(0, self._skip_turn)
+            self._call_after(DELIVERY_TURNS)
 
     def cancel(self) -> None:
         cancel(self._next)
 
-    def _skip_turn(self) -> None:
-        self._next = self._reactor.callLater(0, self._call)
+    def _call_after(self, turns: int) -> None:
+        if turns:
+            self._next = self._reactor.callLater(0, self._call_after, turns - 1)
+        else:
+            self._call()
 
 
 Step = Callable[[], bool]  # a function that does a few milliseconds of a task's work, and returns whether more remains
