@@ -53,6 +53,10 @@ class _ChangingNodes(CommandNodes):
         return super().send(url, in_series(url, request), more_s)
 
 
+class _ConditionalNodes(_ChangingNodes):
+    _reads_for_condition = True
+
+
 class InspectingNodes(CommandNodes):
     """Shows the view of the first node that responds, even if that node is partitioned."""
 
@@ -106,6 +110,8 @@ def nodes_of(options: argparse.Namespace, *, writes: bool = False) -> Nodes:
 
 def nodes_for_change(options: argparse.Namespace, *, is_dry_run: bool = False) -> Nodes:
     """Return the client of a command that changes the document."""
+    if getattr(options, "if_match", None) or getattr(options, "if_none_match", None):
+        return _client(_ConditionalNodes, options, writes=not is_dry_run)
     return _client(_ChangingNodes, options, writes=not is_dry_run)
 
 

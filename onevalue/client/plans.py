@@ -91,16 +91,25 @@ def exchange(url: str, request: Request, timeout_s: float) -> Plan[Outcome]:
 
 
 def exchange_with_each(
-    urls: Iterable[str], request: Request, time_s: float, seconds: Callable[[], float]
+    urls: Iterable[str],
+    request: Request,
+    time_s: float,
+    seconds: Callable[[], float],
+    time_left_s: Callable[[Mapping[str, Outcome]], float] = lambda _: math.inf,
 ) -> Plan[dict[str, Outcome]]:
-    """Send a request that is safe to repeat to each distinct URL, concurrently. Return within `time_s`."""
+    """Send a request that is safe to repeat to each distinct URL, concurrently. Return within `time_s`.
+
+    `time_left_s` gets the outcomes so far whenever one arrives, and may shorten the wait for the rest.
+    """
     end_s = seconds() + time_s
-    outcomes: dict[str, Outcome] = dict.fromkeys(urls, Lost(TIMED_OUT))
-    attempts = [Attempt(url, request, time_s) for url in outcomes]
+    timeouts: dict[str, Outcome] = dict.fromkeys(urls, Lost(TIMED_OUT))
+    outcomes: dict[str, Outcome] = {}
+    attempts = [Attempt(url, request, time_s) for url in timeouts]
     while attempts:
         finished = yield Wait([*attempts], max(0.0, end_s - seconds()))
         if finished is None:
             break
         attempts.remove(finished.attempt)
         outcomes[finished.attempt.url] = finished.outcome
-    return outcomes
+        end_s = min(end_s, seconds() + time_left_s(outcomes))
+    return timeouts | outcomes

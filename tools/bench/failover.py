@@ -26,6 +26,7 @@ from tools.bench.tables import table
 ROUNDS = 3
 SETTLING_S = 1.0  # so that no node is still busy with its start
 TYPED_AFTER_S = 0.2
+ALONE_S = 15.0  # by then, the survivor knows that it lacks a majority
 RETYPED_WITHIN_S = 0.1
 DELIVERY_TIME_MAX_S = 15.0
 UNDISTURBED_S = 2.0
@@ -53,6 +54,11 @@ def _power_off_two(cluster: Cluster) -> None:
     _kill(2, cluster)
 
 
+def _leave_one_alone(cluster: Cluster) -> None:
+    _power_off_two(cluster)
+    time.sleep(ALONE_S)
+
+
 FAULTS: dict[str, Fault] = {
     "no fault": lambda _: None,
     "one node is killed": partial(_kill, 1),
@@ -60,6 +66,7 @@ FAULTS: dict[str, Fault] = {
     "one node is partitioned from the others": _partition,
     "two nodes are killed": partial(_kill, 2),
     "two nodes lose power": _power_off_two,
+    f"the same, typed {ALONE_S:g} s later": _leave_one_alone,
 }
 
 

@@ -101,6 +101,7 @@ class OneValueCluster(Cluster):
             (self.directory / name).write_text(text, "ascii")
         for number, host in enumerate(self.hosts, 1):
             options = ["--key-file", "key", "--token-file", "tokens", "--cluster-size", str(NODE_COUNT)]
+            options += ["--cluster-name", "production"]
             options += ["--ca-file", str(self._authority.file), "--http", self._pair.endpoint(host.address, HTTP_PORT)]
             node = NodeProcess(
                 f"n{number}", host.address, self.directory, self._addresses, options, launcher=ONEVALUE_RUN

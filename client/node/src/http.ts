@@ -23,6 +23,8 @@ export interface Request {
   address?: string | undefined;
   /** Chooses among the addresses of the URL's host. By default, the resolver's order applies. */
   order?: AddressOrder | undefined;
+  /** Gets the time that TCP took to connect. */
+  onConnection?: (ms: number) => void;
   /** From `keepingAgent`, for a request that is safe to repeat. It applies only with TLS. */
   keeper?: https.Agent | undefined;
 }
@@ -102,7 +104,12 @@ export async function send(
     request.on("socket", (socket) => {
       socket.unref();
       if (request.reusedSocket) return;
-      socket.once("connect", () => socket.remoteAddress && order?.noteUse(socket.remoteAddress));
+      let beganMs = performance.now();
+      socket.once("lookup", () => (beganMs = performance.now()));
+      socket.once("connect", () => {
+        options.onConnection?.(performance.now() - beganMs);
+        if (socket.remoteAddress) order?.noteUse(socket.remoteAddress);
+      });
     });
     request.on("timeout", () => (received ?? request).destroy(new Error("timed out")));
     request.on("error", (error: NodeJS.ErrnoException) => {

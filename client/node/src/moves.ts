@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { type Fitness, FITNESS_HEADER, isBlank, isReplaceableBy, parseFitness, shouldYieldReadsTo } from "./fitness";
 import { pause, type Request, StatusError, within } from "./http";
 import { warn } from "./log";
-import type { Nodes, Stream } from "./nodes";
+import { type Nodes, RESPONSE_TIME_MAX_MS, type Stream } from "./nodes";
 import { clusterOf } from "./protocol";
 import type { Receipts } from "./receipts";
 import type { Facts } from "./store";
@@ -11,8 +11,8 @@ import type { Facts } from "./store";
 const FAST_HEARTBEATS_HEADER = "onevalue-fast-heartbeats";
 
 /** The silence that starts a search, in fast heartbeats. The jitter spreads the moves of many programs. */
-const SILENT_HEARTBEATS_MIN = 2;
-const SILENT_HEARTBEATS_JITTER = 0.6;
+const SILENT_HEARTBEATS_MIN = 1.4;
+const SILENT_HEARTBEATS_JITTER = 0.4;
 const FAST_HEARTBEAT_MIN_S = 0.05; // so that no server can make the program spin
 const FAST_HEARTBEAT_MAX_S = 5;
 
@@ -20,7 +20,6 @@ const FAST_HEARTBEAT_MAX_S = 5;
 const SEARCH_PAUSE_MAX_MS = 3000;
 const SEARCH_PAUSE_JITTER_MS = 2000;
 
-const SILENT_QUERY_TIME_MAX_MS = 1000; // for the silent node itself
 const QUERY_TIME_MAX_MS = 2000;
 const OPENING_QUERY_TIME_MAX_MS = 1000; // shorter, because the program has no stream meanwhile
 const BLANK_QUERY_TIME_MAX_MS = 4000; // longer, because a blank node would only give the program its defaults
@@ -32,15 +31,30 @@ interface OwnFitness extends Fitness {
   isSilent?: boolean;
 }
 
+interface QueryTimes {
+  ms: number;
+  /** For a first round, since any URL may be silent. A node that misses it may only be busy, and then gets `ms`. */
+  quickMs?: number | undefined;
+}
+
+/** Queries these nodes in turn, and yields the responses. */
+async function* responsesOf(nodes: Nodes, urls: string[], { ms, quickMs }: QueryTimes, signal: AbortSignal) {
+  const queue = [...urls];
+  for (const [index, url] of queue.entries()) {
+    const isQuick = quickMs !== undefined && index < urls.length - 1;
+    const answer = await nodes.query(url, isQuick ? quickMs : ms, signal);
+    if (answer) yield { url, answer };
+    else if (isQuick) queue.push(url);
+  }
+}
+
 /**
- * Queries these nodes in turn, for at most `ms` each, and yields those that a reader should prefer. Instead of a silent
- * node, one without a majority is the last resort: it may be the last survivor.
+ * Yields the nodes that a reader should prefer. Instead of a silent node, one without a majority is the last resort: it
+ * may be the last survivor.
  */
-async function* betterNodes(nodes: Nodes, urls: string[], ours: OwnFitness, ms: number, signal: AbortSignal) {
+async function* betterNodes(nodes: Nodes, urls: string[], ours: OwnFitness, times: QueryTimes, signal: AbortSignal) {
   const outnumbered = [];
-  for (const url of urls) {
-    const answer = await nodes.query(url, ms, signal);
-    if (!answer) continue;
+  for await (const { url, answer } of responsesOf(nodes, urls, times, signal)) {
     // The program's name decides. It differs from its node's if most of the other URLs have been renamed.
     const named = { ...ours, cluster_name: nodes.names.own };
     const { fitness, address } = answer;
@@ -52,7 +66,10 @@ async function* betterNodes(nodes: Nodes, urls: string[], ours: OwnFitness, ms: 
 
 /** With either value, the stream has `unfit` events and fast heartbeats. With "required", an unfit node declines. */
 function withFitness(request: Request, value: "true" | "required"): Request {
-  return { ...request, headers: { ...request.headers, [FITNESS_HEADER]: value, [FAST_HEARTBEATS_HEADER]: "true" } };
+  return {
+    ...request,
+    headers: { ...request.headers, [FITNESS_HEADER]: value, [FAST_HEARTBEATS_HEADER]: "fastest" },
+  };
 }
 
 /** Opens a stream at `url`, or at a later one of `urls` if that is better. The earlier ones have had their turn. */
@@ -75,7 +92,7 @@ export async function openBest(
   }
   if (typeof fitness.cluster_name === "string") nodes.requireOwnCluster(url, fitness.cluster_name);
   const ms = isBlank(fitness) ? BLANK_QUERY_TIME_MAX_MS : OPENING_QUERY_TIME_MAX_MS;
-  for await (const better of betterNodes(nodes, alternatives, fitness, ms, signal)) {
+  for await (const better of betterNodes(nodes, alternatives, fitness, { ms }, signal)) {
     const stream = await nodes
       .open(better.url, { ...asking, address: better.address }, signal)
       .catch(() => undefined);
@@ -158,7 +175,9 @@ export class Mover {
       if (leftMs > 0) {
         await pause(Math.min(leftMs, silenceMs), this.ended); // data ends the backoff
       } else {
-        await this.#searchOnce(() => this.#searchAfterSilence());
+        const isFirst = pauseMs === silenceMs; // if a quick search has failed, the nodes may be busy
+        const quickMs = isFirst ? this.nodes.responseTimeMs(this.old.url) : undefined;
+        await this.#searchOnce(() => this.#searchAfterSilence(quickMs));
         searchedMs = performance.now();
         pauseMs = Math.min(2 * pauseMs, SEARCH_PAUSE_MAX_MS + SEARCH_PAUSE_JITTER_MS * Math.random());
       }
@@ -166,12 +185,12 @@ export class Mover {
   }
 
   /** Any sign of life from the silent node ends this search. */
-  async #searchAfterSilence(): Promise<void> {
+  async #searchAfterSilence(quickMs: number | undefined): Promise<void> {
     const { url, address, receivedMs } = this.old;
     const isSilent = () => this.old.receivedMs === receivedMs;
     await nextTurn(); // if the program itself has stalled, its timers run before it reads the pending data
     if (!isSilent()) return;
-    const answer = await this.nodes.query(url, SILENT_QUERY_TIME_MAX_MS, this.ended, address);
+    const answer = await this.nodes.query(url, quickMs ?? RESPONSE_TIME_MAX_MS, this.ended, address);
     if (answer && answer.status < 500) return; // a proxy reports a dead node with 502 to 504
     const facts = this.program.facts();
     const asIfPartitioned = {
@@ -181,12 +200,13 @@ export class Mover {
       has_document: facts?.isWritten ?? false,
       founded: clusterOf(facts?.cursor).founded,
     };
-    if (isSilent()) await this.#search(asIfPartitioned, "respond", isSilent);
+    if (isSilent()) await this.#search(asIfPartitioned, "respond", isSilent, quickMs);
   }
 
-  async #search(ours: OwnFitness, complaint: string, isNeeded: () => boolean): Promise<void> {
+  async #search(ours: OwnFitness, complaint: string, isNeeded: () => boolean, quickMs?: number): Promise<void> {
     const others = this.nodes.settings.urls.filter((url) => url !== this.old.url);
-    for await (const { url, address } of betterNodes(this.nodes, others, ours, QUERY_TIME_MAX_MS, this.ended)) {
+    const times = { ms: QUERY_TIME_MAX_MS, quickMs };
+    for await (const { url, address } of betterNodes(this.nodes, others, ours, times, this.ended)) {
       if (!isNeeded()) return;
       this.handover = this.#handOver(url, address);
       await this.handover;

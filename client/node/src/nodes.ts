@@ -13,6 +13,9 @@ const FITNESS_QUERY = { method: "HEAD", path: "/v1/watch", body: "", headers: { 
 
 const OUTVOTING_URLS_MIN = 3; // with fewer URLs, the others cannot outvote the first
 const NAME_QUERY_TIME_MAX_MS = 500;
+const RESPONSE_TIME_MIN_MS = 250;
+export const RESPONSE_TIME_MAX_MS = 1000;
+const ROUND_TRIPS_PER_REQUEST = 4; // one for TCP, up to two for TLS, and one for HTTP
 const FIRST_EVENTS_MAX = 100;
 const HELD_BACK = "the response has begun, but no flags have arrived; a proxy may be buffering it";
 
@@ -68,11 +71,18 @@ export class Nodes {
   readonly names: ClusterNames;
   readonly hasSeveralUrls: boolean;
   readonly #orders: Map<string, AddressOrder>;
+  readonly #connectionTimesMs = new Map<string, number>();
 
   constructor(readonly settings: Settings) {
     this.names = new ClusterNames(settings.urls);
     this.#orders = new Map(settings.urls.map((url) => [url, new AddressOrder()]));
     this.hasSeveralUrls = this.#orders.size > 1;
+  }
+
+  /** Returns the time within which a healthy node at this distance responds on a new connection. */
+  responseTimeMs(url: string): number {
+    const networkMs = ROUND_TRIPS_PER_REQUEST * (this.#connectionTimesMs.get(url) ?? 0);
+    return Math.min(RESPONSE_TIME_MIN_MS + networkMs, RESPONSE_TIME_MAX_MS);
   }
 
   /** Returns undefined if no response comes in time. */
@@ -132,7 +142,8 @@ export class Nodes {
   }
 
   #send(url: string, request: Request, signal: AbortSignal): Promise<IncomingMessage> {
-    return send(this.settings, url, { ...request, order: this.#orders.get(url) }, signal);
+    const onConnection = (ms: number) => this.#connectionTimesMs.set(url, ms);
+    return send(this.settings, url, { ...request, order: this.#orders.get(url), onConnection }, signal);
   }
 }
 

@@ -191,7 +191,7 @@ test("searches back off while the stream stays silent", async () => {
   for (let count = 0; count < 3; count++) await once(first, "query");
   const startMs = performance.now();
   await once(first, "query");
-  assert.ok(performance.now() - startMs > 700); // the first pause was at least 100 ms
+  assert.ok(performance.now() - startMs > 500); // the first pause was at least 70 ms
 });
 
 test("data from a silent node ends the search", async () => {
@@ -207,6 +207,18 @@ test("data from a silent node ends the search", async () => {
   old.write(":\n\n");
   await once(first, "unanswered");
   assert.equal(onQuery.mock.callCount(), 0);
+});
+
+test("a node that misses a quick query gets another after the other URLs", async () => {
+  const [first, busy, last] = [await nodeWith(GOOD), await nodeWith(GOOD), await nodeWith(undefined)];
+  const old = await startAt(first, busy, last);
+  first.isFrozen = busy.isFrozen = true;
+  let searchCount = 0;
+  first.on("unanswered", (_, request) => (searchCount += Number(request.method === "HEAD")));
+  last.on("query", () => (busy.isFrozen = false));
+  old.write(FAST_HEARTBEATS);
+  await once(busy, "stream");
+  assert.equal(searchCount, 1);
 });
 
 const LAST_URLS = { "prefers a node with a majority": GOOD, "takes a node without a majority last": undefined };

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, TextIO
 from onevalue.cli.inputs.prompts import ask
 from onevalue.cli.output.changes import VALUE_SHOWN_MAX, brief
 from onevalue.cli.output.terminal import write_json
-from onevalue.cli.status.fleet import QUICK_SETTLE_TIME_S, FleetReport, fleet_of, print_problems
+from onevalue.cli.status.fleet import QUICK_SETTLE_TIME_S, SETTLE_TIME_S, FleetReport, fleet_of, print_problems
 from onevalue.cli.subcommand import CommandError, json_text, printable
 from onevalue.cli.writes.conflicts import check_overwritten
 from onevalue.cli.writes.reviews import (
@@ -28,6 +28,7 @@ from onevalue.cli.writes.ttl import timer_lines
 from onevalue.client.blocking.nodes import Nodes
 from onevalue.client.plans import Request
 from onevalue.client.responses import Document, Reading, document_of, reading, reading_of
+from onevalue.client.writes import hand_off
 from onevalue.client.writes.failover import proposed_state
 from onevalue.client.writes.request import needs_remote_acks, write_request
 from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError, UnconfirmedError
@@ -319,9 +320,12 @@ def _wait_for_fleet(
     write: Write, written: Reading, before: Reading | None, nodes: Nodes, *, programs: bool
 ) -> tuple[FleetReport | None, str]:
     """Wait until the write has spread. Return the fleet's health, if known, and the notice of `check_overwritten`."""
+    settle_time_s = SETTLE_TIME_S
+    if hand_off.has_timed_out(written.document):  # the write has had that time to spread
+        settle_time_s = QUICK_SETTLE_TIME_S
     fleet = None
     with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
-        fleet = fleet_of(nodes, programs=programs).counting(written)
+        fleet = fleet_of(nodes, settle_time_s, programs=programs).counting(written)
     is_newest = fleet is not None and (fleet.document.get("state") or {}).get("tag") == written.tag
     if is_newest:
         return fleet, ""

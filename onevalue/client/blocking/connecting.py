@@ -70,11 +70,14 @@ def connect(
     parts = urlsplit(url)
     name = (parts.hostname or "").removesuffix(".")  # a final dot is only for DNS, and no certificate has one
     refused = OSError("the host name has no address")
-    with closing(_attempts(addresses or look_up(url), deadline)) as attempts:
+    addresses = addresses or look_up(url)
+    began_s = time.monotonic()
+    with closing(_attempts(addresses, deadline)) as attempts:
         for sock, error, address in attempts:
             try:
                 if error:
                     raise OSError(error, os.strerror(error))  # noqa: TRY301  # handle all failures alike
+                ADDRESSES.note_connection(url, time.monotonic() - began_s)
                 deadline.left_s()  # a later timeout would leave in doubt whether the request was sent
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 on_connected(sock)

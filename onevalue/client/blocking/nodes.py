@@ -60,6 +60,7 @@ class Nodes:
     place: HostIdentity = field(default_factory=HostIdentity, repr=False, compare=False)
 
     _read_need: ClassVar[Need] = Need.READ
+    _reads_for_condition: ClassVar[bool] = False
 
     def __post_init__(self) -> None:
         """Raise ValueError if the URLs are missing or invalid, or the token is invalid."""
@@ -222,7 +223,8 @@ class Nodes:
         headers = {} if known is None else {"If-None-Match": f'"{known}"'}
         if is_for_program:
             headers[USAGE_HEADER] = Declaration.NONE.value
-        read = Read(Request("GET", path, headers=headers), self.timeout_s, self._read_need, more_s)
+        request = Request("GET", path, headers=headers)
+        read = Read(request, self.timeout_s, self._read_need, more_s, is_for_condition=self._reads_for_condition)
         return self._follow(self._choice.read(self.urls, read))
 
     def find(self, path: str, more_s: float = 0.0) -> tuple[str, Response]:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass
 
+from onevalue.client.blocking.connecting import ADDRESSES
 from onevalue.client.blocking.http import reason_of
 from onevalue.client.blocking.mover import Moved, Mover, leave
 from onevalue.client.blocking.stream_attempt import FAILURES, Attempt, Streams
@@ -156,7 +157,7 @@ class Subscription:
         self._close_attempts(but=attempt)
         while True:
             names = self._nodes.cluster_names
-            triggers = MoveTriggers(self._follower, names, attempt.url, self._reconnection.urls, self._rng)
+            triggers = MoveTriggers(self._follower, names, ADDRESSES, attempt.url, self._reconnection.urls, self._rng)
             mover = Mover(self._nodes, self._follower, self._path, attempt, triggers)
             self._mover = mover
             try:

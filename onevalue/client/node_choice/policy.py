@@ -4,6 +4,7 @@ URLs are judged by a read, which is safe to repeat. In a healthy cluster, the se
 
 - A URL that fails is followed by the next one. So is a URL whose response is not a node's, or is from another cluster.
 - Slow is not dead. After a second the next URL is tried too, and the earlier attempt stays open.
+- A write without a condition tries the next URL sooner, as soon as a healthy node would have responded.
 - If a node responds but is unfit, all other URLs are tried at once, and get a little time to prove better. Otherwise
   the unfit node is used, because it may be the last survivor.
 - A write goes only to a node that has responded within the last second. A frozen node may apply it when it resumes,
@@ -64,6 +65,7 @@ class NodeChoice:
         self._addresses = addresses
         self._warn = warn
         self._writable: tuple[str, float] | None = None  # the node chosen for writes, and when it last proved able
+        self._skipped: Sequence[str] = ()  # the earlier URLs that were silent when that node was chosen
         self._unfit: dict[Need, _Unfit] = {}
 
     def read(self, urls: Sequence[str], read: Read) -> Plan[Response]:
@@ -103,13 +105,14 @@ class NodeChoice:
         if not self._has_alternatives:
             return (yield from failover.write(urls, write, timeout_s))
         write = replace(write, request=write.request.with_header(FITNESS_HEADER, "true"))
-        choose = partial(self._node_for_write, timeout_s)
+        probe = Read(PROBE, timeout_s, Need.WRITE, is_for_condition=write.is_conditional)
+        choose = partial(self._node_for_write, probe)
         response = yield from failover.write(urls, write, timeout_s, choose, self._warn)
         self.names.note(response.url, response.cluster_name)
         if is_good(response, Need.WRITE) and not response.failures and not self.names.is_foreign(response.url):
             self._writable = (response.url, self.seconds())
         own_urls = [url for url in urls if not self.names.is_foreign(url)]
-        return (yield from hand_off.complete(write, response, own_urls, timeout_s, self.seconds))
+        return (yield from hand_off.complete(write, response, own_urls, self._skipped, timeout_s, self.seconds))
 
     def write_patiently(self, urls: Sequence[str], write: Write, timeout_s: float) -> Plan[Response]:
         """Like `write`, for a kill switch. Warn of each URL that may lack it, and keep trying for a while after a 503.
@@ -140,12 +143,12 @@ class NodeChoice:
         self.names.mark_reported()
         return outcomes
 
-    def _node_for_write(self, timeout_s: float, urls: Sequence[str]) -> Plan[str]:
+    def _node_for_write(self, probe: Read, urls: Sequence[str]) -> Plan[str]:
         url = urls[0]
         if not self._is_writable(url):
-            url = (yield from self._choose_for_write(urls, Read(PROBE, timeout_s, Need.WRITE))).url
+            url = (yield from self._choose_for_write(urls, probe)).url
         if not self._is_writable(url):  # it has responded, but the other URLs have taken longer than a second since
-            search = yield from self._search(starting_with(url, urls), Read(PROBE, timeout_s, Need.ANY_NODE))
+            search = yield from self._search(starting_with(url, urls), replace(probe, need=Need.ANY_NODE))
             url = search.result().url
         return url
 
@@ -157,6 +160,7 @@ class NodeChoice:
         search = yield from self._search_own_cluster(urls, read.asking_for_fitness(FITNESS_FOR_WRITE))
         response = search.result()
         self._writable = (response.url, search.responded_s(response))
+        self._skipped = search.skipped_urls()
         return response
 
     def _search_own_cluster(self, urls: Sequence[str], read: Read) -> Plan[NodeSearch]:
@@ -165,8 +169,7 @@ class NodeChoice:
         search = yield from self._search(urls, read)
         name = self.names.own
         if name and not knows_name and len(set(urls)) >= OUTVOTING_URLS_MIN and search.count_named(name) == 1:
-            untried = [url for url in urls if not search.has_tried(url)]
-            yield from self._survey(untried, read.timeout_s, HEDGE_AFTER_S, until_name=name)
+            yield from self._survey(search.undecided_urls(), read.timeout_s, HEDGE_AFTER_S, until_name=name)
             if self.names.own == name and any(map(self.names.is_foreign, urls)):  # a slow node can break the tie
                 yield from self._survey(search.pending_urls(), read.timeout_s, BETTER_WITHIN_S, until_name=name)
             if self.names.own != name:

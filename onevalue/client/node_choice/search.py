@@ -9,12 +9,14 @@ from typing import NamedTuple
 
 from onevalue.client.node_choice.addresses import Addresses
 from onevalue.client.node_choice.cluster_names import ClusterNames
+from onevalue.client.node_choice.early_responses import EarlyResponses
 from onevalue.client.plans import (
     CLOSED,
     RESET,
     TIMED_OUT,
     TRUNCATED,
     Attempt,
+    Finished,
     Lost,
     NotSent,
     Outcome,
@@ -24,7 +26,7 @@ from onevalue.client.plans import (
 )
 from onevalue.client.responses import Response, is_from_node
 from onevalue.client.writes import failover
-from onevalue.common.protocol.fitness import FITNESS_HEADER
+from onevalue.common.protocol.fitness import FITNESS_FOR_WRITE, FITNESS_HEADER
 
 BETTER_WITHIN_S = 2.0
 """How long the other URLs get after an unfit node has responded. After a blank node, they get their whole timeout."""
@@ -43,12 +45,24 @@ class Need(Enum):
 
 @dataclass(frozen=True)
 class Read:
-    """A request that is safe to repeat. `more_s` is how long a node may hold its response on purpose."""
+    """A request that is safe to repeat.
+
+    Attributes:
+        more_s: how long a node may hold its response on purpose.
+        is_for_condition: whether it chooses the node for a conditional write. Each node checks conditions by itself,
+            so competing writers must not part at every short stall.
+    """
 
     request: Request
     timeout_s: float
     need: Need
     more_s: float = 0.0
+    is_for_condition: bool = False
+
+    @property
+    def is_urgent(self) -> bool:
+        """Whether a kill switch may be waiting for it."""
+        return self.request.headers.get(FITNESS_HEADER) == FITNESS_FOR_WRITE and not self.is_for_condition
 
     def asking_for_fitness(self, text: str = "true") -> "Read":
         return replace(self, request=self.request.with_header(FITNESS_HEADER, text))
@@ -79,41 +93,46 @@ class NodeSearch:
         self._request = read.request
         self._timeout_s = read.timeout_s + read.more_s
         self._need = read.need
+        self._is_urgent = read.is_urgent
         self._names = names
         self._addresses = addresses
         self._seconds = seconds
         self._is_tolerated = is_tolerated
         self._untried = deque(urls)
-        self._open: list[Attempt] = []
+        self._open: dict[Attempt, float] = {}  # and when each began
         self._attempt_counts: Counter[str] = Counter()
         self._repeated: set[str] = set()
         self._results: dict[Attempt, _Result] = {}  # in the order in which they began
         self._node_responses: list[Response] = []
 
     def run(self, hedge_after_s: float) -> Plan[None]:
+        """An urgent read tries the next URL sooner, but its first URL keeps its precedence for `hedge_after_s`."""
+        early = EarlyResponses(self._urls, self._seconds() + hedge_after_s if self._is_urgent else -math.inf)
         end_s = math.inf
         while True:
+            self._accept(early.release(self.pending_urls(), self._names.own, self._seconds()))
             best = self.best()
-            if best is None:
-                self._try_another()
-                time_s = hedge_after_s if self._may_have_another() else math.inf
-            elif is_good(best, self._need) or self._is_tolerated(best):
+            if best is not None and (is_good(best, self._need) or self._is_tolerated(best)):
                 return
+            if best is None and not early:
+                self._try_another()
             else:
-                while self._untried:
-                    self._try(self._untried.popleft())
-                is_blank = best.fitness is not None and best.fitness.is_blank
-                end_s = end_s if is_blank else min(end_s, self._seconds() + BETTER_WITHIN_S)
-                time_s = max(0.0, end_s - self._seconds())
+                self._try_all()
             if not self._open:
                 return
-            finished = yield Wait([*self._open], time_s)
-            if finished is not None:
-                self._note(*finished)
-            elif best is not None:
-                return
+            if early:
+                finished = yield from self._wait_until(early.held_until_s)
+                if finished is None:
+                    early.expire()
+            elif best is None:
+                finished = yield from self._wait_before_hedging(hedge_after_s)
             else:
-                self._addresses.note_failure(self._open[-1].url)
+                end_s = min(end_s, self._better_until_s(best))
+                finished = yield from self._wait_until(end_s)
+                if finished is None:
+                    return
+            if finished is not None:
+                self._note(*finished, early)
 
     def best(self) -> Response | None:
         """Return the response of the best node so far, or of the first of equally good ones."""
@@ -138,8 +157,19 @@ class NodeSearch:
     def responded_s(self, response: Response) -> float:
         return max(result.finished_s for attempt, result in self._results.items() if attempt.url == response.url)
 
-    def has_tried(self, url: str) -> bool:
-        return url in self._attempt_counts
+    def skipped_urls(self) -> list[str]:
+        """Return the URLs before the best one that have not responded."""
+        best = self.best()
+        earlier_urls = self._urls if best is None else self._urls[: self._urls.index(best.url)]
+        return [url for url in self.pending_urls() if url in earlier_urls]
+
+    def undecided_urls(self) -> list[str]:
+        """Return the URLs that were not tried, or that had less time than the best one needed."""
+        best = self.best()
+        interrupted = set(self.pending_urls()) - set(self.skipped_urls())
+        if best is not None and not is_good(best, self._need):  # they have had BETTER_WITHIN_S
+            interrupted.clear()
+        return [url for url in self._urls if url not in self._attempt_counts or url in interrupted]
 
     def pending_urls(self) -> list[str]:
         return [attempt.url for attempt in self._open]
@@ -147,6 +177,46 @@ class NodeSearch:
     def count_named(self, name: str) -> int:
         """Return how many URLs have led to a node with this cluster name."""
         return len({response.url for response in self._node_responses if response.cluster_name == name})
+
+    def _wait_until(self, end_s: float) -> Plan[Finished | None]:
+        return (yield Wait([*self._open], max(0.0, end_s - self._seconds())))
+
+    def _wait_before_hedging(self, hedge_after_s: float) -> Plan[Finished | None]:
+        if not self._may_have_another():
+            return (yield Wait([*self._open]))
+        url = self.pending_urls()[-1]
+        if self._is_urgent:
+            finished = yield from self._wait_for_response_time(url)
+        else:
+            finished = yield Wait([*self._open], hedge_after_s)
+        if finished is None:
+            self._addresses.note_failure(url)
+        return finished
+
+    def _wait_for_response_time(self, url: str) -> Plan[Finished | None]:
+        """A new client learns how far away the node is only during the first wait."""
+        waited_s = self._addresses.response_time_s(url)
+        finished = yield Wait([*self._open], waited_s)
+        left_s = self._addresses.response_time_s(url) - waited_s
+        if finished is None and left_s > 0:
+            finished = yield Wait([*self._open], left_s)
+        return finished
+
+    def _better_until_s(self, unfit: Response) -> float:
+        if unfit.fitness is not None and unfit.fitness.is_blank:
+            return math.inf
+        if self._is_urgent:  # the time that they have already had counts. A slower node still gets the hand-off
+            return max(self._open.values()) + BETTER_WITHIN_S
+        return self._seconds() + BETTER_WITHIN_S
+
+    def _accept(self, responses: Sequence[Response]) -> None:
+        for response in responses:
+            self._node_responses.append(response)
+            self._names.note(response.url, response.cluster_name)
+
+    def _try_all(self) -> None:
+        while self._untried:
+            self._try(self._untried.popleft())
 
     def _try_another(self) -> None:
         if self._untried:
@@ -168,18 +238,17 @@ class NodeSearch:
 
     def _try(self, url: str) -> None:
         attempt = Attempt(url, self._request, self._timeout_s)
-        self._open.append(attempt)
+        self._open[attempt] = self._seconds()
         self._attempt_counts[url] += 1
         self._results[attempt] = _Result(Lost(TIMED_OUT), -math.inf)
 
-    def _note(self, attempt: Attempt, outcome: Outcome) -> None:
+    def _note(self, attempt: Attempt, outcome: Outcome, early: EarlyResponses) -> None:
         url = attempt.url
-        self._open.remove(attempt)
+        del self._open[attempt]
         if isinstance(outcome, Response):
             outcome = replace(outcome, url=url)
             if is_from_node(outcome, self._request.path):
-                self._node_responses.append(outcome)
-                self._names.note(url, outcome.cluster_name)
+                early.add(outcome)
         elif outcome.reason in _INTERRUPTIONS and url not in self._repeated:
             self._repeated.add(url)
             self._untried.append(url)

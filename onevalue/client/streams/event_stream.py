@@ -34,7 +34,7 @@ from onevalue.client.streams.receipts import Receipts
 from onevalue.client.streams.replica import Replica, place_of, quoted
 from onevalue.client.streams.sse import EVENTS, SILENCE_MAX_S, EventParser, ServerSentEvent
 from onevalue.common.errors import InvalidResponseError
-from onevalue.common.protocol.fitness import Fitness, parse_fitness
+from onevalue.common.protocol.fitness import FAST_HEARTBEAT_INTERVAL_S, Fitness, parse_fitness
 from onevalue.common.protocol.usage_report import USAGE_HEADER, Declaration
 from onevalue.common.text.wording import abridged
 from onevalue.document.diffs import clipped
@@ -96,7 +96,7 @@ class _Stream:
         self.cluster_name = str(fields.get("cluster_name", ""))
         self.heartbeat_s = max(HEARTBEAT_MIN_S, float(fields["heartbeat_s"]))
         if "fast_heartbeat_s" in fields:
-            self.fast_heartbeat_s = max(HEARTBEAT_MIN_S, float(fields["fast_heartbeat_s"]))
+            self.fast_heartbeat_s = max(FAST_HEARTBEAT_INTERVAL_S, float(fields["fast_heartbeat_s"]))
 
 
 class StateFollower:

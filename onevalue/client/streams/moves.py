@@ -16,26 +16,32 @@ from itertools import chain
 from math import inf
 from typing import NamedTuple
 
+from onevalue.client.node_choice.addresses import RESPONSE_TIME_MAX_S, Addresses
 from onevalue.client.node_choice.cluster_names import OUTVOTING_URLS_MIN, ClusterNames
-from onevalue.client.plans import Outcome, Request
+from onevalue.client.plans import TIMED_OUT, Outcome, Request
 from onevalue.client.responses import Response
 from onevalue.client.streams.delivery import require_own_cluster
 from onevalue.client.streams.event_stream import StateFollower
 from onevalue.client.streams.held_state import founded_of
 from onevalue.client.streams.sse import EVENTS
-from onevalue.common.protocol.fitness import FAST_HEARTBEATS_HEADER, FITNESS_HEADER, FITNESS_REQUIRED, Fitness
+from onevalue.common.protocol.fitness import (
+    FAST_HEARTBEATS_HEADER,
+    FASTEST_HEARTBEATS,
+    FITNESS_HEADER,
+    FITNESS_REQUIRED,
+    Fitness,
+)
 from onevalue.common.types import Rng
 
 FITNESS_QUERY = Request("HEAD", EVENTS, headers={FITNESS_HEADER: "true"})
 """It opens no stream, so no node of any release counts it as a program."""
 
-SILENT_HEARTBEATS = (2.0, 2.6)
+SILENT_HEARTBEATS = (1.4, 1.8)
 """The silence that starts a search, in fast heartbeats. It is a range, which spreads the moves of many programs."""
 
 SEARCH_PAUSE_MAX_S = (3.0, 5.0)
 """While a stream stays silent, the pause after each search doubles up to a time in this range."""
 
-SILENT_QUERY_TIME_MAX_S = 1.0  # for the silent node itself
 QUERY_TIME_MAX_S = 2.0
 OPENING_QUERY_TIME_MAX_S = 1.0  # shorter, because the program has no stream meanwhile
 BLANK_QUERY_TIME_MAX_S = 4.0  # longer, because a blank node would only give the program its defaults
@@ -72,7 +78,7 @@ def requiring_fitness(requests: Sequence[Request]) -> list[Request]:
 
 
 def _with_header(requests: Sequence[Request], text: str) -> list[Request]:
-    headers = {FITNESS_HEADER: text, FAST_HEARTBEATS_HEADER: "true"}
+    headers = {FITNESS_HEADER: text, FAST_HEARTBEATS_HEADER: FASTEST_HEARTBEATS}
     return [replace(request, headers={**request.headers, **headers}) for request in requests]
 
 
@@ -151,12 +157,14 @@ class Search:
 class _SilenceSearch(Search):
     """Its first query goes to the silent node. Any sign of life from that node ends the search.
 
+    A node that misses a short query may only be busy, so it gets a full one after the others.
     A node without a majority is the last resort, and gets a second query after all others. It may be the last survivor,
     at which the operator is about to throw a switch.
     """
 
     def __init__(self, names: ClusterNames, url: str, ours: Fitness, queries: Iterable[Query]) -> None:
-        super().__init__(names, url, ours, chain(queries, self._last_resorts()))
+        self._slow: list[Query] = []
+        super().__init__(names, url, ours, chain(queries, self._slow, self._last_resorts()))
         self._outnumbered: list[Query] = []
         self._accepts_minority = False
 
@@ -169,6 +177,9 @@ class _SilenceSearch(Search):
 
     def finds_better(self, query: Query, outcome: Outcome) -> bool:
         if query.url != self._url:
+            has_timed_out = not isinstance(outcome, Response) and outcome.reason == TIMED_OUT
+            if has_timed_out and query.time_s < QUERY_TIME_MAX_S:
+                self._slow.append(Query(query.url, QUERY_TIME_MAX_S))
             return super().finds_better(query, outcome)
         if isinstance(outcome, Response) and outcome.status < 500:  # a proxy reports a dead node with 502 to 504
             self.is_needed = False
@@ -176,7 +187,7 @@ class _SilenceSearch(Search):
 
     def _settles_for(self, query: Query, /) -> bool:
         if not self._accepts_minority:
-            self._outnumbered.append(query)
+            self._outnumbered.append(Query(query.url, QUERY_TIME_MAX_S))
         return self._accepts_minority
 
     def _complaint(self) -> str:
@@ -215,8 +226,17 @@ def _until_agreement(names: ClusterNames, url: str, urls: Sequence[str]) -> Iter
 class MoveTriggers:
     """Says when the client of one stream should search for a better node."""
 
-    def __init__(self, follower: StateFollower, names: ClusterNames, url: str, urls: Sequence[str], rng: Rng) -> None:
+    def __init__(
+        self,
+        follower: StateFollower,
+        names: ClusterNames,
+        addresses: Addresses,
+        url: str,
+        urls: Sequence[str],
+        rng: Rng,
+    ) -> None:
         self._follower = follower
+        self._addresses = addresses
         self._names = names
         self._url = url
         self._queries = [Query(other, QUERY_TIME_MAX_S) for other in urls if other != url]
@@ -242,9 +262,18 @@ class MoveTriggers:
 
     def after_silence(self) -> Search:
         """Return a search that treats the node like a partitioned one which has the program's document."""
+        queries = self._queries_after_silence()
         self._pause_s = min(2 * self.silence_s, self._rng.uniform(*SEARCH_PAUSE_MAX_S))
         reading = self._follower.reading
         ours = Fitness(can_write=True, has_majority=False, has_document=False)
         if reading is not None:
             ours = replace(ours, has_document=reading.state.count > 0, founded=founded_of(reading))
-        return _SilenceSearch(self._names, self._url, ours, [Query(self._url, SILENT_QUERY_TIME_MAX_S), *self._queries])
+        return _SilenceSearch(self._names, self._url, ours, queries)
+
+    def _queries_after_silence(self) -> list[Query]:
+        """The first search is quick, because the next URL may be silent too. If it fails, the nodes may be busy."""
+        if self._pause_s:
+            return [Query(self._url, RESPONSE_TIME_MAX_S), *self._queries]
+        time_s = self._addresses.response_time_s(self._url)
+        *earlier, last = self._queries
+        return [Query(self._url, time_s), *(Query(query.url, time_s) for query in earlier), last]

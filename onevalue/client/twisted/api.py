@@ -186,6 +186,7 @@ class Client:
             select,
             reports=is_reporting(),
             cluster_names=self._choice.names,
+            addresses=self._addresses,
             send_receipt=self._send_receipt,
         )
         self._watched.append(watched)
@@ -285,7 +286,12 @@ class Client:
 
     def _endpoints(self, resolve: Resolve, url: str) -> Endpoints:
         ordered = in_order(resolve, partial(self._addresses.ordered, url))
-        return Endpoints(self._reactor, ordered, self._policy, CONNECT_SHARE * self._timeout_s)
+        endpoints = Endpoints(self._reactor, ordered, self._policy, CONNECT_SHARE * self._timeout_s)
+        began_s = self._reactor.seconds()
+        endpoints.on_connection.append(
+            lambda _: self._addresses.note_connection(url, self._reactor.seconds() - began_s)
+        )
+        return endpoints
 
     def _send(
         self, endpoints: Endpoints, url: str, request: Request, time_s: float, pool: KeptPool | None = None
@@ -313,7 +319,7 @@ class Client:
         if (previous := self._stream_addresses.pop(url, None)) is not None:  # that stream has failed, or is slow
             self._addresses.note_failure(url, previous)
         endpoints = self._endpoints(self._lookups.resolve if uses_dns else self._lookups.recall, url)
-        endpoints.on_connection = partial(self._stream_addresses.__setitem__, url)
+        endpoints.on_connection.append(partial(self._stream_addresses.__setitem__, url))
         response = await self._send(endpoints, url, request, self._timeout_s)
         if response.code == 200:
             if endpoints.address is not None:  # the receipts must go there too

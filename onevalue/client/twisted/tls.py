@@ -65,13 +65,13 @@ class Endpoints:
     Attributes:
         destination: the host and port, once the request has begun.
         address: the peer's IP address, once there is a connection.
-        on_connection: called with that address.
+        on_connection: the functions to call with that address.
     """
 
     def __init__(self, reactor: Any, resolve: Resolve, policy: IPolicyForHTTPS, connect_timeout_s: float) -> None:
         self.destination = ("", 0)
         self.address: str | None = None
-        self.on_connection: Callable[[str], object] = lambda _: None
+        self.on_connection: list[Callable[[str], object]] = []
         self._reactor = reactor
         self._resolve = resolve
         self._policy = policy
@@ -97,7 +97,8 @@ class Endpoints:
 
     def _connected(self, address: str) -> None:
         self.address = address
-        self.on_connection(address)
+        for call in self.on_connection:
+            call(address)
 
 
 @implementer(IStreamClientEndpoint)

@@ -15,6 +15,7 @@ from twisted.python.failure import Failure
 
 from onevalue.client.default_name import entry_point, this_command
 from onevalue.client.flags.reader import FlagReader
+from onevalue.client.node_choice.addresses import Addresses
 from onevalue.client.node_choice.cluster_names import ClusterNames
 from onevalue.client.plans import Outcome, Request
 from onevalue.client.responses import HostIdentity, Reading
@@ -52,7 +53,7 @@ class TwistedWatch(FlagReader):
         name: the program's name for `onevalue status`. It needs `send`, which sends a receipt to one node.
         select: the keys that the program uses; None for all.
         reports: whether to report which flags the program checks. That needs `name` and `send`.
-        cluster_names: those that the client's requests use too.
+        cluster_names, addresses: those that the client's requests use too.
         send_receipt: like `send`, on the connection of a pool.
 
     Attributes:
@@ -77,6 +78,7 @@ class TwistedWatch(FlagReader):
         *,
         reports: bool = False,
         cluster_names: ClusterNames | None = None,
+        addresses: Addresses | None = None,
         send_receipt: Callable[[str, Request, KeptPool], Awaitable[Outcome]] | None = None,
     ) -> None:
         super().__init__(select)
@@ -88,6 +90,7 @@ class TwistedWatch(FlagReader):
         self._rng = rng
         self._reconnection = Reconnection(urls, rng)
         self._names = cluster_names or ClusterNames(urls, reactor.seconds, self._warn)
+        self._addresses = addresses or Addresses()
         self._flags_document: Value = None  # the value again, where no caller can modify it
         self._text = b""  # its canonical JSON
         self._copier = ValueCopier(self._recorder.note_raw_read)
@@ -225,7 +228,8 @@ class TwistedWatch(FlagReader):
             self._warn(text)
             outcome.callback(new)
 
-        triggers = MoveTriggers(self._follower, self._names, stream.url, self._reconnection.urls, self._rng)
+        urls = self._reconnection.urls
+        triggers = MoveTriggers(self._follower, self._names, self._addresses, stream.url, urls, self._rng)
         supervisor = Supervisor(self._reactor, self._mover, stream, triggers, moved, self._move_failed)
         self._follower.begin()
         self._stream = stream

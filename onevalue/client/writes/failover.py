@@ -39,6 +39,10 @@ class Write:
     confirmed: bool = False
     fact: str = "the value was written"
 
+    @property
+    def is_conditional(self) -> bool:
+        return "If-Match" in self.request.headers or "If-None-Match" in self.request.headers
+
 
 def write(
     urls: Sequence[str],

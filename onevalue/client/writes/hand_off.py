@@ -7,17 +7,22 @@ signed state (replication/hand_offs.py). No caller ever sees that state. The fie
 """
 
 import json
+import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from onevalue.client.plans import Outcome, Plan, Request, exchange, exchange_with_each
+from onevalue.client.plans import TIMED_OUT, Outcome, Plan, Request, exchange, exchange_with_each
 from onevalue.client.responses import Document, Response, problem_of
 from onevalue.client.writes.failover import Write, reason_of
 from onevalue.common.protocol.hand_offs import HAND_OFF_HEADER, HAND_OFF_PATH, SIGNED_STATE, SPREAD_TIME_S
 from onevalue.document.values import canonical
 
 HAND_OFF_TIME_MAX_S = 3.0
+
+SKIPPED_EXTRA_TIME_S = 1.1
+"""How much longer than the other nodes a URL may take if it was silent just before the write. It is probably frozen."""
+
 LOOKUP_TIME_MIN_S = 0.5  # for `_find_replicated`, if a silent URL has used up that time
 REPORT = "hand_off"
 
@@ -34,7 +39,12 @@ def prepared(write: Write, urls: Sequence[str]) -> Write:
 
 
 def complete(
-    write: Write, response: Response, urls: Sequence[str], timeout_s: float, seconds: Callable[[], float]
+    write: Write,
+    response: Response,
+    urls: Sequence[str],
+    skipped_urls: Sequence[str],
+    timeout_s: float,
+    seconds: Callable[[], float],
 ) -> Plan[Response]:
     """Hand the write to the other URLs, if its response offers that. Return the response for the caller."""
     if SIGNED_STATE.encode() not in response.body:  # saves parsing a large document twice
@@ -46,7 +56,7 @@ def complete(
     others = [url for url in urls if url != response.url]
     end_s = seconds() + min(timeout_s, HAND_OFF_TIME_MAX_S)
     request = Request("POST", HAND_OFF_PATH, canonical({SIGNED_STATE: signed_state}))
-    outcomes = yield from exchange_with_each(others, request, end_s - seconds(), seconds)
+    outcomes = yield from _post_to_each(others, skipped_urls, request, end_s, seconds)
     receipts = _receipts_in(outcomes)
     stored_at = [receipt["node"] for receipt in receipts.values() if receipt.get("is_stored") is True]
     receipts |= yield from _find_replicated(written, outcomes, end_s - seconds(), seconds)
@@ -67,12 +77,29 @@ def reached_nodes(document: Document) -> Sequence[str]:
     return names
 
 
+def has_timed_out(document: Document) -> bool:
+    """Return whether a write's hand-off has waited in vain for some URL."""
+    return TIMED_OUT in document.get(REPORT, {}).get("missed", {}).values()
+
+
 def missed_urls(response: Response) -> Mapping[str, str]:
     """Return the reason for each URL that has missed the hand-off of a write."""
     if f'"{REPORT}"'.encode() not in response.body:
         return {}
     missed: Mapping[str, str] = problem_of(response).get(REPORT, {}).get("missed", {})
     return missed
+
+
+def _post_to_each(
+    urls: Sequence[str], skipped_urls: Sequence[str], request: Request, end_s: float, seconds: Callable[[], float]
+) -> Plan[dict[str, Outcome]]:
+    def time_left_s(finished: Mapping[str, Outcome]) -> float:
+        """A write that no other node has confirmed is worth the whole wait."""
+        if _receipts_in(finished) and all(url in finished or url in skipped_urls for url in urls):
+            return SKIPPED_EXTRA_TIME_S
+        return math.inf
+
+    return exchange_with_each(urls, request, end_s - seconds(), seconds, time_left_s)
 
 
 def _receipts_in(outcomes: Mapping[str, Outcome]) -> dict[str, Document]:

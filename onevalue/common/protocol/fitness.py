@@ -15,6 +15,10 @@ FITNESS_FOR_WRITE = "write"
 FAST_HEARTBEATS_HEADER = "OneValue-Fast-Heartbeats"
 """A client that has other nodes to move to sends this with its request for a stream. Nodes of 0.10 ignore it."""
 
+FAST_HEARTBEAT_INTERVAL_S = 0.5
+FASTEST_HEARTBEATS = "fastest"
+"""The value of that header which asks for this interval. Any other value, and any node of 0.11, gives one second."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fitness:

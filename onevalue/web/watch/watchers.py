@@ -14,7 +14,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import LoopingCall
 
 from onevalue.common.net.connections_per_host import ConnectionsPerHost
-from onevalue.common.protocol.fitness import FAST_HEARTBEATS_HEADER
+from onevalue.common.protocol.fitness import FAST_HEARTBEAT_INTERVAL_S, FAST_HEARTBEATS_HEADER, FASTEST_HEARTBEATS
 from onevalue.common.scheduling.scheduler import FanOut, cancel
 from onevalue.programs.registry import Programs
 from onevalue.store.rollout_stage import Place
@@ -57,12 +57,13 @@ HEARTBEAT_INTERVAL_S = 15.0  # the interval between comments on each stream, bec
 PROGRAM_HEARTBEAT_INTERVAL_S = 5.0
 """The same for a stream with cursors, whose client leaves a silent node after a few of these intervals."""
 
-FAST_HEARTBEAT_INTERVAL_S = 1.0
+OLD_FAST_HEARTBEAT_INTERVAL_S = 1.0
+"""For clients of 0.11. Its provider for Node.js would follow faster heartbeats too, but searches without a backoff."""
 
 FAST_STREAMS_MAX = 250
 """The streams that also get fast heartbeats. Further streams get none.
 
-More would fit into 5% of a core. But when a node stalls, all of them move to the next node at once, and each needs
+A node has the CPU time for more. But when a node stalls, all of them move to the next node at once, and each needs
 three connections there. With 500 on two cores, that made their receipts late enough for an alarm.
 """
 
@@ -104,7 +105,7 @@ class _Heartbeats:
     """Calls each of many functions at an interval. No timer runs while there are none."""
 
     def __init__(self, reactor: IReactorTime, interval_s: float) -> None:
-        self._interval_s = interval_s
+        self.interval_s = interval_s
         self._beats: dict[EventStream, Callable[[], None]] = {}
         self._fan_out: FanOut[Callable[[], None]] = FanOut(reactor, self._beats.values, lambda beat: beat())
         self._loop = LoopingCall(self._fan_out.notify)
@@ -117,7 +118,7 @@ class _Heartbeats:
         """Call `beat` until the stream ends."""
         self._beats[stream] = beat
         if not self._loop.running:
-            self._loop.start(self._interval_s, now=False)
+            self._loop.start(self.interval_s, now=False)
         stream.ended.addBoth(self._remove, stream)
 
     def _remove(self, result: T, stream: EventStream) -> T:
@@ -170,6 +171,7 @@ class Watchers:
         self._heartbeats = _Heartbeats(reactor, HEARTBEAT_INTERVAL_S)
         self._program_heartbeats = _Heartbeats(reactor, PROGRAM_HEARTBEAT_INTERVAL_S)
         self._fast_heartbeats = _Heartbeats(reactor, FAST_HEARTBEAT_INTERVAL_S)
+        self._old_fast_heartbeats = _Heartbeats(reactor, OLD_FAST_HEARTBEAT_INTERVAL_S)
         store.observe(lambda _: self.notify())
         store.observe_explanations(lambda _: self.notify())
 
@@ -246,18 +248,23 @@ class Watchers:
         return self._start(request, stream)
 
     def _announcement(self, request: LimitedRequest) -> bytes:
-        if self._gets_fast_heartbeats(request):
-            return self._cursors.announcement(PROGRAM_HEARTBEAT_INTERVAL_S, FAST_HEARTBEAT_INTERVAL_S)
+        if (heartbeats := self._fast_heartbeats_for(request)) is not None:
+            return self._cursors.announcement(PROGRAM_HEARTBEAT_INTERVAL_S, heartbeats.interval_s)
         return self._cursors.announcement(PROGRAM_HEARTBEAT_INTERVAL_S)
 
-    def _gets_fast_heartbeats(self, request: LimitedRequest) -> bool:
-        return bool(header(request, FAST_HEARTBEATS_HEADER)) and len(self._fast_heartbeats) < FAST_STREAMS_MAX
+    def _fast_heartbeats_for(self, request: LimitedRequest) -> _Heartbeats | None:
+        asked = header(request, FAST_HEARTBEATS_HEADER)
+        if not asked or len(self._fast_heartbeats) + len(self._old_fast_heartbeats) >= FAST_STREAMS_MAX:
+            return None
+        if asked == FASTEST_HEARTBEATS:
+            return self._fast_heartbeats
+        return self._old_fast_heartbeats
 
     def _support_moves(self, request: LimitedRequest, stream: EventStream) -> None:
         """Send a client with several URLs what it needs to leave this node in time."""
         self._notices.add(request, stream)
-        if self._gets_fast_heartbeats(request):
-            self._fast_heartbeats.add(stream, stream.beat)
+        if (heartbeats := self._fast_heartbeats_for(request)) is not None:
+            heartbeats.add(stream, stream.beat)
 
     def _beat_unnamed(self, request: LimitedRequest, beat: Callable[[], None]) -> None:
         note_unnamed_read(self._programs, request)

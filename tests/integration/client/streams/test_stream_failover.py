@@ -9,6 +9,7 @@ from tempfile import TemporaryDirectory
 from onevalue import Nodes
 from onevalue.cli.watch.command import states
 from onevalue.client.blocking import stream_attempt
+from onevalue.client.node_choice.addresses import Addresses
 from onevalue.client.streams import moves, reconnection
 from onevalue.client.streams.delivery import HELD_BACK
 from onevalue.web.watch.event_stream import HEARTBEAT
@@ -103,9 +104,13 @@ class SilenceTests(BlockingClientTestCase):
     def setUp(self):
         super().setUp()
         self.patch(moves, "SILENT_HEARTBEATS", (SILENCE_S, SILENCE_S))
-        self.patch(moves, "SILENT_QUERY_TIME_MAX_S", SILENCE_S)
+        self.give_silent_node(SILENCE_S)
         for name in ("QUERY_TIME_MAX_S", "DELIVERY_TIME_MAX_S", "FAREWELL_TIME_MAX_S"):
             self.patch(moves, name, PATIENCE_S)
+
+    def give_silent_node(self, time_s):
+        self.patch(Addresses, "response_time_s", lambda *_: time_s)
+        self.patch(moves, "RESPONSE_TIME_MAX_S", time_s)
 
     def start(self, other, *, later=FROZEN, receipts=b""):
         self.old = self.member(STREAM_HEAD + FAST_CURSORS + receipts + covering_state(1, "first"), later)
@@ -145,7 +150,7 @@ class SilenceTests(BlockingClientTestCase):
         assert self.old.connection().closed.wait(PATIENCE_S / 2)
 
     def test_a_node_that_responds_keeps_its_program(self):
-        self.patch(moves, "SILENT_QUERY_TIME_MAX_S", PATIENCE_S)
+        self.give_silent_node(PATIENCE_S)
         other = self.member(fitness_response(GOOD), NEW)
         self.start(other, later=fitness_response(GOOD))
         self.old.connection(2)

@@ -82,8 +82,8 @@ class FirstUrlTestCase(SynchronousTestCase):
     def hang_disk(self):
         self.cluster.hosts[0].disk.hangs = True
 
-    def lead_to_staging(self, url=FIRST):
-        staging = ServedCluster(1, cluster_name="staging")
+    def lead_to_staging(self, url=FIRST, name="staging"):
+        staging = ServedCluster(1, cluster_name=name)
         staging.call(0, "PUT /v1/value", {"checkout": True, "source": "staging"})
         self.urls.clusters.append(staging)
         self.lead_to(Node(staging, 0), url)
@@ -182,6 +182,85 @@ for _state, _fault in FAULTS.items():
     for _name, _writer in WRITERS.items():
         _add_case(f"{_name}_writes_past_{_state}", TableTests.check_writer, _fault, _writer)
     _add_case(f"running_programs_write_past_{_state}", TableTests.check_running_program, _fault)
+
+
+class QuickWriteTests(FirstUrlTestCase):
+    """Each check runs for all writers."""
+
+    def time_until_off_s(self, write):
+        began_s = self.urls.now_s
+        arrivals_s = []
+        self.cluster.parts(2).store.observe(lambda _: arrivals_s.append(self.urls.now_s))
+        self.timed(lambda: write(self))
+        self.urls.until(lambda: self.cluster.value(2)["checkout"] is False)
+        return arrivals_s[0] - began_s
+
+    def power_off(self, *urls):
+        for url in urls:
+            self.lead_to(Server(), url)
+            self.cluster.isolate(URLS.index(url))
+
+    def check_passes_one_silent_node(self, write):
+        self.power_off(FIRST)
+        assert self.time_until_off_s(write) < 0.5
+        assert self.took_s < 2.05
+
+    def check_passes_two_silent_nodes(self, write):
+        self.power_off(FIRST, SECOND)
+        assert self.time_until_off_s(write) < 1.2
+
+    def check_settles_for_a_survivor_that_knows_it_is_alone(self, write):
+        self.power_off(FIRST, SECOND)
+        self.cluster.run_for(DETECTION_TIME_S)
+        assert self.time_until_off_s(write) < 2.5
+
+    def check_avoids_staging_while_production_stalls(self, write):
+        self.servers[FIRST].delay_s = self.servers[SECOND].delay_s = 0.7
+        self.lead_to_staging(THIRD)
+        self.time_until_off_s(write)
+        assert self.servers[THIRD].writes == []
+
+    def check_outvotes_staging_at_the_first_url_if_all_are_slow(self, write):
+        self.lead_to_staging()
+        for server in self.servers.values():
+            server.delay_s = 0.7
+        self.time_until_off_s(write)
+        assert self.servers[FIRST].writes == []
+
+    def check_avoids_an_unnamed_cluster_while_production_stalls(self, write):
+        self.servers[FIRST].delay_s = 0.7
+        self.lead_to_staging(SECOND, name="")
+        self.time_until_off_s(write)
+        assert self.servers[SECOND].writes == []
+
+    def test_a_condition_stays_at_a_node_that_stalls_briefly(self):
+        self.servers[FIRST].delay_s = 0.7
+        store = self.cluster.parts(0).store
+        self.output_of("set", ".limit=1", "--if-match", store.current.tag)
+        self.output_of("flag", ".checkout", "off", "--if-match", store.current.tag)
+        Nodes(URLS).patch({"limit": 2}, if_match=store.current.tag)
+        self.urls.result_of(self.urls.twisted_client(self).patch({"limit": 3}, if_match=store.current.tag))
+        assert len(self.servers[FIRST].writes) == 4
+
+    def test_a_skipped_node_that_is_merely_slow_gets_its_hand_off(self):
+        self.servers[FIRST].delay_s = 1.0
+        self.cluster.isolate(0)
+        Nodes(URLS).set_enabled("checkout", enabled=False)
+        assert self.servers[FIRST].writes == []
+        assert self.cluster.value(0)["checkout"] is False
+
+    def test_a_stranded_write_waits_longer_for_skipped_nodes(self):
+        self.servers[FIRST].delay_s = self.servers[SECOND].delay_s = 2.5
+        self.cluster.isolate(2)
+        Nodes(URLS).set_enabled("checkout", enabled=False)
+        assert len(self.servers[THIRD].writes) == 1
+        assert self.cluster.value(0)["checkout"] is False
+
+
+for _check in [name for name in vars(QuickWriteTests) if name.startswith("check_")]:
+    for _name, _writer in WRITERS.items():
+        _case = _check.replace("check", f"test_{_name}", 1)
+        setattr(QuickWriteTests, _case, lambda self, check=_check, write=_writer: getattr(self, check)(write))
 
 
 class LastResortTests(FirstUrlTestCase):

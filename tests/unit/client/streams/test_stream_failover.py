@@ -3,9 +3,11 @@
 from dataclasses import replace
 
 from onevalue.client import Client
+from onevalue.client.node_choice.addresses import RESPONSE_TIME_MAX_S, RESPONSE_TIME_MIN_S
 from onevalue.client.streams import moves
 from onevalue.client.streams.delivery import FIRST_EVENT_TIME_MAX_S, HELD_BACK
 from onevalue.client.streams.reconnection import HEDGE_AFTER_S, PAUSE_MAX_S, REPEATED_LOSS_S, RETRY_MIN_S
+from onevalue.common.protocol.fitness import FAST_HEARTBEAT_INTERVAL_S
 from onevalue.web.watch.event_stream import HEARTBEAT, RETRY_MS, named_event
 from tests.support.client.fitness import (
     BLANK,
@@ -21,7 +23,7 @@ from tests.support.client.scripted_node import event
 from tests.support.client.three_urls import URLS, ThreeUrlsTestCase
 
 RETRY = b"retry: %d\n\n" % RETRY_MS
-SHORTEST_SILENCE_S, LONGEST_SILENCE_S = moves.SILENT_HEARTBEATS
+SHORTEST_SILENCE_S, LONGEST_SILENCE_S = (count * FAST_HEARTBEAT_INTERVAL_S for count in moves.SILENT_HEARTBEATS)
 
 
 class LossTests(ThreeUrlsTestCase):
@@ -204,6 +206,18 @@ class ClusterNameTests(ThreeUrlsTestCase):
         assert self.watched.value == "new"
 
 
+class DistantWriterTests(ThreeUrlsTestCase):
+    def test_it_waits_for_its_round_trips_before_it_tries_the_next_url(self):
+        round_trip_s = 0.15
+        self.client.patch({"checkout": False}).addErrback(lambda _: None)
+        self.net.advance(round_trip_s)
+        self.net.accept()
+        self.net.pump([round_trip_s] * 3)
+        assert self.net.attempts == [81]
+        self.net.pump([round_trip_s] * 3)
+        assert self.net.attempts == [81, 82]
+
+
 class SilenceTests(ThreeUrlsTestCase):
     def setUp(self):
         super().setUp()
@@ -220,8 +234,12 @@ class SilenceTests(ThreeUrlsTestCase):
     def freeze(self):
         """Let the stream and the query of its node go unanswered."""
         self.time_until_query_s()
+        self.ignore_query()
+
+    def ignore_query(self):
+        """Return how long the program waits for the response."""
         self.net.accept()
-        self.net.advance(moves.SILENT_QUERY_TIME_MAX_S)
+        return self.time_until_query_s()
 
     def move(self):
         self.freeze()
@@ -234,16 +252,16 @@ class SilenceTests(ThreeUrlsTestCase):
             self.old.send("", HEARTBEAT)
         assert self.attempts == []
 
-    def test_the_program_has_moved_within_4_s(self):
+    def test_the_program_has_moved_in_about_a_second(self):
         self.move()
-        assert self.net.seconds() < 4
+        assert self.net.seconds() < 1.2
         assert self.watched.value == "new"
         assert self.warnings == [f"moved to {URLS[1]}, because {URLS[0]} does not respond"]
 
     def test_a_node_that_responds_keeps_its_program_and_no_other_is_queried(self):
         self.net.advance(LONGEST_SILENCE_S)
         assert self.respond(GOOD).startswith(b"HEAD ")
-        self.net.advance(moves.SILENT_QUERY_TIME_MAX_S)
+        self.net.advance(RESPONSE_TIME_MIN_S)
         assert self.attempts == [81]
 
     def time_until_query_s(self):
@@ -260,6 +278,41 @@ class SilenceTests(ThreeUrlsTestCase):
         self.respond(GOOD)
         self.old.send("", HEARTBEAT)
         assert self.time_until_query_s() < LONGEST_SILENCE_S + 0.02
+
+    def test_a_second_silent_url_costs_a_quarter_of_a_second(self):
+        self.freeze()
+        self.ignore_query()
+        self.respond(GOOD)
+        self.stream(covering_state(2, "new"))
+        assert self.watched.value == "new"
+        assert self.net.seconds() < 1.45
+
+    def test_a_busy_node_gets_a_longer_query_after_the_others(self):
+        self.freeze()
+        self.ignore_query()
+        self.respond(None, 502)
+        self.net.advance(moves.QUERY_TIME_MAX_S - 0.1)
+        self.respond(GOOD)
+        self.stream(covering_state(2, "new"))
+        assert self.warnings == [f"moved to {URLS[1]}, because {URLS[0]} does not respond"]
+
+    def test_a_repeated_search_makes_no_short_queries(self):
+        self.time_until_query_s()
+        self.respond(GOOD)
+        self.time_until_query_s()
+        assert self.ignore_query() > RESPONSE_TIME_MAX_S - 0.02
+        assert self.ignore_query() > moves.QUERY_TIME_MAX_S - 0.02
+
+    def test_a_distant_node_has_time_for_its_round_trips(self):
+        round_trip_s = 0.15
+        self.old.send("", covering_state(2, "second"))
+        self.net.advance(0)
+        self.net.advance(round_trip_s)
+        self.net.accept().respond(200, {"pause_s": 0})
+        self.time_until_query_s()
+        self.net.advance(4 * round_trip_s)
+        self.respond(GOOD)
+        assert set(self.attempts) == {81}
 
     def test_the_error_of_its_proxy_is_no_response(self):
         self.net.advance(LONGEST_SILENCE_S)
@@ -290,12 +343,12 @@ class SilenceTests(ThreeUrlsTestCase):
 
     def test_the_last_survivor_will_do(self):
         self.freeze()
-        self.net.accept()
-        self.net.advance(moves.QUERY_TIME_MAX_S)
+        self.ignore_query()
         self.respond(PARTITIONED)
+        self.ignore_query()
         self.respond(PARTITIONED)
         self.stream(covering_state(2, "new"))
-        assert self.net.seconds() < 6
+        assert self.net.seconds() < 3.5
         assert self.watched.value == "new"
         assert self.warnings == [f"moved to {URLS[2]}, because {URLS[0]} does not respond"]
 
@@ -335,7 +388,7 @@ class SilenceTests(ThreeUrlsTestCase):
         self.old.lose()
         self.net.advance(RETRY_MIN_S)
         lagging = self.stream(event(0, 42), named_event("cursor", b'{"changes": {}}'), cursors=FAST_CURSORS)
-        lagging.send("", *[HEARTBEAT] * 4)
+        lagging.send("", *[HEARTBEAT] * 9)
         assert self.warnings == []
         lagging.send("", HEARTBEAT)
         assert len(self.warnings) == 1

@@ -1,9 +1,9 @@
-"""A node sends a heartbeat each second to the programs that ask for it, up to a limit."""
+"""A node sends fast heartbeats to the programs that ask for them, up to a limit."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.client.streams.event_stream import StateFollower
-from onevalue.common.protocol.fitness import FAST_HEARTBEATS_HEADER, FITNESS_HEADER
+from onevalue.common.protocol.fitness import FAST_HEARTBEATS_HEADER, FASTEST_HEARTBEATS, FITNESS_HEADER
 from onevalue.web.watch import watchers as watch
 from onevalue.web.watch.event_stream import HEARTBEAT
 from tests.support.client.flag_streams import FlagStream
@@ -16,7 +16,7 @@ class FastHeartbeatTests(SynchronousTestCase):
     def setUp(self):
         self.node = WebNode()
 
-    def stream(self, headers=RELEASED_CLIENT | {FAST_HEARTBEATS_HEADER: "true"}):
+    def stream(self, headers=RELEASED_CLIENT | {FAST_HEARTBEATS_HEADER: FASTEST_HEARTBEATS}):
         """Return the connection, and a client that has read the beginning of the stream."""
         wire = self.node.start_request("GET", "/v1/watch", b"", headers)
         follower = StateFollower()
@@ -24,18 +24,26 @@ class FastHeartbeatTests(SynchronousTestCase):
         return wire, follower
 
     def heartbeats_in_4_s(self, wire):
-        self.node.clock.pump([1] * 4)
+        self.node.clock.pump([0.5] * 8)
         return wire.take_bytes().count(HEARTBEAT)
 
     def test_they_are_announced_beside_the_ordinary_interval(self):
         wire, follower = self.stream()
-        assert follower.fast_heartbeat_s == 1
+        assert follower.fast_heartbeat_s == 0.5
         assert follower.silence_max_s == 12
-        assert self.heartbeats_in_4_s(wire) == 4
+        assert self.heartbeats_in_4_s(wire) == 8
 
     def test_a_stream_of_flags_gets_them_too(self):
-        wire = FlagStream(self.node, **{"Fast-Heartbeats": "true"}).wire
+        wire = FlagStream(self.node, **{"Fast-Heartbeats": FASTEST_HEARTBEATS}).wire
+        assert self.heartbeats_in_4_s(wire) == 8
+
+    def test_a_client_of_0_11_gets_one_a_second_and_counts_towards_the_limit(self):
+        self.patch(watch, "FAST_STREAMS_MAX", 1)
+        wire, follower = self.stream(RELEASED_CLIENT | {FAST_HEARTBEATS_HEADER: "true"})
+        assert follower.fast_heartbeat_s == 1
         assert self.heartbeats_in_4_s(wire) == 4
+        _, follower = self.stream()
+        assert follower.fast_heartbeat_s is None
 
     def test_a_released_client_gets_none(self):
         wire, follower = self.stream(RELEASED_CLIENT)
@@ -54,4 +62,4 @@ class FastHeartbeatTests(SynchronousTestCase):
         wire, _ = self.stream()
         wire.lose()
         _, follower = self.stream()
-        assert follower.fast_heartbeat_s == 1
+        assert follower.fast_heartbeat_s == 0.5
