@@ -20,6 +20,13 @@ const FAST_HEARTBEAT_MAX_S = 5;
 const SEARCH_PAUSE_MAX_MS = 3000;
 const SEARCH_PAUSE_JITTER_MS = 2000;
 
+/**
+ * A node that resumes is busy with the queries that it has missed, so for a while the program expects its heartbeats
+ * only at this interval. Quick searches would keep a small node overloaded.
+ */
+const RECOVERY_INTERVAL_MS = 1500;
+const RECOVERY_TIME_MS = 10_000;
+
 const QUERY_TIME_MAX_MS = 2000;
 const OPENING_QUERY_TIME_MAX_MS = 1000; // shorter, because the program has no stream meanwhile
 const BLANK_QUERY_TIME_MAX_MS = 4000; // longer, because a blank node would only give the program its defaults
@@ -147,8 +154,7 @@ export class Mover {
     const { fast_heartbeat_s: intervalS } = JSON.parse(data) as { fast_heartbeat_s?: unknown };
     if (typeof intervalS !== "number" || intervalS > FAST_HEARTBEAT_MAX_S || this.#isWatching) return;
     this.#isWatching = true;
-    const heartbeats = SILENT_HEARTBEATS_MIN + SILENT_HEARTBEATS_JITTER * Math.random();
-    void this.#watchForSilence(1000 * heartbeats * Math.max(intervalS, FAST_HEARTBEAT_MIN_S));
+    void this.#watchForSilence(1000 * Math.max(intervalS, FAST_HEARTBEAT_MIN_S));
   }
 
   /** Returns any successor of a stream that has ended or moved. The caller must close it. */
@@ -164,23 +170,33 @@ export class Mover {
     return this.#searching;
   }
 
-  async #watchForSilence(silenceMs: number): Promise<void> {
+  async #watchForSilence(intervalMs: number): Promise<void> {
+    const heartbeats = SILENT_HEARTBEATS_MIN + SILENT_HEARTBEATS_JITTER * Math.random();
     let silentSinceMs = this.old.receivedMs;
     let searchedMs = -Infinity;
-    let pauseMs = silenceMs;
+    let recoveredMs = -Infinity;
+    let pauseMs = 0; // after the last search, unless data has arrived since
     while (!this.ended.aborted && !this.hasMoved) {
-      if (this.old.receivedMs !== silentSinceMs) pauseMs = silenceMs;
-      silentSinceMs = this.old.receivedMs;
-      const leftMs = Math.max(silentSinceMs, searchedMs) + Math.max(pauseMs, silenceMs) - performance.now();
-      if (leftMs > 0) {
-        await pause(Math.min(leftMs, silenceMs), this.ended); // data ends the backoff
-      } else {
-        const isFirst = pauseMs === silenceMs; // if a quick search has failed, the nodes may be busy
-        const quickMs = isFirst ? this.nodes.responseTimeMs(this.old.url) : undefined;
-        await this.#searchOnce(() => this.#searchAfterSilence(quickMs));
-        searchedMs = performance.now();
-        pauseMs = Math.min(2 * pauseMs, SEARCH_PAUSE_MAX_MS + SEARCH_PAUSE_JITTER_MS * Math.random());
+      if (pauseMs && this.old.receivedMs !== silentSinceMs) {
+        pauseMs = 0;
+        recoveredMs = this.old.receivedMs + RECOVERY_TIME_MS;
       }
+      silentSinceMs = this.old.receivedMs;
+      const isRecovering = silentSinceMs < recoveredMs;
+      const silenceMs = heartbeats * Math.max(intervalMs, isRecovering ? RECOVERY_INTERVAL_MS : 0);
+      const waitMs = Math.max(pauseMs, silenceMs);
+      const leftMs = Math.max(silentSinceMs, searchedMs) + waitMs - performance.now();
+      if (leftMs > 0) {
+        await pause(Math.min(leftMs, heartbeats * intervalMs), this.ended); // data may shorten the wait
+        continue;
+      }
+      await nextTurn(); // if the program itself has stalled, its timers run before it reads the pending data
+      if (this.old.receivedMs !== silentSinceMs) continue;
+      const mayBeBusy = pauseMs > 0 || isRecovering;
+      const quickMs = mayBeBusy ? undefined : this.nodes.responseTimeMs(this.old.url);
+      await this.#searchOnce(() => this.#searchAfterSilence(quickMs));
+      searchedMs = performance.now();
+      pauseMs = Math.min(2 * waitMs, SEARCH_PAUSE_MAX_MS + SEARCH_PAUSE_JITTER_MS * Math.random());
     }
   }
 
@@ -188,8 +204,6 @@ export class Mover {
   async #searchAfterSilence(quickMs: number | undefined): Promise<void> {
     const { url, address, receivedMs } = this.old;
     const isSilent = () => this.old.receivedMs === receivedMs;
-    await nextTurn(); // if the program itself has stalled, its timers run before it reads the pending data
-    if (!isSilent()) return;
     const answer = await this.nodes.query(url, quickMs ?? RESPONSE_TIME_MAX_MS, this.ended, address);
     if (answer && answer.status < 500) return; // a proxy reports a dead node with 502 to 504
     const facts = this.program.facts();

@@ -194,7 +194,7 @@ test("searches back off while the stream stays silent", async () => {
   assert.ok(performance.now() - startMs > 500); // the first pause was at least 70 ms
 });
 
-test("data from a silent node ends the search", async () => {
+test("data from a silent node ends the search, and the node gets time to recover", async () => {
   const [first, good] = [await nodeWith(GOOD), await nodeWith(GOOD)];
   const onQuery = mock.fn();
   good.on("query", onQuery);
@@ -205,7 +205,9 @@ test("data from a silent node ends the search", async () => {
   old.write(FAST_HEARTBEATS);
   await once(first, "unanswered");
   old.write(":\n\n");
+  const resumedMs = performance.now();
   await once(first, "unanswered");
+  assert.ok(performance.now() - resumedMs > 2000);
   assert.equal(onQuery.mock.callCount(), 0);
 });
 

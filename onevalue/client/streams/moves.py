@@ -42,6 +42,14 @@ SILENT_HEARTBEATS = (1.4, 1.8)
 SEARCH_PAUSE_MAX_S = (3.0, 5.0)
 """While a stream stays silent, the pause after each search doubles up to a time in this range."""
 
+RECOVERY_HEARTBEATS = 20
+"""A node that resumes is busy with the queries that it has missed, so its next heartbeats may be late too.
+
+For this many of them, the client expects only RECOVERY_INTERVAL_S. Quick searches would keep a small node overloaded.
+"""
+
+RECOVERY_INTERVAL_S = 1.5
+
 QUERY_TIME_MAX_S = 2.0
 OPENING_QUERY_TIME_MAX_S = 1.0  # shorter, because the program has no stream meanwhile
 BLANK_QUERY_TIME_MAX_S = 4.0  # longer, because a blank node would only give the program its defaults
@@ -241,17 +249,25 @@ class MoveTriggers:
         self._url = url
         self._queries = [Query(other, QUERY_TIME_MAX_S) for other in urls if other != url]
         self._silent_heartbeats = rng.uniform(*SILENT_HEARTBEATS)
-        self._rng = rng
         self._pause_s = 0.0  # after the last search, unless data has arrived since
+        self._pause_max_s = rng.uniform(*SEARCH_PAUSE_MAX_S)
+        self._recovery_left = 0  # in heartbeats
 
     @property
     def silence_s(self) -> float:
         """How long the stream may be silent before `after_silence` applies; infinity without fast heartbeats."""
         if self._follower.fast_heartbeat_s is None or not self._queries:
             return inf
-        return max(self._pause_s, self._silent_heartbeats * self._follower.fast_heartbeat_s)
+        interval_s = self._follower.fast_heartbeat_s
+        if self._recovery_left:
+            interval_s = max(interval_s, RECOVERY_INTERVAL_S)
+        return max(self._pause_s, self._silent_heartbeats * interval_s)
 
     def note_data(self) -> None:
+        if self._pause_s:
+            self._recovery_left = RECOVERY_HEARTBEATS
+        elif self._recovery_left:
+            self._recovery_left -= 1
         self._pause_s = 0.0
 
     def after_data(self) -> Search | None:
@@ -263,7 +279,7 @@ class MoveTriggers:
     def after_silence(self) -> Search:
         """Return a search that treats the node like a partitioned one which has the program's document."""
         queries = self._queries_after_silence()
-        self._pause_s = min(2 * self.silence_s, self._rng.uniform(*SEARCH_PAUSE_MAX_S))
+        self._pause_s = min(2 * self.silence_s, self._pause_max_s)
         reading = self._follower.reading
         ours = Fitness(can_write=True, has_majority=False, has_document=False)
         if reading is not None:
@@ -272,7 +288,7 @@ class MoveTriggers:
 
     def _queries_after_silence(self) -> list[Query]:
         """The first search is quick, because the next URL may be silent too. If it fails, the nodes may be busy."""
-        if self._pause_s:
+        if self._pause_s or self._recovery_left:
             return [Query(self._url, RESPONSE_TIME_MAX_S), *self._queries]
         time_s = self._addresses.response_time_s(self._url)
         *earlier, last = self._queries

@@ -271,12 +271,15 @@ class SilenceTests(ThreeUrlsTestCase):
             self.net.advance(0.01)
         return self.net.seconds() - start_s
 
-    def test_searches_back_off_until_data_arrives(self):
+    def test_searches_back_off_until_the_node_has_recovered(self):
         self.time_until_query_s()
         self.respond(GOOD)
         assert LONGEST_SILENCE_S < self.time_until_query_s() < max(moves.SEARCH_PAUSE_MAX_S) + 0.02
         self.respond(GOOD)
         self.old.send("", HEARTBEAT)
+        assert 2 < self.time_until_query_s() < 2.8
+        self.respond(GOOD)
+        self.old.send("", *[HEARTBEAT] * (moves.RECOVERY_HEARTBEATS + 1))
         assert self.time_until_query_s() < LONGEST_SILENCE_S + 0.02
 
     def test_a_second_silent_url_costs_a_quarter_of_a_second(self):
