@@ -24,7 +24,7 @@ from onevalue.common.monitoring.log_text import reason
 from onevalue.common.net.addresses import ANY_PORT, choose_addresses, http_at, is_numeric
 from onevalue.common.security.secret_files import SecretFile
 from onevalue.common.text.option_values import unabbreviated
-from onevalue.common.types import GOSSIP_PORT_DEFAULT, Address
+from onevalue.common.types import GOSSIP_PORT_DEFAULT
 from onevalue.gossip.free_port import take_free_port
 from onevalue.gossip.settings import SerfSettings, SwimSettings
 from onevalue.gossip.wire.serf_messages import encode_tags
@@ -200,7 +200,7 @@ def _completed(given: NodeConfig, environ: Mapping[str, str]) -> NodeConfig:
     """Fill in the defaults and settings that depend on several options."""
     given = _with_free_port(given)
     bind, advertise, finds_address = choose_addresses(given.bind, given.advertise, given.join)
-    name = given.name or OPTIONS["name"].value_of(_name_at(advertise, has_journal=not given.no_journal))
+    name = given.name or OPTIONS["name"].value_of(default_name(advertise[1]))
     data_dir = None
     if not given.no_journal:
         data_dir = (given.data_dir or _default_data_dir(name, environ)).absolute()  # twistd changes to --rundir later
@@ -281,14 +281,6 @@ def _gossip_settings(given: NodeConfig) -> tuple[SwimSettings, SerfSettings]:
 
 def default_name(port: int) -> str:
     return gethostname() if port == GOSSIP_PORT_DEFAULT else f"{gethostname()}-{port}"
-
-
-def _name_at(advertise: Address, *, has_journal: bool) -> str:
-    """Tell apart nodes at 127.0.0.1 and 127.0.0.2. Not with a journal, whose existing directory has the plain name."""
-    host, port = advertise
-    if not has_journal and host.startswith("127.") and host != "127.0.0.1":
-        return f"{default_name(port)}-{host}"
-    return default_name(port)
 
 
 def _default_data_dir(name: str, environ: Mapping[str, str]) -> Path:

@@ -107,14 +107,6 @@ class SourceTests(SynchronousTestCase):
         size = next(size for size in range(META_SIZE_MAX, 0, -1) if _fits(size))
         assert parse(*ADVERTISED, f"--tag=a={'x' * size}").tags == (("a", "x" * size),)
 
-    def test_trial_nodes_on_loopback_addresses_have_different_names(self) -> None:
-        assert parse("--no-journal", "--advertise=127.0.0.2").name == f"{gethostname()}-127.0.0.2"
-        for address in ("127.0.0.1", "::1", "10.0.0.2"):
-            assert parse("--no-journal", f"--advertise={address}").name == gethostname()
-
-    def test_a_node_with_a_journal_keeps_the_name_of_its_data_directory(self) -> None:
-        assert parse("--advertise=127.0.0.2").name == gethostname()
-
     def test_the_name_includes_a_non_default_port(self) -> None:
         assert parse("--advertise=127.0.0.1:7000").name == f"{gethostname()}-7000"
         assert parse("--bind=127.0.0.1:7000", "--name=n").name == "n"
