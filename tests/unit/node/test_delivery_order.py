@@ -33,6 +33,7 @@ class EventOrderTests(SynchronousTestCase):
         node.membership.receive_events(EVENT)
         node.clock.turn()
         assert b"4711" in watcher.value()
+        node.clock.turn()  # TLS would encrypt the event in this one
         assert not node.membership.relayed_values
         node.clock.turn()
         assert node.membership.relayed_values
@@ -51,9 +52,9 @@ class SavingTests(SynchronousTestCase):
         self.addCleanup(self.journal.close)
         self.journal.learn(state(7), Source.EVENT, after_delivery=True)
 
-    def test_a_received_state_is_saved_after_the_turn_of_the_watchers(self):
+    def test_a_received_state_is_saved_after_the_turns_of_the_watchers_and_of_tls(self):
         saved = self.journal.when_durable(state(7))
-        self.clock.turn()
+        self.clock.turn(2)
         self.assertNoResult(saved)
         self.clock.turn()
         self.successResultOf(saved)
