@@ -16,6 +16,7 @@ from onevalue.replication.sync_messages import Exchange, SyncMessage
 from onevalue.replication.trust.signing import Signer
 from onevalue.store.state import State
 from onevalue.store.store import Source
+from onevalue.web.extension import PeerCall
 from onevalue.web.server.factory import CALLERS_MAX
 from onevalue.web.service import make_call_site
 from tests.support.replication.signed_exchanges import NEW, OLD, TamperingConnection, envelope
@@ -68,14 +69,14 @@ class CallTests(SynchronousTestCase):
             assert self.node.store.current == THEIRS
 
     def test_voters_are_called_there_too(self) -> None:
-        client = self.build(envelope(OLD), features=[Feature(calls={"/strict": upper_case})])
+        client = self.build(envelope(OLD), features=[Feature(calls={PeerCall("/strict"): upper_case})])
         signer = Signer(envelope(OLD), Random(3).randbytes)
         response = self.successResultOf(call_member(client, client, signer, IT, b'{"vote"}', once=False))
         assert response == b'{"VOTE"}'
         assert b"vote" not in self.between.requests[0][1]
 
     def test_a_feature_is_called_only_at_its_own_path(self) -> None:
-        self.build(envelope(), features=[Feature(calls={"/peer/shout": upper_case})])
+        self.build(envelope(), features=[Feature(calls={PeerCall("/peer/shout"): upper_case})])
         assert self.node.request("POST", "/peer/shout", b"{}", {"Host": "10.0.0.1:7946"}).status == 200
         assert self.node.request("POST", "/strict/shout", b"{}", {"Host": "10.0.0.1:7946"}).body == b"no such path\n"
         assert self.node.site.served.rows() == [("POST", "/peer/shout", 200, 1), ("POST", "none", 404, 1)]
