@@ -4,10 +4,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.membership.interface import IMembership
-from onevalue.common.membership.members import EVENT_NAME
 from onevalue.health.fleet import FOLLOWING_S
-from onevalue.health.node_status import NO_STEP, PROBLEM_QUERY_NAME, encode_host_status
+from onevalue.health.node_status import NO_STEP, encode_host_status
 from onevalue.health.programs.count import ProgramCount
 from onevalue.health.report import HealthReport
 from onevalue.programs.reports.host_status import Applied
@@ -22,7 +20,6 @@ from onevalue.store.store import Change, Store
 @dataclass(kw_only=True, eq=False)
 class StatusResponder:
     seconds: Callable[[], float]
-    membership: IMembership
     store: Store
     replicator: Replicator
     applied: Applied
@@ -33,8 +30,6 @@ class StatusResponder:
     def __post_init__(self) -> None:
         self._since_s = self.seconds()
         self.store.observe(self._changed)
-        self.membership.serve_query(EVENT_NAME, self.respond)
-        self.membership.serve_query(PROBLEM_QUERY_NAME, self.serve_problem_query)
 
     def _changed(self, _change: Change) -> None:
         self._since_s = self.seconds()

@@ -5,7 +5,7 @@ it and calls `feature(config, runtime, parts)`, which returns a `Feature`, or a 
 An optional `prepare(config, journal)` runs before the store is loaded.
 """
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from importlib import import_module
 from types import ModuleType
@@ -13,7 +13,6 @@ from types import ModuleType
 from twisted.application.service import Service
 
 from onevalue.node.options.config import OPTIONS, NodeConfig
-from onevalue.programs.streams.records import UnlistedReader
 from onevalue.web.extension import Extension
 
 EVERY_NODE = (
@@ -41,26 +40,17 @@ class Feature(Extension):
         copies: services that export the value. They stop after the last write.
         connections_max: the feature's share of the node's connection limit. HTTP gets the rest.
         spare_files_claimed: returns how many of the world's spare files HTTP must leave to the feature at the moment.
-        exposure: returns a warning for everything that the feature exposes to other hosts.
-        readers: those who read the value through this feature, and are not listed as programs.
         reload: rereads the feature's files, after the tokens are reloaded. For an invalid file, it raises ConfigError
             and changes nothing.
         kept: the start of the log message for a failed reload. It says what stays in effect.
-        export_tokens: returns the tokens to back up, by digest.
-        restore_tokens: restores tokens from `export_tokens`, and returns a description of each effect. It also takes
-            the author and message, and whether this is a dry run.
     """
 
     services: Sequence[Service] = ()
     copies: Sequence[Service] = ()
     connections_max: int = 0
     spare_files_claimed: Callable[[], int] | None = None
-    exposure: Callable[[], Sequence[str]] = tuple
-    readers: Sequence[UnlistedReader] = ()
     reload: Callable[[], None] = lambda: None
     kept: str = "keeping the old configuration"
-    export_tokens: Callable[[], Mapping[str, str]] = dict
-    restore_tokens: Callable[[Mapping[str, str], tuple[str, str], bool], Awaitable[Sequence[str]]] | None = None
 
 
 def feature_modules(config: NodeConfig) -> Iterator[ModuleType]:

@@ -16,8 +16,10 @@ from onevalue.common.types import Reactor
 from onevalue.gossip.queries import Save
 from onevalue.gossip.transport import Sockets
 from onevalue.gossip.wire.encryption import Envelope, Keyring
-from onevalue.node.assembly import Parts, join_targets
+from onevalue.node.assembly import Parts
+from onevalue.node.cluster.join_targets import join_targets
 from onevalue.node.cluster.own_address import own_address
+from onevalue.node.feature import Feature
 from onevalue.node.monitoring.log_messages import (
     ChangeLogger,
     DebugLogger,
@@ -103,29 +105,31 @@ def open_runtime(config: NodeConfig, reactor: Reactor = None) -> Runtime:
     )
 
 
-def make_web(config: NodeConfig, runtime: Runtime, parts: Parts) -> WebService:
+def make_web(config: NodeConfig, runtime: Runtime, parts: Parts, features: list[Feature]) -> WebService:
     """Return the HTTP service. It also serves the calls that other nodes make to the gossip port."""
     endpoint = endpoint_of(EarlyPorts(runtime.reactor), config.http.description, runtime.certificates)
-    connections_max = runtime.connections_max - sum(feature.connections_max for feature in parts.features)
-    claims = [feature.spare_files_claimed for feature in parts.features if feature.spare_files_claimed]
+    connections_max = runtime.connections_max - sum(feature.connections_max for feature in features)
+    claims = [feature.spare_files_claimed for feature in features if feature.spare_files_claimed]
 
     def unclaimed_files() -> int:
         return max(0, runtime.spare_files - sum(claimed() for claimed in claims))
 
-    web = WebService(runtime.reactor, endpoint, parts, parts.features, connections_max, unclaimed_files)
+    web = WebService(runtime.reactor, endpoint, parts, features, connections_max, unclaimed_files)
     assert isinstance(runtime.transport, Sockets)
     runtime.transport.take_call = web.calls.buildProtocol
     return web
 
 
-def host_services(config: NodeConfig, runtime: Runtime, parts: Parts, web: WebService) -> list[Service]:
+def host_services(
+    config: NodeConfig, runtime: Runtime, parts: Parts, features: list[Feature], web: WebService
+) -> list[Service]:
     """Log the startup messages, and return the services that reload files, log, and monitor the host.
 
     Raises:
         ConfigError: the schema is unusable.
     """
     reactor = runtime.reactor
-    warn([*parts.exposure(), *config.odd, *named_by_container(config)])
+    warn([*parts.health.exposure(), *config.odd, *named_by_container(config)])
     if config.ignored:
         warn([f"ignoring unknown environment variables: {', '.join(config.ignored)}"])
     log_start(config, join_targets(config, runtime), parts.store.current)
@@ -134,7 +138,7 @@ def host_services(config: NodeConfig, runtime: Runtime, parts: Parts, web: WebSe
     if config.schema is not None:
         parts.writer.schema = config.schema.read()
         warn(parts.writer.schema.warnings)
-    reloader = make_reloader(config, runtime, parts)
+    reloader = make_reloader(config, runtime, parts, features)
     return [
         reloader,
         *certificate_reloaders(config, runtime, parts.health, reloader),

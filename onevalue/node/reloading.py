@@ -17,6 +17,7 @@ from onevalue.common.security.tokens import TokenFile
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.node.assembly import Parts
 from onevalue.node.credentials import path_to_reload
+from onevalue.node.feature import Feature
 from onevalue.node.monitoring.log_messages import warn
 from onevalue.node.options.config import NodeConfig
 from onevalue.node.options.declarations import SchemaFile
@@ -61,12 +62,12 @@ class Reloader(Service):
         return [Problem(f"the reload on {host} failed, {error}", remedy, here=True) for error in self.errors]
 
 
-def make_reloader(config: NodeConfig, runtime: Runtime, parts: Parts) -> Reloader:
+def make_reloader(config: NodeConfig, runtime: Runtime, parts: Parts, features: list[Feature]) -> Reloader:
     reloader = Reloader()
     parts.health.checks.append(partial(reloader.problems, config.name))
     if config.token_file is not None:
         reloader.add(partial(_reload_tokens, config.token_file, parts), "keeping the old tokens")
-    for feature in parts.features:
+    for feature in features:
         reloader.add(feature.reload, feature.kept)
     if config.schema is not None:
         reloader.add(partial(_reload_schema, config.schema, parts), "keeping the old schema")
@@ -92,7 +93,7 @@ def _reload_schema(file: SchemaFile, parts: Parts) -> None:
 
 
 def _reload_tokens(file: TokenFile, parts: Parts) -> None:
-    before = parts.exposure()
+    before = parts.health.exposure()
     parts.access.tokens = replace(file, path=path_to_reload(file.path)).read()
     _LOG.info("reloaded the tokens: {tokens}", tokens=str(parts.access.tokens))
-    warn([warning for warning in parts.exposure() if warning not in before])
+    warn([warning for warning in parts.health.exposure() if warning not in before])

@@ -61,9 +61,9 @@ class Broadcaster(Service):
     ) -> None:
         self._reactor = reactor
         self._exchange_states = exchange_states
-        self._replicator = replicator
+        self.replicator = replicator
         self._membership = membership
-        self._writer = writer
+        self.writer = writer
         self._has_peers = has_peers
         self._interval_s = interval_s
         self._rounds = LoopingCall(self._round)
@@ -78,25 +78,25 @@ class Broadcaster(Service):
 
     def startService(self) -> None:
         super().startService()
-        self._stop_waking = self._replicator.wakeups.connect(self._wake)
-        self._replicator.refusals.connect(self._log_refused)
-        self._replicator.whole_merges.connect(self._log_whole)
+        self._stop_waking = self.replicator.wakeups.connect(self._wake)
+        self.replicator.refusals.connect(self._log_refused)
+        self.replicator.whole_merges.connect(self._log_whole)
         self._membership.observe_members(self._members_changed)
         self._membership.observe_events(self._receive_events)
-        self._writer.committed.connect(self._pump_now)  # the event leaves before the responses are built
+        self.writer.committed.connect(self._pump_now)  # the event leaves before the responses are built
         self._membership.observe_addresses_tried(self._addresses_tried)
-        self._membership.compare_digests(lambda: self._replicator.ack_digest, self._compare)
+        self._membership.compare_digests(lambda: self.replicator.ack_digest, self._compare)
         if self._has_peers:
-            self._replicator.observe_ready(self._log_ready)
+            self.replicator.observe_ready(self._log_ready)
             self.log.info("not accepting writes yet: fetching the value from the other members")
-        self._replicator.start(self._reactor.seconds(), has_peers=self._has_peers)
+        self.replicator.start(self._reactor.seconds(), has_peers=self._has_peers)
         self._rounds.start(self._interval_s, now=False).addErrback(self._failed, "an anti-entropy round")
 
     def stopService(self) -> Deferred[object]:
         """Cancel all exchanges and timers, and fire when the exchanges have ended."""
         super().stopService()
         self._stop_waking()
-        self._replicator.cancel_confirmations()
+        self.replicator.cancel_confirmations()
         if self._rounds.running:
             self._rounds.stop()
         self._pump_later.cancel()
@@ -116,32 +116,32 @@ class Broadcaster(Service):
         return self._fetch_from_history(origin, tag, wants_write=True)
 
     def _fetch_from_history(self, origin: str, tag: str, *, wants_write: bool) -> "Deferred[State | None]":
-        contact = self._replicator.contact_of(origin)
+        contact = self.replicator.contact_of(origin)
         if contact is None:
             return succeed(None)
-        request = replace(self._replicator.sync_message(), before=tag, wants_write=wants_write)
+        request = replace(self.replicator.sync_message(), before=tag, wants_write=wants_write)
         asked = self._exchange(Exchange(contact, Source.ANTI_ENTROPY), request)
         return asked.addCallbacks(_state_before, lambda _: None)
 
     def _compare(self, name: str, ack_digest: bytes) -> None:
-        self._replicator.compare(name, ack_digest, self._reactor.seconds())
+        self.replicator.compare(name, ack_digest, self._reactor.seconds())
 
     def _members_changed(self) -> None:
         members = self._membership.members()
         if self._failing:
             names = {member.name for member in members}
             self._failing = {name: unauthenticated for name, unauthenticated in self._failing.items() if name in names}
-        self._replicator.members_changed(members, self._reactor.seconds())
+        self.replicator.members_changed(members, self._reactor.seconds())
 
     def _addresses_tried(self, no_peers: bool) -> None:
-        self._replicator.addresses_tried(self._reactor.seconds(), no_peers=no_peers)
+        self.replicator.addresses_tried(self._reactor.seconds(), no_peers=no_peers)
 
     def _receive_events(self, events: Sequence[UserEvent]) -> None:
         """Send direct copies to other nodes before this node's programs get the state, and gossip it afterwards."""
         if self.running:
             self._pump_later.schedule()
-        self._replicator.receive_events(events, self._reactor.seconds())
-        if self._replicator.has_direct_copies:
+        self.replicator.receive_events(events, self._reactor.seconds())
+        if self.replicator.has_direct_copies:
             self._pump_now()
 
     def _pump_now(self) -> None:
@@ -155,7 +155,7 @@ class Broadcaster(Service):
 
     def _round(self) -> None:
         try:
-            self._replicator.round(self._reactor.seconds())
+            self.replicator.round(self._reactor.seconds())
             self._wake()
         except Exception:  # noqa: BLE001  # a LoopingCall stops at its first error
             self._failed(Failure(), "an anti-entropy round")
@@ -168,20 +168,20 @@ class Broadcaster(Service):
         now = self._reactor.seconds()
         faultless = True
         try:
-            self._replicator.handle_timer(now)
-            for rumour in self._replicator.rumours_to_send(now):
+            self.replicator.handle_timer(now)
+            for rumour in self.replicator.rumours_to_send(now):
                 self._send(rumour)
-            for exchange in self._replicator.exchanges_to_start():
+            for exchange in self.replicator.exchanges_to_start():
                 self._start(exchange)
-            for state in self._replicator.writes_to_make(now):
+            for state in self.replicator.writes_to_make(now):
                 # The value is already current, so the schema must not reject it.
-                self._writer.write(state.value, WriteOptions(Condition.of(state.tag), force=True)).addErrback(
+                self.writer.write(state.value, WriteOptions(Condition.of(state.tag), force=True)).addErrback(
                     self._tie_not_broken
                 )
         except Exception:  # noqa: BLE001  # the node must survive any error
             self._failed(Failure(), "replication")
             faultless = False
-        self._arm(self._replicator.next_deadline() if faultless else now + FAULT_PAUSE_S)
+        self._arm(self.replicator.next_deadline() if faultless else now + FAULT_PAUSE_S)
 
     def _arm(self, deadline: float | None) -> None:
         cancel(self._timer)
@@ -205,15 +205,15 @@ class Broadcaster(Service):
             now = self._reactor.seconds()
             if isinstance(result, Failure):
                 if result.check(UndecipherableError):
-                    self._replicator.counters["answers_unauthenticated"] += 1
+                    self.replicator.counters["answers_unauthenticated"] += 1
                 self._log_failure(exchange.contact, result)
-                self._replicator.failed(exchange, now)
+                self.replicator.failed(exchange, now)
             else:
                 self._log_recovery(exchange.contact.name)
                 self._membership.exchanged(exchange.contact.name)
-                self._replicator.responded(exchange, result, now)
+                self.replicator.responded(exchange, result, now)
 
-        asked = self._exchange(exchange, self._replicator.request_for(exchange))
+        asked = self._exchange(exchange, self.replicator.request_for(exchange))
         asked.addBoth(ended).addErrback(self._failed, "an exchange")
 
     def _exchange(self, exchange: Exchange, sync_message: SyncMessage) -> "Deferred[SyncMessage | None]":
@@ -222,15 +222,15 @@ class Broadcaster(Service):
 
         def note_transfer(size: int) -> None:
             deadline.note_transfer(size)
-            self._replicator.transferred(exchange, size)
+            self.replicator.transferred(exchange, size)
 
         started = maybeDeferred(self._exchange_states, exchange, sync_message, note_transfer)
         return self._in_flight.add(deadline.enforce(started))
 
     def _log_ready(self) -> None:
-        not_ready = self._writer.not_ready  # at this point, only for lack of voters
+        not_ready = self.writer.not_ready  # at this point, only for lack of voters
         ready = "ready for writes" if not_ready is None else "the value is known"
-        self.log.info("{ready}: {why}", ready=ready, why=self._replicator.ready_because)
+        self.log.info("{ready}: {why}", ready=ready, why=self.replicator.ready_because)
 
     def _log_refused(self, who: str, why: str) -> None:
         self._refusals.info("rejected a state that {who} pushed: {why}", who=who or "an unknown node", why=why)

@@ -23,8 +23,10 @@ from onevalue.gossip.swim.members import KnownMembers, MemberRecord, to_bytes
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.gossip.wire.memberlist_messages import NodeStatus
 from onevalue.gossip.wire.serf_messages import encode_tags
-from onevalue.node.assembly import Parts, assemble
+from onevalue.node.assembly import Parts, make_broadcaster, make_features, make_parts
 from onevalue.node.cluster.gossip_engine import BuiltinGossip, make_builtin_gossip
+from onevalue.node.cluster.isolation import ClusterIsolation
+from onevalue.node.feature import Feature
 from onevalue.node.monitoring.reactor_lag import LagProbe
 from onevalue.node.options.config import NodeConfig
 from onevalue.node.runtime import Runtime
@@ -40,7 +42,6 @@ from onevalue.simulation.clock import Clock, NodeClock
 from onevalue.simulation.disk import Disk
 from onevalue.simulation.network import Endpoint, HttpResponse, Link, Network
 from onevalue.store.journal.identity import DirectoryIdentity
-from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.opening import memory_journal
 from onevalue.store.state import State
 from onevalue.tap import service_tree
@@ -79,6 +80,7 @@ class SimNode:
     clock: NodeClock
     endpoint: Endpoint
     parts: Parts
+    features: list[Feature]
     embedded: BuiltinGossip
     service: Node
     started_at: float
@@ -186,9 +188,13 @@ class Cluster:
         config = self._config(host, join)
         embedded = make_builtin_gossip(config, runtime)
         store = StoreService(config, runtime)
-        parts = assemble(config, runtime, store, embedded.service)
-        endpoint.http = partial(_notify, parts, signer, journal, clock)
-        return SimNode(host.name, clock, endpoint, parts, embedded, service_tree(store, parts, [], []), self.clock.now)
+        isolation = ClusterIsolation(runtime, store.store, embedded.service)
+        broadcaster = make_broadcaster(config, runtime, store, embedded.service, isolation)
+        parts = make_parts(config, runtime, store, embedded.service, isolation, broadcaster)
+        features = make_features(config, runtime, parts)
+        endpoint.http = partial(_notify, parts, features)
+        service = service_tree(store, parts, features, [], [])
+        return SimNode(host.name, clock, endpoint, parts, features, embedded, service, self.clock.now)
 
     def crash(self, host: Host, *, power: bool = False) -> None:
         """Kill a host's node, if it has one.
@@ -278,12 +284,10 @@ def _call_member(
     return endpoint.network.post(endpoint, contact.host, {PATH: path}, body, STRICT_TIME_MAX_S).addCallback(answered)
 
 
-def _notify(
-    parts: Parts, signer: Signer, journal: Journal, clock: NodeClock, headers: dict[str, str], body: bytes
-) -> Deferred[HttpResponse]:
+def _notify(parts: Parts, features: list[Feature], headers: dict[str, str], body: bytes) -> Deferred[HttpResponse]:
     """Serve `POST /notify` and features' calls, like the routes in `web`."""
     if PATH in headers:
-        handle_call = calls_of(parts.features).get(headers[PATH])
+        handle_call = calls_of(features).get(headers[PATH])
         if handle_call is None:
             return succeed((404, {}, b""))
         deciding = Deferred.fromCoroutine(handle_call(body))
@@ -291,7 +295,9 @@ def _notify(
     nonce = headers.get(NONCE_HEADER)
     signature = headers.get(SIGNATURE_HEADER)
     try:
-        answering = handle_sync_request(parts.replicator, signer, journal, nonce, signature, body, clock.seconds())
+        answering = handle_sync_request(
+            parts.replicator, parts.signer, parts.journal, nonce, signature, body, parts.now
+        )
     except UndecipherableError:
         return succeed((403, {}, b""))
     return answering.addCallback(lambda response: (200, response[1], response[0]))

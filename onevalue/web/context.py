@@ -38,7 +38,6 @@ class Context:
         replicator: exchanges states with other nodes, and knows whether this node is still catching up.
         applied: collects the reports of local programs on whether they could apply the value.
         started_s: `clock.seconds()` when the node started.
-        exposure: returns a warning for each interface that is currently unauthenticated or unencrypted.
         has_join_targets: whether the node was started to join a cluster. If so, an unwritten value may be outdated.
         cors_origins: the sites whose pages may read from this node (`--cors-origin`).
         annotators: add notes to the review of each preview and dry run. A feature may append one.
@@ -67,7 +66,6 @@ class Context:
     lag: Callable[[], LagFigures]
     value_size_max: int = VALUE_SIZE_DEFAULT
     cluster_name: str = ""
-    exposure: Callable[[], Sequence[str]] = tuple
     access: Access = field(default_factory=Access)
     host_names: Sequence[str] = ()
     has_join_targets: bool = False

@@ -82,7 +82,7 @@ def again(seed: int, out: TextIO, *, rollouts: bool = False) -> Verdict:
 
     def write(event: Mapping[str, Any]) -> None:
         source = event.get("log_source")
-        name = getattr(source, "local_name", None) or getattr(getattr(source, "_replicator", None), "name", "")
+        name = getattr(source, "local_name", None) or getattr(getattr(source, "replicator", None), "name", "")
         print(f"{run.cluster.clock.now:10.4f} {name:6} {formatEvent(dict(event))}", file=out)
 
     globalLogBeginner.beginLoggingTo([write], redirectStandardIO=False, discardBuffer=True)

@@ -56,9 +56,7 @@ class Run:
         self.cluster.clock.run_until(self.cluster.clock.now + seconds)
 
     def service(self, node, kind):
-        return next(
-            service for feature in node.parts.features for service in feature.services if isinstance(service, kind)
-        )
+        return next(service for feature in node.features for service in feature.services if isinstance(service, kind))
 
     def change(self, node, entries):
         """Do what the routes do."""

@@ -27,7 +27,7 @@ from onevalue.store.writing.options import WriteOptions
 from onevalue.store.writing.writer import Writer
 from onevalue.web.access import Access
 from onevalue.web.context import Context
-from onevalue.web.extension import HttpParts
+from onevalue.web.extension import Extension, HttpParts
 from onevalue.web.openapi.builders import (
     CREDIT,
     FLAG,
@@ -61,7 +61,7 @@ def feature(_config: NodeConfig, _runtime: Runtime, parts: Parts) -> Feature:
             countdown=parts.countdown,
             programs=parts.programs,
             access=parts.access,
-            features=parts.features,
+            features=http.extensions,
             cursors=http.cursors,
         )
         return [backup]
@@ -83,7 +83,7 @@ class BackupRoutes:
     countdown: Countdown
     programs: Programs
     access: Access
-    features: Sequence[Feature]
+    features: Sequence[Extension]
     cursors: Cursors
 
     @app.route("/v1/backup", methods=["GET"])

@@ -19,9 +19,9 @@ def feature(config: NodeConfig, runtime: Runtime, parts: Parts) -> Feature:
         if path is not None
     }
     parts.health.checks += [copy.problems for copy in copies.values()]
+    parts.readers.add(FILE_READERS)
     return Feature(
         copies=[*copies.values()],
-        readers=[FILE_READERS],
         status=lambda: {name: copy.status() for name, copy in copies.items()},
         description=lambda: Description(
             status={"value_dir": {"type": "object", "description": "the path, health and tag of --value-dir"}}

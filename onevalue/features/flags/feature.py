@@ -19,7 +19,8 @@ from onevalue.features.flags.warm_up import WarmUp
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.flagd_document import room_problems
 from onevalue.flags.export.selectors import selects_all
-from onevalue.node.assembly import Parts, join_targets
+from onevalue.node.assembly import Parts
+from onevalue.node.cluster.join_targets import join_targets
 from onevalue.node.feature import Feature
 from onevalue.node.options.config import NodeConfig
 from onevalue.node.runtime import Runtime
@@ -73,10 +74,10 @@ def _public_feature(address: HttpAddress, runtime: Runtime, parts: Parts, freshn
 
     port = PublicPort(address, runtime, parts, freshness)
     field = {"type": "object", "description": "the address, clients, requests and refusals of --ofrep-public"}
+    parts.readers.add(UnlistedReader("browsers", gets_only_browser_flags=True))
     return Feature(
         services=[port],
         clients=port.figures,
-        readers=[UnlistedReader("browsers", gets_only_browser_flags=True)],
         connections_max=port.connections_max,
         description=lambda: Description(status={"ofrep_public": field}),
     )
@@ -94,15 +95,16 @@ def _with_flagd(
         gate.freshness.became_fresh.connect(lambda: file.setServiceParent(gate))  # which starts it
         parts.health.checks.append(file.problems)
         parts.health.checks.append(lambda: _file_problems(health))
+        parts.readers.add(FILE_READERS)
         recorder.uses.append(lambda: True)
         built = replace(built, gauges=lambda: gate.gauges() | file.gauges())
-        built = replace(built, written=file.written, readers=[*built.readers, FILE_READERS])
+        built = replace(built, written=file.written)
     if config.flagd is not None:
         from onevalue.features.flags.flagd_sync.server import SyncService
 
         server = SyncService(config, runtime, parts, health, gate.freshness)
         recorder.uses.append(lambda: any(map(selects_all, server.selectors())))
-        built = replace(built, services=[server], clients=server.figures, exposure=server.exposure)
+        built = replace(built, services=[server], clients=server.figures)
         built = replace(built, connections_max=server.connections_max - runtime.spare_files)
         # This includes the streams within its own share, which gives HTTP time to return the files.
         built = replace(built, spare_files_claimed=lambda: len(server.connections))

@@ -1,6 +1,6 @@
 """Record the readers whose checks may be unreported, so that a missing check is never taken for proof."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection
 from operator import attrgetter
 from typing import Final
 
@@ -35,7 +35,7 @@ class Readers:
         seconds: Callable[[], int],
         table: Table,
         programs: Programs,
-        unlisted: Callable[[], Iterable[UnlistedReader]],
+        unlisted: Collection[UnlistedReader],
     ) -> None:
         self.oldest_streams: dict[Application, int] = {}
         self._seconds = seconds
@@ -94,7 +94,7 @@ class Readers:
     def _scan(self, now_s: int) -> None:
         for stream in self._programs.oldest_of_each_kind():
             self._table.mark(stream.application, _mark_of(stream), now_s)
-        for reader in self._unlisted():
+        for reader in sorted(self._unlisted, key=lambda reader: reader.name):
             mark = Mark.SILENT_BROWSER if reader.gets_only_browser_flags else Mark.SILENT
             self._table.mark(Application(reader.name, None), mark, now_s)
 

@@ -21,7 +21,6 @@ from onevalue.health.hosts import is_ours
 from onevalue.node.assembly import Parts
 from onevalue.node.options.config import NodeConfig
 from onevalue.node.runtime import Runtime
-from onevalue.programs.streams.records import UnlistedReader
 from onevalue.replication.feature_calls import MemberCalls
 
 TICK_S: Final = 1.0
@@ -38,7 +37,7 @@ class UsageService(RepeatingService):
         super().__init__(runtime.reactor, TICK_S)
         self.table = Table(lambda: self.flags.named)
         self._parts = parts
-        self._readers = readers = Readers(self._seconds, self.table, parts.programs, self._unlisted_readers)
+        self._readers = readers = Readers(self._seconds, self.table, parts.programs, parts.readers)
         self.sharing = sharing.Sharing(
             runtime.reactor,
             self._seconds,
@@ -132,11 +131,6 @@ class UsageService(RepeatingService):
         for member in self._parts.membership.members():
             if is_ours(member) and member.status is not Status.LEFT and member.name != self._parts.name:
                 yield member
-
-    def _unlisted_readers(self) -> Iterator[UnlistedReader]:
-        yield from self._parts.readers
-        for feature in self._parts.features:
-            yield from feature.readers
 
     def _seconds(self) -> int:
         return int(self._reactor.seconds())

@@ -1,6 +1,6 @@
 """Connect the checks that keep clusters apart to the engine, the journal and the log."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 
 from twisted.logger import Logger
@@ -9,10 +9,9 @@ from onevalue.common.membership.interface import IEngine
 from onevalue.common.membership.members import OTHER_CLUSTER
 from onevalue.common.monitoring.logs import LimitedLog
 from onevalue.common.monitoring.problems import Problem
+from onevalue.node.runtime import Runtime
 from onevalue.replication.trust.cluster_name import ClusterName
 from onevalue.replication.trust.unrelated_histories import UnrelatedHistories
-from onevalue.store.journal.identity import DirectoryIdentity
-from onevalue.store.journal.journal import Journal
 from onevalue.store.store import Store
 
 
@@ -26,13 +25,12 @@ class ClusterIsolation:
         name: the cluster name check that replication applies to sync messages and events.
     """
 
-    def __init__(
-        self, home: DirectoryIdentity, journal: Journal, engine: IEngine, store: Store, seconds: Callable[[], float]
-    ) -> None:
+    def __init__(self, runtime: Runtime, store: Store, engine: IEngine) -> None:
+        home = runtime.home
         self._cluster = home.cluster
-        self._journal = journal
+        self._journal = journal = runtime.journal
         self._engine = engine
-        self._log = LimitedLog(Logger(namespace="onevalue"), seconds)
+        self._log = LimitedLog(Logger(namespace="onevalue"), runtime.reactor.seconds)
         kept = journal.contents
         is_empty = not kept.peers and (kept.state is None or not kept.state.generation)
         is_new = is_empty or bool(replace(home, machine="").differences(kept.home))

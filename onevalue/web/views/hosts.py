@@ -60,7 +60,7 @@ async def serialize_hosts(context: Context) -> dict[str, object]:
         "health": serialize_health(health),
         **serialize_warnings(context.health.fleet_advisories()),
         "not_ready": context.writer.not_ready or context.journal.problem,
-        "exposure": list(context.exposure()),
+        "exposure": context.health.exposure(),
         "expected": hosts.count,
         "have": hosts.have,
         "asked": hosts.asked,

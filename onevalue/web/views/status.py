@@ -69,7 +69,7 @@ class StatusView:
             "engine": dict(context.membership.status()),
             "spread": dict(context.replicator.counters),
             "http": asdict(self._traffic),
-            "exposure": list(context.exposure()),
+            "exposure": context.health.exposure(),
             **dict.fromkeys(NULL_WHEN_OFF),
         }
         document |= _warnings_and_expiries(context.health)

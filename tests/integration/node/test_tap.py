@@ -42,14 +42,14 @@ class WholeNodeTests(WholeNodeTestCase):
         first = self.start("first", host=host)
         second = self.start("second", f"--join={self.address(first)}", "--join-timeout=0.5", host=host)
         gossip = self.part(first, GossipService)
-        one, other = (self.part(node, Broadcaster)._replicator for node in (first, second))
+        one, other = (self.part(node, Broadcaster).replicator for node in (first, second))
 
         def seen(status: Status) -> bool:
             return any(m.name == "second" and m.status is status for m in gossip.members())
 
         yield self.until(lambda: seen(Status.ALIVE), "the second is a member")
         yield self.until(lambda: not other.learning, "the second takes writes")
-        yield self.part(second, Broadcaster)._writer.write(7)
+        yield self.part(second, Broadcaster).writer.write(7)
         yield self.until(lambda: one.sync_message().state.value == 7, "the value is on the first")
         yield second.stopService()
         yield self.until(lambda: seen(Status.LEFT), "the second has left")
@@ -90,7 +90,7 @@ class WholeNodeTests(WholeNodeTestCase):
                 joins = [f"--join={self.address(nodes[0])}"] if nodes else []
                 http = f"--http=tcp:{port}:interface=127.0.0.1"
                 nodes.append(self.start(name, http, "--broadcast-interval=0.02", *joins, host="127.0.0.1"))
-            replicator = self.part(nodes[0], Broadcaster)._replicator
+            replicator = self.part(nodes[0], Broadcaster).replicator
             yield self.until(lambda: replicator.counters["exchanges"] > 3, "they exchange states")
             [contact] = replicator._contacts.tagged()
             hanging = contact._replace(name="c", port=silent.getsockname()[1])
@@ -119,7 +119,7 @@ class WholeNodeTests(WholeNodeTestCase):
         path = self.directory / "value"
         node = self.start("n", f"--value-file={path}", host="127.0.0.1")
         yield self.until(lambda: path.exists() and path.read_text() == "42\n", "the value is in the file")
-        writer = self.part(node, Broadcaster)._writer
+        writer = self.part(node, Broadcaster).writer
         written = writer.write(7)
         yield node.stopService()
         yield written

@@ -112,7 +112,7 @@ class SignedTests(SynchronousTestCase):
             self.set_peers()
             assert self.store.current == THEIRS
             assert self.counted() == (0, 0)
-            self.successResultOf(self.broadcaster._writer.write(5))
+            self.successResultOf(self.broadcaster.writer.write(5))
             self.exchange_again()
             assert self.node.store.current.value == 5
 

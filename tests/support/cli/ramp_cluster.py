@@ -83,7 +83,7 @@ class RampTestCase(CommandTestCase):
         """Begin a request to a member, and return its connection."""
         node = self.cluster.hosts[member].node
         if member not in self._sites:
-            self._sites[member] = make_site(node.clock, node.parts, node.parts.features)
+            self._sites[member] = make_site(node.clock, node.parts, node.features)
         wire = Wire(node.clock, "127.0.0.1")
         wire.channel = self._sites[member].buildProtocol(wire.peer)
         wire.channel.makeConnection(wire)

@@ -27,15 +27,15 @@ def check(*names, wanted="boolean", **facts):
     return {"names": names, "type": wanted, **facts}
 
 
-def service_of(parts):
-    services = (service for feature in parts.features for service in feature.services)
+def service_of(node):
+    services = (service for feature in node.features for service in feature.services)
     return next(service for service in services if isinstance(service, UsageService))
 
 
 class UsageNode(PageNode):
     def __init__(self, value=DOCUMENT, **more):
         super().__init__(value, **more)
-        self.service = service_of(self.context)
+        self.service = service_of(self)
         self.service.startService()
 
     def post_report(self, fields):

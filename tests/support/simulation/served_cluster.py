@@ -34,7 +34,7 @@ class ServedCluster(Cluster):
     def start_node(self, index):
         node = self.start(self.hosts[index], [host.address for host in self.hosts])
         node.parts.access.tokens = self._tokens
-        self._sites[index] = make_site(node.clock, node.parts, node.parts.features, 100)
+        self._sites[index] = make_site(node.clock, node.parts, node.features, 100)
 
     def parts(self, index):
         return self.hosts[index].node.parts

@@ -21,7 +21,8 @@ from onevalue.common.monitoring.metrics import Histogram, LagFigures
 from onevalue.common.scheduling.scheduler import DONE_PER_TURN, PAUSE_PER_WATCHER_S
 from onevalue.common.types import Generation
 from onevalue.gossip.wire.encryption import Envelope
-from onevalue.node.assembly import assemble
+from onevalue.node.assembly import make_broadcaster, make_features, make_parts
+from onevalue.node.cluster.isolation import ClusterIsolation
 from onevalue.node.options.config import NodeConfig
 from onevalue.node.options.parser import Options
 from onevalue.node.runtime import Runtime
@@ -149,7 +150,7 @@ class PausingWire(Wire):
 
 
 class WebNode:
-    """One node, built by the real `assemble` around a fake membership. Time passes only when the test advances `clock`.
+    """One node, built by the real assembly around a fake membership. Time passes only when the test advances `clock`.
 
     Args:
         more: fields of its NodeConfig or Context, or command-line `options`, such as --ofrep. The services of
@@ -207,10 +208,14 @@ class WebNode:
         # Unlike a real node's store, this one starts from any state, and an observer's exception fails the test.
         self.store = Store(state or State(Generation(0), config.initial), config.name)
         self.store.observe(lambda change: self.journal.learn(change.new, change.source))
-        parts = assemble(config, runtime, SimpleNamespace(store=self.store, copied=None), self.membership)
+        stored = SimpleNamespace(store=self.store, copied=None)
+        isolation = ClusterIsolation(runtime, self.store, self.membership)
+        broadcaster = make_broadcaster(config, runtime, stored, self.membership, isolation)
+        parts = make_parts(config, runtime, stored, self.membership, isolation, broadcaster)
+        self.features = more.pop("features", make_features(config, runtime, parts))
         parts.writer._local.queue._soon = at_once  # so that a test need not turn the reactor for each write
         self.context = replace(parts, version="1.2.3", started_s=STARTED_S - 10, **more)
-        self.replicator, self.applied, self.features = parts.replicator, parts.applied, self.context.features
+        self.replicator, self.applied = parts.replicator, parts.applied
         self.fleet, self.health = parts.fleet, parts.health
         if serves:
             self.site = make_site(self.clock, self.context, self.features, connections_max)

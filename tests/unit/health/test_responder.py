@@ -21,7 +21,6 @@ class ResponderTests(SynchronousTestCase):
         self.store = self.node.store
         self.own = StatusResponder(
             seconds=self.clock.seconds,
-            membership=self.node.membership,
             store=self.store,
             replicator=self.node.replicator,
             applied=self.node.applied,

@@ -83,6 +83,7 @@ class SyncService(ClientsService):
         parts.health.checks.append(self._problems)
         parts.health.checks.append(self._unmatched_selectors)
         parts.health.checks.append(self._overfull_documents)
+        parts.health.exposure_checks.append(self.exposure)
         parts.store.observe(lambda _: self._fan_out.notify() if self.connections else None)
         gate.became_fresh.connect(self._fan_out.notify)
         runtime.access.changed.connect(self._tokens_changed)

@@ -59,7 +59,7 @@ class FailoverTests(WholeNodeTestCase):
 
     def start_with(self, name, state):
         node = self.start(name, host="127.0.0.1")
-        self.part(node, Broadcaster)._replicator._store.merge(state, Source.EVENT)
+        self.part(node, Broadcaster).replicator._store.merge(state, Source.EVENT)
         return node
 
     @inlineCallbacks

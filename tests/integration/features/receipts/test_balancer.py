@@ -48,7 +48,7 @@ class BalancerTests(WholeNodeTestCase):
         self.patch(heartbeat, "INTERVAL_S", 0.1)
         self.owner = self.start("owner", host="127.0.0.1")
         other = self.start("other", f"--join={self.address(self.owner)}", "--join-timeout=0.5", host="127.0.0.1")
-        replicator = self.part(other, Broadcaster)._replicator
+        replicator = self.part(other, Broadcaster).replicator
         yield self.until(lambda: replicator.is_present("owner"), "the members know each other")
         self.owner_url = self.url(self.owner)
         self.other_url = self.url(other)

@@ -81,7 +81,7 @@ class ClusterTestCase(SynchronousTestCase):
         self.wait(Deferred.fromCoroutine(self.node(name).parts.writer.change(lambda old: patched(old, patch))))
 
     def audit(self, name: str = A, seconds: float = 0.1, **query: Any) -> Audit:
-        trail: FleetQuery = cast("Any", calls_of(self.node(name).parts.features)[PATH]).__self__
+        trail: FleetQuery = cast("Any", calls_of(self.node(name).features)[PATH]).__self__
         return cast("Audit", self.wait(Deferred.fromCoroutine(trail.audit(Query(**query))), seconds))
 
     def entries(self, name: str = A, **query: Any) -> list[Entry]:

@@ -36,7 +36,7 @@ class ClusterTests(RampTestCase):
         return super().exchange(url, replace(request, headers={"User-Agent": "onevalue", **request.headers}), *more)
 
     def service(self, index):
-        return service_of(self.cluster.parts(index))
+        return service_of(self.cluster.hosts[index].node)
 
     def programs_at(self, index):
         return sorted(name for name, _ in self.service(index).table.records)

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from unittest.mock import Mock
 
+from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.membership.members import HTTP_TAG, Candidate
@@ -21,7 +22,7 @@ class IsolationTests(SynchronousTestCase):
     def start(self, contents: Contents) -> ClusterName:
         self.saved: list[str] = []
         journal = Mock(contents=contents, save_enforced=self.saved.append)
-        return ClusterIsolation(HOME, journal, Mock(), Store(state(0)), lambda: 0.0).name
+        return ClusterIsolation(Mock(home=HOME, journal=journal, reactor=Clock()), Store(state(0)), Mock()).name
 
     def test_only_an_upgraded_directory_starts_lenient(self) -> None:
         """A new machine id does not make it a copy, but another cluster name does."""

@@ -590,7 +590,7 @@ class TokenTests(SyncTestCase):
             ("10.0.0.1", [], ["is not encrypted"]),
         ]:
             self.start_with(f"read {READER}", *options, address=address)
-            assert [each.partition("8015 ")[2].partition(":")[0] for each in self.feature.exposure()] == expected
+            assert [each.partition("8015 ")[2].partition(":")[0] for each in self.service.exposure()] == expected
 
 
 class StartingNodeTests(SyncTestCase):
