@@ -22,7 +22,7 @@ from dataclasses import asdict, dataclass
 from onevalue.common.errors import NotReadyError, RemoteProtocolError
 from onevalue.common.protocol.hand_offs import SPREAD_TIME_S, Reach
 from onevalue.common.protocol.limits import ACK_TIMEOUT_MAX_S
-from onevalue.document.values import TEXT_SIZE_MAX, Value, canonical, object_text
+from onevalue.document.values import TEXT_SIZE_MAX, Value, canonical, object_text, require_few_items
 from onevalue.replication.acknowledgements import Confirmed, Quorum
 from onevalue.replication.core import Replicator
 from onevalue.replication.sync_messages import load_json
@@ -122,7 +122,7 @@ class HandOffs:
 
         Raises:
             UndecipherableError: the signature is missing or wrong.
-            RemoteProtocolError: the signed state is malformed.
+            RemoteProtocolError: the signed state is malformed, or has too many items.
             NotReadyError: this node is in its initial sync.
             HandOffError: the state has expired, or does not belong to this node's document.
         """
@@ -131,7 +131,7 @@ class HandOffs:
         self.signer.check_hand_off(signature or None, payload)
         if self.replicator.learning:
             raise NotReadyError("this node is still in its initial sync", self.replicator.retry_after_s(now))
-        hand_off = _decode(payload)
+        hand_off = _decode(payload, is_signed=self.signer.requires_signatures)
         if refusal := self._refusal(hand_off) or self.replicator.receive_hand_off(hand_off.state, now):
             raise HandOffError(refusal)
         self.countdown.shorten(hand_off.remainders)
@@ -156,7 +156,7 @@ class HandOffs:
         return None
 
 
-def _decode(payload: bytes) -> HandOff:
+def _decode(payload: bytes, *, is_signed: bool) -> HandOff:
     inflater = zlib.decompressobj()
     try:
         text = inflater.decompress(base64.b64decode(payload, validate=True), PAYLOAD_SIZE_MAX)
@@ -164,6 +164,8 @@ def _decode(payload: bytes) -> HandOff:
         raise RemoteProtocolError("the signed state is not compressed JSON in base64") from None
     if not inflater.eof:
         raise RemoteProtocolError(f"the signed state is truncated, or has more than {PAYLOAD_SIZE_MAX} bytes")
+    if not is_signed:  # anybody can compress millions of items into 11 KB, and parsing them takes seconds
+        require_few_items(text, PAYLOAD_SIZE_MAX)
     match load_json(text, "a signed state"):
         case {
             "state": state,

@@ -10,13 +10,19 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.protocol.hand_offs import HAND_OFF_HEADER, HAND_OFF_PATH, SIGNED_STATE, SPREAD_TIME_S
 from onevalue.common.security.tokens import parse_tokens
+from onevalue.common.types import Generation
+from onevalue.document.values import ITEMS_MAX, VALUE_SIZE_MAX, canonical
 from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication import acknowledgements, hand_offs
 from onevalue.replication.hand_offs import AGE_MAX_S, PAYLOAD_SIZE_MAX, HandOffError
 from onevalue.replication.trust.cluster_name import ClusterName
 from onevalue.replication.trust.signing import NONCE_HEADER, SIGNATURE_HEADER
-from onevalue.store.state import context_of
+from onevalue.store.crdt.causal import CausalContext
+from onevalue.store.crdt.stamp_table import StampTable
+from onevalue.store.crdt.stamps import Stamp
+from onevalue.store.state import State, context_of
 from tests.support.simulation.served_cluster import ServedCluster
+from tests.support.skips import takes_long
 
 VALUE = {"checkout": True, "limit": 1}
 OFF = {"checkout": False}
@@ -255,6 +261,35 @@ class RefusalTests(HandOffTestCase):
         self.assert_refused("." + payload_of(b" " * PAYLOAD_SIZE_MAX + b"{}"), 400)
         self.assert_refused(edited(signed_state, b'"writer":', b'"other":'), 400)
         self.assert_refused(edited(signed_state, b'"quorum":null', b'"quorum":2'), 400)
+
+    def test_without_a_key_millions_of_items_are_refused_unparsed(self):
+        self.start(keys=())
+        self.patch(hand_offs, "load_json", lambda *_: self.fail("the items were parsed"))
+        self.assert_refused("." + payload_of(b"[" + b"[]," * (PAYLOAD_SIZE_MAX // 3 - 1) + b"0]"), 413)
+
+
+class LargestStateTests(HandOffTestCase):
+    """Without a key, the receiver counts the items."""
+
+    def assert_handed_off(self, value, stamps):
+        parts = self.start(keys=()).parts(0)
+        context = context_of(parts.store.current)
+        context = CausalContext({"n9~a": 10**6}, stamps=StampTable(stamps), founded=context.founded)
+        state = State(Generation(10**6), value, context=context)
+        received = self.cluster.parts(1).hand_offs.receive(parts.hand_offs.sign(state), self.cluster.clock.now)
+        assert received.state.value == value
+
+    @takes_long
+    def test_a_merge_of_three_forced_writes_at_the_size_limit(self):
+        value = {side: [10] * (2 * ITEMS_MAX) for side in "abc"} | {"rest": ""}
+        value["rest"] = "x" * (VALUE_SIZE_MAX - len(canonical(value)))
+        self.assert_handed_off(value, {})
+
+    @takes_long
+    def test_a_document_in_which_each_key_has_its_own_stamp(self):
+        value = {f"{number:x}": 0 for number in range(ITEMS_MAX)}
+        stamps = {(key,): Stamp(1.6e9 + number, number + 1, "n9~a") for number, key in enumerate(value)}
+        self.assert_handed_off(value, stamps)
 
 
 class TokenTests(HandOffTestCase):
