@@ -153,6 +153,13 @@ async function unansweredFarewell(frozen) {
   }
 }
 
+/** A usage report may also arrive, at a random time. */
+async function unansweredQuery(frozen) {
+  for await (const [, request] of on(frozen, "unanswered")) {
+    if (request.method === "HEAD") return;
+  }
+}
+
 test("a stream leaves a silent node, and keeps its connection until the farewell is confirmed", async () => {
   const [first, good] = [await nodeWith(GOOD), await nodeWith(GOOD)];
   const confirmed = once(first, "receipt");
@@ -203,10 +210,10 @@ test("data from a silent node ends the search, and the node gets time to recover
   await confirmed;
   first.isFrozen = true;
   old.write(FAST_HEARTBEATS);
-  await once(first, "unanswered");
+  await unansweredQuery(first);
   old.write(":\n\n");
   const resumedMs = performance.now();
-  await once(first, "unanswered");
+  await unansweredQuery(first);
   assert.ok(performance.now() - resumedMs > 2000);
   assert.equal(onQuery.mock.callCount(), 0);
 });
