@@ -1,6 +1,6 @@
 """Run the benchmarks, and write their tables into docs/reference/benchmarks.md. Options select single tables.
 
-Tables of targets, such as those that compare with the previous release, are only printed.
+Targets and comparisons with the previous release are only printed.
 """
 
 import argparse

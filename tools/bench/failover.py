@@ -17,11 +17,11 @@ from statistics import median
 
 from tests.lab.network import Host, Network, why_not
 from tests.lab.programs import LIKE_SYSTEMD_S, Program
-from tests.lab.releases import PREVIOUS, VERSIONS, code_of
+from tests.lab.releases import PREVIOUS, code_of
 from tests.support.waiting import becomes_true
 from tools.bench.failover_clusters import Cluster, ConsulCluster, EtcdCluster, OneValueCluster
 from tools.bench.processes import POLL_S, TIMEOUT_S
-from tools.bench.tables import table
+from tools.bench.tables import PREVIOUS_RELEASE, table
 
 ROUNDS = 3
 SETTLING_S = 1.0  # so that no node is still busy with its start
@@ -113,8 +113,7 @@ def failover(directory: Path, *, quick: bool) -> str:
 def _systems() -> dict[str, NewCluster]:
     """Consul is last, because its repeated command takes the most CPU time from the others."""
     systems: dict[str, NewCluster] = {"OneValue": OneValueCluster}
-    version = VERSIONS[PREVIOUS].removesuffix(".0")
-    systems[f"OneValue {version}"] = partial(OneValueCluster, code=Path(code_of(PREVIOUS)))
+    systems[PREVIOUS_RELEASE] = partial(OneValueCluster, code=Path(code_of(PREVIOUS)))
     if shutil.which("etcd") and shutil.which("etcdctl"):
         systems["etcd"] = EtcdCluster
     if shutil.which("consul"):

@@ -21,13 +21,13 @@ from tests.lab.certificates import Authority
 from tests.lab.http_client import HTTP_PORT
 from tests.lab.nodes import ONEVALUE, NodeProcess
 from tests.lab.processes import environment
-from tests.lab.releases import PREVIOUS, ROOT, VERSIONS, code_of
+from tests.lab.releases import PREVIOUS, ROOT, code_of
 from tests.support.flags.company import described_flags
 from tests.support.waiting import until
 from tools.bench.flag_delivery import FLAGD_PORT
 from tools.bench.processes import TIMEOUT_S, Server, addresses, piped, serving
 from tools.bench.production_programs import Programs
-from tools.bench.tables import table
+from tools.bench.tables import PREVIOUS_RELEASE, table
 
 PROGRAM_COUNT = 4000
 FLAG_COUNT = 60
@@ -107,7 +107,7 @@ def production(directory: Path, *, quick: bool) -> str:
             cluster = Cluster(stack, directory / name, code, authority)
             columns[name] |= _python_programs(cluster, system_store, 3 if quick else 9)
             columns[name] |= _many_programs(cluster, count, 1 if quick else 3)
-    header = ("With TLS and tokens", "This release", VERSIONS[PREVIOUS].removesuffix(".0"))
+    header = ("With TLS and tokens", "OneValue", PREVIOUS_RELEASE)
     return table(header, [(label, figure, columns["previous"][label]) for label, figure in columns["current"].items()])
 
 

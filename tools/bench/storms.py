@@ -16,12 +16,12 @@ from tests.lab.errors import LabError
 from tests.lab.http_client import HTTP_PORT
 from tests.lab.nodes import ONEVALUE
 from tests.lab.processes import environment
-from tests.lab.releases import PREVIOUS, ROOT, VERSIONS, code_of
+from tests.lab.releases import PREVIOUS, ROOT, code_of
 from tests.support.waiting import until
 from tools.bench.processes import Server, cpu_s_of
 from tools.bench.production import SHARING_TIME_S, Cluster, Figures, time_until
 from tools.bench.production_programs import Programs
-from tools.bench.tables import table
+from tools.bench.tables import PREVIOUS_RELEASE, table
 
 TIME_MAX_S = 60.0
 OVER_TIME_MAX = f"over {TIME_MAX_S:.0f}"
@@ -62,7 +62,7 @@ def storms(directory: Path, *, quick: bool) -> str:
             with ExitStack() as stack:
                 cluster = Cluster(stack, directory / f"{name}{count}", code, authority)
                 columns[name] |= scene(cluster, count // divisor)
-    header = ("A storm of connections", "This release", VERSIONS[PREVIOUS].removesuffix(".0"))
+    header = ("A storm of connections", "OneValue", PREVIOUS_RELEASE)
     return table(header, [(label, figure, columns["previous"][label]) for label, figure in columns["current"].items()])
 
 

@@ -4,6 +4,11 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from tests.lab.releases import PREVIOUS, VERSIONS
+
+PREVIOUS_RELEASE = f"OneValue {VERSIONS[PREVIOUS].removesuffix('.0')}"
+"""The heading of a column that is printed, but is not part of the manual."""
+
 TARGET = "Target"
 """The last heading of a table for developers. Such a table is printed, but is not part of the manual."""
 
@@ -51,8 +56,17 @@ def with_tables(page: str, tables: str) -> str:
         old = re.findall(rf"(?m)(?<=\n\n){re.escape(heading)}.*\n(?:\|.*\n)+", page)
         if len(old) != 1:
             raise RuntimeError(f"docs/reference/benchmarks.md needs exactly one table that starts with {heading}")
-        page = page.replace(old[0], new)
+        page = page.replace(old[0], _without_previous_release(new))
     return page
+
+
+def _without_previous_release(text: str) -> str:
+    rows = [line.split("|") for line in text.splitlines(keepends=True)]
+    headings = [heading.strip() for heading in rows[0]]
+    if PREVIOUS_RELEASE in headings:
+        for row in rows:
+            del row[headings.index(PREVIOUS_RELEASE)]
+    return "".join("|".join(row) for row in rows)
 
 
 def _row(cells: Sequence[object]) -> str:
