@@ -6,13 +6,13 @@ be down, so the history of the command's node fills the trail's gaps.
 
 import time
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from itertools import groupby
 from math import inf
 from urllib.parse import urlencode
 
 from onevalue.cli.audit.from_history import entries_from_history
+from onevalue.cli.subcommand import CommandError
 from onevalue.client.blocking.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.caching import cached_property
@@ -80,7 +80,10 @@ class PastWrite:
 
 
 class PastWrites:
-    """The writes of the flags below `at`, as far as the cluster can tell."""
+    """The writes of the flags below `at`, as far as the cluster can tell.
+
+    A method raises CommandError if it needs the history, and cannot read it.
+    """
 
     def __init__(self, nodes: Nodes, flags: Collection[Path], at: Path) -> None:
         self._nodes = nodes
@@ -135,10 +138,13 @@ class PastWrites:
 
     @cached_property
     def _history(self) -> list[Document]:
-        entries: list[Document] = []
-        with suppress(ClientError, RemoteProtocolError):  # the file may also have a kill switch, which must not wait
-            entries.extend(entries_from_history(self._nodes, None, Query()))
-        return entries
+        try:
+            return [*entries_from_history(self._nodes, None, Query())]
+        except (ClientError, RemoteProtocolError) as error:
+            raise CommandError(
+                f"nothing was written, because the history that shows killed flags cannot be read: {error}."
+                " Repeat the command, or pass --overwrite with each flag that the file turns on"
+            ) from None
 
     @cached_property
     def _history_by_flag(self) -> dict[Path, list[Document]]:

@@ -182,11 +182,13 @@ class WrittenTests(LaunchTestCase):
         self.people("""set '.segments.staff.users=["eve","bob"]'""", "undo --yes")
         self.check_written({"segments": {"staff": {"users": ["eve", "cy"]}}})
 
-    def test_a_launch_whose_past_is_unknown(self):
+    def test_a_launch_whose_past_is_unreadable_only_with_overwrite(self):
         self.people("flag .wallet on", "flag .wallet off")
         self.script["GET /v1/audit"] = [json_response(500, {})]
         self.script["GET /v1/history"] = [json_response(500, {})]
-        self.check_written(WALLET)
+        assert self.job(WALLET)[0] == 1
+        assert self.value == OFF
+        self.check_written(WALLET, "--overwrite", ".wallet")
 
     def test_a_conflict_that_the_kill_did_not_cause_remains(self):
         self.people("flag .nav 75%", "flag .nav 10%")
