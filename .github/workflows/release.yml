@@ -27,7 +27,7 @@ jobs:
       - run: make release
       - name: The files have the tag's version
         run: test -f "build/release/onevalue-${GITHUB_REF_NAME#v}-py3-none-any.whl"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release
           path: build/release
@@ -40,7 +40,7 @@ jobs:
     permissions:
       contents: write # only this job may write, and it runs none of the dependencies' code
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: release
       - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." ./*
