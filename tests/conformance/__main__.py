@@ -10,6 +10,7 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from dataclasses import replace
 from functools import partial
 from itertools import islice
 from pathlib import Path
@@ -39,11 +40,17 @@ STARTING = threading.Semaphore(2)
 """Starting a world takes most of a scenario's CPU time. The rest is mostly waiting."""
 
 
-def run(scenario, programs, quick):
+def quick_variant(scenario):
+    """Leave the costliest programs out of an audited scenario. The others do not need the machine to themselves."""
+    if not scenario.is_audited:
+        return scenario
+    programs = tuple(name for name in scenario.programs if name not in {"go", "java", "openfeature"})
+    return replace(scenario, programs=programs, is_alone=False)
+
+
+def run(scenario, programs):
     """Return the finished world. Keep its logs if anything went wrong."""
     programs = [name for name in programs if name in scenario.programs]
-    if quick and scenario.is_audited:
-        programs = [name for name in programs if name not in {"go", "java", "openfeature"}]
     directory = Path(tempfile.mkdtemp(prefix="conformance-"))
     with ExitStack() as cleanup:
         world = World(directory, cleanup, programs, is_secured=scenario.is_secured)
@@ -144,7 +151,7 @@ def idle_s(scenario):
 
 def run_all(scenarios, arguments):
     """Return each scenario with its finished world."""
-    run_one = partial(run, programs=arguments.programs, quick=arguments.quick)
+    run_one = partial(run, programs=arguments.programs)
     longest_first = sorted(scenarios, key=idle_s, reverse=True)
     with ThreadPoolExecutor(arguments.jobs) as pool:
         running = {scenario.name: pool.submit(run_one, scenario) for scenario in longest_first if not scenario.is_alone}
@@ -167,7 +174,7 @@ def main():
     chosen = [scenario for scenario in SCENARIOS if any(word in f"{scenario.row} {scenario.name}" for word in words)]
     chosen = [scenario for scenario in chosen if set(programs) & set(scenario.programs)]
     if arguments.quick:
-        chosen = [scenario for scenario in chosen if not scenario.is_slow]
+        chosen = [quick_variant(scenario) for scenario in chosen if not scenario.is_slow]
     if not chosen:
         sys.exit(f"no scenario matches {' or '.join(words)}")
 

@@ -382,6 +382,8 @@ DIVERGED_MEMBERS = (
             do.StayedOff(CHECKOUT),
         ),
     ),
+    # The next three write ten documents at once. The providers for Go and Java acknowledge a document on receipt, and
+    # then parse their whole queue. Beside nine other scenarios, that can take longer than DRIVER_DELAY_MAX_S.
     Scenario(
         "failure",
         "a node dies with ten writes",
@@ -396,6 +398,7 @@ DIVERGED_MEMBERS = (
         ),
         goes_back=PROVIDERS,
         final_count=WRITES_ARE_LOST,
+        is_alone=True,
     ),
     Scenario(
         "failure",
@@ -411,6 +414,7 @@ DIVERGED_MEMBERS = (
             *switch_off(SEARCH, "n1", FAILOVER_S, measured=True),
             do.StayedOff(CHECKOUT),
         ),
+        is_alone=True,
     ),
     Scenario(
         "failure",
@@ -427,6 +431,7 @@ DIVERGED_MEMBERS = (
         ),
         goes_back=PROVIDERS,
         final_count=WRITES_ARE_LOST,
+        is_alone=True,
     ),
     Scenario(
         "failure",
