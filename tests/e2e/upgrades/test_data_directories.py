@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -11,13 +12,23 @@ from onevalue.document.paths import value_at_path
 from tests.data.folders.make import abridged
 from tests.lab.command_process import printed
 from tests.lab.network import Network
-from tests.lab.releases import PREVIOUS, code_of
+from tests.lab.releases import PREVIOUS, VERSIONS, code_of
 from tests.lab.sandbox import Node, Sandbox
 
 DIRECTORIES = Path(__file__).parents[2] / "data" / "folders"
 
 
-@pytest.mark.parametrize("name", sorted(path.stem for path in DIRECTORIES.glob("*.json")))
+def saved_directories() -> Iterator[object]:
+    """Yield a parameter for each directory. Without --cov, `make test` opens only those of the previous release."""
+    previous = VERSIONS[PREVIOUS].rpartition(".")[0]
+    for name in sorted(path.stem for path in DIRECTORIES.glob("*.json")):
+        if previous in name.split("-"):
+            yield name
+        else:
+            yield pytest.param(name, marks=pytest.mark.thorough)
+
+
+@pytest.mark.parametrize("name", list(saved_directories()))
 @pytest_twisted.ensureDeferred
 @pytest.mark.smoke
 async def test_a_data_directory_of_an_earlier_version_opens_intact(sandbox: Sandbox, name: str) -> None:
