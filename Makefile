@@ -32,7 +32,7 @@ shop: $(VENV)/installed-shop ## run examples/shop on three nodes with tokens: ht
 	$(BIN)/python -m tools.shop
 
 # CI passes --cov, and so also runs the property tests and other costly unit tests.
-test: QUICK = $(if $(findstring --cov,$(ARGS)),, and not hypothesis and not thorough)
+test: QUICK = $(if $(findstring --cov,$(ARGS)),, and not thorough and not hypothesis)
 test: $(VENV)/installed-test ## the quick unit, integration and smoke tests; ARGS=--cov adds the costly ones, and coverage
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow and not extended$(QUICK)" $(ARGS)
 

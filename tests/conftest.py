@@ -4,11 +4,14 @@ import gc
 import pkgutil
 import re
 import zlib
+from collections.abc import Generator
+from contextlib import suppress
 from functools import cache
 from importlib import import_module
 from pathlib import Path
 
 import pytest
+from hypothesis import is_hypothesis_test
 
 import onevalue
 import tests.support.environment.determinism  # noqa: F401  # before any test module creates Hypothesis settings
@@ -23,18 +26,23 @@ def _is_trial(path: Path) -> bool:
     return path.relative_to(TESTS).parts[0] in {"unit", "integration"}
 
 
-@pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None, object, object]:
+    # If its plugin sees a property test, Hypothesis parses all our modules for constants, even if -m deselects it next.
+    if config.option.markexpr.endswith(" and not hypothesis"):
+        items[:] = [item for item in items if not is_hypothesis_test(item.obj)]
+    result = yield
+    items.sort(key=_order)
+    return result
+
+
+def _order(item: pytest.Item) -> tuple[bool, bool, int]:
     """Run trial tests first, then the long ones, which would otherwise run alone at the end.
 
     Trial spins the reactor for each test. pytest-twisted starts it for the first test function and leaves it running,
     so no trial test can follow.
     """
-
-    def order(item: pytest.Item) -> tuple[bool, bool, int]:
-        return not _is_trial(item.path), item.get_closest_marker("long") is None, _turn_of(item.path)
-
-    items.sort(key=order)
+    return not _is_trial(item.path), item.get_closest_marker("long") is None, _turn_of(item.path)
 
 
 @cache
@@ -53,6 +61,22 @@ def _turn_of(path: Path) -> int:
 def pytest_configure() -> None:
     """Collect garbage less often: simulations allocate a lot."""
     gc.set_threshold(*GC_THRESHOLDS)
+
+
+def pytest_collection(session: pytest.Session) -> None:
+    """Have each worker of a whole `make test` import its share of the tests first, and so compile it for the others.
+
+    Workers collect in the same order. In a new clone, each would otherwise rewrite the assertions of every module.
+    """
+    config = session.config
+    is_whole = config.args_source is pytest.Config.ArgsSource.TESTPATHS
+    if not (hasattr(config, "workerinput") and is_whole and config.option.markexpr.startswith("not slow")):
+        return
+    number = int(config.workerinput["workerid"].removeprefix("gw"))
+    paths = sorted(filter(_is_trial, TESTS.rglob("test_*.py")))
+    for path in paths[number :: config.workerinput["workercount"]]:
+        with suppress(Exception):  # collection imports the module again, and reports the error
+            import_module(".".join(path.relative_to(TESTS.parent).with_suffix("").parts))
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
