@@ -16,7 +16,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # Sets iterate in the same order in every run. `make release-check` tries other orders.
 test test-slow test-alone unit: export PYTHONHASHSEED = 0
 
-.PHONY: help run demo shop drills soak test test-all test-slow test-alone test-extended conformance faults rollouts unit lint format reference promises bench deadlines figures picture pictures simulate fuzz package provider deb packages lock release release-check docs clean
+.PHONY: help run demo shop drills soak test test-tools test-all test-slow test-alone test-extended conformance faults rollouts unit lint format reference promises bench deadlines figures picture pictures simulate fuzz package provider deb packages lock release release-check docs clean
 
 ## Daily
 
@@ -33,11 +33,13 @@ shop: $(VENV)/installed-shop ## run examples/shop on three nodes with tokens: ht
 
 # CI passes --cov, and so also runs the property tests and other costly unit tests.
 test: QUICK = $(if $(findstring --cov,$(ARGS)),, and not thorough and not hypothesis)
-test: $(VENV)/installed-test ## the quick unit, integration and smoke tests; ARGS=--cov adds the costly ones, and coverage
+test: test-tools ## the quick unit, integration and smoke tests; ARGS=--cov adds the costly ones, and coverage
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow and not extended$(QUICK)" $(ARGS)
 
-unit: TESTS = tests.quick
-unit: $(VENV)/installed-test ## the quick unit and integration tests under trial; TESTS=tests.unit.store for all of one package
+test-tools: $(VENV)/installed-test-quick $(if $(findstring --cov,$(ARGS)),$(VENV)/installed-plot)
+
+TESTS = tests.quick
+unit: $(VENV)/installed-$(if $(filter-out tests.quick,$(TESTS)),test,test-quick) ## the quick unit and integration tests under trial; TESTS=tests.unit.store for all of one package
 	$(BIN)/python -m twisted.trial $(if $(filter-out 0,$(WORKERS)),-j$(WORKERS)) $(TESTS)
 
 lint: $(VENV)/installed-lint $(VENV)/installed-test $(VENV)/javascript/installed ## style, types; needs npm
@@ -173,15 +175,18 @@ release: $(VENV)/installed-release ## build the files of a release in build/rele
 release-check: $(VENV)/installed-release $(VENV)/installed-lint ## the gate before a release: all that CI omits; ARGS="faults" repeats a stage; needs root
 	$(BIN)/python tools/release_check.py $(ARGS)
 
-$(VENV)/installed: setup.py
+$(BIN)/pip:
 	@echo "Installing OneValue and its packages into $(VENV): once, about half a minute."
 	$(PYTHON) -m venv $(VENV)
+
+$(VENV)/installed: setup.py | $(BIN)/pip
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable .
 	touch $@
 
-$(VENV)/installed-%: $(VENV)/installed tools/constraints.lock
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --constraint tools/constraints.lock --editable '.[$*]'
-	touch $@
+# Most modules of the tools are never imported, and Python compiles the others on first use.
+$(VENV)/installed-%: setup.py tools/constraints.lock | $(BIN)/pip
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --constraint tools/constraints.lock --editable '.[$*]'
+	touch $(VENV)/installed $@
 
 $(VENV)/javascript/installed: $(addprefix tools/javascript/,package.json package-lock.json eslint.config.mjs) | $(VENV)/installed
 	@command -v npm >/dev/null || { echo "The JavaScript linters need Node.js and npm: apt install npm" >&2; exit 1; }

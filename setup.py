@@ -13,6 +13,16 @@ VERSION: str = VERSIONS["version_of"](HERE)
 
 INTEL_MAC = "sys_platform == 'darwin' and platform_machine == 'x86_64'"
 
+QUICK_TEST_TOOLS = [
+    "pytest>=8",
+    "pytest-twisted>=1.14",
+    "coverage>=7",
+    "pytest-cov>=7",
+    "pytest-xdist>=3",
+    "hypothesis>=6.100",
+    "protobuf>=5",  # the messages of --flagd
+]
+
 
 class BuildPackage(build_py):
     """Build the package and record its version in it, because an installed copy cannot ask git."""
@@ -72,19 +82,14 @@ setup(
         "flags": [],  # this and the next: names that released install commands use
         "schema": [],
         "openfeature": ["openfeature-sdk>=0.11,<1"],  # for `onevalue.openfeature`, as in client/setup.py
+        "test-quick": QUICK_TEST_TOOLS,  # all that `make test` and `make unit` need
         "test": [
-            "pytest>=8",
-            "pytest-twisted>=1.14",
-            "coverage>=7",
-            "pytest-cov>=7",
-            "pytest-xdist>=3",
-            "hypothesis>=6.100",
+            *QUICK_TEST_TOOLS,
             "matplotlib>=3.8",
             "schemathesis>=4.32",
             "selenium>=4.20",  # the live page in a real browser
             "axe-core-python>=0.1",  # accessibility checks; bundles the axe-core script
             "openfeature-provider-flagd>=0.6; python_version < '3.15'",  # its cachebox has no later wheel
-            "protobuf>=5",  # the messages of --flagd
             "openfeature-provider-ofrep>=0.3",  # feature flags through --ofrep
             "openfeature-hooks-opentelemetry>=0.3",  # examples/opentelemetry/README.md
             "opentelemetry-sdk>=1.30",  # likewise

@@ -22,7 +22,7 @@ jobs:
         with:
           python-version: 3.x
           check-latest: true
-      - run: make .venv/installed-test .venv/installed-lint
+      - run: make test-tools .venv/installed-lint
       - name: Upgrade each library beyond its cap
         run: |
           sed -nE 's/^([a-z0-9-]+)==.*/\1/p' deploy/requirements.lock > "$RUNNER_TEMP/libraries.txt"

@@ -12,7 +12,7 @@ from twisted.web.client import Agent, BrowserLikePolicyForHTTPS, HTTPConnectionP
 from tests.lab.certificates import Authority
 from tests.lab.http_client import Response
 from tests.lab.sandbox import Node, Sandbox, free_address
-from tests.support.browser.switchboard import SHOP
+from tests.support.browser.shop import SHOP
 from tests.support.waiting import PATIENCE, reactor
 
 WRITE, READ, OTHER = "write-token-of-tests", "read-token-of-tests", "another-token-of-tests"

@@ -237,7 +237,7 @@ class PackageTests(SynchronousTestCase):
             r'"([\w.-]+)(?:\[\w+\])?[<>]=', (ROOT.parent / "setup.py").read_text(encoding="utf-8")
         )
         declared = {_normal(each) for each in requirements}
-        homes = packages_distributions()
+        homes = {"matplotlib": ["matplotlib"], **packages_distributions()}  # `make test` does not install that extra
         assert [each for each in sorted(needed) if declared.isdisjoint(map(_normal, homes[each]))] == []
 
 

@@ -27,7 +27,9 @@ class LockFileTests(SynchronousTestCase):
 
 class ToolLockTests(SynchronousTestCase):
     def test_it_satisfies_every_extra(self):
-        block = re.search(r"extras_require=\{(.*?)\n    \},", (ROOT / "setup.py").read_text("utf-8"), re.DOTALL)[1]
+        source = (ROOT / "setup.py").read_text("utf-8")
+        block = re.search(r"extras_require=\{(.*?)\n    \},", source, re.DOTALL)[1]
+        block += re.search(r"QUICK_TEST_TOOLS = \[(.*?)\n\]", source, re.DOTALL)[1]
         requirements = [Requirement(text) for text in re.findall(r'"(\w[^" ]*)"[,\]]', block)]
         assert len(requirements) > 30
         for requirement in requirements:

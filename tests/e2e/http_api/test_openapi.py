@@ -15,6 +15,7 @@ import pytest_twisted
 from tests.lab.processes import Process
 from tests.lab.sandbox import Node, Sandbox
 from tests.support.waiting import eventually
+from tests.support.web.node import WebNode
 
 ROOT = Path(__file__).parents[3]
 SCHEMATHESIS = str(Path(sys.executable).with_name("schemathesis"))
@@ -34,6 +35,13 @@ async def tried(node: Node, *options: str) -> int:
     assert status == 0, process.output
     assert passed is not None, process.output
     return int(passed[2])
+
+
+def test_the_description_is_valid_openapi() -> None:
+    import schemathesis  # noqa: PLC0415  # slow, and otherwise each of pytest's workers would load it
+
+    description = WebNode(value_size_max=65536).get("/v1/openapi.json").json
+    schemathesis.openapi.from_dict(description).validate()
 
 
 @pytest_twisted.ensureDeferred

@@ -12,7 +12,8 @@ from tests.lab.proxies import KINDS_OF_UPSTREAMS, NGINX
 from tests.lab.sandbox import Node, Sandbox, free_address, request
 from tests.support.browser.actions import NEEDS_BROWSER, enter_value, hosts_are, patch, shop, write
 from tests.support.browser.chromium import Browser
-from tests.support.browser.switchboard import SHOP, Switchboard, row, switch
+from tests.support.browser.shop import SHOP
+from tests.support.browser.switchboard import Switchboard, row, switch
 from tests.support.manual.blocks import ROOT
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import eventually

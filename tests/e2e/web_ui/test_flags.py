@@ -6,7 +6,8 @@ from selenium.webdriver.common.keys import Keys
 from onevalue import FixedFlags
 from tests.lab.secured_processes import ADMIN, AS_ADMIN, issue, secured
 from tests.support.browser.actions import NEEDS_BROWSER, patch, shop, value_of, violations
-from tests.support.browser.switchboard import ON_OFF, Switchboard, row, switch
+from tests.support.browser.shop import ON_OFF
+from tests.support.browser.switchboard import Switchboard, row, switch
 
 pytestmark = NEEDS_BROWSER
 

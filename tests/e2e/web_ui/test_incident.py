@@ -4,7 +4,8 @@ import pytest_twisted
 
 from tests.lab.secured_processes import ADMIN, secured
 from tests.support.browser.actions import CONNECTIONS_PER_HOST, NEEDS_BROWSER, patch, shop, value_of
-from tests.support.browser.switchboard import RULES, Switchboard, row, switch
+from tests.support.browser.shop import RULES
+from tests.support.browser.switchboard import Switchboard, row, switch
 
 pytestmark = NEEDS_BROWSER
 

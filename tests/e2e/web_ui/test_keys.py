@@ -11,7 +11,8 @@ from selenium.webdriver.common.keys import Keys
 from tests.lab.sandbox import Sandbox
 from tests.support.browser.actions import NEEDS_BROWSER, RECENTLY, patch, shop, value_of
 from tests.support.browser.chromium import Browser
-from tests.support.browser.switchboard import ON_OFF, RULES, SHOP, Switchboard, row, switch
+from tests.support.browser.shop import ON_OFF, RULES, SHOP
+from tests.support.browser.switchboard import Switchboard, row, switch
 from tests.support.client.awkward_messages import RECORDED_MESSAGES
 from tests.support.waiting import pause, started
 

@@ -6,7 +6,8 @@ from tests.lab.sandbox import Sandbox
 from tests.lab.secured_processes import ADMIN, AS_ADMIN, READER, issue, secured
 from tests.support.browser.actions import NEEDS_BROWSER, violations
 from tests.support.browser.chromium import Browser
-from tests.support.browser.switchboard import SHOP, Switchboard, row, switch
+from tests.support.browser.shop import SHOP
+from tests.support.browser.switchboard import Switchboard, row, switch
 
 pytestmark = NEEDS_BROWSER
 

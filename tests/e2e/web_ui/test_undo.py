@@ -7,7 +7,8 @@ from tests.lab.sandbox import Node, Sandbox
 from tests.lab.secured_processes import ADMIN, AS_ADMIN, issue, secured
 from tests.support.browser.actions import NEEDS_BROWSER, SMALL_TARGETS, patch, shop, value_of, violations
 from tests.support.browser.chromium import Browser
-from tests.support.browser.switchboard import SHOP, Switchboard
+from tests.support.browser.shop import SHOP
+from tests.support.browser.switchboard import Switchboard
 
 pytestmark = NEEDS_BROWSER
 

@@ -11,7 +11,8 @@ from onevalue.document.paths import path_text
 from tests.lab.sandbox import Node, Sandbox, free_address
 from tests.support.browser.actions import NEEDS_BROWSER, SMALL_TARGETS, patch, shop, value_of, violations
 from tests.support.browser.chromium import Browser
-from tests.support.browser.switchboard import ON_OFF, SHOP, Switchboard, row, switch
+from tests.support.browser.shop import ON_OFF, SHOP
+from tests.support.browser.switchboard import Switchboard, row, switch
 from tools.bench.deadlines import Deadline
 
 pytestmark = NEEDS_BROWSER

@@ -11,7 +11,7 @@ from selenium.webdriver.common.keys import Keys
 
 from tests.lab.sandbox import Node, Sandbox
 from tests.support.browser.chromium import CHROMEDRIVER, CHROMIUM, Browser
-from tests.support.browser.switchboard import SCHEMA, SHOP
+from tests.support.browser.shop import SCHEMA, SHOP
 from tests.support.waiting import eventually
 
 NEEDS_BROWSER = [

@@ -1,4 +1,4 @@
-"""/v1/openapi.json is valid, lists every route, and matches a node's responses."""
+"""/v1/openapi.json has valid schemas, lists every route, and matches a node's responses."""
 
 import re
 from collections.abc import Iterator
@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Any, cast
 
 import jsonschema_rs
-import urllib3  # noqa: F401  # schemathesis imports it lazily, and its import binds a socket
 from twisted.internet.defer import fail, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -68,10 +67,7 @@ def send_request(
 
 
 class DocumentTests(SynchronousTestCase):
-    def test_it_is_openapi(self) -> None:
-        import schemathesis  # noqa: PLC0415  # slow, and otherwise each of pytest's workers would load it
-
-        schemathesis.openapi.from_dict(DOCUMENT).validate()
+    def test_its_schemas_are_valid(self) -> None:
         for name, schema in DOCUMENT["components"]["schemas"].items():
             assert jsonschema_rs.meta.is_valid({"$schema": "https://json-schema.org/draft/2020-12/schema", **schema}), (
                 name
