@@ -78,8 +78,8 @@ class TwistedWatch(FlagReader):
         *,
         reports: bool = False,
         cluster_names: ClusterNames | None = None,
-        addresses: Addresses | None = None,
         send_receipt: Callable[[str, Request, KeptPool], Awaitable[Outcome]] | None = None,
+        addresses: Addresses | None = None,
     ) -> None:
         super().__init__(select)
         self.generation: int | None = None
