@@ -28,7 +28,7 @@ def makeService(options: Options, reactor: Reactor = None) -> Node:
     config = options["config"]
     runtime = open_runtime(config, reactor)  # sockets, files, clocks and keys; the simulator has its own
 
-    # The database: one store, which the broadcaster keeps equal to those of the members that SWIM finds.
+    # The database: SWIM finds the other nodes, and the broadcaster keeps the store in sync with them.
     swim = make_gossip(config, runtime)  # membership, on a DatagramProtocol
     store = StoreService(config, runtime)  # the value and its generation
     isolation = ClusterIsolation(runtime, store.store, swim)  # keeps other clusters out
@@ -49,17 +49,17 @@ def service_tree(
 ) -> Node:
     """Return the MultiService. It stops its children one at a time, in an order that loses no write."""
     copies = [service for feature in features for service in feature.copies]
-    extras = [service for feature in features for service in feature.services]
+    services = [service for feature in features for service in feature.services]
     node = Node(parts.clock)
     node.parts = parts
-    node.add(store, *copies, parts.broadcaster, *extras, parts.snapshotter, *servers, parts.membership, *helpers)
+    node.add(store, *copies, parts.broadcaster, *services, parts.snapshotter, *servers, parts.membership, *helpers)
     node.stop_order = [
         parts.writer.close,  # nobody would receive a write after this node has left
         parts.snapshotter,  # before other members leave too, or the journal would forget them
         parts.membership,  # leave the cluster, so that no member declares this node failed
         parts.snapshotter.save_clocks,  # leaving advanced a Lamport clock
         parts.broadcaster,
-        *extras,  # before the servers, so that a client that waits for voters gets a response
+        *services,  # before the servers, so that a client that waits for voters gets a response
         *servers,  # this late because a client may have asked this node to leave
         parts.writer.when_idle,
         *copies,  # the value is final now, so --value-file gets the last one

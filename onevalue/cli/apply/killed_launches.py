@@ -15,7 +15,7 @@ from onevalue.cli.apply.audiences import respelled
 from onevalue.cli.apply.cluster import SetBy
 from onevalue.cli.apply.plan import Action, Policy, Step
 from onevalue.cli.apply.stale_base import is_from_pipeline
-from onevalue.cli.audit.past_writes import PastWrite, PastWrites
+from onevalue.cli.audit.past_writes import PastWrite, PastWrites, UnreadableHistoryError
 from onevalue.client.blocking.nodes import Nodes
 from onevalue.document.paths import ABSENT, Path, with_key, with_keys
 from onevalue.document.values import Value, is_same
@@ -26,24 +26,36 @@ from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within, value_at
 
 
-def killed_launches(nodes: Nodes, live: Value, steps: Sequence[Step], policy: Policy) -> dict[Path, SetBy]:
-    """Return the keys that must stay as they are, each with the write that killed the feature."""
+def killed_launches(
+    nodes: Nodes, live: Value, steps: Sequence[Step], policy: Policy
+) -> tuple[dict[Path, SetBy], list[Path]]:
+    """Return the keys that must stay as they are: the killed ones with their kills, and those with an unknown past."""
     changes = [step for step in steps if step.action is not Action.KEEP]
     wanted = with_keys(live, [(step.path, step.file) for step in changes])
     launches = _launches(live, wanted, [step for step in changes if not is_within(step.path, policy.overwrite)])
     past = PastWrites(nodes, launches.keys(), policy.at)
     kills = {}
+    unchecked: list[Path] = []
     for flag, flag_steps in launches.items():
-        writes = [*past.of(flag)]
-        for step in flag_steps:
-            found = _Key(step, live, wanted).launch_and_kill(writes)
-            if found is None:
-                continue
-            launch, kill = found
-            # A pipeline's first apply has no base, and so no mark. Unlike a promotion, it creates more than one flag.
-            may_be_first_apply = launch.is_creation and step.base is not ABSENT
-            if not may_be_first_apply or past.is_only_of(launch, flag):
-                kills[step.path] = SetBy(kill.author, kill.time, kill.message)
+        try:
+            kills.update(_kills_of(flag, [_Key(step, live, wanted) for step in flag_steps], past))
+        except UnreadableHistoryError:
+            unchecked += [step.path for step in flag_steps]
+    return kills, unchecked
+
+
+def _kills_of(flag: Path, keys: Iterable["_Key"], past: PastWrites) -> dict[Path, SetBy]:
+    writes = [*past.of(flag)]
+    kills = {}
+    for key in keys:
+        found = key.launch_and_kill(writes)
+        if found is None:
+            continue
+        launch, kill = found
+        # A pipeline's first apply has no base, and so no mark. Unlike a promotion, it creates more than one flag.
+        may_be_first_apply = launch.is_creation and key.step.base is not ABSENT
+        if not may_be_first_apply or past.is_only_of(launch, flag):
+            kills[key.step.path] = SetBy(kill.author, kill.time, kill.message)
     return kills
 
 

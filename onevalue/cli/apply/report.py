@@ -137,10 +137,12 @@ class ReviewedReport(Report):
 
     Attributes:
         killed_launches: the keys that stay because the file would relaunch a killed feature with them.
+        unchecked_launches: the keys that stay because their past is unknown. The command then fails.
     """
 
     review: Review
     killed_launches: Collection[Path]
+    unchecked_launches: Collection[Path]
 
 
 def _in_file(step: Step) -> str:

@@ -12,7 +12,6 @@ from math import inf
 from urllib.parse import urlencode
 
 from onevalue.cli.audit.from_history import entries_from_history
-from onevalue.cli.subcommand import CommandError
 from onevalue.client.blocking.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.caching import cached_property
@@ -29,6 +28,10 @@ LOOKUP_TIME_MAX_S = 10  # After this time, or LOOKUPS_MAX keys, `apply` uses the
 
 _NOT_WRITES = (Event.ACTION, Event.DISMISS, Event.LOST, Event.UNKNOWN)
 _SAME_WRITE_S = 0.001  # the entries of a write have one time, apart from rounding
+
+
+class UnreadableHistoryError(Exception):
+    """The audit trail may lack some writes, and the request for the history has failed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +85,7 @@ class PastWrite:
 class PastWrites:
     """The writes of the flags below `at`, as far as the cluster can tell.
 
-    A method raises CommandError if it needs the history, and cannot read it.
+    A method raises UnreadableHistoryError if it needs the history, and cannot read it.
     """
 
     def __init__(self, nodes: Nodes, flags: Collection[Path], at: Path) -> None:
@@ -136,15 +139,19 @@ class PastWrites:
         except (ClientError, RemoteProtocolError):
             return None
 
-    @cached_property
+    @property
     def _history(self) -> list[Document]:
+        if self._fetched_history is None:
+            raise UnreadableHistoryError
+        return self._fetched_history
+
+    @cached_property
+    def _fetched_history(self) -> list[Document] | None:
+        """A failure is cached too. The file may also have a kill switch, which must not wait once for each flag."""
         try:
             return [*entries_from_history(self._nodes, None, Query())]
-        except (ClientError, RemoteProtocolError) as error:
-            raise CommandError(
-                f"nothing was written, because the history that shows killed flags cannot be read: {error}."
-                " Repeat the command, or pass --overwrite with each flag that the file turns on"
-            ) from None
+        except (ClientError, RemoteProtocolError):
+            return None
 
     @cached_property
     def _history_by_flag(self) -> dict[Path, list[Document]]:

@@ -190,6 +190,17 @@ class WrittenTests(LaunchTestCase):
         assert self.value == OFF
         self.check_written(WALLET, "--overwrite", ".wallet")
 
+    def test_a_kill_switch_beside_a_launch_whose_past_is_unreadable(self):
+        commit = {"checkout": False, **WALLET}
+        self.script["GET /v1/audit"] = [json_response(500, {})]
+        self.script["GET /v1/history"] = [json_response(500, {})]
+        status, _, err = self.job(commit)
+        assert status == 1
+        assert self.value == {**OFF, "checkout": False}
+        assert "--overwrite .wallet" in err
+        self.script.clear()
+        self.check_written(commit)
+
     def test_a_conflict_that_the_kill_did_not_cause_remains(self):
         self.people("flag .nav 75%", "flag .nav 10%")
         assert self.job(HALF)[0] == 3
