@@ -23,7 +23,7 @@ def test_a_killed_flag_stays_off(seed):
 
 
 def test_the_checker_detects_an_apply_that_only_compares_values():
-    with patch.object(command, "killed_launches", return_value={}):
+    with patch.object(command, "killed_launches", return_value=({}, [])):
         assert "is on again" in first_violation()
 
 
