@@ -147,6 +147,18 @@ async def test_a_phone_turns_a_flag_off_until_monday_morning(sandbox, browser_in
 
 
 @pytest_twisted.ensureDeferred
+async def test_a_flag_that_is_kept_off_shows_no_end(sandbox, browser):
+    cluster = await Cluster.start(sandbox, "production", 1, {"wallet": on_for(percent=25)})
+    await cluster.write({"wallet": {"enabled": False}}, "message=INC-7&for=3600")
+    page = await cluster.visit(browser, "q=shop.wallet")
+    await page.shows(row(WALLET), "turns on in")
+    await page.press("[aria-label^='Keep off']")
+    await page.confirm("The value stays as it is")
+    await page.lacks("#temporary")
+    assert page.get(row(WALLET, ".why"), "textContent").endswith(": INC-7")
+
+
+@pytest_twisted.ensureDeferred
 async def test_the_list_tells_a_flag_at_zero_from_a_killed_flag(sandbox, browser):
     cluster = await Cluster.start(
         sandbox, "production", 1, {"wallet": on_for(percent=0), "wallet_2": on_for(percent=5)}

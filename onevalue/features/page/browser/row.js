@@ -5,7 +5,7 @@ import { JsonForm } from "./json_form.js";
 import { positionAfter } from "./override_labels.js";
 import { previewOf } from "./previews.js";
 import { linkTo } from "./route.js";
-import { ago, brief, capitalized, countdown, counted, quoted, sentence, withEndTime } from "./words.js";
+import { ago, brief, capitalized, countdown, counted, quoted, reasonOf, sentence } from "./words.js";
 
 const TYPING_PAUSE_MS = 250; // then the node validates what was typed
 const EXCEPTIONS_NAMED_MAX = 2;
@@ -76,7 +76,7 @@ export class Row {
     setIfChanged(this.description, "text", about.filter(Boolean).join(" · "));
     const { by, off_by: offBy } = data;
     // The reason for turning it off is shown once.
-    const message = by && by.time !== offBy?.time && withEndTime(by, now);
+    const message = by && by.time !== offBy?.time && reasonOf(by);
     const last = by && [by.author, ago(Math.max(0, now - by.time)), message].filter(Boolean).join(" · ");
     setIfChanged(this.last, "text", last ?? "");
     setIfChanged(this.last, "title", last);
@@ -245,7 +245,7 @@ function exceptionsOf({ exceptions = [], settings = [], title }) {
 
 function turnedOff(write, now) {
   const { author, time } = write;
-  const message = withEndTime(write, now);
+  const message = reasonOf(write);
   return `Turned off by ${author} ${ago(Math.max(0, now - time))}${message && `: ${message}`}`;
 }
 

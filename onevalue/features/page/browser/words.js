@@ -69,14 +69,18 @@ export function endTime(unixSeconds, nowSeconds) {
   return `${isToday ? "today" : day.replace(",", "")} at ${clock(unixSeconds, unixSeconds)}`;
 }
 
-const TTL_MARK = /\bfor ([\d.]+) (d|h|min|s)(?=\)$)/; // as in store/writing/kinds.py
+// The node ends a message with "(for 1 h)", or with "(.shop.nav for 1 h)" if only the TTL has changed.
+const TTL_MARK = /\((\.[^()]* )?for ([\d.]+) (d|h|min|s)\)$/; // as in store/validation/validator.py
 const UNIT_S = { d: 86400, h: 3600, min: 60, s: 1 };
 
 /** A write's message, in which the node's mark "(for 2403 min)" has become "(until Mon 4 Jan at 09:00)". */
 export function withEndTime({ message = "", time }, now) {
-  const until = (_, count, unit) => `until ${endTime(time + count * UNIT_S[unit], now)}`;
+  const until = (_, key, count, unit) => `(${key ?? ""}until ${endTime(time + count * UNIT_S[unit], now)})`;
   return message.replace(TTL_MARK, until).replace(/^\((until [^()]*)\)$/, "$1");
 }
+
+/** A write's message without that mark, for a key's row. Someone may have moved or removed the end since. */
+export const reasonOf = ({ message = "" }) => message.replace(TTL_MARK, "").trimEnd();
 
 const NAMED_MAX = 3; // hosts; more are only counted
 
