@@ -127,6 +127,19 @@ async def test_a_plain_switch_gets_trials_that_end_one_by_one(sandbox, browser):
 
 
 @pytest_twisted.ensureDeferred
+async def test_a_preview_does_not_move_the_form_above_it(sandbox, browser):
+    node, page = await sandbox.node("n1").start(), Switchboard(browser)
+    position = "return document.getElementById('new-who').getBoundingClientRect().top"
+    browser.open(node.url)
+    await page.click("#add-flag")
+    await page.shows("#change-diff", "Enter a name")
+    before = browser.script(position)
+    page.fill("#new-name", "shop.nav")
+    await page.shows("#change-diff", "for nobody yet")
+    assert browser.script(position) == before
+
+
+@pytest_twisted.ensureDeferred
 async def test_the_first_flag_replaces_the_initial_value(sandbox, browser):
     node, page = await sandbox.node("n1").start(), Switchboard(browser)
     browser.open(node.url)
