@@ -214,8 +214,13 @@ class Fleet:
             return up
         return [member for member in up if self._is_sampled(member.name)]
 
-    def _fresh_statuses(self, up: Sequence[Member], now: float) -> dict[str, HostStatus]:
+    def recent_statuses(self) -> dict[str, HostStatus]:
         """Return the recent responses of the other hosts that are up."""
+        if not self._responses:  # an idle fleet needs no scan of the members
+            return {}
+        return self._fresh_statuses(self.up(), self._seconds())
+
+    def _fresh_statuses(self, up: Sequence[Member], now: float) -> dict[str, HostStatus]:
         others = {member.name for member in up} - {self._membership.local_name}
         return {
             name: response.status

@@ -40,7 +40,7 @@ DEPARTED_SHOWN_MAX = 5
 LABEL_WIDTH = 9
 NEXT_LINE = "\n" + " " * LABEL_WIDTH  # continues the text of a label
 
-NOT_EXPOSED = "no port is open to other hosts without a key or token"
+NOT_EXPOSED = "no port of this node is open to other hosts without a key or token"
 HIDDEN_FROM_OFREP = "OFREP omits these keys, because they look like misplaced audiences. To serve one, rename it"
 PUBLIC_REFUSALS = {
     "clients_refused": "with the port full",

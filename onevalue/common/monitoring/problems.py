@@ -21,6 +21,6 @@ class Problem(NamedTuple):
 
 
 class SharedProblem(Problem):
-    """A problem that each member finds in the streams that they share, so that none reports it to the others."""
+    """A problem that each member finds in the data that they share, so that none reports it to the others."""
 
     __slots__ = ()

@@ -255,6 +255,7 @@ class FleetCountTests(FleetTestCase):
         state, more = self.write(), {"learning": False, "held_s": 1.0, "programs": tally}
         assert decode_host_status(encode_host_status(state, **more)).programs == tally
         report = Report(state.value_tag, ok=False, reason=long[:120])
+        more["digests"] = {"token-file": "none", "open": "yes"}
         full = encode_host_status(state, report=report, problem=long, warning=long, rollout="r" * 64, **more)
         assert len(full) <= RESPONSE_SIZE_MAX
         assert decode_host_status(full).programs.have == 59_999

@@ -275,6 +275,48 @@ class HealthTests(TokenTestCase):
         assert len(problems) == 3
         check_wording("\n".join(f"{each['text']}: {each['mend']}" for each in problems))
 
+    def test_a_node_that_other_hosts_can_write_at_fails_the_check(self):
+        for option in ("--http=0.0.0.0:8080", "--redis=0.0.0.0:6379"):
+            self.add_responding_members(n2=self.response_of(None, option))
+            status, out, _ = self.run_("status", "--check")
+            assert "anyone can write at n2" in out
+            assert status == 6
+
+    def test_the_open_node_reports_itself(self):
+        self.node = SecuredNode(access=Access(), options=["--http=0.0.0.0:8080"])
+        self.add_responding_members(n2=self.response_of(f"write {ADMIN}"))
+        assert "anyone can write at n1" in self.run_("status", "--check")[1]
+
+    def test_other_differences_are_warnings_until_a_token_exists(self):
+        self.add_responding_members(
+            n2=self.response_of(f"read {READER}\n# in another order\nwrite {ADMIN} root"),
+            n3=self.response_of(f"write {ADMIN}"),
+            n4=self.response_of(None),
+        )
+        assert self.run_("status", "--check")[0] == 0
+        check_wording("\n".join(f"{each['text']}: {each['mend']}" for each in self.warnings()))
+        assert self.node.health.advisory() == "", "every node would repeat it"
+
+    def test_a_node_that_sends_no_digest_is_unknown(self):
+        self.add_responding_members(n2={})
+        assert self.run_("status", "--check")[0] == 0
+        assert self.warnings() == []
+
+    def test_a_cluster_without_token_files_is_healthy(self):
+        self.node = SecuredNode(access=Access(), options=["--http=0.0.0.0:8080"])
+        self.add_responding_members(n2=self.response_of(None, "--http=0.0.0.0:8080"))
+        assert self.run_("status", "--check")[0] == 0
+        assert self.warnings() == []
+
+    def response_of(self, tokens, *options):
+        """Return what a node with this token file, or with none, adds to its status."""
+        access = Access(tokens and parse_tokens(tokens))
+        [digests] = web_node.WebNode(serves=False, access=access, options=options).health.digests
+        return {"digests": digests()}
+
+    def warnings(self):
+        return self.node.call(ADMIN, "GET /v1/fleet").json.get("warnings", [])
+
 
 class CopiedDirectoryTests(TokenTestCase):
     """A data directory that was last used by another node, perhaps of another cluster."""

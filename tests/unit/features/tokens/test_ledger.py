@@ -83,13 +83,12 @@ class SyncTests(SynchronousTestCase):
             self.other.replicator.ack_digest,
         )
 
-    def test_a_cluster_without_tokens_sends_nothing_more(self):
+    def test_a_cluster_without_tokens_replicates_nothing_more(self):
         self.one.peers.clear()
         self.one.call_member = lambda *_: self.fail("a call")
         self.exchange()
         assert self.one.replicator.ack_digest == self.one.store.current.digest.encode()
         assert b"digests" not in encode_sync_message(self.one.replicator.sync_message())
-        assert [each() for each in self.one.health.digests] == [{}]
 
     def test_a_failed_reconciliation_is_tried_again(self):
         self.other.registry.merge(grants([1]))
