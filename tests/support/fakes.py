@@ -64,6 +64,7 @@ class FakeMembership(Observable):
         self.local_name = local_name
         self.contact_s: float | None = None
         self.absent_hosts: dict[str, str] = {}
+        self.resolved_names: dict[str, list[Address]] = {}
         self.shared_names: dict[str, list[str]] = {}
         self.engine_figures = EngineFigures()
         self.reported_problem: str | None = None
@@ -106,7 +107,7 @@ class FakeMembership(Observable):
         return tuple(self.lost_members)
 
     def join_names(self) -> Mapping[str, Sequence[Address]]:
-        return {}
+        return self.resolved_names
 
     def absent(self) -> Mapping[str, str]:
         return self.absent_hosts

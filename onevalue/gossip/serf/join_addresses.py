@@ -19,7 +19,7 @@ or when the backoff reaches its maximum. After that, reconnect.py dials the lost
 DEPARTURE (dial-for-ever): Serf tries its join addresses once, at start (gossip-wire.md 4.9).
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address
@@ -102,6 +102,7 @@ class Dialler:
         peers: Mapping[str, Address] | None = None,
         *,
         rng: Rng,
+        is_alias: Callable[[Address], bool] = lambda _: False,
     ) -> None:
         """Create one target for each distinct join address.
 
@@ -109,12 +110,14 @@ class Dialler:
             own: this node's addresses, the advertised address first.
             peers: members of the last run with their addresses; any beyond TARGETS_MAX are ignored.
             rng: samples addresses, and decides whether this node refreshes a name.
+            is_alias: returns whether a DNS name that resolves to an address outside `own` means this node too.
 
         Raises:
             ConfigError: more than TARGETS_MAX targets.
         """
         self._settings = settings
         self._rng = rng
+        self._is_alias = is_alias
         self.own = tuple(own)
         self._targets = {text: _Target(settings.join_retry_min_s, is_name=_is_name(text)) for text in targets}
         if len(self._targets) > TARGETS_MAX:
@@ -169,6 +172,8 @@ class Dialler:
             return []
         target.found = tuple(addresses[:ADDRESSES_PER_TARGET_MAX])
         others = [address for address in dict.fromkeys(addresses) if address not in self.own]
+        if target.is_name:
+            others = [address for address in others if not self._is_alias(address)]
         target.is_self = not others
         members = [address for address in others if address in self._alive]
         if target.is_satisfied and members:

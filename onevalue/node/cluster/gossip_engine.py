@@ -1,5 +1,6 @@
 """Build a node's membership service: the built-in SWIM engine, or the client of a Serf agent."""
 
+from functools import partial
 from typing import NamedTuple
 
 from twisted.internet.endpoints import HostnameEndpoint
@@ -12,6 +13,7 @@ from onevalue.gossip.serf.join_addresses import Dialler
 from onevalue.gossip.serf.lamport import Clocks
 from onevalue.gossip.service import GossipService
 from onevalue.gossip.swim.members import to_bytes
+from onevalue.node.cluster.join_targets import is_single_node_at
 from onevalue.node.options.config import NodeConfig
 from onevalue.node.runtime import Runtime
 from onevalue.node.storage.snapshot import lost_members, peer_targets, remembered
@@ -49,11 +51,13 @@ def make_builtin_gossip(config: NodeConfig, runtime: Runtime) -> BuiltinGossip:
     serf = _serf(config, runtime)
     # Otherwise all nodes of a starting cluster would dial the same peers first.
     in_random_order = dict(runtime.rng.sample(list(peers.items()), len(peers)))
+    own = [config.advertise, config.bind]
+    is_alias = partial(is_single_node_at, config)
     service = GossipService(
         reactor=runtime.reactor,
         name=config.name,
         serf=serf,
-        dialler=Dialler(config.join, config.serf, [config.advertise, config.bind], in_random_order, rng=runtime.rng),
+        dialler=Dialler(config.join, config.serf, own, in_random_order, rng=runtime.rng, is_alias=is_alias),
         transport=runtime.transport,
         envelope=runtime.envelope,
         keep_keys=runtime.save_keys,

@@ -177,7 +177,7 @@ class ValueRoutes:
         if self.membership.problem() is not None:  # then the member list may be outdated
             return False
         others = (member for member in self.membership.members() if member.name != self.name)
-        return not self.health.expects_others and all(member.status is Status.LEFT for member in others)
+        return all(member.status is Status.LEFT for member in others) and not self.health.expects_others()
 
     # Writing ----------------------------------------------------------------------------------------------------------
 

@@ -55,6 +55,24 @@ class IsolatedTests(SynchronousTestCase):
         assert self.lone_node("127.0.0.1", "127.0.0.1:7947").health.isolated()
         assert self.lone_node("127.0.0.1", cluster_size=2).health.isolated()
 
+    def test_a_cluster_of_one_is_meant_to_be_alone_while_its_name_leads_to_it(self):
+        node = self.lone_node("localhost", cluster_size=1)
+        assert node.health.isolated(), "the name has not resolved yet"
+        node.membership.resolved_names = {"localhost": [("127.0.0.1", 7946)]}
+        assert node.health.isolated() is None
+        assert node.get("/v1/value?max_stale=5").status == 200
+        node.membership.resolved_names = {"localhost": [("127.0.0.1", 7946), ("127.0.0.1", 7947)]}
+        assert node.health.isolated()
+
+    def test_its_own_name_is_not_enough_without_a_cluster_size_of_one(self):
+        for size in (None, 2):
+            node = self.lone_node("localhost", cluster_size=size)
+            node.membership.resolved_names = {"localhost": [("127.0.0.1", 7946)]}
+            assert node.health.isolated()
+
+    def test_a_cluster_size_of_one_is_not_enough_with_another_join_address(self):
+        assert self.lone_node("127.0.0.1:7947", cluster_size=1).health.isolated()
+
     def test_a_learning_node_is_not_isolated(self):
         assert self.why(contact_s=None, learning=True) == ""
         assert self.why(Status.FAILED, contact_s=None, learning=True) == ""

@@ -47,6 +47,16 @@ class DiallerTests(SynchronousTestCase):
         self._attempt(dialler, "all.example", [], 1000.0)
         assert dialler.names() == {"all.example": (OWN, A, B)}
 
+    def test_a_name_that_leads_to_an_alias_of_this_node_is_not_dialled(self) -> None:
+        dialler = Dialler(["own.example"], SerfSettings(), [OWN], rng=Random(1), is_alias=lambda address: address == A)
+        assert self._attempt(dialler, "own.example", [OWN, A], 0.0) == []
+        assert dialler.leads_only_to_self
+        assert self._attempt(dialler, "own.example", [A, B], 1000.0) == [B]
+
+    def test_a_numeric_join_address_is_never_taken_for_an_alias(self) -> None:
+        dialler = Dialler(["10.0.0.2"], SerfSettings(), [OWN], rng=Random(1), is_alias=lambda _: True)
+        assert self._attempt(dialler, "10.0.0.2", [A], 0.0) == [A]
+
     def test_concurrent_dials_are_bounded(self) -> None:
         addresses = [f"n{index}" for index in range(ATTEMPTS_MAX + 2)]
         dialler = _dialler(*addresses)
