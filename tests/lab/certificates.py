@@ -63,6 +63,12 @@ class Authority:
         directory.mkdir(exist_ok=True)
         return cls(directory, name)
 
+    def cross_signed_by(self, other: "Authority", days: float = 1.0) -> bytes:
+        """Return a certificate by which an older root vouches for this one."""
+        name = self.file.stem
+        signed = _sign(name, self._key, other._certificate, other._key, authority=True, days=days)
+        return signed.public_bytes(Encoding.PEM)
+
     def pair(self, name: str, *addresses: str, days: float = 1.0, **more: Any) -> Pair:
         """Return a certificate for these addresses or host names that expires in `days`, which may be negative."""
         key = ec.generate_private_key(ec.SECP256R1())

@@ -13,7 +13,9 @@ export function trustedIn(path: string): string[] {
   const text = data.toString("latin1");
   if (text.startsWith(DER_START)) return [new X509Certificate(data).toString()];
   // PEM is ASCII, to which UTF-16 and UTF-32 only add zeros.
-  const certificates = text.replaceAll("\0", "").replace(/\r\n?/g, "\n").match(CERTIFICATE);
+  const lines = text.replaceAll("\0", "").split(/\r\n?|\n/);
+  const unindented = lines.map((line) => line.trim()).join("\n");
+  const certificates = unindented.match(CERTIFICATE);
   if (!certificates) throw new Error(`${path} contains no certificate`);
   return certificates;
 }

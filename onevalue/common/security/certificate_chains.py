@@ -24,10 +24,21 @@ def certification_path(chain: Chain, authorities: Chain = ()) -> list[x509.Certi
     return path
 
 
-def is_valid_at(chain: Chain, now: float) -> bool:
+def up_to_root(path: Chain, roots: Chain) -> Chain:
+    """Return the part of a certification path that a client with these roots checks. It stops at the first root."""
+    for length, certificate in enumerate(path, 1):
+        if certificate in roots:
+            return path[:length]
+        is_root_next = any(issuer in roots for issuer in path[length : length + 1])
+        if not is_root_next and any(_is_issued_by(certificate, root) for root in roots):
+            return path[:length]
+    return path
+
+
+def is_valid_at(path: Chain, now: float) -> bool:
     return all(
         certificate.not_valid_before_utc.timestamp() <= now < certificate.not_valid_after_utc.timestamp()
-        for certificate in certification_path(chain)
+        for certificate in path
     )
 
 

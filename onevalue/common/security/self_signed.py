@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from onevalue.common.security.certificate_chains import is_valid_for
+from onevalue.common.text.decoding import certificates_in
 
 COMMON_NAME = "onevalue"
 STANDARD_HOSTS = (COMMON_NAME, "localhost", "127.0.0.1", "::1")
@@ -49,12 +50,17 @@ def new_certificate(hosts: Iterable[str]) -> tuple[str, str]:
     return certificate.public_bytes(pem).decode(), private.decode()
 
 
-def hosts_missing_from(pem: bytes, hosts: Iterable[str]) -> list[str]:
+def hosts_missing_from(data: bytes, hosts: Iterable[str]) -> list[str]:
     """Return the hosts that a certificate does not cover. Raise ValueError if it is invalid."""
     try:
-        certificate = x509.load_pem_x509_certificate(pem)
+        certificate = x509.load_pem_x509_certificate(certificates_in(data).encode())
         certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
-    except (ValueError, x509.ExtensionNotFound):
+    except x509.ExtensionNotFound:
+        raise ValueError(
+            "has no subjectAltName, and most clients ignore the common name. Reissue it with each host in that"
+            " extension, as in subjectAltName=DNS:n1.flags.example"
+        ) from None
+    except ValueError:
         raise ValueError("is not a PEM certificate that lists hosts") from None
     return [host for host in hosts if not is_valid_for(certificate, str(_name_of(host).value))]
 

@@ -10,7 +10,7 @@ from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE, BOM_UTF32_BE, BOM_UTF32
 
 _BOM = "\ufeff"
 
-_CERTIFICATE = re.compile(r"-----BEGIN (?:\w+ )?CERTIFICATE-----.*?-----END (?:\w+ )?CERTIFICATE-----", re.DOTALL)
+_PEM_LINE_LENGTH = 64
 _DER = b"\x30\x82"  # the start of a DER certificate, as Windows exports it
 
 _ENCODINGS = (
@@ -47,8 +47,27 @@ def text_of(data: bytes, errors: str = "strict") -> str:
 
 def certificates_in(data: bytes) -> str:
     """Extract the certificates of a PEM or DER file as PEM; "" if there are none."""
-    if data.startswith(_DER):
-        text = b64encode(data).decode()
-        lines = "\n".join(text[at : at + 64] for at in range(0, len(text), 64))
-        return f"-----BEGIN CERTIFICATE-----\n{lines}\n-----END CERTIFICATE-----\n"
-    return "".join(f"{found[0]}\n" for found in _CERTIFICATE.finditer(text_of(data, "replace")))
+    if is_der(data):
+        return _pem_block("CERTIFICATE", b64encode(data).decode())
+    return "".join(pem_blocks(data, "CERTIFICATE"))
+
+
+def is_der(data: bytes) -> bool:
+    return data.startswith(_DER)
+
+
+def pem_blocks(data: bytes, kind: str) -> list[str]:
+    """Return the blocks of one kind in the form that OpenSSL writes. "PRIVATE KEY" also finds an "RSA PRIVATE KEY"."""
+    label = rf"(?:\w+ )?{kind}"
+    found = re.findall(rf"-----BEGIN ({label})-----(.*?)-----END {label}-----", ascii_of(data), re.DOTALL)
+    return [_pem_block(name, "".join(body.split())) for name, body in found]
+
+
+def ascii_of(data: bytes) -> str:
+    """Return the ASCII in any encoding, even if `cat` has joined several. UTF-16 and UTF-32 only add zeros to it."""
+    return data.replace(b"\0", b"").decode("ascii", "ignore")
+
+
+def _pem_block(label: str, body: str) -> str:
+    lines = "".join(f"{body[at : at + _PEM_LINE_LENGTH]}\n" for at in range(0, len(body), _PEM_LINE_LENGTH))
+    return f"-----BEGIN {label}-----\n{lines}-----END {label}-----\n"

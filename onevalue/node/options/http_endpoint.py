@@ -11,7 +11,6 @@ from contextlib import suppress
 from ipaddress import ip_address
 from typing import Any
 
-from OpenSSL import SSL, crypto
 from twisted.internet.endpoints import (
     AdoptedStreamServerEndpoint,
     SSL4ServerEndpoint,
@@ -20,6 +19,7 @@ from twisted.internet.endpoints import (
 )
 from twisted.internet.interfaces import IStreamServerEndpoint
 
+from onevalue.common.errors import ConfigError
 from onevalue.common.net.addresses import ANY_PORT, EVERYWHERE, LOOPBACK, HttpAddress, http_at, split_host_port
 from onevalue.common.types import HTTP_PORT_DEFAULT, port_number
 from onevalue.node.tls.served_certificates import ServedCertificate, ServedCertificates, TlsFiles
@@ -57,14 +57,10 @@ def read_http(text: str, default_port: int = HTTP_PORT_DEFAULT) -> HttpAddress:
     text = _BRACKETED_INTERFACE.sub(lambda match: quoteStringArgument(match[1]), text)
     try:
         endpoint = endpoint_of(None, text)  # only to validate it
+    except ConfigError as error:
+        raise ValueError(f"has an unusable certificate (certKey=) or key (privateKey=): {error}") from None
     except OSError as error:
         raise ValueError(f"cannot be used: {error.filename}: {error.strerror}") from None
-    except (SSL.Error, crypto.Error) as error:
-        *_, (_, _, why) = error.args[0]
-        raise ValueError(
-            f"has an unusable certificate (certKey=) or key (privateKey=): {why}. Both must be PEM, the key"
-            " without a passphrase"
-        ) from None
     except Exception as error:  # noqa: BLE001  # each endpoint type raises its own errors
         if text.startswith(_INHERITED) and isinstance(error, LookupError):
             raise ValueError(_why_missing(text)) from None
@@ -90,15 +86,19 @@ def everywhere(text: str) -> str:
 def endpoint_of(reactor: Any, description: str, served: ServedCertificates | None = None) -> IStreamServerEndpoint:
     """Return the endpoint for a strports description. A TLS endpoint sends the whole certificate chain.
 
-    `serverFromString` sends only the first certificate, unless `extraCertChain=` names a file with the others.
+    `serverFromString` would parse the files itself, prompt for a passphrase, and send only the first certificate.
 
     Args:
         served: the certificates that the node monitors and reloads. The endpoint's is added.
     """
-    endpoint: IStreamServerEndpoint = serverFromString(reactor, description)
-    arguments = _arguments(description)
-    if not isinstance(endpoint, SSL4ServerEndpoint):
+    if not description.startswith("ssl:"):
+        endpoint: IStreamServerEndpoint = serverFromString(reactor, description)
         return endpoint
+    arguments = _arguments(description)
+    if unknown := arguments.keys() - _POSITIONS:
+        raise ValueError(f"unknown argument {min(unknown)}=")
+    if "port" not in arguments:
+        raise ValueError("it has no port")
     certificate = ServedCertificate(tls_files_of(description))
     if served is not None:
         certificate = served.setdefault(certificate.files, certificate)

@@ -31,7 +31,7 @@ from onevalue.node.options.config import NodeConfig
 from onevalue.node.options.http_endpoint import tls_files_of
 from onevalue.node.reloading import Reloader
 from onevalue.node.runtime import Runtime
-from onevalue.node.tls.client_acceptance import why_clients_may_reject
+from onevalue.node.tls.client_acceptance import path_that_clients_check, why_clients_may_reject
 from onevalue.node.tls.rejections import TlsRejections
 from onevalue.node.tls.served_certificates import KeyPair, ServedCertificate, TlsFiles
 
@@ -135,7 +135,7 @@ class CertificateReloader(RepeatingService):
         if new and certification_path(new) == certification_path(old):
             return None
         now = self._runtime.wall_clock()
-        if not is_valid_at(new, now):
+        if not is_valid_at(self._checked_path(new), now):
             return self._not_loaded("it has expired, or is not valid yet", "check its dates and this host's clock")
         has_expired = any(expiry.expires <= now for expiry in self._expiries)
         if is_requested or (new and has_expired):
@@ -154,7 +154,7 @@ class CertificateReloader(RepeatingService):
         if lost := first_few(lost_names(old, new), NAMED_MAX):
             remedy = f"issue it again with all the old names, or reload the node if no client uses {lost} ({MANUAL})"
             return self._not_loaded(f"it does not list {lost}", remedy)
-        if not is_valid_at(new, now - SLOW_CLOCK_MAX_S):
+        if not is_valid_at(self._checked_path(new), now - SLOW_CLOCK_MAX_S):
             remedy = f"wait. It loads by itself {SLOW_CLOCK_MAX_S / 60:g} minutes after it became valid"
             return self._not_loaded("it is so new that a client with a slow clock would reject it", remedy)
         return None
@@ -166,6 +166,9 @@ class CertificateReloader(RepeatingService):
         if authorities.path == self._path or any(certificate in authorities.certificates for certificate in own):
             return ()
         return authorities.certificates
+
+    def _checked_path(self, chain: Chain, more_issuers: Chain = ()) -> Chain:
+        return path_that_clients_check(certification_path(chain, more_issuers), self._authorities_of_clients())
 
     def _not_loaded(self, why: str, remedy: str) -> Problem:
         return Problem(f"{self._node} still serves its old certificate, and {self._path} is waiting: {why}", remedy)
@@ -180,7 +183,7 @@ class CertificateReloader(RepeatingService):
 
     def _inspect(self) -> None:
         """Verify signatures and names once, since health checks must be cheap."""
-        path = certification_path(self._served.pair.chain, self._runtime.authorities.certificates)
+        path = self._checked_path(self._served.pair.chain, self._runtime.authorities.certificates)
         self._expiries = list(self._expiries_of(path))
         self._flaws = list(self._flaws_of(path))
 

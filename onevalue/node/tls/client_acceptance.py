@@ -7,12 +7,14 @@ unknown, so the renewal must pass under every trust store that the old certifica
 import ssl
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import lru_cache
 
+from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from OpenSSL import SSL
 
 from onevalue.client.blocking.trust import new_context
-from onevalue.common.security.certificate_chains import Chain, certification_path
+from onevalue.common.security.certificate_chains import Chain, certification_path, up_to_root
 from onevalue.node.tls.served_certificates import KeyPair
 
 ROUND_TRIPS_MAX = 4  # of a handshake
@@ -42,6 +44,32 @@ def why_clients_may_reject(old: KeyPair, new: KeyPair, authorities: Chain) -> st
 def why_rejected(server: SSL.Context, authorities: Chain | None) -> str | None:
     """Return None if a client that trusts these CAs, or else the platform's, accepts the server's chain."""
     return _rejection(server, _trusting(authorities))
+
+
+def path_that_clients_check(path: Chain, authorities: Chain) -> Chain:
+    """Cut a certification path at the first root of the platform. A public CA's bundle may go on to an expired root.
+
+    Args:
+        authorities: those of `--ca-file`. If the path ends with one of them, some clients may need all of it.
+    """
+    if len(path) <= 1 or path[-1] in authorities:
+        return path
+    try:
+        issuers = {certificate.issuer.public_bytes() for certificate in path}
+    except ValueError:  # a name that only OpenSSL parses
+        return path
+    roots = []
+    for der in _platform_roots(ssl.get_default_verify_paths()):
+        if any(issuer in der for issuer in issuers):  # some of the others are malformed
+            with suppress(ValueError, x509.InvalidVersion):
+                roots.append(x509.load_der_x509_certificate(der))
+    return up_to_root(path, roots)
+
+
+@lru_cache(1)
+def _platform_roots(_cache_key: object) -> list[bytes]:
+    """Return them in DER. They are loaded once, because that blocks for up to 60 ms."""
+    return ssl.create_default_context().get_ca_certs(binary_form=True)
 
 
 def _trust_stores(old: Chain, authorities: Chain) -> Iterator[ssl.SSLContext]:

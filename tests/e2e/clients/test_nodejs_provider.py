@@ -5,6 +5,7 @@ import subprocess
 from contextlib import ExitStack, closing, suppress
 from hashlib import sha256
 from pathlib import Path
+from textwrap import indent
 
 import pytest
 
@@ -65,6 +66,7 @@ def test_the_tests_of_the_package_pass(file, tmp_path):
 def test_a_script_reads_with_tls_and_a_token_and_otherwise_says_what_is_wrong(node, tmp_path):
     authority = Authority(tmp_path, "intermediate", Authority.new(tmp_path))  # clients need not have its root
     node.options += ["--http", authority.pair("n", node.host).endpoint(node.host, node.http_port)]
+    authority.file.write_text(indent(authority.file.read_text(), "  "))  # as when it is copied from YAML
     url = node.url.replace("http", "https")
     node.spawn()
     nodes = Nodes([url], WRITE, ca_file=str(authority.file))

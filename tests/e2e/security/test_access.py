@@ -221,7 +221,7 @@ async def test_an_unusable_file_gives_a_one_line_error(sandbox: Sandbox) -> None
     cases: Sequence[tuple[str, str, str]] = [
         ("--http", Pair(one.certificate, sandbox.directory / "none").endpoint("127.0.0.1", 8443), "No such file"),
         ("--http", Pair(one.key, one.key).endpoint("127.0.0.1", 8443), "certKey="),
-        ("--http", Pair(one.certificate, other.key).endpoint("127.0.0.1", 8443), "do not match"),
+        ("--http", Pair(one.certificate, other.key).endpoint("127.0.0.1", 8443), "does not match"),
         ("--ca-file", str(one.key), str(one.key)),
         ("--token-file", str(loose), f"chmod 600 {loose}"),
         ("--token-file", str(broken), "line 1"),

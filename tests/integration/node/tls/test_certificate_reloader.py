@@ -309,7 +309,7 @@ class CertificateMonitorTests(TestCase):
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.BestAvailableEncryption(b"x")
         )
         other = self.authority.pair("other").key.read_bytes()
-        for content, words in [(b"", "not valid PEM"), (other, "does not match"), (encrypted, "passphrase")]:
+        for content, words in [(b"", "no private key"), (other, "does not match"), (encrypted, "passphrase")]:
             self.files.key.write_bytes(content)
             self.monitor.reload()
             self.assert_warns(words)
@@ -335,6 +335,27 @@ class CertificateMonitorTests(TestCase):
         self.authorities.reload()
         self.monitor.reload()
         assert list(self.monitor.problems()) == []
+
+    def with_old_root(self, name: str, days: float) -> Pair:
+        """Return a public CA's bundle, which ends with an older root that signed the root of the platform."""
+        self.enterContext(patch.dict(os.environ, SSL_CERT_FILE=str(self.authority.file)))
+        old_root = Authority(self.directory, "old root")
+        pair = self.authority.pair(name, HOST)
+        with pair.certificate.open("ab") as file:
+            file.write(self.authority.cross_signed_by(old_root, days) + old_root.file.read_bytes())
+        return pair
+
+    async def test_what_follows_a_root_of_the_platform_may_have_expired(self) -> None:
+        await self.start(self.with_old_root("old", days=-1), knows_ca=False)
+        assert list(self.monitor.problems()) == []
+        await self.renew(self.with_old_root("new", days=-1))
+        self.assert_replaced()
+        assert len(self.served.pair.chain) == 3
+
+    async def test_what_follows_a_root_of_the_platform_counts_if_the_ca_file_needs_it(self) -> None:
+        await self.start(self.with_old_root("old", days=-1), ca_file=self.directory / "old root.pem")
+        [problem] = self.monitor.problems()
+        assert problem.text.startswith("the CA of")
 
     async def test_a_certificate_without_the_address_gets_a_warning(self) -> None:
         await self.start(self.authority.pair("old", "127.0.0.2"))

@@ -25,6 +25,7 @@ class CertificateTests(SynchronousTestCase):
             "notepad": text.encode("utf-8-sig"),
             "powershell": text.encode("utf-16"),
             "windows": text.replace("\n", "\r\n").encode("cp1252"),
+            "indented": text.replace("\n", "\n  ").encode(),
             "no last line end": text.rstrip().encode(),
         }
         for how, data in saved.items():

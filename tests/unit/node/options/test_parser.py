@@ -164,7 +164,7 @@ class HttpAccessTests(SynchronousTestCase):
             (one.certificate, self.directory, f"{self.directory}: Is a directory"),
             (one.key, one.key, "certificate (certKey=) or key (privateKey=)"),
             (one.certificate, one.certificate, "certificate (certKey=) or key (privateKey=)"),
-            (one.certificate, other.key, "keys do not match"),
+            (one.certificate, other.key, "does not match the key"),
         ]:
             with pytest.raises(usage.UsageError) as caught:
                 parse(f"--http={Pair(certificate, key).endpoint('127.0.0.1', 8443)}")
