@@ -85,7 +85,9 @@ def init_service(request: ServiceRequest, out: TextIO) -> None:
     texts = {files.tls_key: identity.key, files.certificate: identity.chain}
     if identity.ca is not None:
         texts[files.ca] = identity.ca
-    texts[files.drop_in] = _drop_in(request, key, has_ca=files.ca in texts)
+    settings = _service_section(request, key, has_ca=files.ca in texts)
+    is_drop_in_outdated = _has_text(files.drop_in, settings)  # as release 0.12 wrote it
+    texts[files.drop_in] = settings if is_drop_in_outdated else _unit_section() + settings
     for path, text in texts.items():
         if exists(path):
             _check_kept(path, text, is_public=path != files.tls_key)
@@ -98,8 +100,9 @@ def init_service(request: ServiceRequest, out: TextIO) -> None:
         made |= create_tokens(files, digests=True, read_token=True)
     for path, text in texts.items():
         made[path] = create(path, text, is_public=path != files.tls_key)
-    steps = _node_steps(request, [files.key, files.tokens, *texts])
-    print_report(made, steps | _client_steps(request, has_ca=files.ca in texts), out)
+    steps = _outdated_drop_in_step(files) if is_drop_in_outdated else {}
+    steps |= _node_steps(request, [files.key, files.tokens, *texts])
+    print_report(made, steps | _client_steps(request, identity), out)
 
 
 def _hosts_in(option: str, lists: Iterable[str]) -> list[str]:
@@ -143,7 +146,18 @@ def _identity_for(request: ServiceRequest, files: Files) -> "Identity":
     return Identity.self_signed(request.hosts)
 
 
-def _drop_in(request: ServiceRequest, key: bytes, *, has_ca: bool) -> str:
+def _installed_secrets() -> list[str]:
+    installed = Files.inside(SERVICE_DIRECTORY)
+    return [path.as_posix() for path in (installed.key, installed.tokens, installed.tls_key)]
+
+
+def _unit_section() -> str:
+    """Keep a node that lacks a secret from starting. The unit alone would run it without its key or tokens."""
+    assertions = "".join(f"AssertPathExists={path}\n" for path in _installed_secrets())
+    return f"[Unit]\n{assertions}\n"
+
+
+def _service_section(request: ServiceRequest, key: bytes, *, has_ca: bool) -> str:
     """Only the private key is a credential, so that a renewed certificate needs no restart."""
     from onevalue.node.options.config import HOST_NAMES_MAX  # noqa: PLC0415  # it loads Twisted
 
@@ -169,6 +183,13 @@ def _drop_in(request: ServiceRequest, key: bytes, *, has_ca: bool) -> str:
     for option, text in settings.items():
         lines.append("Environment=" + quote(f"{variable_of(option)}={text}"))
     return "\n".join(lines) + "\n"
+
+
+def _has_text(path: Path, text: str) -> bool:
+    try:
+        return path.read_bytes() == text.encode()
+    except OSError:
+        return False
 
 
 def _check_kept(path: Path, text: str, *, is_public: bool) -> None:
@@ -200,6 +221,14 @@ def _check_kept_tokens(files: Files) -> None:
             raise UsageError(f"{files.tokens} lacks the digest of {path.name}. {_START_AFRESH}")
 
 
+def _outdated_drop_in_step(files: Files) -> Steps:
+    step = (
+        f"The kept {files.drop_in.name} lets a node start without its key or tokens. For hosts that have it already,"
+        "\nsee docs/operations/upgrading.md. For new hosts, remove it, and run init again:"
+    )
+    return {step: [f"rm {quote(str(files.drop_in))}"]}
+
+
 def _node_steps(request: ServiceRequest, paths: Iterable[Path]) -> Steps:
     *secrets, drop_in = (path.relative_to(request.directory).as_posix() for path in paths)
     return {
@@ -207,24 +236,33 @@ def _node_steps(request: ServiceRequest, paths: Iterable[Path]) -> Steps:
             f"for host in {join(request.nodes)}; do",
             f"    tar -chC {quote(str(request.directory))} {join(secrets)} \\",
             f"        {drop_in} | ssh $host sudo tar -xkoC /etc",
+            f"    ssh $host sudo chmod 600 {join(_installed_secrets())}",  # tar from Windows sends them as 644
             "done",
         ],
+        "If a host has an old /etc/default/onevalue, remove its settings, because they override the new ones.\n"
         "Then install the package on each host, which starts the node:": ["sudo apt install ./onevalue_*.deb"],
         "Or, if a host has the package already:": ["sudo systemctl daemon-reload && sudo systemctl restart onevalue"],
     }
 
 
-def _client_steps(request: ServiceRequest, *, has_ca: bool) -> Steps:
+def _client_steps(request: ServiceRequest, identity: "Identity") -> Steps:
     files = Files.inside(request.directory.absolute())
     urls = ",".join(f"https://{host_of(node)}:8080" for node in request.nodes)
     shared = [f"export ONEVALUE_URL={quote(urls)}"]
-    if has_ca:
+    if not identity.is_trusted_by_system:
         shared.append(f"export ONEVALUE_CA_FILE={quote(str(files.ca))}")
 
     def with_token(path: Path) -> list[str]:
         return [*shared, f"export ONEVALUE_TOKEN=$(cat {quote(str(path))})"]
 
-    return {
+    steps = {
         "For the onevalue command, as the administrator:": with_token(files.admin_token),
         "For programs, which only read:": with_token(files.read_token),
     }
+    if identity.is_trusted_by_system and identity.ca is not None:
+        step = (
+            "This machine trusts the certificate's root. Only hosts that lack this root need its file.\n"
+            "They then trust no other, so they would reject a renewal from another root:"
+        )
+        steps[step] = [f"ONEVALUE_CA_FILE={quote(str(files.ca))}"]
+    return steps

@@ -9,19 +9,22 @@ from tempfile import TemporaryDirectory
 from textwrap import indent
 from unittest.mock import patch
 
+from cryptography import x509
 from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.serialization import pkcs7
 
 from onevalue.cli.init import service
 from onevalue.common.security.self_signed import hosts_missing_from
 from onevalue.common.security.tokens import Right, token_file
 from onevalue.node.options.config import HOST_NAMES_MAX
-from onevalue.node.tls.served_certificates import PEM_SIZE_MAX
+from onevalue.node.tls.pem_files import PEM_SIZE_MAX
 from tests.lab.certificates import Authority
 from tests.support.cli.command_in_memory import CommandTestCase
 from tests.support.manual.blocks import block
 
 NODES = "n1.flags.example,n2.flags.example,n3.flags.example"
 DROP_IN = "systemd/system/onevalue.service.d/production.conf"
+SECRETS = ["onevalue.key", "onevalue.tokens", "onevalue.tls-key"]
 
 
 class ServiceTestCase(CommandTestCase):
@@ -97,6 +100,27 @@ class ServiceTests(ServiceTestCase):
         assert self.init().partition("\n\n")[2] == first.partition("\n\n")[2]
         assert self.contents() == before
 
+    def test_the_service_requires_its_secrets(self):
+        self.init()
+        unit, _ = self.text(DROP_IN).split("[Service]")
+        assert re.findall(r"AssertPathExists=/etc/(.*)", unit) == SECRETS
+
+    def test_a_drop_in_of_release_0_12_is_kept_with_a_hint(self):
+        assert "rm " not in self.init()
+        _, heading, settings = self.text(DROP_IN).partition("[Service]")
+        (self.directory / DROP_IN).write_text(heading + settings)
+        before = self.contents()
+        assert f"rm {self.directory / DROP_IN}" in self.init()
+        assert self.contents() == before
+        assert "differs" in self.refusal("--cluster-name", "other")
+
+    def test_the_copy_step_makes_the_secrets_private(self):
+        [command] = re.findall(r"chmod 600 (.*)", self.init())
+        assert command.split() == [f"/etc/{name}" for name in SECRETS]
+
+    def test_it_says_what_overrides_the_settings(self):
+        assert "/etc/default/onevalue" in self.init()
+
     def test_a_second_run_with_other_nodes_points_to_the_manual(self):
         self.init()
         for join in ("n1.flags.example", f"{NODES},n4.flags.example"):
@@ -158,9 +182,40 @@ class OwnCertificateTests(ServiceTestCase):
         bundle.write_text("Bag Attributes\n".join(path.read_text() for path in parts), "utf-16", newline="\r\n")
         assert "made " not in self.init("--tls", bundle)
 
-    def test_a_public_ca_needs_no_file(self):
+    def make_root_public(self):
         self.environ["SSL_CERT_FILE"] = str(self.root.file)
         self.enterContext(patch.dict(real_environ, SSL_CERT_FILE=str(self.root.file)))
+
+    def test_a_public_root_is_copied_but_programs_are_not_limited_to_it(self):
+        self.make_root_public()
+        out = self.init("--tls", *self.files)
+        assert "export ONEVALUE_CA_FILE" not in out
+        assert "onevalue.crt onevalue.ca.pem" in out
+        assert f"ONEVALUE_CA_FILE={self.directory}/onevalue.ca.pem" in out
+        assert self.text("onevalue.ca.pem") == self.root.file.read_text()
+
+    def test_what_follows_a_public_root_may_have_expired(self):
+        self.make_root_public()
+        old_root = Authority(self.home, "old root")
+        with self.pair.certificate.open("ab") as file:
+            file.write(self.root.cross_signed_by(old_root, days=-1) + old_root.file.read_bytes())
+        assert "onevalue.ca.pem" not in self.init("--tls", self.pair.certificate, self.pair.key)
+        assert self.text("onevalue.crt") == self.pair.certificate.read_text()
+
+    def test_a_p7b_file_gets_the_command_that_converts_it(self):
+        chain = x509.load_pem_x509_certificates(self.pair.certificate.read_bytes())
+        pem = pkcs7.serialize_certificates(chain, serialization.Encoding.PEM)
+        der = pkcs7.serialize_certificates(chain, serialization.Encoding.DER)
+        for data, form in ((pem, "PEM"), (pem.replace(b"PKCS7", b"CERTIFICATE"), "PEM"), (der, "DER")):
+            self.pair.certificate.write_bytes(data)
+            assert f"openssl pkcs7 -print_certs -inform {form}" in self.refusal("--tls", *self.files)
+
+    def test_a_certificate_without_alternative_names_gets_the_remedy(self):
+        self.issuer.pair("nodes")
+        assert "Reissue it with" in self.refusal("--tls", *self.files)
+
+    def test_a_public_ca_needs_no_file(self):
+        self.make_root_public()
         assert "onevalue.ca.pem" not in self.init("--tls", self.pair.certificate, self.pair.key)
         assert "CA_FILE" not in self.settings()
 
