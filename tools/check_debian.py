@@ -12,7 +12,7 @@ from pathlib import Path
 
 from tests.lab.releases import DEBIAN_RELEASES, commit_of
 from tools.build_debian import CLONE, LOCK, make_reproducible, output, put
-from tools.check_production import check_production
+from tools.check_production import check_growth, check_production
 from tools.debian_hosts import BUILD, SPAWN, bare_copy, booted, expect, until, version_of
 from tools.debian_systems import CACHE, DEBIAN_12, DEBIAN_13, System
 
@@ -321,12 +321,13 @@ def main() -> None:
     for_12 = CLONE / output("env", UNCOMPRESSED, sys.executable, "tools/build_debian.py").strip()
     check_settings(released, for_12)
     check_system(DEBIAN_12, released[-1], for_12)
-    check_production(DEBIAN_12, for_12, has_own_certificate=False)
+    check_production(DEBIAN_12, released[-1], for_12, has_own_certificate=False)
+    check_growth(DEBIAN_12, for_12)
 
     for_13 = build_on(DEBIAN_13, CLONE, "current")
     before = build_on(DEBIAN_13, source_of(DEBIAN_RELEASES[-1]), "before")
     check_system(DEBIAN_13, before, for_13)
-    check_production(DEBIAN_13, for_13, has_own_certificate=True)
+    check_production(DEBIAN_13, before, for_13, has_own_certificate=True)
     check_system_upgrade(for_12, for_13)
     print("the node survives the upgrade from Debian 12 to 13")
 

@@ -1,11 +1,13 @@
 """Follow the production guide on fresh Debian hosts, with the real package, systemd, ssh and sudo.
 
-Then rotate the cluster's key, add a node and replace another, as docs/operations/rotation.md says.
+Then take each of the guide's files from a host, rotate the cluster's key, add a node and replace another, as
+docs/operations/rotation.md says. Also start with a single node, and grow to three.
 """
 
 import re
 import shutil
-from contextlib import ExitStack, closing
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 from tests.lab.network import Network
@@ -18,6 +20,9 @@ GUIDE = "guides/production.md"
 ROTATION = "operations/rotation.md"
 ADDRESSES = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3", "n4": "10.0.0.4", "laptop": "10.0.0.20"}
 FIRST_NODES = ("n1", "n2", "n3")
+SECRETS = ("/etc/onevalue.key", "/etc/onevalue.tokens", "/etc/onevalue.tls-key")
+CERTIFICATES = ("/etc/onevalue.crt", "/etc/onevalue.ca.pem")
+DROP_IN = "/etc/systemd/system/onevalue.service.d/production.conf"
 SSH_CONFIG = "StrictHostKeyChecking accept-new\nBatchMode yes\nLogLevel ERROR\n"
 
 
@@ -84,14 +89,16 @@ def commands_of(transcript: str) -> list[str]:
     return re.findall(r"(?m)^\$ (.*)", transcript)
 
 
-def start_cluster(site: Site, *, has_own_certificate: bool) -> None:
+def start_cluster(site: Site, *, has_own_certificate: bool) -> list[Host]:
     hosts = [site.new_host(name) for name in FIRST_NODES]
     if has_own_certificate:
         site.run(block("operations/security.md", "-out ca.pem") + block("operations/security.md", "/CN=nodes"))
         site.run(block(GUIDE, "--tls"))
     else:
         site.run(block(GUIDE, "--cluster-name production \\"))
+    site.run("chmod 644 production/onevalue.*")  # as tar from Windows sends them
     site.run(block(GUIDE, "for host in"))
+    expect(hosts[0].run("stat", "--format=%a", *SECRETS).split(), ["600"] * len(SECRETS), "modes of the secrets")
     for name in FIRST_NODES:
         site.install(name)
     site.define(block(GUIDE, "export ONEVALUE_URL"))
@@ -106,6 +113,57 @@ def start_cluster(site: Site, *, has_own_certificate: bool) -> None:
         is_stored = host.succeeds("grep", "-rqF", token, "/etc", "/root", "/var/lib/private", "/var/log")
         expect(is_stored, False, "a node stores the administrator's token")
         host.run("systemctl", "reload", "onevalue")
+    return hosts
+
+
+@contextmanager
+def restarted_without(host: Host, path: str) -> Iterator[None]:
+    host.run("systemctl", "stop", "onevalue")
+    host.run("mv", path, "/root/missing")
+    host.run("systemctl", "daemon-reload")
+    host.succeeds("systemctl", "start", "onevalue")
+    yield
+    host.run("mv", "/root/missing", path)
+    host.run("systemctl", "daemon-reload")
+    host.run("systemctl", "restart", "onevalue")
+
+
+def expect_no_start_without(host: Host, path: str) -> None:
+    with restarted_without(host, path):
+        expect(host.succeeds("systemctl", "is-active", "onevalue"), False, f"the node runs without {path}")
+        cause = re.compile(f"AssertPathExists={path} was not met|{path}.*: No such file")
+        status = "systemctl status --full --lines=20 onevalue || true"
+        until(lambda: cause.search(host.run("sh", "-c", status)) is not None, f"systemd's status names {path}")
+
+
+def check_missing_files(site: Site, host: Host, before: Path, current: Path) -> None:
+    """Check that a host that lacks one of the guide's files lets nobody in, also with the previous release's unit."""
+    for path in (*SECRETS, *CERTIFICATES):
+        expect_no_start_without(host, path)
+    with restarted_without(host, DROP_IN):
+        listening = {address.partition(":")[0] for address in host.listening_addresses() if not is_ssh(address)}
+        expect(listening, {"0100007F"}, "listening addresses without the drop-in")
+        site.wait_for("onevalue status --check", "not (yet )?healthy")
+
+    host.run("apt-get", "install", "--yes", "--allow-downgrades", copied_to(host, before))
+    site.wait_until_healthy(len(FIRST_NODES))
+    expect_no_start_without(host, "/etc/onevalue.tokens")
+    host.run("apt-get", "install", "--yes", copied_to(host, current))
+
+    host.run("sed", "-i.whole", "/^AssertPathExists=/d", DROP_IN)  # as release 0.12 wrote it
+    with restarted_without(host, "/etc/onevalue.tokens"):
+        site.wait_for("onevalue status --check", "not healthy.*anyone can write at n3")
+        host.run("mv", f"{DROP_IN}.whole", DROP_IN)
+    site.wait_until_healthy(len(FIRST_NODES))
+
+
+def is_ssh(address: str) -> bool:
+    return address.endswith(":0016")
+
+
+def copied_to(host: Host, package: Path) -> str:
+    shutil.copy(package, host.root / "srv")
+    return f"/srv/{package.name}"
 
 
 def start_program(site: Site) -> None:
@@ -140,19 +198,44 @@ def extend_certificate(site: Site) -> None:
     rotate(site, "change()")
 
 
-def start_node(site: Site, name: str) -> None:
+def start_node(site: Site, name: str, count: int) -> None:
     site.new_host(name)
     site.install(name)
     site.define(f"NEW_NODE={name}.flags.example")
     rotate(site, "tar -xC")
     expect(site.run("at $NEW_NODE get .shop.checkout"), "true\n", f"the switch on the new {name}")
-    site.wait_until_healthy(len(FIRST_NODES) + 1)
+    site.wait_until_healthy(count)
 
 
-def check_production(system: System, package: Path, *, has_own_certificate: bool) -> None:
+def check_growth(system: System, package: Path) -> None:
+    """Start one node that joins only its own name, deploy to it, and add two nodes."""
     with ExitStack() as cleanup:
         site = Site(system, package, cleanup)
-        start_cluster(site, has_own_certificate=has_own_certificate)
+        site.new_host("n1")
+        options = "--join n1.flags.example --host-names n2.flags.example,n3.flags.example"
+        printed = site.run(f"onevalue init --service --dir ~/production {options}")
+        site.run(printed[printed.index("for host in") : printed.index("done\n")] + "done")
+        site.install("n1")
+        site.define(block(ROTATION, "each()").removesuffix("onevalue members\n"))
+        site.define("NODES=n1.flags.example ONEVALUE_URL=https://n1.flags.example:8080")
+        site.define("export ONEVALUE_CA_FILE=~/production/onevalue.ca.pem")
+        site.wait_until_healthy(1)
+        site.run("""echo '{"shop": {"checkout": true}}' > flags.json && onevalue apply flags.json""")
+        for count, name in enumerate(("n2", "n3"), 2):
+            site.define(f"NEW_NODE={name}.flags.example")
+            rotate(site, "CLUSTER_SIZE")
+            site.define('NODES="$NODES $NEW_NODE"')
+            if name == "n2":
+                site.run("restart $FIRST")
+            start_node(site, name, count)
+    print(f"{system.codename}: a single node works, and grows to three")
+
+
+def check_production(system: System, before: Path, package: Path, *, has_own_certificate: bool) -> None:
+    with ExitStack() as cleanup:
+        site = Site(system, package, cleanup)
+        hosts = start_cluster(site, has_own_certificate=has_own_certificate)
+        check_missing_files(site, hosts[-1], before, package)
         start_program(site)
         check_kill_switch(site)
 
@@ -164,7 +247,7 @@ def check_production(system: System, package: Path, *, has_own_certificate: bool
             extend_certificate(site)
         site.define(block(ROTATION, "NEW_NODE=n4"))
         rotate(site, "CLUSTER_SIZE")
-        start_node(site, "n4")
-        start_node(site, "n2")
+        start_node(site, "n4", len(FIRST_NODES) + 1)
+        start_node(site, "n2", len(FIRST_NODES) + 1)
         check_kill_switch(site)
     print(f"{system.codename}: the production guide works, and a node can be added and replaced")
