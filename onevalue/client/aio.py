@@ -8,16 +8,20 @@ A cancelled write may still be applied.
 """
 
 import asyncio
+import concurrent.futures.thread  # noqa: F401  # its fork hook takes a lock that `to_thread` needs
 import os
 from collections.abc import Callable, Coroutine
 from functools import wraps
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
+from onevalue.client.blocking.fork_safety import wait_for_slow_calls_first
 from onevalue.client.blocking.nodes import Nodes, here
 from onevalue.client.blocking.watched_value import Watched
 
 _Arguments = ParamSpec("_Arguments")
 _Result = TypeVar("_Result")
+
+wait_for_slow_calls_first()
 
 
 def _in_thread(

@@ -5,7 +5,6 @@ modification time says when a process last knew it to be current.
 """
 
 import json
-import logging
 import os
 import stat
 import time
@@ -14,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from onevalue.client.blocking.log import LOG
 from onevalue.client.responses import decode
 from onevalue.client.streams.held_state import Held
 from onevalue.client.streams.patching import whole_reading
@@ -31,7 +31,6 @@ CURRENT_FOR_S = 600.0
 
 ABANDONED_AFTER_S = 3600.0  # the age at which the temporary file of a killed process is removed
 
-_LOG = logging.getLogger("onevalue")
 _MALFORMED = (AttributeError, LookupError, TypeError, ValueError, RecursionError, RemoteProtocolError)
 
 
@@ -73,9 +72,9 @@ class CacheFile:
         except FileNotFoundError:
             self._warn_of_other_files()
         except OSError as error:
-            _LOG.warning("ignoring the cache file %s: %s", self.path, error.strerror)
+            LOG.warning("ignoring the cache file %s: %s", self.path, error.strerror)
         except UnusableFileError as error:
-            _LOG.warning("ignoring the cache file %s: %s", self.path, error)
+            LOG.warning("ignoring the cache file %s: %s", self.path, error)
         return None
 
     def save(self, held: Held, current_at: float | None = None) -> None:
@@ -86,7 +85,7 @@ class CacheFile:
             failure = error.strerror or str(error)
             if failure != self._failure:
                 remedy = "A process that starts while no node responds will use an older value, or its defaults"
-                _LOG.warning("cannot write the cache file %s: %s. %s", self.path, failure, remedy)
+                LOG.warning("cannot write the cache file %s: %s. %s", self.path, failure, remedy)
             self._failure = failure
         else:
             self._failure = ""
@@ -192,7 +191,7 @@ class CacheFile:
     def _warn_of_other_files(self) -> None:
         if self._files_named("watch-", ".json"):
             urls = ", ".join(self._urls)
-            _LOG.warning(
+            LOG.warning(
                 "ignoring the cache files in %s: they were saved for other URLs than %s", self.path.parent, urls
             )
 

@@ -10,6 +10,7 @@ from contextlib import closing
 from typing import Any, cast
 from urllib.parse import urlsplit
 
+from onevalue.client.blocking.fork_safety import delaying_forks_briefly
 from onevalue.client.blocking.transports import Deadline, TlsTransport, Transport
 from onevalue.client.blocking.trust import context_for
 from onevalue.client.node_choice.addresses import LOOKUP_LIFETIME_S, URLS_MAX, Addresses
@@ -33,7 +34,9 @@ class NotNeededError(ConnectionAbortedError):
 def look_up(url: str, address: str | None = None) -> Sequence[Any]:
     """Return the results of `getaddrinfo` in the order to try. With an IP address, there is no lookup."""
     parts = urlsplit(url)
-    found = socket.getaddrinfo(address or parts.hostname, parts.port or PORTS[parts.scheme], type=socket.SOCK_STREAM)
+    port = parts.port or PORTS[parts.scheme]
+    with delaying_forks_briefly():
+        found = socket.getaddrinfo(address or parts.hostname, port, type=socket.SOCK_STREAM)
     if address is not None:
         return found
     if len(_LOOKUPS) >= URLS_MAX:

@@ -301,9 +301,9 @@ class Nodes:
 
     @staticmethod
     def _warn(text: str) -> None:
-        import logging  # noqa: PLC0415  # slow to import, and the CLI does not need it
+        from onevalue.client.blocking.log import LOG  # noqa: PLC0415  # slow to import, and the CLI does not need it
 
-        logging.getLogger("onevalue").warning("%s", text)
+        LOG.warning("%s", text)
 
     def _with_headers(self, request: Request) -> Request:
         authorization = {} if self.token is None else {"Authorization": f"Bearer {self.token}"}

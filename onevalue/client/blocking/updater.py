@@ -4,7 +4,6 @@ They hold no reference to the `Watched`, so that it can be collected. Observers 
 own, so that neither can delay an update.
 """
 
-import logging
 import math
 import os
 import secrets
@@ -16,6 +15,8 @@ from functools import partial
 from types import CoroutineType
 
 from onevalue.client.blocking.cache_file import REFRESH_INTERVAL_S, CacheFile
+from onevalue.client.blocking.fork_safety import delaying_forks_briefly
+from onevalue.client.blocking.log import LOG
 from onevalue.client.blocking.mover import Moved
 from onevalue.client.blocking.stream_attempt import Streams
 from onevalue.client.blocking.subscription import Disconnected, Received, Subscription
@@ -43,8 +44,6 @@ SAVED_BYTES_PER_S = 4 * 1024 * 1024
 
 OBSERVED_STATES_MAX = 64
 """The states that may wait for slow observers. The oldest are skipped."""
-
-_LOG = logging.getLogger("onevalue")
 
 
 @dataclass(frozen=True)
@@ -238,7 +237,7 @@ class Updater:
                 except Exception:  # noqa: BLE001  # logged, and the program keeps getting updates
                     if self._is_stopped:
                         return
-                    _LOG.exception("the watch failed unexpectedly, and reconnects")
+                    LOG.exception("the watch failed unexpectedly, and reconnects")
                     self._continue_offline("an internal error")
                     time.sleep(RESTART_PAUSE_S)
         finally:
@@ -268,7 +267,7 @@ class Updater:
                     self._received(event, follower)
                     is_streaming = follower.has_state
                 case Moved():
-                    _LOG.warning("%s", event.text)
+                    LOG.warning("%s", event.text)
                     if self._report_sender is not None:
                         self._report_sender.note_disconnection()
                 case Disconnected():
@@ -292,7 +291,7 @@ class Updater:
             self._continue_offline(str(event.trouble))
             return
         if self._is_offline:
-            _LOG.warning("reconnected to %s", event.url)  # at the level of the outage's message
+            LOG.warning("reconnected to %s", event.url)  # at the level of the outage's message
         self._is_offline = False
         # Log first: the value may crash the program as soon as it can be read.
         self._note_dropped(follower.dropped)
@@ -318,7 +317,7 @@ class Updater:
             self._has_tried_nodes = True
             self.send_initial()
         if self._setup.listeners:
-            self._observing.submit(partial(self._setup.listeners.send, outage))
+            self._observing.submit(partial(delaying_forks_briefly()(self._setup.listeners.send), outage))
 
     def _note_dropped(self, dropped: ForeignState | None) -> None:
         if dropped is None or dropped is self._dropped:
@@ -330,7 +329,7 @@ class Updater:
             cache.foreign_tag = dropped.held.reading.tag
             if dropped.held.is_cached:
                 what = f"the value in {cache.path}"
-        _LOG.warning("dropping %s: %s", what, dropped.reason)
+        LOG.warning("dropping %s: %s", what, dropped.reason)
 
     def _log_trouble(self, event: Received) -> None:
         """Log why the program does not read the node's state: at once if its file is why, else if it lasts."""
@@ -338,10 +337,10 @@ class Updater:
             self._logged_trouble = None
         elif self.copy.is_cached and self._setup.cache is not None:
             self._logged_trouble = event.trouble
-            _LOG.warning("starting from the cache file %s: %s", self._setup.cache.path, event.trouble)
+            LOG.warning("starting from the cache file %s: %s", self._setup.cache.path, event.trouble)
         elif event.lasting_trouble and self._logged_trouble is None:
             self._logged_trouble = event.trouble
-            _LOG.warning("%s", event.trouble)
+            LOG.warning("%s", event.trouble)
 
     def _save(self, held: Held, current_at: float | None = None) -> None:
         """Save a new state, or mark the saved one as current. The first read waits for the first save."""
@@ -381,7 +380,7 @@ class Updater:
         fallback = self._fallback()
         if fallback is not None:
             self._is_offline = True
-            _LOG.warning("no node has sent its value, continuing with %s: %s", fallback, reason)
+            LOG.warning("no node has sent its value, continuing with %s: %s", fallback, reason)
 
     def _fallback(self) -> str | None:
         copy = self.copy
@@ -417,9 +416,10 @@ class Updater:
 
 def call_observer(observer: Callable[[Reading], object], reading: Reading) -> None:
     try:
-        _call_synchronously(observer, reading)
+        with delaying_forks_briefly():  # it may print or log
+            _call_synchronously(observer, reading)
     except BaseException:  # noqa: BLE001  # even `sys.exit` in an observer must not end the notifications
-        _LOG.exception("an observer of the value failed")
+        LOG.exception("an observer of the value failed")
 
 
 def _call_synchronously(observer: Callable[[Reading], object], reading: Reading) -> None:
@@ -432,7 +432,7 @@ def _call_synchronously(observer: Callable[[Reading], object], reading: Reading)
 
 
 def _log_failure(error: Exception) -> None:
-    _LOG.error("a listener of the watch failed", exc_info=error)
+    LOG.error("a listener of the watch failed", exc_info=error)
 
 
 def _reason_with_advice(event: Disconnected) -> str:

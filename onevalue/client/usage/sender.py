@@ -1,18 +1,16 @@
 """The thread that sends the reports of `onevalue.watch()`. No check waits for it, and the exit at most a second."""
 
 import atexit
-import logging
 import os
 import queue
 import threading
 import time
 from collections.abc import Callable
 
+from onevalue.client.blocking.log import LOG
 from onevalue.client.blocking.threads import start_thread
 from onevalue.client.plans import Outcome, Request
 from onevalue.client.usage.reports import LAST_REPORT_TIME_MAX_S, PAUSE_S, Reports
-
-_LOG = logging.getLogger("onevalue")
 
 
 class ReportSender:
@@ -71,7 +69,7 @@ class ReportSender:
             if (request := build(time.monotonic())) is not None:
                 self._reports.note_outcome(self._send(url, request), time.monotonic())
         except Exception:  # noqa: BLE001  # a failed report affects nothing
-            _LOG.debug("cannot report the checked flags", exc_info=True)
+            LOG.debug("cannot report the checked flags", exc_info=True)
 
 
 _RUNNING: set[ReportSender] = set()

@@ -1,16 +1,26 @@
-"""Forks and calls to OpenSSL exclude each other. Each test forks in a process of its own."""
+"""Forks wait for the calls that take locks in C. Each test forks in a process of its own."""
 
 import subprocess
 import sys
 import threading
+from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from unittest import skipIf
 
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.client.blocking import fork_safety
-from tests.support.client.scripted_node import TIME_MAX_S, certified, raw_response, scripted_node
+from tests.support.client.scripted_node import (
+    STREAM_HEAD,
+    TIME_MAX_S,
+    certified,
+    event,
+    raw_response,
+    scripted_node,
+    state_json,
+)
 
 FORK_IN_EACH_CALL = """
 import os, queue, sys, threading
@@ -86,6 +96,130 @@ connection.recv(1)
 fork()
 """
 
+FORK_IN_A_SLOW_CALL = """
+import socket, onevalue
+
+fork_safety.SLOW_CALL_WAIT_MAX_S = 3600
+entered, forked, left = threading.Event(), threading.Event(), threading.Event()
+
+def slow_call(*_, **__):
+    if not entered.is_set():
+        entered.set()
+        forked.wait(0.2)
+        left.set()
+    return []
+
+def fork_meanwhile():
+    entered.wait()
+    if not os.fork():
+        print("after" if left.is_set() else "inside", flush=True)
+        os._exit(0)
+    forked.set()
+    os.wait()
+"""
+
+LOOKUP = """
+socket.getaddrinfo = slow_call
+onevalue.Nodes(["n1.example"]).watch().observe(id)
+fork_meanwhile()
+"""
+
+GEVENT = """
+import gevent.monkey
+gevent.monkey.patch_all()
+"""
+
+LOG_LINE = """
+import logging
+logging.lastResort.emit = slow_call
+onevalue.Nodes(sys.argv[1:]).watch({}).observe(id)
+fork_meanwhile()
+"""
+
+OBSERVER = """
+onevalue.Nodes(sys.argv[1:]).watch().observe(slow_call, initial=True)
+fork_meanwhile()
+"""
+
+DEAD_NAME_SERVER = """
+import queue, socket, time, onevalue
+
+lookups = queue.SimpleQueue()
+waits = queue.SimpleQueue()
+getaddrinfo = socket.getaddrinfo
+
+def resolve(host, *arguments, **options):
+    if host == "dead.example":
+        timed_out = threading.Event()
+        lookups.put(timed_out)
+        timed_out.wait()
+        raise socket.gaierror
+    return getaddrinfo("127.0.0.1", *arguments, **options)
+
+socket.getaddrinfo = resolve
+
+def begin_lookup():
+    thread = in_thread(onevalue.Nodes(["dead.example"]).get)
+    timed_out = lookups.get()
+    return lambda: timed_out.set() or thread.join()
+
+def fork_and_note_waits(number):
+    sys.setprofile(lambda _frame, _event, function: function is time.sleep and waits.put(number))
+    if not os.fork():
+        os._exit(0)
+    sys.setprofile(None)
+    os.wait()
+
+threading.excepthook = id
+"""
+
+SIXTEEN_FORKS = """
+fork_safety.SLOW_CALL_WAIT_MAX_S = 0.1
+fork_safety.SLOW_CALL_START_S = 0
+for number in range(16):
+    end_lookup = begin_lookup()
+    fork_and_note_waits(number)
+    end_lookup()
+while not waits.empty():
+    print(waits.get())
+"""
+
+CALLS_WITHOUT_A_GAP = """
+import contextlib, time
+
+fork_safety.SLOW_CALL_WAIT_MAX_S = 0.1
+entered = threading.Event()
+
+def overlap():
+    earlier = contextlib.ExitStack()
+    while True:
+        with earlier:
+            earlier = contextlib.ExitStack()
+            earlier.enter_context(fork_safety.delaying_forks_briefly())
+        entered.set()
+        time.sleep(0.001)
+
+in_thread(overlap)
+entered.wait()
+fork()
+"""
+
+SWITCH_DURING_THE_WAIT = """
+import asyncio
+from onevalue import aio
+
+fork_safety.SLOW_CALL_WAIT_MAX_S = 3600
+os.environ["ONEVALUE_URL"], os.environ["ONEVALUE_CA_FILE"] = sys.argv[1:]
+changes = iter(asyncio.run(aio.watch()))
+next(changes)
+begin_lookup()
+in_thread(fork_and_note_waits, 0)
+waits.get()
+asyncio.run(aio.set_enabled("checkout", False))
+print(next(changes).value, flush=True)
+os._exit(0)
+"""
+
 
 def lines_of(program, *arguments):
     command = [sys.executable, "-W", "ignore", "-c", program, *arguments]
@@ -111,6 +245,53 @@ class ForkTests(SynchronousTestCase):
 
     def test_a_signal_handler_can_wait_for_the_call_of_another_thread(self):
         assert lines_of(PRELUDE + "call(lambda: in_thread(call, lambda: print('called')).join())") == {"called"}
+
+
+@pytest.mark.thorough
+class SlowCallTests(SynchronousTestCase):
+    def test_a_fork_waits_for_a_lookup(self):
+        assert lines_of(PRELUDE + FORK_IN_A_SLOW_CALL + LOOKUP) == {"after"}
+
+    @skipIf(find_spec("gevent") is None, "needs gevent")
+    def test_a_fork_waits_for_the_lookup_of_a_greenlet(self):
+        assert lines_of(GEVENT + PRELUDE + FORK_IN_A_SLOW_CALL + LOOKUP) == {"after"}
+
+    def test_a_fork_waits_for_a_log_line(self):
+        node = self.enterContext(scripted_node(lambda link, _: link.sendall(raw_response(503, {}))))
+        assert lines_of(PRELUDE + FORK_IN_A_SLOW_CALL + LOG_LINE, node.url) == {"after"}
+
+    def test_a_fork_waits_for_an_observer(self):
+        node = self.enterContext(scripted_node(lambda link, _: link.sendall(STREAM_HEAD + event(1, 7))))
+        assert lines_of(PRELUDE + FORK_IN_A_SLOW_CALL + OBSERVER, node.url) == {"after"}
+
+    def test_an_observer_that_forks_does_not_wait_for_itself(self):
+        program = "fork_safety.SLOW_CALL_WAIT_MAX_S = 3600\nfork_safety.delaying_forks_briefly()(fork)()"
+        assert lines_of(PRELUDE + program) == {"the child can call"}
+
+    def test_a_fork_gives_up_on_calls_without_a_gap(self):
+        assert lines_of(PRELUDE + CALLS_WITHOUT_A_GAP) == {"the child can call"}
+
+    def test_only_the_first_of_16_forks_waits_for_a_dead_name_server(self):
+        assert lines_of(PRELUDE + DEAD_NAME_SERVER + SIXTEEN_FORKS) <= {"0"}
+
+    def test_a_fork_that_waits_for_a_lookup_delays_neither_a_switch_nor_a_stream(self):
+        switched = threading.Event()
+
+        def serve(link, request):
+            if request.startswith(b"GET /v1/watch"):
+                link.sendall(STREAM_HEAD + event(1, {"checkout": True}))
+                switched.wait(TIME_MAX_S)
+                link.sendall(event(2, {"checkout": False}))
+            elif request.startswith(b"GET"):
+                link.sendall(raw_response(200, state_json(1, {"checkout": True})))
+            else:
+                switched.set()
+                link.sendall(raw_response(200, state_json(2, {"checkout": False})))
+
+        tls, ca_file = certified(Path(self.enterContext(TemporaryDirectory())))
+        node = self.enterContext(scripted_node(serve, tls))
+        program = PRELUDE + DEAD_NAME_SERVER + SWITCH_DURING_THE_WAIT
+        assert lines_of(program, node.url, ca_file) == {"{'checkout': False}"}
 
 
 class HookTests(SynchronousTestCase):
