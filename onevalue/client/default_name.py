@@ -64,7 +64,7 @@ def this_command() -> list[str]:
             if isinstance(options.get(option), bytes | str):
                 return ["uwsgi", "--app", os.fsdecode(options[option])]
         return ["uwsgi"]
-    script, *arguments = sys.argv or [""]
+    script, *arguments = getattr(sys, "argv", None) or [""]  # an embedded interpreter may have none
     main = sys.modules.get("__main__")
     module = getattr(getattr(main, "__spec__", None), "name", "__main__")
     if script == "-m" and len(sys.orig_argv) > len(arguments):  # Python is still importing the module's package

@@ -96,6 +96,9 @@ class ProcessTests(SynchronousTestCase):
         (self.project / "pyproject.toml").write_bytes(b"\xff[")
         assert self.names("app.py") == ["shop/app.py"]
 
+    def test_an_embedded_interpreter_may_lack_its_arguments(self):
+        assert self.names("-c", f"import sys; del sys.argv\n{PRINT_NAME}") == ["python"]
+
     def test_variables_win(self):
         assert self.names("app.py", OTEL_SERVICE_NAME="traced") == ["traced"]
         assert self.names("app.py", OTEL_SERVICE_NAME="traced", ONEVALUE_PROGRAM="ours") == ["ours"]
