@@ -27,6 +27,9 @@ const SEARCH_PAUSE_JITTER_MS = 2000;
 const RECOVERY_INTERVAL_MS = 1500;
 const RECOVERY_TIME_MS = 10_000;
 
+/** A query that fails has measured the node's distance. If that calls for this much more time, it is repeated. */
+const FARTHER_RATIO = 1.5;
+
 const QUERY_TIME_MAX_MS = 2000;
 const OPENING_QUERY_TIME_MAX_MS = 1000; // shorter, because the program has no stream meanwhile
 const BLANK_QUERY_TIME_MAX_MS = 4000; // longer, because a blank node would only give the program its defaults
@@ -44,12 +47,21 @@ interface QueryTimes {
   quickMs?: number | undefined;
 }
 
+/** Gives a node the time that its distance calls for, and at least `minMs`. */
+async function quickQuery(nodes: Nodes, url: string, minMs: number, signal: AbortSignal) {
+  const ms = Math.max(minMs, nodes.responseTimeMs(url));
+  const answer = await nodes.query(url, ms, signal);
+  const neededMs = nodes.responseTimeMs(url);
+  if (answer || neededMs < FARTHER_RATIO * ms) return answer;
+  return nodes.query(url, neededMs, signal);
+}
+
 /** Queries these nodes in turn, and yields the responses. */
 async function* responsesOf(nodes: Nodes, urls: string[], { ms, quickMs }: QueryTimes, signal: AbortSignal) {
   const queue = [...urls];
   for (const [index, url] of queue.entries()) {
     const isQuick = quickMs !== undefined && index < urls.length - 1;
-    const answer = await nodes.query(url, isQuick ? quickMs : ms, signal);
+    const answer = await (isQuick ? quickQuery(nodes, url, quickMs, signal) : nodes.query(url, ms, signal));
     if (answer) yield { url, answer };
     else if (isQuick) queue.push(url);
   }

@@ -10,9 +10,9 @@ search queries the other URLs for their fitness, and the program moves its strea
 - The program then says farewell to the old node, which would otherwise take the move for an exit.
 """
 
+from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from itertools import chain
 from math import inf
 from typing import NamedTuple
 
@@ -49,6 +49,9 @@ For this many of them, the client expects only RECOVERY_INTERVAL_S. Quick search
 """
 
 RECOVERY_INTERVAL_S = 1.5
+
+FARTHER_RATIO = 1.5
+"""A query that times out has measured the node's distance. If that calls for this much more time, it is repeated."""
 
 QUERY_TIME_MAX_S = 2.0
 OPENING_QUERY_TIME_MAX_S = 1.0  # shorter, because the program has no stream meanwhile
@@ -165,18 +168,24 @@ class Search:
 class _SilenceSearch(Search):
     """Its first query goes to the silent node. Any sign of life from that node ends the search.
 
-    A node that misses a short query may only be busy, so it gets a full one after the others.
+    A node that misses a short query may be farther away than was known, and then gets a longer one at once. Otherwise
+    it may only be busy, so it gets a full one after the others.
     A node without a majority is the last resort, and gets a second query after all others. It may be the last survivor,
     at which the operator is about to throw a switch.
     """
 
-    def __init__(self, names: ClusterNames, url: str, ours: Fitness, queries: Iterable[Query]) -> None:
-        self._slow: list[Query] = []
-        super().__init__(names, url, ours, chain(queries, self._slow, self._last_resorts()))
+    def __init__(
+        self, names: ClusterNames, addresses: Addresses, url: str, ours: Fitness, queries: Iterable[Query]
+    ) -> None:
+        self._addresses = addresses
+        self._waiting = deque(queries)
+        super().__init__(names, url, ours, self._in_turn())
         self._outnumbered: list[Query] = []
         self._accepts_minority = False
 
-    def _last_resorts(self) -> Iterator[Query]:
+    def _in_turn(self) -> Iterator[Query]:
+        while self._waiting:
+            yield self._waiting.popleft()
         self._accepts_minority = True
         yield from self._outnumbered
 
@@ -187,11 +196,18 @@ class _SilenceSearch(Search):
         if query.url != self._url:
             has_timed_out = not isinstance(outcome, Response) and outcome.reason == TIMED_OUT
             if has_timed_out and query.time_s < QUERY_TIME_MAX_S:
-                self._slow.append(Query(query.url, QUERY_TIME_MAX_S))
+                self._repeat(query)
             return super().finds_better(query, outcome)
         if isinstance(outcome, Response) and outcome.status < 500:  # a proxy reports a dead node with 502 to 504
             self.is_needed = False
         return False
+
+    def _repeat(self, query: Query) -> None:
+        time_s = self._addresses.response_time_s(query.url)
+        if time_s >= FARTHER_RATIO * query.time_s:
+            self._waiting.appendleft(Query(query.url, time_s))
+        else:
+            self._waiting.append(Query(query.url, QUERY_TIME_MAX_S))
 
     def _settles_for(self, query: Query, /) -> bool:
         if not self._accepts_minority:
@@ -284,12 +300,13 @@ class MoveTriggers:
         ours = Fitness(can_write=True, has_majority=False, has_document=False)
         if reading is not None:
             ours = replace(ours, has_document=reading.state.count > 0, founded=founded_of(reading))
-        return _SilenceSearch(self._names, self._url, ours, queries)
+        return _SilenceSearch(self._names, self._addresses, self._url, ours, queries)
 
     def _queries_after_silence(self) -> list[Query]:
         """The first search is quick, because the next URL may be silent too. If it fails, the nodes may be busy."""
         if self._pause_s or self._recovery_left:
             return [Query(self._url, RESPONSE_TIME_MAX_S), *self._queries]
-        time_s = self._addresses.response_time_s(self._url)
+        own_s = self._addresses.response_time_s(self._url)  # also the best guess for a URL of unknown distance
         *earlier, last = self._queries
-        return [Query(self._url, time_s), *(Query(query.url, time_s) for query in earlier), last]
+        quick = [Query(query.url, max(own_s, self._addresses.response_time_s(query.url))) for query in earlier]
+        return [Query(self._url, own_s), *quick, last]

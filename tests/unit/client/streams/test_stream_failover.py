@@ -19,7 +19,7 @@ from tests.support.client.fitness import (
     covering_state,
     cursors_of,
 )
-from tests.support.client.scripted_node import event
+from tests.support.client.scripted_node import event, state_json
 from tests.support.client.three_urls import URLS, ThreeUrlsTestCase
 
 RETRY = b"retry: %d\n\n" % RETRY_MS
@@ -316,6 +316,26 @@ class SilenceTests(ThreeUrlsTestCase):
         self.net.advance(4 * round_trip_s)
         self.respond(GOOD)
         assert set(self.attempts) == {81}
+
+    def test_a_farther_node_has_time_for_its_own_round_trips(self):
+        self.client.get().addErrback(lambda _: None)
+        self.net.refuse()
+        self.net.advance(0.15)
+        self.net.accept().respond(200, state_json(1, "first"))
+        self.freeze()
+        self.net.pump([0.01] * 45)
+        self.respond(GOOD)
+        self.stream(covering_state(2, "new"))
+        assert self.warnings == [f"moved to {URLS[1]}, because {URLS[0]} does not respond"]
+
+    def test_a_node_that_proves_to_be_far_is_queried_again_before_the_next(self):
+        self.freeze()
+        self.net.advance(0.15)
+        self.ignore_query()
+        self.net.pump([0.01] * 45)
+        self.respond(GOOD)
+        self.stream(covering_state(2, "new"))
+        assert self.warnings == [f"moved to {URLS[1]}, because {URLS[0]} does not respond"]
 
     def test_the_error_of_its_proxy_is_no_response(self):
         self.net.advance(LONGEST_SILENCE_S)
