@@ -190,6 +190,7 @@ class Fleet:
             held[self.holds(member)].append(member.name)
         stage = self._store.current.stage
         fresh = self._fresh_statuses(up, now)
+        responsive = {name: status for name, status in fresh.items() if not self._has_stalled(name)}
         return Hosts(
             have=len(held[True]),
             behind=held[False],
@@ -201,8 +202,8 @@ class Fleet:
             absent=self._membership.absent(),
             namesakes=self._membership.namesakes(),
             failing=self._failing(asked),
-            stuck={name: status.problem for name, status in fresh.items() if status.problem},
-            warnings={name: status.warning for name, status in fresh.items() if status.warning},
+            stuck={name: status.problem for name, status in responsive.items() if status.problem},
+            warnings={name: status.warning for name, status in responsive.items() if status.warning},
             in_stage=0 if stage is None else len(stage.on),
             cluster_size=self.cluster_size,
             unasked=len(up) - len(asked),
@@ -228,6 +229,11 @@ class Fleet:
             if name in others and now - response.at < RESPONSE_AGE_MAX_S
         }
 
+    def _has_stalled(self, name: str) -> bool:
+        """Return whether a host has become suspect since its last response. Its problems may have passed meanwhile."""
+        response = self._responses.get(name)
+        return response is not None and response.at < self.unresponsive_since_s(name) < inf
+
     def _of_ours(self, missing: Mapping[str, float | None]) -> dict[str, float | None]:
         """Drop the members that are not OneValue nodes."""
         if not missing:  # the usual case needs no scan of the members
@@ -239,7 +245,7 @@ class Fleet:
         failing = {}
         for member in members:
             why = self.why_failed(member.name)
-            if why is not None:
+            if why is not None and not self._has_stalled(member.name):
                 failing[member.name] = why
         return failing
 
@@ -253,6 +259,8 @@ class Fleet:
             if response is None or member.name == self._membership.local_name:
                 continue
             programs = response.status.programs
+            if programs.overdue and self._has_stalled(member.name):
+                continue
             is_asked = len(up) <= ALL_POLLED_MAX or member.name in self.sample or programs.overdue or programs.missing
             if is_asked and now - response.at < RESPONSE_AGE_MAX_S:
                 responses[member.name] = response

@@ -6,6 +6,7 @@ from onevalue.health.checks import LocalHealth, evaluate
 from onevalue.health.fleet import ALL_POLLED_MAX, FOLLOWING_S, RESPONSE_AGE_MAX_S, RESPONSES_KEPT_MAX
 from onevalue.health.node_status import HostStatus
 from onevalue.programs.reports.records import Report
+from onevalue.programs.tally import Tally
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.fakes import make_member
@@ -98,6 +99,32 @@ class HostsTests(FleetTestCase):
         self.receive("n2", self.store.current, problem="it is full")
         self.membership.set_members(make_member("n1"), make_member("n2", status=Status.FAILED, http="http:8080"))
         assert self.fleet.hosts().stuck == {}
+
+    def suspect_n2(self):
+        self.set_peers("n1", "n3", n2=make_member("n2", suspect=True, http="http:8080"))
+
+    def test_a_stalled_host_is_only_reported_as_not_responding(self):
+        failure = Report(self.store.current.value_tag, ok=False)
+        self.receive(
+            "n2", self.store.current, report=failure, problem="it is full", warning="program shop is 14 s behind"
+        )
+        self.receive("n3", self.store.current)
+        self.clock.advance(1.0)
+        self.suspect_n2()
+        problems = evaluate(LocalHealth(), self.fleet.hosts()).problems
+        assert [problem.text for problem in problems] == ["n2 is not responding, and may be down"]
+
+    def test_the_overdue_programs_of_a_stalled_host_are_unknown(self):
+        self.receive("n2", self.store.current, programs=Tally(connected=1, overdue=1, behind_s=14.0))
+        self.clock.advance(1.0)
+        self.suspect_n2()
+        assert self.fleet.program_responses() == {}
+
+    def test_a_suspect_that_responds_keeps_its_problems(self):
+        self.suspect_n2()
+        self.clock.advance(1.0)
+        self.receive("n2", self.store.current, problem="it is full")
+        assert self.fleet.hosts().stuck == {"n2": "it is full"}
 
     def test_a_program_failure_counts_while_its_value_is_current(self):
         self.receive(
