@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 from treq.client import HTTPClient
 from twisted.internet.defer import Deferred, DeferredList, TimeoutError, fail  # noqa: A004  # Twisted's own
 from twisted.internet.error import ConnectError, ConnectingCancelledError, ConnectionClosed, DNSLookupError
-from twisted.internet.task import Cooperator
+from twisted.internet.task import Cooperator, deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 from twisted.web.client import (
@@ -271,6 +271,10 @@ class Client:
             outcome = _response_of(response, content)
             if pool is not None:
                 pool.close_unless_kept(response)
+            if url.startswith("https:"):
+                # The reactor's shutdown may be waiting for this response. It would then close the connection while
+                # Twisted's TLS layer is still reading from it.
+                await deferLater(self._reactor, 0)
         except (ConnectError, DNSLookupError) as error:
             outcome = NotSent(str(error))
         except _LOST as error:

@@ -138,6 +138,7 @@ class _AfterHandshake:
 
     def connect(self, protocolFactory: Any) -> Deferred[Any]:
         factory: Any = WrappingFactory(protocolFactory)
+        factory.noisy = False
         factory.protocol = lambda *arguments: _Handshake(*arguments, check_name=self._check_name)
         connected: Deferred[Any] = self._endpoint.connect(factory)
         connected.addCallback(lambda handshake: handshake.done)

@@ -3,6 +3,8 @@
 import json
 import shutil
 import socket
+import subprocess
+import sys
 import tempfile
 from pathlib import Path
 from types import SimpleNamespace
@@ -13,7 +15,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.ssl import Certificate, CertificateOptions, optionsForClientTLS
 from twisted.internet.threads import deferToThread
-from twisted.trial.unittest import TestCase
+from twisted.trial.unittest import SynchronousTestCase, TestCase
 from twisted.web.client import BrowserLikePolicyForHTTPS
 from twisted.web.resource import Resource
 from twisted.web.server import Site
@@ -24,10 +26,39 @@ from onevalue.client.blocking.stream_attempt import Attempt
 from onevalue.client.plans import Request
 from onevalue.node.options.http_endpoint import endpoint_of
 from tests.lab.certificates import Authority, Pair
-from tests.support.client.scripted_node import Loopback, state_json
+from tests.support.client.scripted_node import (
+    STREAM_HEAD,
+    TIME_MAX_S,
+    Loopback,
+    certified,
+    event,
+    raw_response,
+    scripted_node,
+    state_json,
+)
 
 HOST = "127.0.0.1"
 TLS_HANDSHAKE = b"\x16"
+
+EXITING_PROGRAM = """
+import sys
+from pathlib import Path
+from twisted.internet.ssl import Certificate
+from twisted.internet.task import react
+from twisted.logger import globalLogBeginner, textFileLogObserver
+from twisted.web.client import BrowserLikePolicyForHTTPS
+from onevalue.client import Client
+
+async def main(reactor, url, ca_file):
+    client = Client(reactor, [url], tls=BrowserLikePolicyForHTTPS(Certificate.loadPEM(Path(ca_file).read_bytes())))
+    flags = client.watch()
+    await flags.ready()
+    flags.enabled("checkout", default=False)
+    reactor.addSystemEventTrigger("before", "shutdown", client.patch, {"checkout": False})
+
+globalLogBeginner.beginLoggingTo([textFileLogObserver(sys.stdout)], redirectStandardIO=False)
+react(main, sys.argv[1:])
+"""
 
 
 class Node(Resource):
@@ -167,3 +198,20 @@ class TlsTests(TestCase):
             assert (await self.client(url, creator=creator).get()).value == 7
         with pytest.raises(UnreachableError):
             await self.client(nameless, creator=optionsForClientTLS("n1.example", self.trusted)).get()
+
+
+@pytest.mark.thorough
+class LogTests(SynchronousTestCase):
+    def test_a_program_whose_exit_waits_for_responses_logs_nothing_of_its_connections(self) -> None:
+        def serve(link, request):
+            if request.startswith(b"GET /v1/watch"):
+                link.sendall(STREAM_HEAD + event(1, {"checkout": True}))
+            else:
+                link.sendall(raw_response(200, state_json(2, {"checkout": False})))
+            link.recv(1)
+
+        tls, ca_file = certified(Path(self.enterContext(tempfile.TemporaryDirectory())))
+        node = self.enterContext(scripted_node(serve, tls))
+        command = [sys.executable, "-c", EXITING_PROGRAM, node.url, ca_file]
+        log = subprocess.check_output(command, text=True, timeout=TIME_MAX_S)
+        assert [line.partition("] ")[2] for line in log.splitlines()] == ["Main loop terminated."]
