@@ -295,7 +295,7 @@ def _hint_for(error: ClientError, options: argparse.Namespace) -> str:
         named = options.url or [os.environ.get("ONEVALUE_URL", "")]
         was_closed = CLOSED in error.failures or RESET in error.failures
         if not any(named) and not was_closed:
-            return ". Start a node with `onevalue run`, or specify another with --url"
+            return ". Set ONEVALUE_URL to your cluster's nodes, or pass --url. To start a new, empty node: onevalue run"
         if any(re.fullmatch(r"http://[^:/]+/?", url) for url in named):
             return ". http:// without a port means port 80, but nodes listen on 8080: omit the http://"
         if any(url.startswith("https:") for url in named) and TIMED_OUT in error.failures:

@@ -36,6 +36,7 @@ class NotSent:
     """Outcome: the connection failed, so the node did not receive the request."""
 
     reason: str
+    is_refused: bool = field(default=False, compare=False)  # nothing listens at the port
 
 
 @dataclass(frozen=True)

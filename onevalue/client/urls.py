@@ -43,6 +43,12 @@ def _http(node: str) -> str:
     return f"http://{host}" if re.search(r":[^]:]*$", host) else f"http://{host}:{DEFAULT_PORT}"
 
 
+def port_note(url: str) -> str:
+    """Return a suffix such as " (port 443)" for an error; "" if the URL shows its port."""
+    parts = urlsplit(url)
+    return "" if parts.port else f" (port {PORTS[parts.scheme]})"
+
+
 def missing_scheme_warning(nodes: Sequence[str]) -> str | None:
     """Warn of a list such as `https://a:8080,b:8080`, whose author probably meant the scheme for all nodes."""
     bare = [node for node in nodes if "://" not in node]

@@ -181,7 +181,7 @@ def _exchange(
         transport = connect(url, deadline, ca_file, addresses)
     except (OSError, ValueError) as error:  # ValueError: invalid host name
         forget_lookup(url)
-        return NotSent(reason_of(error))
+        return NotSent(reason_of(error), is_refused=isinstance(error, ConnectionRefusedError))
     return _exchange_on(transport, deadline, url, request, ca_file, kept)
 
 

@@ -19,6 +19,7 @@ from onevalue.client.streams.moves import MoveTriggers, asking_for_fitness
 from onevalue.client.streams.receipts import Receipts
 from onevalue.client.streams.reconnection import Reconnection, failure_pauses, hedge_delays
 from onevalue.client.streams.sse import EVENTS
+from onevalue.client.urls import port_note
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.types import Rng
 
@@ -213,6 +214,8 @@ def _disconnected(url: str, error: Exception) -> Disconnected:
         raise error
     if isinstance(error, ClientError) and not isinstance(error, RemoteProtocolError):
         return Disconnected(url, str(error), error if (error.status or 0) < 500 else None)
+    if isinstance(error, ConnectionRefusedError):
+        return Disconnected(url, reason_of(error) + port_note(url))
     return Disconnected(url, reason_of(error))
 
 

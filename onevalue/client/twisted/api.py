@@ -16,6 +16,7 @@ from io import BytesIO
 from typing import Any, TypeVar
 
 from treq.client import HTTPClient
+from twisted.internet import error as twisted_error
 from twisted.internet.defer import Deferred, DeferredList, TimeoutError, fail  # noqa: A004  # Twisted's own
 from twisted.internet.error import ConnectError, ConnectingCancelledError, ConnectionClosed, DNSLookupError
 from twisted.internet.task import Cooperator, deferLater
@@ -276,7 +277,7 @@ class Client:
                 # Twisted's TLS layer is still reading from it.
                 await deferLater(self._reactor, 0)
         except (ConnectError, DNSLookupError) as error:
-            outcome = NotSent(str(error))
+            outcome = NotSent(str(error), is_refused=isinstance(error, twisted_error.ConnectionRefusedError))
         except _LOST as error:
             outcome = Lost(_reason(error))
         if pool is not None and pool.is_reused:  # no address was tried

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any
 
+from twisted.internet import error as twisted_error
 from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
@@ -30,6 +31,7 @@ from onevalue.client.twisted.mover import Mover, OpenStream, Supervisor
 from onevalue.client.twisted.observer import Observer
 from onevalue.client.twisted.report_sender import ReportSender
 from onevalue.client.twisted.stream import Stream
+from onevalue.client.urls import port_note
 from onevalue.client.usage.reports import Reports
 from onevalue.common.caching import cached_property
 from onevalue.common.protocol.usage_report import Declaration
@@ -308,4 +310,5 @@ class TwistedWatch(FlagReader):
 
 
 def _described(url: str, error: BaseException) -> str:
-    return f"{url}: {error_text(error)}"
+    note = port_note(url) if isinstance(error, twisted_error.ConnectionRefusedError) else ""
+    return f"{url}: {error_text(error)}{note}"

@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 
 from onevalue.client.plans import NotSent, Outcome, Plan, Request, exchange
 from onevalue.client.responses import Reading, Response, explanation, is_from_node, problem_of, reading_of
+from onevalue.client.urls import port_note
 from onevalue.common.errors import OutcomeOpenError, RemoteProtocolError, UnreachableError
 from onevalue.common.protocol.tags import TAG
 from onevalue.common.types import Generation
@@ -152,7 +153,12 @@ def unreachable(tried: Sequence[tuple[str, Outcome]]) -> UnreachableError:
 
 
 def reasons(tried: Sequence[tuple[str, Outcome]]) -> str:
-    return "; ".join(f"{url}: {reason_of(outcome)}" for url, outcome in tried)
+    return "; ".join(_described(url, outcome) for url, outcome in tried)
+
+
+def _described(url: str, failure: Outcome) -> str:
+    note = port_note(url) if isinstance(failure, NotSent) and failure.is_refused else ""
+    return f"{url}: {reason_of(failure)}{note}"
 
 
 def reason_of(failure: Outcome) -> str:

@@ -2,11 +2,12 @@
 
 import asyncio
 import os
+import socket
 from unittest import mock
 
 from twisted.internet.defer import execute
 
-from onevalue import UnreachableError, aio
+from onevalue import Nodes, UnreachableError, aio
 from tests.support.client.blocking_client import BlockingClientTestCase, stream_of, wait_until
 from tools.loopback import refusing_port
 
@@ -21,6 +22,25 @@ class AdviceTests(BlockingClientTestCase):
         flags = self.watch(f"127.0.0.1:{refusing_port()}", default={})
         assert flags.enabled("checkout", default=True)
         assert "is unknown, because no node" in self.take_log()[-1]
+
+    def refuse_all_ports(self):
+        refusing = socket.getaddrinfo("127.0.0.1", refusing_port(), type=socket.SOCK_STREAM)
+        self.patch(socket, "getaddrinfo", lambda *_, **__: refusing)
+
+    def test_a_refused_connection_names_the_port_that_its_url_lacks(self):
+        self.refuse_all_ports()
+        nodes = Nodes(["https://n1.example", "https://n2.example:8080"])
+        error = self.failureResultOf(execute(nodes.get), UnreachableError).value
+        first, second = str(error).split("; ")
+        assert first == "https://n1.example: Connection refused (port 443)"
+        assert second == "https://n2.example:8080: Connection refused"
+        assert error.failures == ["Connection refused"] * 2
+
+    def test_a_watch_names_that_port_too(self):
+        self.refuse_all_ports()
+        flags = self.watch("https://n1.example", default={})
+        assert flags.value == {}
+        assert "Connection refused (port 443)" in self.take_log()[-1]
 
     def test_an_async_observer_gets_an_error_with_the_loop_to_write(self):
         async def observer(_reading):

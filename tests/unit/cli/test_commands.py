@@ -164,7 +164,7 @@ class ConnectionOptionTests(CommandTestCase):
         assert self.run_("get") == (1, "", message)
 
     def test_an_unreachable_default_node_gets_a_hint(self) -> None:
-        advice = ". Start a node with `onevalue run`, or specify another with --url"
+        advice = ". Set ONEVALUE_URL to your cluster's nodes, or pass --url. To start a new, empty node: onevalue run"
         for arguments, hint in ((), advice), (("--url", URL), ""):
             self.script["GET /v1/value"] = [NotSent("Connection refused")]
             assert self.run_("get", *arguments) == (1, "", f"onevalue: {URL}: Connection refused{hint}\n")

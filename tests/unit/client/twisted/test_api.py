@@ -254,3 +254,19 @@ class WriteFailoverTests(ClientTestCase):
                 assert self.successResultOf(setting).generation == 5
             else:
                 assert self.failure(setting, kind).document == {"written": state_json(5, 1)}
+
+
+class RefusedPortTests(ClientTestCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.client = Client(self.net, ["http://10.0.0.1"])
+
+    def test_an_error_names_the_port_that_its_url_lacks(self) -> None:
+        getting = self.client.get()
+        self.net.refuse()
+        assert str(self.failure(getting, UnreachableError)).endswith(" (port 80)")
+
+    def test_a_watch_names_it_too(self) -> None:
+        watched = self.client.watch()
+        self.net.refuse()
+        assert str(watched.trouble).endswith(" (port 80)")
