@@ -78,6 +78,7 @@ class Fleet:
         self._absences = Absences()
         self._responses: dict[str, LastResponse] = {}
         self._since_s = -inf  # when the current state arrived
+        self._polled_s = -inf  # when the last full poll began
         store.observe(self._changed)
         membership.observe_members(self._members_changed)
 
@@ -110,6 +111,10 @@ class Fleet:
         if before is not None or len(self._responses) < RESPONSES_KEPT_MAX:
             self._responses[name] = LastResponse(status, generation, at, since)
             self.responded.send(name, self._responses[name])
+
+    def note_full_poll(self, sent_s: float) -> None:
+        """Record that every host has had enough time to respond to the query that was sent at `sent_s`."""
+        self._polled_s = sent_s
 
     def last_response(self, name: str) -> LastResponse | None:
         return self._responses.get(name)
@@ -185,12 +190,14 @@ class Fleet:
         now = self._seconds()
         up = self.up()
         asked = self._asked(up)
+        fresh = self._fresh_statuses(up, now)
+        # The problems of a stalled host may have passed. It counts as silent instead, so that it never seems healthy.
+        outdated = {name for name, status in fresh.items() if self._has_stalled(name) and self._complains(name, status)}
+        current = {name: status for name, status in fresh.items() if name not in outdated}
         held: dict[bool | None, list[str]] = {True: [], False: [], None: []}
         for member in asked:
-            held[self.holds(member)].append(member.name)
+            held[None if member.name in outdated else self.holds(member)].append(member.name)
         stage = self._store.current.stage
-        fresh = self._fresh_statuses(up, now)
-        responsive = {name: status for name, status in fresh.items() if not self._has_stalled(name)}
         return Hosts(
             have=len(held[True]),
             behind=held[False],
@@ -201,9 +208,9 @@ class Fleet:
             left=self._of_ours(self._absences.missing(now, Status.LEFT)),
             absent=self._membership.absent(),
             namesakes=self._membership.namesakes(),
-            failing=self._failing(asked),
-            stuck={name: status.problem for name, status in responsive.items() if status.problem},
-            warnings={name: status.warning for name, status in responsive.items() if status.warning},
+            failing=self._failing([member for member in asked if member.name not in outdated]),
+            stuck={name: status.problem for name, status in current.items() if status.problem},
+            warnings={name: status.warning for name, status in current.items() if status.warning},
             in_stage=0 if stage is None else len(stage.on),
             cluster_size=self.cluster_size,
             unasked=len(up) - len(asked),
@@ -230,9 +237,12 @@ class Fleet:
         }
 
     def _has_stalled(self, name: str) -> bool:
-        """Return whether a host has become suspect since its last response. Its problems may have passed meanwhile."""
-        response = self._responses.get(name)
-        return response is not None and response.at < self.unresponsive_since_s(name) < inf
+        """Return whether a host has missed a poll or become suspect since its last response."""
+        responded_s = self._responses[name].at
+        return responded_s < self._polled_s or responded_s < self.unresponsive_since_s(name) < inf
+
+    def _complains(self, name: str, status: HostStatus) -> bool:
+        return bool(status.problem or status.warning) or self.why_failed(name) is not None
 
     def _of_ours(self, missing: Mapping[str, float | None]) -> dict[str, float | None]:
         """Drop the members that are not OneValue nodes."""
@@ -245,7 +255,7 @@ class Fleet:
         failing = {}
         for member in members:
             why = self.why_failed(member.name)
-            if why is not None and not self._has_stalled(member.name):
+            if why is not None:
                 failing[member.name] = why
         return failing
 

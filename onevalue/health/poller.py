@@ -22,6 +22,7 @@ from onevalue.store.store import Store
 
 RESPONSE_TIME_MAX_S = 1.0
 REFRESH_TIME_MAX_S = 0.2
+STALLED_AFTER_S = 0.5  # a healthy host may miss a shorter poll
 
 PAUSE_MIN_S = 0.02
 """The first pause before lagging hosts are polled again, enough for a healthy fleet to converge. Each pause doubles."""
@@ -131,15 +132,19 @@ class FleetPoller:
         return sample
 
     def _send(self, request: QueryRequest) -> Deferred[None]:
-        return maybeDeferred(self._membership.query, request).addCallback(self._record).addErrback(self._failed)
+        queried = maybeDeferred(self._membership.query, request)
+        return queried.addCallback(self._record, request, self._clock.seconds()).addErrback(self._failed)
 
-    def _record(self, result: QueryResult) -> None:
+    def _record(self, result: QueryResult, request: QueryRequest, sent_s: float) -> None:
         membership = self._membership
         for (name, payload), at in zip(result.answers, result.times, strict=True):
             status = decode_host_status(payload)
             if status is not None:
                 trip_s = (membership.rtt_s(membership.local_name, name) or 0.0) / 2
                 self._fleet.record(name, status, at, trip_s)
+        is_for_all = request.name == EVENT_NAME and not request.nodes
+        if is_for_all and (request.timeout_s or 0.0) >= STALLED_AFTER_S:
+            self._fleet.note_full_poll(sent_s)
 
     def _failed(self, failure: Failure) -> None:
         if failure.check(CancelledError, LocalProtocolError) is None:  # e.g. too many concurrent queries

@@ -9,7 +9,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import BusyError
 from onevalue.common.membership.members import QueryResult
+from onevalue.health.checks import LocalHealth, evaluate
 from onevalue.health.fleet import ALL_POLLED_MAX
+from onevalue.health.node_status import HostStatus
 from onevalue.health.poller import NAMES_SIZE_MAX
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -84,6 +86,20 @@ class PollerTests(SynchronousTestCase):
         self.successResultOf(settling)
         assert self.node.fleet.hosts().silent == ["n3"]
         assert self.membership.queries[-1].expected == 2, "the last poll does not wait for n3"
+
+    def problems_after_n2_has_missed_a_poll(self, time_max_s):
+        tag = self.node.store.current.tag
+        self.node.fleet.record("n2", HostStatus(tag, warning="program shop is 14 s behind"), self.clock.seconds())
+        self.clock.advance(5.0)
+        self.respond(n3=tag)
+        self.successResultOf(self.poller.ask(time_max_s))
+        return [problem.text for problem in evaluate(LocalHealth(), self.node.fleet.hosts()).problems]
+
+    def test_a_host_that_misses_a_poll_is_neither_quoted_nor_healthy(self):
+        assert self.problems_after_n2_has_missed_a_poll(1.0) == ["n2 has not reported its state"]
+
+    def test_a_poll_that_ends_early_proves_nothing(self):
+        assert self.problems_after_n2_has_missed_a_poll(0.1) == ["program shop is 14 s behind"]
 
     def test_concurrent_callers_share_a_query(self):
         ended = []
