@@ -77,8 +77,8 @@ class Fleet:
         self._report = report
         self._absences = Absences()
         self._responses: dict[str, LastResponse] = {}
+        self._missed_poll: set[str] = set()  # the hosts that have done so since their last response
         self._since_s = -inf  # when the current state arrived
-        self._polled_s = -inf  # when the last full poll began
         store.observe(self._changed)
         membership.observe_members(self._members_changed)
 
@@ -110,11 +110,12 @@ class Fleet:
             since = before.since if since is None else min(since, before.since)
         if before is not None or len(self._responses) < RESPONSES_KEPT_MAX:
             self._responses[name] = LastResponse(status, generation, at, since)
+            self._missed_poll.discard(name)
             self.responded.send(name, self._responses[name])
 
-    def note_full_poll(self, sent_s: float) -> None:
-        """Record that every host has had enough time to respond to the query that was sent at `sent_s`."""
-        self._polled_s = sent_s
+    def note_full_poll(self, responders: set[str]) -> None:
+        """Record that only these hosts have responded, although every host has had enough time."""
+        self._missed_poll = self._responses.keys() - responders
 
     def last_response(self, name: str) -> LastResponse | None:
         return self._responses.get(name)
@@ -238,8 +239,7 @@ class Fleet:
 
     def _has_stalled(self, name: str) -> bool:
         """Return whether a host has missed a poll or become suspect since its last response."""
-        responded_s = self._responses[name].at
-        return responded_s < self._polled_s or responded_s < self.unresponsive_since_s(name) < inf
+        return name in self._missed_poll or self._responses[name].at < self.unresponsive_since_s(name) < inf
 
     def _complains(self, name: str, status: HostStatus) -> bool:
         return bool(status.problem or status.warning) or self.why_failed(name) is not None

@@ -133,9 +133,9 @@ class FleetPoller:
 
     def _send(self, request: QueryRequest) -> Deferred[None]:
         queried = maybeDeferred(self._membership.query, request)
-        return queried.addCallback(self._record, request, self._clock.seconds()).addErrback(self._failed)
+        return queried.addCallback(self._record, request).addErrback(self._failed)
 
-    def _record(self, result: QueryResult, request: QueryRequest, sent_s: float) -> None:
+    def _record(self, result: QueryResult, request: QueryRequest) -> None:
         membership = self._membership
         for (name, payload), at in zip(result.answers, result.times, strict=True):
             status = decode_host_status(payload)
@@ -144,7 +144,7 @@ class FleetPoller:
                 self._fleet.record(name, status, at, trip_s)
         is_for_all = request.name == EVENT_NAME and not request.nodes
         if is_for_all and (request.timeout_s or 0.0) >= STALLED_AFTER_S:
-            self._fleet.note_full_poll(sent_s)
+            self._fleet.note_full_poll({name for name, _ in result.answers})
 
     def _failed(self, failure: Failure) -> None:
         if failure.check(CancelledError, LocalProtocolError) is None:  # e.g. too many concurrent queries
