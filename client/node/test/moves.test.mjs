@@ -27,7 +27,9 @@ async function search(measured) {
       },
     };
     const program = { request: () => ({}), facts: () => undefined };
-    new Mover(nodes, { url: "first", receivedMs: 0 }, program, ended.signal).noteAnnouncement('{"fast_heartbeat_s":0}');
+    new Mover(nodes, { url: "first", receivedMs: 0 }, program, ended.signal).noteAnnouncement(
+      '{"fast_heartbeat_s":0}',
+    );
   });
   clearInterval(keepAlive);
   return { queried, chosen };
