@@ -36,7 +36,7 @@ class NotSent:
     """Outcome: the connection failed, so the node did not receive the request."""
 
     reason: str
-    is_refused: bool = field(default=False, compare=False)  # nothing listens at the port
+    port_note: str = field(default="", compare=False)  # follows the reason in a message; see `urls.port_note`
 
 
 @dataclass(frozen=True)

@@ -46,7 +46,9 @@ def _http(node: str) -> str:
 def port_note(url: str) -> str:
     """Return a suffix such as " (port 443)" for an error; "" if the URL shows its port."""
     parts = urlsplit(url)
-    return "" if parts.port else f" (port {PORTS[parts.scheme]})"
+    if parts.port or parts.scheme not in PORTS:
+        return ""
+    return f" (port {PORTS[parts.scheme]})"
 
 
 def missing_scheme_warning(nodes: Sequence[str]) -> str | None:

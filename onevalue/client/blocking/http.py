@@ -33,7 +33,7 @@ from onevalue.client.node_choice.addresses import URLS_MAX
 from onevalue.client.plans import CLOSED, RESET, TIMED_OUT, TRUNCATED, Lost, NotSent, Outcome, Request, is_disconnect
 from onevalue.client.responses import RESPONSE_SIZE_MAX, Response
 from onevalue.client.streams.sse import SILENCE_MAX_S
-from onevalue.client.urls import PORTS
+from onevalue.client.urls import PORTS, port_note
 from onevalue.common.protocol.fitness import FITNESS_HEADER, parse_fitness
 from onevalue.common.protocol.keep_open import KEEP_OPEN
 from onevalue.common.protocol.usage_report import USAGE_PATH
@@ -181,7 +181,7 @@ def _exchange(
         transport = connect(url, deadline, ca_file, addresses)
     except (OSError, ValueError) as error:  # ValueError: invalid host name
         forget_lookup(url)
-        return NotSent(reason_of(error), is_refused=isinstance(error, ConnectionRefusedError))
+        return NotSent(reason_of(error), port_note(url) if isinstance(error, ConnectionRefusedError) else "")
     return _exchange_on(transport, deadline, url, request, ca_file, kept)
 
 

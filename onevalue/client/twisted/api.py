@@ -45,6 +45,7 @@ from onevalue.client.twisted.kept_pool import KeptPool
 from onevalue.client.twisted.resolving import Resolve, SharedLookups, in_order
 from onevalue.client.twisted.tls import Endpoints, SystemTrust
 from onevalue.client.twisted.watched_value import TwistedWatch
+from onevalue.client.urls import port_note
 from onevalue.client.writes.findings_log import FindingsLog
 from onevalue.client.writes.request import value_write
 from onevalue.client.writes.set_enabled import NodesTarget, check_arguments, set_enabled
@@ -277,7 +278,8 @@ class Client:
                 # Twisted's TLS layer is still reading from it.
                 await deferLater(self._reactor, 0)
         except (ConnectError, DNSLookupError) as error:
-            outcome = NotSent(str(error), is_refused=isinstance(error, twisted_error.ConnectionRefusedError))
+            is_refused = isinstance(error, twisted_error.ConnectionRefusedError)
+            outcome = NotSent(str(error), port_note(url) if is_refused else "")
         except _LOST as error:
             outcome = Lost(_reason(error))
         if pool is not None and pool.is_reused:  # no address was tried

@@ -14,7 +14,6 @@ from dataclasses import dataclass, replace
 
 from onevalue.client.plans import NotSent, Outcome, Plan, Request, exchange
 from onevalue.client.responses import Reading, Response, explanation, is_from_node, problem_of, reading_of
-from onevalue.client.urls import port_note
 from onevalue.common.errors import OutcomeOpenError, RemoteProtocolError, UnreachableError
 from onevalue.common.protocol.tags import TAG
 from onevalue.common.types import Generation
@@ -157,7 +156,7 @@ def reasons(tried: Sequence[tuple[str, Outcome]]) -> str:
 
 
 def _described(url: str, failure: Outcome) -> str:
-    note = port_note(url) if isinstance(failure, NotSent) and failure.is_refused else ""
+    note = failure.port_note if isinstance(failure, NotSent) else ""
     return f"{url}: {reason_of(failure)}{note}"
 
 
