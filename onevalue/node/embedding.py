@@ -27,7 +27,7 @@ from onevalue.node.assembly import Parts
 from onevalue.programs.streams.records import UnlistedReader
 from onevalue.store.state import State
 from onevalue.store.store import Condition
-from onevalue.store.writing.credit import fitted_author, fitted_message
+from onevalue.store.writing.credit import fitted_author, users_message
 from onevalue.store.writing.options import WriteOptions
 from onevalue.web.responses import ProblemError, facts_of, problem_of_error
 from onevalue.web.views.overrides import serialize_overrides
@@ -99,7 +99,7 @@ class EmbeddedValue(Service):
         condition = None
         if if_match is not None and if_match != "*":
             condition = Condition.of(if_match)
-        options = WriteOptions(condition, fitted_author(program_author(author)), fitted_message(message))
+        options = WriteOptions(condition, fitted_author(program_author(author)), users_message(message))
         try:
             draft = self._parts.writer.drafts.read(text)
             base = self._parts.store.current

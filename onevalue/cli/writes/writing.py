@@ -42,7 +42,7 @@ from onevalue.document.values import Value, canonical, is_same
 from onevalue.flags.review.key_checks import Submission
 from onevalue.flags.shapes import rule_around
 from onevalue.store.crdt.rebasing import ends_rollout
-from onevalue.store.writing.credit import fitted_author, fitted_message
+from onevalue.store.writing.credit import fitted_author, users_message
 
 if TYPE_CHECKING:
     from onevalue.flags.review.change_review import Asked, Review
@@ -55,7 +55,7 @@ def add_message_option(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-m",
         "--message",
-        type=fitted_message,
+        type=users_message,
         metavar="TEXT",
         help="reason to record in `onevalue history`, such as a ticket number",
     )

@@ -9,7 +9,7 @@ from onevalue.common.errors import RemoteProtocolError, UnfitValueError
 from onevalue.common.protocol.hand_offs import HAND_OFF_HEADER, Reach
 from onevalue.common.protocol.limits import ACK_TIMEOUT_S
 from onevalue.document.values import Value, canonical, parse_json
-from onevalue.store.writing.credit import fitted_author, fitted_message
+from onevalue.store.writing.credit import fitted_author, fitted_message, users_message
 
 
 def write_request(  # noqa: PLR0913  # one per write option
@@ -75,6 +75,7 @@ def value_write(
     """Return the write for a client's `set` or `patch`. By default, one dead node does not slow it down."""
     ack_s = timeout_s or ACK_TIMEOUT_S
     body = text_of(value)
+    message = users_message(message)
     request = write_request(
         method, body, if_match=if_match, ack=ack, ack_s=ack_s, author=author, message=message, reach=reach
     )

@@ -21,6 +21,7 @@ from onevalue.document.paths import Path, find, path_text, with_keys
 from onevalue.document.values import Value, canonical
 from onevalue.flags import switching
 from onevalue.flags.flagd.rules import shown_name
+from onevalue.store.writing.credit import users_message
 
 _T = TypeVar("_T")
 Steps: TypeAlias = Generator[Any, Any, _T]
@@ -134,7 +135,7 @@ class NodesTarget:
         self._choice = choice
         self._timeout_s = timeout_s
         self._author = author
-        self._message = message
+        self._message = users_message(message)
 
     def read(self) -> Plan[Reading]:
         choosing = self._choice.read_for_switch(self.urls, self._read_of("/v1/value"))

@@ -1,4 +1,4 @@
-"""Recognize the kind of a write: an undo, a restore or a rollback.
+"""Recognize the kind of a write: an undo, a restore, a rollback, an expiry or a pipeline's.
 
 A state has no field for its kind, so its message carries a mark. The marks are a stored format, which other releases
 and the web UI share. Never reword them.
@@ -11,7 +11,18 @@ ROLLBACK_PREFIX = "rollout taken back: "
 RAMP_ROLLBACK_PREFIX = "ramp rolled back: "
 RESTORE_MARK = "restored the backup"  # follows the user's own message, if there is one
 EXPIRY_MESSAGE = "override expired"
+APPLY_MARK = re.compile(r"\((apply (?P<base>[0-9a-f]{8})\.\.(?P<file>[0-9a-f]{8}))\)")  # cli/apply/stale_base.py
 _TTL_MARK = re.compile(r"\(for \d[^()]*\)$")
+
+
+def without_marks(text: str) -> str:
+    """Respell a user's text, at the same length, so that it passes neither for a pipeline's write nor for an expiry.
+
+    Those two marks can turn a killed flag on, because `apply` does not take such writes for a person's decision.
+    """
+    if text == EXPIRY_MESSAGE:
+        return text.capitalize()
+    return APPLY_MARK.sub(r"[\1]", text)
 
 
 def is_undo(message: str) -> bool:
