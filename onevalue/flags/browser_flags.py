@@ -96,6 +96,28 @@ def unlistings(old: Value, new: Value, kept: Collection[Path]) -> dict[Path, Val
     return {path: value for path, value in changes.items() if path not in kept}
 
 
+def is_removed_with_name(old: Value, new: Value, key: Path) -> bool:
+    is_removed = find(old, key) is not ABSENT and find(new, key) is ABSENT
+    return is_removed and is_listed(old, key) and not is_listed(new, key)
+
+
+def relisting(old: Value, new: Value, key: Path, kept: Collection[Path]) -> dict[Path, Value]:
+    """Return the leaves of the merge patch that lists a key again, as `old` did. `kept` is as in `unlistings`.
+
+    Return {} if the list's key has become something else, or someone has set the name to false.
+    """
+    path = browser_list_path(key)
+    name = key[-1]
+    was = find(old, path)
+    given = find(new, path, type(was)())
+    if not is_browser_list(given, path) or name in given or path in kept:
+        return {}
+    if isinstance(given, dict):
+        return {(*path, name): True}
+    position = was.index(name) if isinstance(was, list) else len(given)  # so that it equals the file in git again
+    return {path: [*given[:position], name, *given[position:]]}
+
+
 def why_not_served(flags: Export, key: Path) -> str:
     """Return why browsers would not get a key even if it is listed, or ""."""
     flag = flags.at(key)

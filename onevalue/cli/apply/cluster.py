@@ -9,8 +9,9 @@ from onevalue.cli.history.pages import History
 from onevalue.cli.rollouts.hosts import QUERIES_MAX, members_of, query_hosts
 from onevalue.cli.status.fleet import QUICK_SETTLE_TIME_S, fleet_of
 from onevalue.cli.subcommand import CommandError
+from onevalue.cli.writes.ttl import pending_overrides
 from onevalue.client.blocking.nodes import Nodes
-from onevalue.client.responses import Reading, document_of, reading
+from onevalue.client.responses import Reading, reading
 from onevalue.common.errors import ClientError, RemoteProtocolError, UnreachableError
 from onevalue.document.paths import Path, path_of
 from onevalue.document.values import Value
@@ -61,8 +62,7 @@ def read_live(nodes: Nodes, earlier: Live | None = None) -> Live:
     state = nodes.whole()
     if earlier is not None and earlier.reading.tag == state.tag:
         state = earlier.reading
-    status = document_of(nodes.read("/v1/status"))
-    overrides = status.get("temporary") or ()
+    overrides = pending_overrides(nodes)
     stage = state.state.stage
     return Live(
         state,

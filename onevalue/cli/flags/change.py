@@ -17,10 +17,11 @@ from onevalue.cli.subcommand import CommandError, json_text, printable
 from onevalue.cli.writes.reviews import (
     print_findings,
 )
+from onevalue.cli.writes.ttl import pending_overrides
 from onevalue.cli.writes.write_warnings import Warnings, confirm_write
 from onevalue.cli.writes.writing import Write, confirm_rollout_end, send_and_report, warn_of_rollout
 from onevalue.client.blocking.nodes import Nodes
-from onevalue.client.responses import Document, Reading, document_of
+from onevalue.client.responses import Document, Reading
 from onevalue.common.errors import ClientError, ConditionFailedError, RefusedError, RemoteProtocolError
 from onevalue.common.protocol.limits import WRITE_ATTEMPTS_MAX
 from onevalue.document.paths import ABSENT, Path, find, with_key
@@ -38,7 +39,7 @@ from onevalue.flags.switching import require_no_hidden_object, why_still_on
 
 
 def overrides_of(nodes: Nodes, path: Path) -> list[Document]:
-    pending = document_of(nodes.read("/v1/status")).get("temporary") or ()
+    pending = pending_overrides(nodes)
     return [override for override in pending if tuple(override.get("names", ())[: len(path)]) == path]
 
 

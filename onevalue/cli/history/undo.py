@@ -1,7 +1,6 @@
 """The `undo` subcommand: revert a write."""
 
 import argparse
-import shlex
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -9,20 +8,20 @@ from dataclasses import replace
 from functools import partial
 from itertools import islice
 from typing import TextIO
-from urllib.parse import urlencode
 
 from onevalue.cli.connection_options import add_node_options, nodes_for_change
-from onevalue.cli.history.command import find_in_history, history_command, last_change, undo_command
-from onevalue.cli.history.pages import WANTED_DEFAULT, History, entries_in
+from onevalue.cli.history.command import find_in_history, last_change, undo_command
+from onevalue.cli.history.pages import WANTED_DEFAULT, History
+from onevalue.cli.history.proposals import Proposal, propose_for_key, propose_whole
+from onevalue.cli.history.repetitions import Repetitions
 from onevalue.cli.inputs.prompts import confirm
 from onevalue.cli.inputs.value_arguments import key_name
-from onevalue.cli.output.changes import brief, credit, diff
+from onevalue.cli.output.changes import credit, diff
 from onevalue.cli.subcommand import (
     CELL_SHOWN_MAX,
     CommandError,
     Exit,
     Subcommand,
-    json_text,
     key_path,
     printable,
     tag_or_generation,
@@ -36,7 +35,7 @@ from onevalue.cli.writes.reviews import (
 from onevalue.cli.writes.ttl import timer_lines
 from onevalue.cli.writes.writing import Write, add_message_option, replacement, send_confirmed, warn_of_rollout
 from onevalue.client.blocking.nodes import Nodes
-from onevalue.client.responses import Document, Reading, document_of, reading_of
+from onevalue.client.responses import Document, Reading, reading_of
 from onevalue.common.errors import ClientError, ConditionFailedError, RefusedError, RemoteProtocolError
 from onevalue.common.text.escaping import ellipsized
 from onevalue.document.diffs import changed_paths, differing_names
@@ -45,21 +44,14 @@ from onevalue.document.paths import (
     Path,
     command_for,
     find,
-    patched,
     path_of,
     path_text,
-    text_at,
-    with_key,
-    with_key_from,
 )
-from onevalue.document.sharing import shared
 from onevalue.document.values import Value, is_same
 from onevalue.flags.kills import revived_flags
-from onevalue.flags.shapes import rule_around
+from onevalue.flags.shapes import BROWSER_FLAGS
 from onevalue.store.crdt.rebasing import overlaps
-from onevalue.store.crdt.registers import is_within
 from onevalue.store.transition import Transition
-from onevalue.store.validation.rule_guards import partly_reverted_rule
 from onevalue.store.writing.kinds import UNDO_PREFIX, is_ramp_rollback, is_undo
 
 NEIGHBOURS_KEPT = 4  # one more than the lines of context in a diff, so that distant changes stay apart
@@ -95,22 +87,17 @@ def _target(text: str) -> str | Path:
 
 def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     nodes = nodes_for_change(options)
-    path: Path = ()
-    wanted = options.tag
-    if isinstance(wanted, tuple):
-        path = wanted
-        wanted = None
-    elif wanted is not None and wanted.isdigit():
-        wanted = find_in_history(nodes, wanted).tag
+    path, wanted = _key_and_tag(options.tag, nodes)
     change = None
     history = History(nodes)
     if path:
         change, transition = last_change(history, path, err)
         with _explaining_creation(transition, path):
-            proposal = _key_proposal(nodes, change, path)
-        wanted = reading_of(proposal.get("undoes")).tag
+            proposed = propose_for_key(nodes, change, path)
+        wanted = reading_of(proposed.document.get("undoes")).tag
     else:
-        proposal = _proposal(nodes, wanted)
+        proposed = propose_whole(nodes, wanted)
+    proposal = proposed.document
     current = reading_of(proposal.get("current"))
     undone = reading_of(proposal.get("undoes"))
     # The newest change in a merged state has no tag: the state's tag means everything that the other side brought.
@@ -121,10 +108,14 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     err.write(f"This reverts {what}, written {utc(undone.state.time)} by {credit(undone.state)}\n")
     if not isinstance(options.tag, str):
         _warn_of_reapplying(undone, changed_paths(current.value, proposal["value"]), history, err)
+    repetitions = Repetitions(nodes, path, err)
+    repetitions.report(proposed)
     reason = options.message or f"{UNDO_PREFIX}{what}"
     write = replacement(proposal["value"], current, reason, force=True)  # the schema must not block an undo
     _print_changes(write, current, proposal, nodes, err)
     print_plan(review_of(current.value, write.makes, nodes), err)
+    if proposed.stays_private:
+        err.write(f"onevalue: {key_name(path)} stays private, because its name cannot be added to {BROWSER_FLAGS}\n")
     if not isinstance(options.tag, str) and is_ramp_rollback(undone.state.message):
         raise CommandError(
             "nothing was written: the ramp is already rolled back, and this would restore the percentage shown above."
@@ -137,11 +128,21 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     again = _command_for(path, undone.tag if has_tag else None)
     if not options.yes:
         _ask_to_confirm(again, err)
-    propose = partial(_proposal, nodes, undone.tag) if change is None else partial(_key_proposal, nodes, change, path)
+    propose = partial(propose_whole, nodes, undone.tag)
+    if change is not None:
+        propose = partial(propose_for_key, nodes, change, path)
     with _suggesting_next_step(again, path):
-        rebase = partial(_rebased, propose, proposal)
+        rebase = partial(_rebased, propose, repetitions, proposal)
         send_confirmed(write, current, rebase, nodes, out, err, as_json=options.json)
     return Exit.DONE
+
+
+def _key_and_tag(target: str | Path | None, nodes: Nodes) -> tuple[Path, str | None]:
+    if isinstance(target, tuple):
+        return target, None
+    if target is not None and target.isdigit():
+        return (), find_in_history(nodes, target).tag
+    return (), target
 
 
 def _warn_of_reapplying(undone: Reading, keys: Sequence[Path], history: History, err: TextIO) -> None:
@@ -259,14 +260,16 @@ def _is_creation(change: Transition, path: Path) -> bool:
 
 
 def _rebased(
-    propose: Callable[[], Document], confirmed: Document, write: Write, *_: object
+    propose: Callable[[], Proposal], repetitions: Repetitions, confirmed: Document, write: Write, *_: object
 ) -> tuple[Write, Reading] | None:
     """Reapply an undo to the newest state. Return the write and that state, or None if the TTLs would differ."""
     tag = reading_of(confirmed.get("undoes")).tag
     try:
-        proposal = propose()
+        proposed = propose()
     except (RefusedError, CommandError):
         return None
+    repetitions.report(proposed)
+    proposal = proposed.document
     new = reading_of(proposal.get("current"))
     value = proposal["value"]
     if _timers(proposal) != _timers(confirmed):
@@ -290,118 +293,6 @@ def _command_for(path: Path, tag: str | None) -> str:
     if path:
         return undo_command(path)
     return "onevalue undo" if tag is None else f"onevalue undo {tag}"
-
-
-def _proposal(nodes: Nodes, wanted: str | None, path: Path = ()) -> Document:
-    query = {} if wanted is None else {"tag": wanted}
-    if path:
-        query["changed"] = path_text(path)
-    try:
-        document = document_of(nodes.read(f"/v1/undo?{urlencode(query)}".removesuffix("?")))
-    except RefusedError as error:
-        why = printable(str(error)) + _alternatives(error.document, path)
-        raise RefusedError(why, error.status, error.document) from None
-    if "value" not in document:
-        raise RemoteProtocolError("invalid response: the value to write is missing")
-    return _sharing_values(document)
-
-
-def _sharing_values(proposal: Document) -> Document:
-    """Let the four documents of a proposal share their unchanged parts, so that comparisons skip those."""
-    result = dict(proposal)
-    for name in ("current", "undoes", "before"):
-        state = proposal.get(name)
-        if isinstance(state, dict) and "value" in state:
-            result[name] = {**state, "value": shared(state["value"], proposal["value"])}
-    return result
-
-
-def _key_proposal(nodes: Nodes, change: Reading, path: Path) -> Document:
-    """Return the proposal for undoing a write, restricted to one key. A list counts as one key."""
-    path = next((path[:end] for end in range(len(path)) if isinstance(find(change.value, path[:end]), list)), path)
-    try:
-        proposal = _proposal(nodes, change.tag, path)
-    except RefusedError as error:  # another of the write's keys may have changed since
-        untouched = _untouched(error.document)
-        if not overlaps(untouched, [path]):
-            raise
-        current = nodes.whole()
-        if text_at(path, current.value) != text_at(path, change.value):
-            raise
-        reverted = current.value
-        for key, old in untouched.items():
-            reverted = with_key(reverted, key, old)
-        undoes = error.document.get("undoes", change.document)
-        proposal = {"current": current.document, "undoes": undoes, "value": reverted}
-    tag = reading_of(proposal.get("undoes")).tag
-    now = reading_of(proposal.get("current")).value
-    timers = proposal.get("timers", ())
-    value = with_key_from(now, path, proposal["value"])
-    if rule := partly_reverted_rule(proposal["value"], now, value):
-        raise CommandError(
-            f"nothing was written: that would leave only a part of the rule {key_name(rule)}, which matches more users."
-            f"\nTo revert the whole rule:\n  {undo_command(rule)}"
-        )
-    own = [timer for timer in timers if overlaps([tuple(timer["names"])], [path])]
-    if text_at(path, value) == text_at(path, now) and not own:
-        why = f"nothing was written: undoing {tag} would not change {key_name(path)}"
-        raise CommandError(f"{why}. Run undo on the node that accepted the key's last write")
-    if is_same(value, proposal["value"]) and len(own) == len(timers):
-        return proposal
-    if any(timer["change"] != "ended" for timer in own):
-        why = f"only the undo of the whole write can restore the override of {key_name(path)}"
-        raise CommandError(f"{why}:\n  onevalue undo {tag}")
-    return {"current": proposal["current"], "undoes": proposal["undoes"], "value": value}
-
-
-def _untouched(problem: Document) -> dict[Path, Value]:
-    """Return the old value, or ABSENT, of each key that a refused undo could still revert."""
-    if "before" not in problem:
-        return {}
-    before = reading_of(problem["before"]).value
-    untouched = {}
-    for path in map(path_of, problem.get("parts") or ()):
-        rule = rule_around(path)
-        if rule is None or find(before, rule) is not ABSENT:  # the rest of a new rule would match more users
-            untouched[path] = find(before, path)
-    return untouched
-
-
-def _partial_reverts(untouched: dict[Path, Value]) -> list[str]:
-    """Return the commands that give these keys their old values."""
-    assignments = {}
-    commands = []
-    for path, old in untouched.items():
-        has_null = old is None or (isinstance(old, dict) and patched({}, old) != old)  # to `set`, null means removal
-        if has_null or not path_text(path).isprintable():
-            commands.append(undo_command(path))
-        else:
-            assignments[path] = "" if old is ABSENT else json_text(old)
-    if assignments:
-        commands.insert(0, command_for(assignments))
-    return commands
-
-
-def _alternatives(problem: Document, path: Path) -> str:
-    """Suggest alternatives to a failed undo: revert only the keys still unchanged, or restore an older value.
-
-    If the user has named a key, no suggestion changes anything outside it.
-    """
-    rest = ""
-    untouched = {key: old for key, old in _untouched(problem).items() if is_within(key, [path])}
-    if commands := _partial_reverts(untouched):
-        rest = "\n  ".join(["\nTo revert only the keys that have not changed since:", *commands])
-    if not problem.get("candidates"):
-        return rest
-    if path:
-        return f"{rest}\nTo see its earlier values:\n  {history_command(path)}"
-    lines = []
-    for candidate in entries_in(problem, "candidates"):
-        # Not a comment after the command: interactive zsh has no comments, and would run a message's backticks.
-        about = f"{brief(candidate.value)}, {credit(candidate.state)}"
-        lines.append(f"  {utc(candidate.state.time)} {shlex.quote(about)}")
-        lines.append(f"    onevalue set --from-history {candidate.tag}")
-    return "\n".join([f"{rest}\nTo restore a whole earlier value:", *lines])
 
 
 UNDO = Subcommand(add_undo_options, undo)

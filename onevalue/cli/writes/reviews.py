@@ -15,8 +15,9 @@ from onevalue.cli.output.changes import brief, change_lines
 from onevalue.cli.output.terminal import Style, styled
 from onevalue.cli.subcommand import printable
 from onevalue.cli.writes.missed_flags import missed_flags
+from onevalue.cli.writes.ttl import pending_overrides
 from onevalue.client.blocking.nodes import Nodes
-from onevalue.client.responses import Document, document_of
+from onevalue.client.responses import Document
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.text.escaping import ellipsized
 from onevalue.document.diffs import Difference
@@ -51,7 +52,7 @@ def review_of(
     def expiries() -> "list[Expiry]":
         pending = []
         with suppress(ClientError, RemoteProtocolError):  # only messages need them, and those must not fail a write
-            pending = expiries_in(document_of(nodes.read("/v1/status")).get("temporary") or ())
+            pending = expiries_in(pending_overrides(nodes))
         return pending if is_written else outlasting(pending, old, new)
 
     annotate = partial(notes_on_change, nodes=nodes, is_written=is_written)

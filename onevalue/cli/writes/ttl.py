@@ -4,7 +4,8 @@ import argparse
 from collections.abc import Sequence
 
 from onevalue.cli.subcommand import cell, json_text, seconds, utc, within
-from onevalue.client.responses import Document
+from onevalue.client.blocking.nodes import Nodes
+from onevalue.client.responses import Document, document_of
 from onevalue.common.protocol.limits import FOR_MAX_S, FOR_MIN_S
 from onevalue.common.text.durations import span, time_left
 
@@ -27,6 +28,10 @@ def add_for_option(parser: argparse.ArgumentParser) -> None:
         metavar="TIME",
         help="revert the change after this time (90s, 10m, 1h, 3d); repeat the command to set a new deadline",
     )
+
+
+def pending_overrides(nodes: Nodes) -> Sequence[Document]:
+    return document_of(nodes.read("/v1/status")).get("temporary") or ()
 
 
 def override_lines(temporary: Sequence[Document], now: float) -> list[str]:
