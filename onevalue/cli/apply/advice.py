@@ -1,12 +1,15 @@
 """Say why a plan has conflicts or keeps a kill or part of an audience, and how to resolve that."""
 
 import shlex
+import time
 from collections.abc import Sequence
 
-from onevalue.cli.apply.cluster import Live
+from onevalue.cli.apply.cluster import Live, SetBy
 from onevalue.cli.apply.plan import Action, Policy, Step, replaces_group
+from onevalue.cli.apply.report import ReviewedReport
 from onevalue.cli.rollouts.runner import BACK
 from onevalue.cli.subcommand import json_text, printable
+from onevalue.common.text.durations import ago
 from onevalue.document.paths import ABSENT, Path, command_for, find, path_text, with_key
 from onevalue.document.values import Value, type_name
 from onevalue.flags.controls import flag_around, is_off_in
@@ -92,13 +95,28 @@ def _replacing_first(flags: Sequence[Path]) -> str:
     return "\n".join([advice, *map(_replacing_line, flags)])
 
 
-def relaunch_note(steps: Sequence[Step], live: Live) -> str:
-    """Return a note about the keys that stay because their feature was killed, or ""."""
+def relaunch_warning(report: ReviewedReport) -> str:
+    """Return a warning about the keys that stay because their feature was killed, or "".
+
+    It does not speak of features, since `maintenance: true` looks like one too.
+    """
+    steps = [step for step in report.steps if step.path in report.killed_launches]
     if not steps:
         return ""
-    note = "onevalue: note: the file turns on a feature that was launched and then killed. To relaunch it, run:"
-    commands = [_relaunch_command(step, live.reading.value) for step in steps]
-    return "\n  ".join([note, *commands]) + "\n"
+    lines = [_skipped_line(step.path, report.set_by[step.path]) for step in steps]
+    lines.append(
+        "onevalue: the file may be older than that decision. To keep the cluster's value, put it into the file."
+        f" To write the file's value, add {overwriting(steps)}, or set it by hand:"
+    )
+    lines += [f"  {_relaunch_command(step, report.live.reading.value)}" for step in steps]
+    return "\n".join(lines) + "\n"
+
+
+def _skipped_line(path: Path, by: SetBy) -> str:
+    line = f"onevalue: {path_text(path)} is skipped, because {by.author} changed it back {ago(time.time() - by.time)}"
+    if by.message:
+        line += f": {by.message}"
+    return printable(line)
 
 
 def _relaunch_command(step: Step, live: Value) -> str:

@@ -4,17 +4,22 @@ git says false. Ann launches the flag by hand, and commits true. Bob kills it be
 equals the base again, so the values suggest that only the file has changed. But had the job run before the kill, it
 would have written nothing, and the kill would stand. The plan must not depend on that order.
 
-Once a pipeline has written the key, only what people have done since counts. So git can relaunch what git launched.
+A commit that comes after the kill, and means to relaunch the feature, looks just the same. So these keys get a warning.
+
+Once a pipeline has written the key, only what people have done since counts. So git can relaunch what git launched,
+unless the job of that launch was cancelled (returns.py).
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import tee
 from typing import Any, NamedTuple
 
 from onevalue.cli.apply.audiences import respelled
 from onevalue.cli.apply.cluster import SetBy
-from onevalue.cli.apply.plan import Action, Policy, Step
-from onevalue.cli.apply.stale_base import is_from_pipeline
+from onevalue.cli.apply.plan import Action, Policy, Step, result_of
+from onevalue.cli.apply.returns import CancelledJobs
+from onevalue.cli.apply.stale_base import Mark, is_from_pipeline
 from onevalue.cli.audit.past_writes import PastWrite, PastWrites, UnreadableHistoryError
 from onevalue.client.blocking.nodes import Nodes
 from onevalue.document.paths import ABSENT, Path, with_key, with_keys
@@ -27,33 +32,34 @@ from onevalue.store.crdt.registers import is_within, value_at
 
 
 def killed_launches(
-    nodes: Nodes, live: Value, steps: Sequence[Step], policy: Policy
+    nodes: Nodes, live: Value, steps: Sequence[Step], policy: Policy, mark: Mark | None
 ) -> tuple[dict[Path, SetBy], list[Path]]:
     """Return the keys that must stay as they are: the killed ones with their kills, and those with an unknown past."""
     changes = [step for step in steps if step.action is not Action.KEEP]
     wanted = with_keys(live, [(step.path, step.file) for step in changes])
     launches = _launches(live, wanted, [step for step in changes if not is_within(step.path, policy.overwrite)])
     past = PastWrites(nodes, launches.keys(), policy.at)
+    cancelled_jobs = CancelledJobs(mark, past)
     kills = {}
     unchecked: list[Path] = []
     for flag, flag_steps in launches.items():
+        keys = [_Key(step, live, wanted, cancelled_jobs) for step in flag_steps]
         try:
-            kills.update(_kills_of(flag, [_Key(step, live, wanted) for step in flag_steps], past))
+            kills.update(_kills_of(flag, keys, past))
         except UnreadableHistoryError:
             unchecked += [step.path for step in flag_steps]
     return kills, unchecked
 
 
-def _kills_of(flag: Path, keys: Iterable["_Key"], past: PastWrites) -> dict[Path, SetBy]:
-    writes = [*past.of(flag)]
+def _kills_of(flag: Path, keys: Sequence["_Key"], past: PastWrites) -> dict[Path, SetBy]:
     kills = {}
-    for key in keys:
+    for key, writes in zip(keys, tee(past.of(flag), len(keys)), strict=True):
         found = key.launch_and_kill(writes)
         if found is None:
             continue
         launch, kill = found
         # A pipeline's first apply has no base, and so no mark. Unlike a promotion, it creates more than one flag.
-        may_be_first_apply = launch.is_creation and key.step.base is not ABSENT
+        may_be_first_apply = launch.is_creation and key.step.base is not ABSENT and not is_from_pipeline(launch.message)
         if not may_be_first_apply or past.is_only_of(launch, flag):
             kills[key.step.path] = SetBy(kill.author, kill.time, kill.message)
     return kills
@@ -61,6 +67,13 @@ def _kills_of(flag: Path, keys: Iterable["_Key"], past: PastWrites) -> dict[Path
 
 def keeping(steps: Iterable[Step], paths: Collection[Path]) -> list[Step]:
     return [replace(step, action=Action.KEEP) if step.path in paths else step for step in steps]
+
+
+def takes_feature(live: Value, steps: Iterable[Step]) -> bool:
+    """Return whether a plan may take a feature from anyone. Making a temporary kill permanent counts."""
+    written = [step for step in steps if step.writes]
+    hidden = [(step.path, step.base) for step in written if is_same(step.live, step.file)]
+    return gives_feature(result_of(live, written), with_keys(live, hidden))
 
 
 def _launches(live: Value, wanted: Value, steps: Iterable[Step]) -> dict[Path, list[Step]]:
@@ -91,6 +104,7 @@ class _Key:
     step: Step
     live: Value
     wanted: Value
+    cancelled_jobs: CancelledJobs
 
     def launch_and_kill(self, writes: Iterable[PastWrite]) -> tuple[PastWrite, PastWrite] | None:
         """Find a launch that the file would repeat, and the last kill after it."""
@@ -99,6 +113,8 @@ class _Key:
         for change in self._changes(writes):
             write = change.write
             if is_from_pipeline(write.message) and not write.is_stage:
+                if kill is not None and self._is_retried_launch(change):
+                    return write, kill
                 return None
             if self._is_kill(change):
                 kill = kill or write
@@ -109,6 +125,11 @@ class _Key:
                 if not is_failed_job:
                     return write, kill
         return None
+
+    def _is_retried_launch(self, change: _Change) -> bool:
+        if not self.step.writes:  # a conflict keeps the kill anyway
+            return False
+        return self._is_launch(change) and self.cancelled_jobs.made(change.write)
 
     def _changes(self, writes: Iterable[PastWrite]) -> Iterator[_Change]:
         """Step back from the live document. An expiry is nobody's decision, so it is left out."""

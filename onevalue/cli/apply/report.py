@@ -136,7 +136,8 @@ class ReviewedReport(Report):
     """The report of a plan that is to be written, unlike that of `diff`.
 
     Attributes:
-        killed_launches: the keys that stay because the file would relaunch a killed feature with them.
+        killed_launches: the keys that stay because the file would relaunch a killed feature with them. That is a
+            warning.
         unchecked_launches: the keys that stay because their past is unknown. The command then fails.
     """
 

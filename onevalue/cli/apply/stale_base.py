@@ -26,13 +26,13 @@ from onevalue.document.values import Value, canonical
 from onevalue.flags.audiences.spellings import names_of
 from onevalue.store.crdt.registers import json_at, value_at
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
-from onevalue.store.writing.kinds import is_undo
+from onevalue.store.writing.kinds import APPLY_MARK, is_undo
 
 ENTRIES_MAX = 1000
 """The most audit entries to read in one query. With more, `apply` looks up each key that differs."""
 
 _STAGE_PREFIX_SIZE = 33  # a rollout begins the message with "rollout: 2 of 30 hosts: "
-_MARK = re.compile(r"\(apply (?P<base>[0-9a-f]{8})\.\.(?P<file>[0-9a-f]{8})\)( \(.*\))?$")  # nodes add notes
+_MARK = re.compile(rf".*{APPLY_MARK.pattern}( \(.*\))?")  # the last one counts, and nodes add notes after it
 _LASTING_EVENTS = ("set", "promote", "permanent")
 
 
@@ -55,22 +55,25 @@ class Mark:
         room_size = MESSAGE_SIZE_MAX - len(suffix)
         if is_staged:
             room_size -= _STAGE_PREFIX_SIZE
-        return (shortened(message or "", room_size) + suffix).lstrip()
+        text = message or ""
+        if is_undo(text):  # see `is_from_pipeline`
+            text = text[0].upper() + text[1:]
+        return (shortened(text, room_size) + suffix).lstrip()
 
     def left_base(self, message: str) -> bool:
         """Return whether a write applied another file from this base."""
-        found = _MARK.search(message)
+        found = _MARK.fullmatch(message)
         return found is not None and found["base"] == self.base != found["file"]
 
     def reached_base(self, message: str) -> bool:
         """Return whether a write applied the file that is this base."""
-        found = _MARK.search(message)
+        found = _MARK.fullmatch(message)
         return found is not None and found["file"] == self.base
 
 
 def is_from_pipeline(message: str) -> bool:
-    """Return whether `apply --base` made a write. The web UI's undo quotes the message of the write that it undoes."""
-    return _MARK.search(message) is not None and not is_undo(message)
+    """Return whether `apply --base` made a write. Up to 0.12, the web UI's undo quoted the undone write's mark."""
+    return _MARK.fullmatch(message) is not None and not is_undo(message)
 
 
 def _digest(document: Value, at: Path) -> str:
@@ -83,6 +86,7 @@ def stale_keys(nodes: Nodes, live: Live, steps: Sequence[Step], mark: Mark, at: 
     skipped = [step for step in steps if not step.writes]  # a stale base does no harm to a key that is written
     if skipped and not trail.read(at):  # other writes fill the page
         trail.look_up(sorted(skipped, key=_priority))
+    trail.read_returns()
     stage = live.reading.state.stage
     stale: set[Path] = set()
     for entry in trail.since_base():
@@ -97,6 +101,16 @@ def stale_keys(nodes: Nodes, live: Live, steps: Sequence[Step], mark: Mark, at: 
             text = f"cannot find who last set {first_few(unknown, NAMED_MAX)}, so that counts as a change by hand"
             err.write(f"onevalue: note: {printable(text)}: {printable(trail.gap)}\n")
     return stale
+
+
+def may_return_to_base(nodes: Nodes, mark: Mark, at: Path) -> bool:
+    """Return whether the file may be a base that an earlier job has left, and that no job has returned to since."""
+    trail = _Trail(nodes, Mark(base=mark.file, file=mark.base))
+    is_complete = trail.read(at) and not trail.gap
+    trail.read_returns()
+    if trail.since_base():
+        return True
+    return not is_complete and mark.file != mark.base  # most jobs have an unchanged file, and must write nothing
 
 
 def _priority(step: Step) -> tuple[bool, int]:
@@ -135,8 +149,7 @@ class _Trail:
 
     def read(self, path: Path) -> bool:
         """Read the newest entries of a subtree. Return False if older ones may matter."""
-        response = self._nodes.read(f"/v1/audit?{urlencode({'path': path_text(path), 'limit': ENTRIES_MAX})}")
-        page = document_of(response)
+        page = self._page(path=path_text(path))
         if page["gaps"]:
             self.gap = page["gaps"][0]["text"]
         for entry in page["entries"]:
@@ -147,6 +160,14 @@ class _Trail:
                 self._entries.append(entry)
         return page["next"] is None
 
+    def read_returns(self) -> None:
+        """Look for a job that returned to the base without changing a key (returns.py). No path selects its entry."""
+        if not self.since_base():
+            return
+        for entry in self._page(event="unchanged")["entries"]:
+            if self._mark.reached_base(entry["message"]):
+                self._base_time = max(self._base_time, entry["time"])
+
     def look_up(self, steps: Sequence[Step]) -> None:
         deadline = time.monotonic() + LOOKUP_TIME_MAX_S
         for count, step in enumerate(steps):
@@ -154,3 +175,6 @@ class _Trail:
                 self.gap = f"only {count} of {len(steps)} keys were looked up in the audit trail"
                 return
             self.read(step.path)
+
+    def _page(self, **filters: str) -> Document:
+        return document_of(self._nodes.read(f"/v1/audit?{urlencode({**filters, 'limit': ENTRIES_MAX})}"))

@@ -5,13 +5,14 @@ be down, so the history of the command's node fills the trail's gaps.
 """
 
 import time
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 from math import inf
 from urllib.parse import urlencode
 
-from onevalue.cli.audit.from_history import entries_from_history
+from onevalue.cli.audit.from_history import FROM_HISTORY, entries_from_history
+from onevalue.cli.history.pages import History
 from onevalue.client.blocking.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.caching import cached_property
@@ -31,7 +32,7 @@ _SAME_WRITE_S = 0.001  # the entries of a write have one time, apart from roundi
 
 
 class UnreadableHistoryError(Exception):
-    """The audit trail may lack some writes, and the request for the history has failed."""
+    """Some writes are unknown: a later page of the audit trail has failed, or the history that fills its gaps has."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +48,10 @@ class PastWrite:
     @property
     def time(self) -> float:
         return float(self.entries[0]["time"])
+
+    @property
+    def generation(self) -> int:
+        return generation_of(self.entries[0]["tag"])
 
     @property
     def message(self) -> str:
@@ -67,7 +72,10 @@ class PastWrite:
 
     @property
     def is_expiry(self) -> bool:
-        return self.message.startswith(EXPIRY_MESSAGE)  # the history has no events
+        events = {entry["event"] for entry in self.entries}
+        if FROM_HISTORY in events:  # the history has no events of its own
+            return self.message == EXPIRY_MESSAGE
+        return Event.EXPIRE in events
 
     @property
     def is_creation(self) -> bool:
@@ -82,62 +90,123 @@ class PastWrite:
         return with_keys(document, [(path_of(entry["key"]), entry.get("new", ABSENT)) for entry in self.entries])
 
 
+class _Lookups:
+    """Queries the audit trail, at most LOOKUPS_MAX times and for about LOOKUP_TIME_MAX_S."""
+
+    def __init__(self, nodes: Nodes) -> None:
+        self._nodes = nodes
+        self._count_left = LOOKUPS_MAX
+        self._time_left_s: float = LOOKUP_TIME_MAX_S
+
+    def page(self, **filters: str) -> Document | None:
+        """Return None if the query fails, or too many were needed."""
+        if not self._count_left or self._time_left_s < 0:
+            return None
+        self._count_left -= 1
+        began = time.monotonic()
+        try:
+            return document_of(self._nodes.read(f"/v1/audit?{urlencode({**filters, 'limit': LIMIT_MAX})}"))
+        except (ClientError, RemoteProtocolError):
+            return None
+        finally:
+            self._time_left_s -= time.monotonic() - began
+
+
 class PastWrites:
     """The writes of the flags below `at`, as far as the cluster can tell.
 
-    A method raises UnreadableHistoryError if it needs the history, and cannot read it.
+    A method raises UnreadableHistoryError if it needs the history or a later page, and cannot read it.
     """
 
     def __init__(self, nodes: Nodes, flags: Collection[Path], at: Path) -> None:
         self._nodes = nodes
         self._flags = flags
-        self._lookups_left = LOOKUPS_MAX
-        self._deadline = time.monotonic() + LOOKUP_TIME_MAX_S
-        self._page_of_all = self._audit(path=path_text(at)) if len(flags) > 1 else None
+        self._at = at
+        self._first_pages = _Lookups(nodes)
+        self._later_pages = _Lookups(nodes)  # one flag's long past must not use up the lookups of the others
+        self._page_of_all = self._first_pages.page(path=path_text(at)) if len(flags) > 1 else None
 
     def of(self, flag: Path) -> Iterator[PastWrite]:
-        """Yield a flag's writes, newest first."""
-        entries = sorted(self._entries_of(flag), key=_write_order, reverse=True)
-        for _, same_write in groupby(entries, _write_order):
-            yield PastWrite([*same_write])
+        """Yield a flag's writes, newest first. Each page is requested only when it is needed."""
+        first = self._page_of_all
+        if first is None or first["next"] is not None:
+            first = self._first_pages.page(path=path_text(flag))
+        if first is None:
+            yield from _as_writes(self._history_by_flag.get(flag, ()))
+            return
+        query = Query(flag)
+        logged: list[Document] = []
+        gaps: list[Document] = []
+        yielded = set()
+        for page in self._pages_from(first, path=path_text(flag)):
+            logged += [entry for entry in _written(page) if query.selects(entry)]
+            gaps += page["gaps"]
+            for write in _as_writes(self._completed(flag, logged, gaps)):
+                if _may_continue_after(page, write):
+                    break
+                if (write.generation, write.time) not in yielded:
+                    yielded.add((write.generation, write.time))
+                    yield write
+
+    def messages_since(self, write: PastWrite) -> Iterator[str]:
+        """Yield the messages of the later writes below `at`, and of the later writes that changed nothing."""
+        has_gaps = False
+        for filters in ({"event": Event.UNCHANGED.value}, {"path": path_text(self._at)}):
+            first = self._first_pages.page(**filters)
+            if first is None:
+                has_gaps = True
+                continue
+            for page in self._pages_from(first, **filters):
+                has_gaps |= bool(page["gaps"])
+                entries = _written(page)
+                later = [entry for entry in entries if generation_of(entry["tag"]) > write.generation]
+                yield from (entry["message"] for entry in later)
+                if len(later) < len(entries):
+                    break
+        if has_gaps:
+            yield from self._messages_in_history_since(write)
 
     def is_only_of(self, write: PastWrite, flag: Path) -> bool:
         """Return whether a write has left all keys outside a flag alone."""
         tag = write.entries[0]["tag"]
         time_s = write.time
-        page = self._audit(since=f"{time_s - _SAME_WRITE_S:.6f}", until=f"{time_s + _SAME_WRITE_S:.6f}")
+        page = self._first_pages.page(since=f"{time_s - _SAME_WRITE_S:.6f}", until=f"{time_s + _SAME_WRITE_S:.6f}")
         entries = _with_tag(page["entries"], tag) if page else []
         whole = PastWrite(entries or _with_tag(self._history, tag))
         return all(is_within(key, [flag]) for key in whole.keys)
 
-    def _entries_of(self, flag: Path) -> list[Document]:
-        page = self._page_of_all
-        if page is None or page["next"] is not None:
-            page = self._audit(path=path_text(flag))
-        if page is None:
-            return self._history_by_flag.get(flag, [])
-        query = Query(flag)
-        logged = [entry for entry in page["entries"] if entry["event"] not in _NOT_WRITES and query.selects(entry)]
-        excerpted = {entry["tag"] for entry in logged if "old_size" in entry or "new_size" in entry}
-        entries = [entry for entry in logged if entry["tag"] not in excerpted]
-        if not (excerpted or page["gaps"]):
-            return entries
-        tags = {entry["tag"] for entry in entries}
-        for entry in self._history_by_flag.get(flag, ()):
-            is_missing = entry["tag"] not in tags and _is_in_gap(entry, page["gaps"])
-            if is_missing or entry["tag"] in excerpted:
-                entries.append(entry)
-        return entries
+    def _pages_from(self, first: Document, **filters: str) -> Iterator[Document]:
+        page = first
+        yield page
+        while page["next"] is not None:
+            older = self._later_pages.page(**filters, cursor=page["next"])
+            if older is None:
+                raise UnreadableHistoryError
+            page = older
+            yield page
 
-    def _audit(self, **filters: str) -> Document | None:
-        """Return the newest entries; None if the query fails, or too many were needed."""
-        if not self._lookups_left or time.monotonic() > self._deadline:
-            return None
-        self._lookups_left -= 1
+    def _completed(self, flag: Path, logged: Sequence[Document], gaps: Sequence[Document]) -> Sequence[Document]:
+        """Add the writes that only the history has, and take from it the values that are too long for the trail."""
+        excerpted = {entry["tag"] for entry in logged if _is_excerpt(entry)}
+        if not (excerpted or gaps):
+            return logged
+        tags = {entry["tag"] for entry in logged}
+        added = []
+        for entry in self._history_by_flag.get(flag, ()):
+            is_missing = entry["tag"] not in tags and _is_in_gap(entry, gaps)
+            if is_missing or entry["tag"] in excerpted:
+                added.append(entry)
+        replaced = {entry["tag"] for entry in added}
+        return [entry for entry in logged if entry["tag"] not in replaced and not _is_excerpt(entry)] + added
+
+    def _messages_in_history_since(self, write: PastWrite) -> Iterator[str]:
         try:
-            return document_of(self._nodes.read(f"/v1/audit?{urlencode({**filters, 'limit': LIMIT_MAX})}"))
+            for reading in History(self._nodes).entries():
+                if reading.generation <= write.generation:
+                    return
+                yield reading.state.message
         except (ClientError, RemoteProtocolError):
-            return None
+            raise UnreadableHistoryError from None
 
     @property
     def _history(self) -> list[Document]:
@@ -162,6 +231,24 @@ class PastWrites:
                 if key[:end] in self._flags:
                     by_flag.setdefault(key[:end], []).append(entry)
         return by_flag
+
+
+def _written(page: Document) -> list[Document]:
+    return [entry for entry in page["entries"] if entry["event"] not in _NOT_WRITES]
+
+
+def _is_excerpt(entry: Document) -> bool:
+    return "old_size" in entry or "new_size" in entry
+
+
+def _as_writes(entries: Iterable[Document]) -> Iterator[PastWrite]:
+    for _, same_write in groupby(sorted(entries, key=_write_order, reverse=True), _write_order):
+        yield PastWrite([*same_write])
+
+
+def _may_continue_after(page: Document, write: PastWrite) -> bool:
+    """Return whether the next page may have more entries of a write, or a later write."""
+    return page["next"] is not None and write.time <= page["entries"][-1]["time"] + _SAME_WRITE_S
 
 
 def _write_order(entry: Document) -> tuple[int, float]:

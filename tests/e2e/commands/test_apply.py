@@ -40,10 +40,26 @@ async def keeps_a_kill_switch(sandbox, node, other):
     assert (status, [each["path"] for each in json.loads(output)["changes"]]) == (7, [".payments.on"])
 
 
+async def tells_a_retry_from_a_relaunch(sandbox, node, other):
+    for name, is_on in (("off.json", False), ("on.json", True)):
+        (sandbox.directory / name).write_text(json.dumps({"ads": {"video": is_on}}))
+    job = ("apply", "--at", ".ads", "--warnings-as-errors")
+    await printed(node, sandbox, *job, "off.json")
+    await printed(node, sandbox, *job, "on.json", "--base", "off.json")
+    assert (await node.call("PATCH", "/v1/value?ack=all", data=b'{"ads": {"video": false}}')).status == 200
+    status, _, errors = await run(other, sandbox, *job, "on.json", "--base", "off.json")
+    assert status == 1
+    assert ".ads.video is skipped" in errors
+    await printed(other, sandbox, *job, "off.json", "--base", "off.json")
+    await printed(other, sandbox, *job, "on.json", "--base", "off.json")
+    assert json.loads(await other.get())["ads"] == {"video": True}
+
+
 @pytest_twisted.ensureDeferred
 async def test_nodes_of_the_previous_release(sandbox):
     nodes = await sandbox.cluster(2, environ={"PYTHONPATH": code_of(PREVIOUS)})
     await keeps_a_kill_switch(sandbox, *nodes)
+    await tells_a_retry_from_a_relaunch(sandbox, *nodes)
 
 
 @pytest_twisted.ensureDeferred
@@ -51,6 +67,7 @@ async def test_a_strict_cluster(sandbox):
     """Its generations do not start at 0."""
     n1, n2, _ = await sandbox.cluster(3, options=["--voters", "n1,n2,n3"])
     await keeps_a_kill_switch(sandbox, n1, n2)
+    await tells_a_retry_from_a_relaunch(sandbox, n1, n2)
 
 
 @pytest_twisted.ensureDeferred

@@ -37,6 +37,7 @@ CHOICES = {"checkout": (True, False), "rps": (10, 25, 9000), "banner": (None, "a
 CHOICES |= dict.fromkeys(NAMES, (True, False))
 FIRST = {"checkout": True, "rps": 10, "banner": None, "ann": True, "bob": False, "cy": False}
 KILLED = -9
+SKIPPED = " is skipped, because "
 SWITCHED_OFF = {**FIRST, "checkout": False}
 OLD_SCRIPT = shlex.quote(str(ROOT / "tests/data/deploy-0.7.sh"))
 
@@ -114,7 +115,7 @@ class PipelineTests(CommandTestCase):
         status = self.shell(runner, f"git fetch -q --no-tags; git checkout -q {commit}; exec {script}", cancel)
         for key, value in self.settings.items():
             if value != before[key]:
-                assert status in {0, KILLED}, self.output
+                assert status in {0, KILLED} or SKIPPED in self.output, self.output
                 self.by_hand.pop(key, None)
             if status == 0 and key not in self.by_hand:
                 assert value == wanted[key], self.output
@@ -149,15 +150,21 @@ class PipelineTests(CommandTestCase):
                 index = max(0, len(self.commits) - rng.choice([1, 1, 1, 2, 3]))
                 status = self.job(index, rng.choice(RUNNERS), rng.choice([None, None, "before", "after", "after"]))
                 statuses[status] += 1
-                assert (status == 1) == (index < started), self.output
+                has_skipped = status == 1 and SKIPPED in self.output
+                assert (status == 1 and not has_skipped) == (index < started), self.output
                 started = max(started, index)
-                if status == 3:
+                if status == 3 or has_skipped:
                     self.follow_advice(index)
         return statuses
 
     def follow_advice(self, index):
-        options = shlex.split(self.output.rpartition(", add ")[2])
-        assert self.job(index, script=shlex.join(["./deploy.sh", *options])) == 0, self.output
+        """A conflict ends the job before it warns about a skipped key, so there may be advice twice."""
+        options = []
+        for _ in range(2):
+            options += shlex.split(self.output.rpartition(", add ")[2].partition(", or ")[0])
+            if self.job(index, script=shlex.join(["./deploy.sh", *options])) == 0:
+                return
+        pytest.fail(self.output)
 
     def test_a_revert_after_a_cancelled_job(self):
         self.start()
@@ -183,9 +190,24 @@ class PipelineTests(CommandTestCase):
         self.edit("checkout", True)
         self.commit({**FIRST, "rps": 25})
         self.edit("checkout", False)
-        assert self.job(2) == 0, self.output
-        assert self.settings == {**SWITCHED_OFF, "rps": 25}
+        assert self.job(2) == 1, self.output
+        assert self.settings == SWITCHED_OFF
         assert "onevalue flag .shop.checkout on" in self.output
+
+    def test_a_retry_leaves_a_killed_launch_off_and_git_can_relaunch_it(self):
+        self.start()
+        self.commit(SWITCHED_OFF)
+        assert self.job(1) == 0
+        self.commit(FIRST)
+        self.job(2, cancel="after")
+        self.edit("checkout", False)
+        assert self.job(2, "runner2") == 1
+        assert self.settings == SWITCHED_OFF
+        self.commit(SWITCHED_OFF)
+        assert self.job(3) == 0, self.output
+        self.commit(FIRST)
+        assert self.job(4) == 0, self.output
+        assert self.settings == FIRST
 
     def succeed(self, directory, script):
         assert self.shell(directory, script) == 0, self.output

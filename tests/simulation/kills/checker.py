@@ -5,14 +5,17 @@ These may turn it on:
 - an explicit "on", including a rollout of it, `--overwrite`, and the web UI's End of the kill's override;
 - the undo of that very kill;
 - its TTL;
-- a file that changes it to on, unless people have launched and killed it by hand since a file last wrote it.
+- a file that changes it to on, unless people have launched and killed it by hand since a file last wrote it. Nor may a
+  job repeat the launch of a job that has not moved its base.
+
+run.py checks a second rule: if a job with --warnings-as-errors exits with 0, its commit has had its effect.
 
 The documented exceptions:
 
 - A TTL replaces the earlier TTL.
 - A staged "off" is not a kill until it is promoted, so its rollback is no violation.
 - A permanent "off" that follows an "on" has undone that "on", so the write before the two can be undone.
-- Writes of the whole document, `restore`, concurrent writes and cancelled jobs, which no run makes.
+- Writes of the whole document, `restore` and concurrent writes, which no run makes.
 """
 
 from dataclasses import dataclass, field
@@ -35,6 +38,8 @@ class FlagChecker:
         on_times_s: when a node served the flag to anyone, since the last check.
         is_given: whether a person has turned it on since a file last wrote it.
         is_killed_by_hand: whether a person has turned it off after that.
+        unfinished_launch: the pipeline whose job has last written it, if that job turned it on and did not finish.
+        is_unfinished_launch_killed: whether a person has turned it off after that.
     """
 
     name: str
@@ -42,6 +47,11 @@ class FlagChecker:
     on_times_s: list = field(default_factory=list)
     is_given: bool = False
     is_killed_by_hand: bool = False
+    unfinished_launch: str = ""
+    is_unfinished_launch_killed: bool = False
+
+    def blocks_launch(self, pipeline):
+        return self.is_killed_by_hand or (self.is_unfinished_launch_killed and self.unfinished_launch == pipeline)
 
     def check(self):
         for kill in self.kills:
@@ -68,9 +78,17 @@ class FlagChecker:
     def switched_by_hand(self, *, is_on):
         if is_on:
             self.is_given = True
-        elif self.is_given:
-            self.is_killed_by_hand = True
+            return
+        self.is_killed_by_hand |= self.is_given
+        self.is_unfinished_launch_killed = bool(self.unfinished_launch)
 
-    def written_by_file(self):
+    def written_by_file(self, pipeline, *, is_launch):
         self.is_given = False
         self.is_killed_by_hand = False
+        self.unfinished_launch = pipeline if is_launch else ""
+        self.is_unfinished_launch_killed = False
+
+    def base_settled(self, pipeline):
+        """A job has moved the pipeline's base, or its file was that base."""
+        if self.unfinished_launch == pipeline:
+            self.unfinished_launch = ""

@@ -3,7 +3,7 @@
 import json
 import re
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from math import inf
 from random import Random
 
@@ -15,6 +15,7 @@ from tests.simulation.seeds import violation_of
 STEPS = 40
 SPREAD_S = 0.3  # after this time, all nodes have a write, so the next write is not concurrent
 PEOPLE = ("ann", "bob")
+CANCELLED_SHARE = 0.4  # of the jobs that succeed
 TTLS_S = (None, None, None, 5, 3600)
 
 FLAGD = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
@@ -49,12 +50,21 @@ def assignment(flags, name):
 
 @dataclass
 class Pipeline:
-    """The flags in git or in staging, and those of the last successful job."""
+    """The flags in git or in staging, and those of the last successful job.
+
+    Attributes:
+        written: the flags that later jobs have switched, although those jobs were cancelled or have failed.
+    """
 
     name: str
     options: tuple
     file: dict
     base: dict
+    written: set = field(default_factory=set)
+
+    @property
+    def accepts_warnings(self):
+        return "--warnings-as-errors" not in self.options
 
 
 class Run:
@@ -207,15 +217,32 @@ class Run:
         """Mostly record what the cluster has. The job runs at once, after a kill, or with a later commit."""
         pipeline = self.rng.choice(self.pipelines)
         live = self.state.value["shop"]
-        source = self.rng.choice((live, live, ON, OFF))
-        pipeline.file = {**pipeline.file, flag.name: source[flag.name]}
-        self.writers.trace.append(f"{pipeline.name}: commit {assignment(source, flag.name)}")
+        self._commit(pipeline, flag, self.rng.choice((live, live, ON, OFF)))
         self.maybe_kill(flag)
         if self.rng.random() < 0.7:
             self._run_job(pipeline)
 
     def overwrite(self, flag):
         self._run_job(self.rng.choice(self.pipelines), flag)
+
+    def launch_from_git(self, flag):
+        """Launch a flag and kill it. Then retry the job, or relaunch the flag as the guide says."""
+        pipeline = self.rng.choice(self.pipelines)
+        self._deploy(pipeline, flag, ON)
+        self.kill(flag)
+        self.settle()
+        if self.rng.random() < 0.6:
+            self._deploy(pipeline, flag, OFF)
+        self._deploy(pipeline, flag, ON)
+
+    def _deploy(self, pipeline, flag, source):
+        self._commit(pipeline, flag, source)
+        self._run_job(pipeline)
+        self.settle()
+
+    def _commit(self, pipeline, flag, source):
+        pipeline.file = {**pipeline.file, flag.name: source[flag.name]}
+        self.writers.trace.append(f"{pipeline.name}: commit {assignment(source, flag.name)}")
 
     def _run_job(self, pipeline, overwritten=None):
         file = self.writers.file("file.json", {"shop": pipeline.file})
@@ -224,26 +251,46 @@ class Run:
         if overwritten:
             options += ["--overwrite", f".shop.{overwritten.name}"]
         before = self.state.value["shop"]
-        status, out, _ = self.writers.command(pipeline.name, "apply", file, "--base", base, "--json", *options)
-        if status != 0:
-            return
+        status, out, err = self.writers.command(pipeline.name, "apply", file, "--base", base, "--json", *options)
         for flag in self.flags:
-            wants_on = is_on(pipeline.file, flag.name)
-            is_changed = wants_on != is_on(pipeline.base, flag.name)
-            if flag is overwritten or (is_changed and not (wants_on and flag.is_killed_by_hand)):
-                assert self.is_on(flag) == wants_on, f"the job did not switch {flag.name}"
-                if wants_on:
-                    flag.meant_on()
-            self._record_job(flag, json.loads(out), was_on=is_on(before, flag.name))
-        pipeline.base = pipeline.file
+            is_blocked = flag is not overwritten and flag.blocks_launch(pipeline.name)
+            is_skipped = re.search(rf"\.shop\.{flag.name}(\.{SWITCH_FIELDS.get(flag.name)})? is skipped", err)
+            assert is_blocked or not is_skipped, f"the job skipped {flag.name} without a reason"
+            if status == 0 and not (is_skipped and pipeline.accepts_warnings):
+                self._check_effect(pipeline, flag, is_overwritten=flag is overwritten)
+            if out and (status == 0 or json.loads(out)["written"]):  # a kill is written even if the job fails
+                self._record_job(pipeline, flag, json.loads(out), before, is_blocked=is_blocked)
+        if status == 0:
+            self._finish_or_cancel(pipeline)
 
-    def _record_job(self, flag, report, *, was_on):
+    def _check_effect(self, pipeline, flag, *, is_overwritten):
+        wants_on = is_on(pipeline.file, flag.name)
+        is_changed = wants_on != is_on(pipeline.base, flag.name) or flag.name in pipeline.written
+        if is_overwritten or is_changed:
+            assert self.is_on(flag) == wants_on, f"the job exited with 0, but did not switch {flag.name}"
+
+    def _record_job(self, pipeline, flag, report, before, *, is_blocked):
         key, _ = position(OFF, flag.name)
-        if any(key.startswith(change["path"]) and change["action"] != "keep" for change in report["changes"]):
-            flag.written_by_file()
-            flag.override_ended()
-            if was_on and not self.is_on(flag):
-                flag.killed(Kill(report["written"], follows_on=True))
+        if not any(key.startswith(change["path"]) and change["action"] != "keep" for change in report["changes"]):
+            return
+        was_on = is_on(before, flag.name)
+        if is_on(pipeline.file, flag.name) and (was_on or not is_blocked):
+            flag.meant_on()
+        flag.written_by_file(pipeline.name, is_launch=self.is_on(flag) and not was_on)
+        flag.override_ended()
+        if was_on and not self.is_on(flag):
+            flag.killed(Kill(report["written"], follows_on=True))
+        if was_on != self.is_on(flag):
+            pipeline.written.add(flag.name)
+
+    def _finish_or_cancel(self, pipeline):
+        if self.rng.random() < CANCELLED_SHARE and pipeline.file != pipeline.base:
+            self.writers.trace.append(f"{pipeline.name}: cancelled before it has moved its base")
+            return
+        pipeline.base = pipeline.file
+        pipeline.written.clear()
+        for flag in self.flags:
+            flag.base_settled(pipeline.name)
 
     def promote_flag(self, flag):
         path = f".shop.{flag.name}"
@@ -298,6 +345,7 @@ class Run:
             self.launch: 4,
             self.undo: 6,
             self.commit: 6,
+            self.launch_from_git: 2,
             self.overwrite: 1,
             self.promote_flag: 1,
             self.edit: 1,

@@ -5,14 +5,18 @@ from unittest.mock import AsyncMock, patch
 import pytest
 
 from onevalue.cli.apply import command
+from onevalue.cli.apply.returns import CancelledJobs
+from onevalue.cli.writes.write_warnings import Warnings
 from onevalue.store.undo.later_writes import LaterWrites
 from tests.simulation.kills.run import simulate
 
 SEEDS = range(8)
 
 
-def first_violation():
-    return next(filter(None, (simulate(seed)[1] for seed in SEEDS)), "")
+def first_violation(start):
+    """`start` is a seed that detects the bug. The others stand in if run.py changes what the seeds mean."""
+    seeds = sorted(SEEDS, key=lambda seed: seed != start)
+    return next(filter(None, (simulate(seed)[1] for seed in seeds)), "")
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -24,9 +28,27 @@ def test_a_killed_flag_stays_off(seed):
 
 def test_the_checker_detects_an_apply_that_only_compares_values():
     with patch.object(command, "killed_launches", return_value=({}, [])):
-        assert "is on again" in first_violation()
+        assert "is on again" in first_violation(start=1)
+
+
+def test_the_checker_detects_a_retry_that_relaunches():
+    with patch.object(CancelledJobs, "made", return_value=False):
+        assert "is on again" in first_violation(start=7)
+
+
+def test_the_checker_detects_a_job_that_skips_a_key_and_succeeds():
+    with (
+        patch.object(Warnings, "fails", return_value=False),
+        patch.object(command._Apply, "_failure_for_skipping", return_value=""),
+    ):
+        assert "exited with 0" in first_violation(start=1)
+
+
+def test_the_checker_detects_a_relaunch_that_passes_for_a_retry():
+    with patch.object(command, "record_return"):
+        assert "without a reason" in first_violation(start=6)
 
 
 def test_the_checker_detects_an_undo_that_only_compares_values():
     with patch.object(LaterWrites, "standing_kills", AsyncMock(return_value=[])):
-        assert "is on again" in first_violation()
+        assert "is on again" in first_violation(start=1)

@@ -1,14 +1,16 @@
-"""`apply` after people have launched a feature by hand, and killed it before its commit's job ran."""
+"""`apply` after a feature was launched, by hand or by a cancelled job, and then killed."""
 
 import json
 import shlex
 
 import pytest
 
+from onevalue.cli.apply import stale_base
 from onevalue.cli.audit import past_writes
 from onevalue.document.paths import patched
 from tests.support.cli.applying import BASE, FASTER, FLAG, ApplyTestCase
 from tests.support.cli.command_in_memory import json_response
+from tests.support.golden import check_wording
 
 OFF = {
     **BASE,
@@ -43,14 +45,25 @@ class LaunchTestCase(ApplyTestCase):
             assert status == 0, err
 
     def check_kept(self, commit):
-        """The job writes the rest of the commit, and advises a command that makes the cluster equal the file."""
-        killed = self.value
+        """The job fails without a write, and advises a command after which it succeeds."""
+        killed = self.node.store.current
         status, out, err = self.job(commit | FASTER)
-        assert status == 0, err
-        assert self.value == patched(killed, FASTER)
+        assert status == 1, err
+        assert "is skipped" in err
+        assert self.node.store.current is killed
         self.people(*[line.removeprefix("  onevalue ") for line in err.splitlines() if line.startswith("  onevalue ")])
-        assert self.run_("diff", self.file(self.base))[0] == 0
+        self.check_written(commit | FASTER)
         return out
+
+    def cancelled_job(self, commit, *options):
+        base = self.base
+        self.node.clock.advance(1)
+        self.check_written(commit, *options)
+        self.base = base
+
+    def lose_audit_trail(self):
+        page = {"entries": [], "next": None, "gaps": [{"host": "n1", "until": None, "text": "n1 is down"}]}
+        self.script["GET /v1/audit"] = [json_response(200, page)] * 100
 
     def check_written(self, commit, *options):
         status, _, err = self.job(commit, *options)
@@ -70,11 +83,240 @@ class KeptTests(LaunchTestCase):
         self.people("flag .wallet on", "flag .wallet off --for 4h")
         self.check_kept(WALLET)
 
-    def test_a_later_kill_switch_in_git_is_written(self):
+    def test_the_warning_fits_a_switch_that_is_no_feature(self):
+        self.people("set .wallet=true", "set .wallet=false -m 'maintenance is over'")
+        check_wording(self.job(WALLET)[2])
+
+    def test_the_file_may_take_the_clusters_value(self):
         self.people("flag .wallet on", "flag .wallet off")
-        self.job(WALLET)
-        assert self.job({"checkout": False})[0] == 0
-        assert self.value == {**OFF, "checkout": False}
+        assert self.job(WALLET | FASTER)[0] == 1
+        self.check_written(FASTER)
+
+    def test_a_dry_run_fails(self):
+        self.people("flag .wallet on", "flag .wallet off")
+        for commit in (WALLET, WALLET | FASTER, WALLET | {"checkout": False}):
+            assert self.job(commit, "--dry-run")[0] == 1
+        assert self.value == OFF
+
+    def test_yes_does_not_accept_the_warning(self):
+        self.people("flag .wallet on", "flag .wallet off")
+        assert self.job(WALLET | FASTER, "--yes")[0] == 1
+
+    def test_without_warnings_as_errors_the_other_keys_are_written(self):
+        self.people("flag .wallet on", "flag .wallet off")
+        files = (self.file(patched(OFF, WALLET | FASTER)), "--base", self.file(OFF, "base.json"))
+        status, _, err = self.run_("apply", *files)
+        assert status == 0
+        assert ".wallet is skipped" in err
+        assert self.value == patched(OFF, FASTER)
+
+
+class KillBesideWarningTests(LaunchTestCase):
+    def setUp(self):
+        super().setUp()
+        self.people("flag .wallet on", "flag .wallet off")
+
+    def check_written_before_failure(self, kill, *options):
+        status, _, err = self.job(WALLET | kill, *options)
+        assert status == 1
+        assert ".wallet is skipped" in err
+        assert self.node.store.current.view.permanent == patched(OFF, kill)
+        assert self.job(WALLET | kill)[0] == 1
+        self.check_written(kill)
+
+    def test_a_switch(self):
+        self.check_written_before_failure({"checkout": False, **FASTER})
+
+    def test_a_user_who_is_replaced_by_another(self):
+        self.check_written_before_failure({"segments": {"staff": {"users": ["kim"]}}})
+
+    def test_a_temporary_kill_that_becomes_permanent(self):
+        self.people("flag .checkout off --for 1h")
+        self.check_written_before_failure({"checkout": False}, "--overwrite", ".checkout")
+
+
+class CancelledJobTests(LaunchTestCase):
+    def test_a_retry_does_not_relaunch(self):
+        self.cancelled_job(WALLET)
+        self.people("flag .wallet off")
+        assert self.job(WALLET)[0] == 1
+        self.check_kept(WALLET)
+
+    def test_a_retry_without_a_kill_succeeds(self):
+        self.cancelled_job(WALLET)
+        self.check_written(WALLET)
+
+    def test_git_relaunches_by_committing_false_and_then_true(self):
+        for _ in range(2):
+            self.check_written(WALLET)
+            self.people("flag .wallet off")
+            self.check_written({"wallet": False})
+        self.check_written(WALLET)
+
+    def test_only_the_first_job_that_returns_to_the_base_writes(self):
+        self.cancelled_job(WALLET)
+        self.people("flag .wallet off")
+        generation = self.node.store.current.generation
+        self.job({}, "--dry-run")
+        assert self.node.store.current.generation == generation
+        for _ in range(2):
+            self.check_written({})
+            assert self.node.store.current.generation == generation + 1
+        self.check_written(WALLET)
+
+    def test_a_job_that_only_records_a_change_by_hand_writes_nothing(self):
+        self.people("flag .wallet on")
+        state = self.node.store.current
+        self.check_written(WALLET)
+        self.check_written({})
+        assert self.node.store.current is state
+
+
+@pytest.mark.thorough
+class ReturnTests(LaunchTestCase):
+    def launch_and_kill(self, *options):
+        self.check_written(WALLET, *options)
+        self.people("flag .wallet off")
+
+    def test_with_at(self):
+        self.launch_and_kill("--at", ".wallet")
+        self.check_written({"wallet": False}, "--at", ".wallet")
+        self.check_written(WALLET, "--at", ".wallet")
+
+    def test_through_commits_of_other_keys(self):
+        self.launch_and_kill()
+        self.check_written({"wallet": False, "release": "v2"})
+        self.check_written({"release": "v1"})
+        self.check_written(WALLET)
+
+    def test_a_return_before_the_launch_does_not_count(self):
+        self.launch_and_kill()
+        self.check_written({"wallet": False})
+        self.cancelled_job(WALLET)
+        self.people("flag .wallet off")
+        self.check_kept(WALLET)
+
+    def test_behind_pages_of_other_teams_writes(self):
+        self.patch(past_writes, "LIMIT_MAX", 2)
+        self.patch(stale_base, "ENTRIES_MAX", 2)
+        self.launch_and_kill()
+        self.people(*["set .checkout=true"] * 3)
+        self.check_written({"wallet": False})
+        self.people(*["set .checkout=true"] * 3)
+        self.check_written(WALLET)
+
+    def test_the_history_has_the_return_of_a_node_that_is_down(self):
+        self.launch_and_kill()
+        self.lose_audit_trail()
+        self.check_written({"wallet": False})
+        self.check_written(WALLET)
+
+    def test_the_history_has_the_cancelled_job_of_a_node_that_is_down(self):
+        self.cancelled_job(WALLET)
+        self.people("flag .wallet off")
+        self.lose_audit_trail()
+        self.check_kept(WALLET)
+
+    def test_a_return_ends_neither_an_override_nor_a_rollout(self):
+        self.launch_and_kill()
+        self.people("flag .checkout off --for 1h")
+        self.roll_out({"release": "v2"})
+        before = self.node.store.current
+        assert self.job({"wallet": False})[0] == 0
+        after = self.node.store.current
+        assert after.generation == before.generation + 1
+        assert after.stage.id == before.stage.id
+        assert after.context.overrides == before.context.overrides
+
+    def test_a_job_succeeds_even_if_its_return_cannot_be_recorded(self):
+        self.launch_and_kill()
+        self.roll_out({"release": "v2"}, rollout_id="")
+        status, _, err = self.job({"wallet": False})
+        assert status == 0
+        assert "not recorded" in err
+        assert self.node.store.current.stage is not None
+
+    def test_a_retry_after_a_temporary_kill_is_still_a_conflict(self):
+        self.cancelled_job(WALLET)
+        self.people("flag .wallet off --for 1h")
+        assert self.job(WALLET)[0] == 3
+
+
+@pytest.mark.thorough
+class LongPastTests(LaunchTestCase):
+    """Each page has three entries, so it may end within a write."""
+
+    def setUp(self):
+        super().setUp()
+        self.patch(past_writes, "LIMIT_MAX", 3)
+        self.check_written({"nav": {"enabled": False}})
+        self.launch = {"nav": {"enabled": True}}
+
+    def add_users(self):
+        self.people(*[f"flag .nav --add users=a{number} --add users=b{number}" for number in range(4)])
+
+    def check_still_off(self, commit):
+        status, _, err = self.job(commit)
+        assert status == 1
+        assert self.value["nav"]["enabled"] is False
+        return err
+
+    def test_a_launch_on_a_later_page(self):
+        self.people("flag .nav on")
+        self.add_users()
+        self.people("flag .nav off")
+        assert "is skipped" in self.check_still_off(self.launch)
+
+    def test_a_page_that_cannot_be_followed_is_unreadable(self):
+        self.patch(past_writes, "LOOKUPS_MAX", 1)
+        self.add_users()
+        assert "cannot be read" in self.check_still_off(self.launch)
+
+    def test_pages_before_the_pipelines_last_write_are_not_needed(self):
+        self.patch(past_writes, "LOOKUPS_MAX", 1)
+        self.add_users()
+        assert self.job(self.launch, "--overwrite", ".nav.enabled")[0] == 0
+        self.node.clock.advance(1)
+        assert self.job({"nav": {"enabled": False}})[0] == 0
+        assert self.job(self.launch)[0] == 0
+        assert self.value["nav"]["enabled"] is True
+
+    def test_a_launch_beside_a_long_list_that_has_left_the_history(self):
+        users = json.dumps([f"user{number}" for number in range(500)])
+        self.people(f"set .nav.enabled=true '.nav.enabled_for.users={users}'", "flag .nav off")
+        self.script["GET /v1/history"] = [json_response(200, {"history": []})] * 10
+        assert "is skipped" in self.check_still_off(self.launch)
+
+
+@pytest.mark.thorough
+class MessageTests(LaunchTestCase):
+    """The text of -m is never taken for a mark."""
+
+    def check_kill(self, message):
+        self.people("flag .wallet on", f"flag .wallet off -m '{message}'")
+        assert self.job(WALLET)[0] == 1
+        self.lose_audit_trail()
+        self.check_kept(WALLET)
+
+    def test_the_message_of_an_expiry(self):
+        self.check_kill("override expired")
+
+    def test_one_that_begins_like_an_expiry(self):
+        self.check_kill("override expired too early")
+
+    def test_a_quoted_job(self):
+        self.check_kill(f"broken by {self.node.store.current.message}")
+
+    def test_a_job_that_quotes_another_is_still_recognized(self):
+        self.cancelled_job(WALLET, "-m", f"follows {self.node.store.current.message}")
+        self.people("flag .wallet off")
+        self.check_kept(WALLET)
+
+    def test_a_job_that_begins_like_an_undo(self):
+        self.check_written(WALLET, "-m", "undo of PR 412")
+        self.people("flag .wallet off")
+        self.check_written({"wallet": False})
+        self.check_written(WALLET)
 
 
 @pytest.mark.thorough
@@ -129,8 +371,7 @@ class OtherLaunchesTests(LaunchTestCase):
 
     def test_the_node_that_accepted_the_kill_is_down(self):
         self.people("flag .wallet on", "flag .wallet off")
-        page = {"entries": [], "next": None, "gaps": [{"host": "n1", "until": None, "text": "n1 is down"}]}
-        self.script["GET /v1/audit"] = [json_response(200, page)]
+        self.lose_audit_trail()
         self.check_kept(WALLET)
 
     def test_more_flags_than_lookups(self):

@@ -1,0 +1,60 @@
+"""Tell the retry of a cancelled job from a deliberate relaunch, although both have the same base and file.
+
+A job launches a flag from the base B, and the on-call kills the flag. Another job then launches it from the base B.
+Either the first job never moved its base, or git has returned to B, because someone committed the on-call's `false`.
+
+The job of such a return finds its values in the cluster already. So it sends an empty patch, only to record its mark.
+"""
+
+from contextlib import suppress
+from typing import TextIO
+
+from onevalue.cli.apply.stale_base import Mark, may_return_to_base
+from onevalue.cli.audit.past_writes import PastWrite, PastWrites
+from onevalue.cli.subcommand import CommandError, printable
+from onevalue.cli.writes.writing import Write
+from onevalue.client.blocking.nodes import Nodes
+from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError
+from onevalue.common.protocol.limits import WRITE_ATTEMPTS_MAX
+from onevalue.document.paths import Path
+
+
+class CancelledJobs:
+    """Recognizes the writes of jobs that have not moved the base of the running job."""
+
+    def __init__(self, mark: Mark | None, past: PastWrites) -> None:
+        self._mark = mark
+        self._past = past
+        self._has_returned_since: dict[int, bool] = {}  # by generation; one job may have launched many flags
+
+    def made(self, write: PastWrite) -> bool:
+        """Raise UnreadableHistoryError if the later writes cannot be read."""
+        if self._mark is None or not self._mark.left_base(write.message):
+            return False
+        if write.generation not in self._has_returned_since:
+            messages = self._past.messages_since(write)
+            self._has_returned_since[write.generation] = any(map(self._mark.reached_base, messages))
+        return not self._has_returned_since[write.generation]
+
+
+def record_return(nodes: Nodes, mark: Mark, at: Path, message: str | None, err: TextIO) -> None:
+    """Leave the mark of a job that has nothing to write, if it is needed. The job succeeds even if this fails."""
+    try:
+        if may_return_to_base(nodes, mark, at):
+            _send_empty_patch(nodes, message)
+    except (ClientError, CommandError, RemoteProtocolError) as error:
+        note = f"this job was not recorded, so a later relaunch may need --overwrite: {error}"
+        err.write(f"onevalue: note: {printable(note)}\n")
+
+
+def _send_empty_patch(nodes: Nodes, message: str | None) -> None:
+    for _ in range(WRITE_ATTEMPTS_MAX):
+        before = nodes.whole()
+        if not isinstance(before.value, dict):  # a patch would replace it, and it has no flags
+            return
+        if before.state.stage is not None and not before.state.stage.id:
+            raise CommandError("a rollout is in progress, and any write would end it")
+        with suppress(ConditionFailedError):
+            Write({}, before.value, "PATCH", before.tag, message=message).send(nodes)
+            return
+    raise CommandError("other writes kept intervening")
