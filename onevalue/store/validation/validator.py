@@ -5,6 +5,7 @@ there, or append it to `guards`.
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 
 from onevalue.common.errors import ExhaustedError, SchemaError
 from onevalue.common.types import GENERATION_MAX, Generation
@@ -85,7 +86,7 @@ class Validator:
 
         # 4. The client's scope, which depends on all that the write changes.
         if authorizer is not None:
-            authorizer.check(base, state, write.intent if write.dismisses is None else Intent([write.dismisses]))
+            authorizer.check(base, state, _intent_to_authorize(write, state))
             schema_checked(base, draft, self.schema, force=force, may_force=False)  # only for its refusal
 
         # 5. The size of what remains when all overrides have expired.
@@ -122,6 +123,15 @@ def _next_generation(base: State) -> int:
     if base.generation >= GENERATION_MAX:
         raise ExhaustedError(f"the generation has reached its maximum, {GENERATION_MAX}")
     return base.generation + 1
+
+
+def _intent_to_authorize(write: ClientWrite, state: State) -> Intent:
+    if write.dismisses is not None:
+        return Intent([write.dismisses])
+    is_empty_patch = [*write.intent.named] == [()] and isinstance(state.value, dict)
+    if is_empty_patch:  # it writes no key; `apply` sends one to record a job
+        return replace(write.intent, named=())
+    return write.intent
 
 
 def _without_dismissed(base: State, write: ClientWrite) -> State:

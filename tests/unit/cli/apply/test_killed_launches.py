@@ -11,6 +11,7 @@ from onevalue.document.paths import patched
 from tests.support.cli.applying import BASE, FASTER, FLAG, ApplyTestCase
 from tests.support.cli.command_in_memory import json_response
 from tests.support.golden import check_wording
+from tests.support.web.secured_node import ADMIN, SecuredNode
 
 OFF = {
     **BASE,
@@ -182,6 +183,14 @@ class ReturnTests(LaunchTestCase):
         self.launch_and_kill("--at", ".wallet")
         self.check_written({"wallet": False}, "--at", ".wallet")
         self.check_written(WALLET, "--at", ".wallet")
+
+    def test_with_a_token_for_the_flag_alone(self):
+        self.node = SecuredNode()
+        self.node.call(ADMIN, "PUT /v1/value", OFF)
+        self.environ["ONEVALUE_TOKEN"] = self.node.create("ci", write=[".wallet"])
+        self.launch_and_kill()
+        self.check_written({"wallet": False})
+        self.check_written(WALLET)
 
     def test_through_commits_of_other_keys(self):
         self.launch_and_kill()

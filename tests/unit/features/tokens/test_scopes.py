@@ -90,6 +90,9 @@ WRITES = [
     ([], start(RELEASE, "n1", "nobody"), "all shop ci"),
     ([], start({**RELEASE, **RPS}), "all"),
     ([start(RELEASE)], patch_of(BANNER), "all shop support ci"),
+    ([start(RPS)], patch_of({}), "all shop support ci"),
+    ([start(RPS, rollout_id="")], patch_of({}), "all"),
+    ([], patch_of({}), "all shop support ci"),
     ([start(RELEASE)], ROLL_BACK, "all shop ci"),
     ([start(RELEASE)], UNDO, "all shop ci"),
     ([start(RELEASE)], put_of({}), "all shop ci"),  # how earlier releases roll back
