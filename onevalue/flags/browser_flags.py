@@ -49,6 +49,14 @@ def is_listed(document: Value, key: Path) -> bool:
     return key[-1] in given
 
 
+def listed_among(document: Value, keys: Collection[Path]) -> set[Path]:
+    """Return the keys that are listed. This reads each list once, however many of its names are asked for."""
+    listed: set[Path] = set()
+    for group in dict.fromkeys(key[:-1] for key in keys):
+        listed |= listed_in({BROWSER_FLAGS: find(document, (*group, BROWSER_FLAGS), None)}, group)
+    return listed.intersection(keys)
+
+
 def listed_keys(flags: Export) -> list[Path]:
     """Return all listed keys, by path. This visits only the groups that have a list."""
     keys = listed_in(flags.document, ())
@@ -76,7 +84,9 @@ def changed_listings(old: Value, new: Value) -> tuple[list[Path], list[Path]]:
 
 def left_listed(old: Value, new: Value) -> list[Path]:
     """Return the keys that a change removes, and whose names it leaves in their lists."""
-    return [path for path, _, after in changed_keys(old, new) if after is ABSENT and is_listed(new, path)]
+    removed = [path for path, _, after in changed_keys(old, new) if after is ABSENT]
+    listed = listed_among(new, removed)
+    return [path for path in removed if path in listed]
 
 
 def unlistings(old: Value, new: Value, kept: Collection[Path]) -> dict[Path, Value]:
@@ -140,10 +150,6 @@ def _is_part_of_audiences(flag: ExportedFlag) -> bool:
     if flag.path[0] == "$evaluators" or "segments" in flag.path[:-1]:
         return True
     return flag.path[-1] == "segments" and isinstance(flag.source, list)
-
-
-def is_served(flags: Export, key: Path) -> bool:
-    return is_listed(flags.document, key) and not why_not_served(flags, key)
 
 
 def served_flags(flags: Export) -> dict[str, ExportedFlag]:

@@ -14,7 +14,7 @@ from typing import Any
 
 from onevalue.common.errors import InputError, RemoteProtocolError
 from onevalue.common.text.wording import first_few
-from onevalue.document.paths import Path, find, path_text, with_key
+from onevalue.document.paths import Path, find, path_text, with_keys
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, parse_json
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.conditions import Condition
@@ -91,12 +91,13 @@ def attributes(entries: Iterable[Entry], flag: ExportedFlag) -> dict[str, Value]
     One that the flag compares as a string stays one, so that `app_version=5.1` is a version.
     """
     strings = {condition.attribute for condition in conditions_of(flag) if condition.needs_string}
-    found: Any = {}
+    items = []
     for name, text in entries:
         value = _attribute_value(text)
         if name in strings and isinstance(value, int | float):
             value = text
-        found = with_key(found, tuple(name.split(".", VALUE_DEPTH_MAX)), value)
+        items.append((tuple(name.split(".", VALUE_DEPTH_MAX)), value))
+    found: Any = with_keys({}, items)
     return dict(found)
 
 

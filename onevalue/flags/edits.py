@@ -230,7 +230,7 @@ def conversion_patch(
     patch: dict[str, Any] = {}
     for audience, changes in ((ENABLED_FOR, entries), (DISABLED_FOR, exclusions or {})):
         conditions = written_audience(flag, audience).written
-        for kind, _ in changes:
+        for kind in dict.fromkeys(kind for kind, _ in changes):
             if kind == "percent":
                 raise InputError("percent is not a list of names. Set a percentage such as 25% instead")
             condition = conditions.get(kind)

@@ -4,6 +4,7 @@ An audience is a union of terms, and a term is an intersection of conditions. A 
 entry. True is certain. False may be wrong, as for a listed user whom a percentage happens to include.
 """
 
+from collections import deque
 from collections.abc import Iterable, Sequence
 
 from onevalue.flags.audiences.audience import Audience
@@ -44,21 +45,21 @@ class _Search:
     def __init__(self) -> None:
         self._comparisons_left = COMPARISONS_MAX
 
-    def are_within(self, inner: list[_Term], outer: list[_Term]) -> bool:
-        for index, term in enumerate(inner):
-            # An edit leaves most terms at their place, so the search starts there.
-            candidates = outer[index:] + outer[:index]
+    def are_within(self, inner: list[_Term], outer: Sequence[_Term]) -> bool:
+        candidates = deque(outer)
+        for term in inner:
             if not self._is_within(term, candidates):
                 return False
+            candidates.rotate(-1)  # an edit leaves most terms at their place, so the search starts there
         return True
 
-    def _is_within(self, term: _Term, outer: list[_Term]) -> bool:
+    def _is_within(self, term: _Term, outer: Sequence[_Term]) -> bool:
         for other in outer:
             if all(self._implies(term, condition) for condition in other):
                 return True
         return any(self._is_divided_among(term, condition, outer) for condition in term)
 
-    def _is_divided_among(self, term: _Term, condition: Condition, outer: list[_Term]) -> bool:
+    def _is_divided_among(self, term: _Term, condition: Condition, outer: Sequence[_Term]) -> bool:
         """Return whether each alternative of a condition has its own outer term, as `[DE, FR]` has `DE` and `FR`."""
         if self._comparisons_left < 0:
             return False

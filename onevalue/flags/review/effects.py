@@ -6,8 +6,9 @@ Whenever a flag's result differs for some user, it has an effect. The converse d
 have been within the percentage already.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from itertools import islice
 from typing import NamedTuple
 
 from onevalue.common.caching import cached_property
@@ -42,6 +43,7 @@ from onevalue.flags.shapes import (
 
 EFFECTS_SHOWN_MAX = 50  # The effects of a change name this many flags, and count the rest.
 MEMBERS_SHOWN_MAX = 10  # An effect shows this many names of one list, and counts the rest.
+EXCEPTIONS_COMPARED_MAX = 20  # Each changed one is compared with all before it. The rest are assumed to overlap.
 PHRASE_LENGTH_MAX = 120  # of one name or value
 
 _USE_DEFAULT = "so programs that still check it use the default in their code"
@@ -53,15 +55,20 @@ class Effect:
 
     Attributes:
         old: the flag that programs got under this name, if any. Likewise `new`.
-        clauses: who gains and who loses, such as `keeps out "acme"`.
+        pending_clauses: read once, by `clauses`. Of many new flags, only the first few are ever described.
         is_removal: whether the key is gone. An invalid flag has no `new` either.
     """
 
     name: str
     old: ExportedFlag | None
     new: ExportedFlag | None
-    clauses: tuple[str, ...]
+    pending_clauses: Iterable[str]
     is_removal: bool
+
+    @cached_property
+    def clauses(self) -> tuple[str, ...]:
+        """Who gains and who loses, such as `keeps out "acme"`."""
+        return tuple(self.pending_clauses)
 
     @property
     def text(self) -> str:
@@ -147,10 +154,11 @@ def flag_effects(old: Value, new: Value) -> list[Effect]:
             names.add(flag.name)
     effects = []
     for name in sorted(names):
-        clauses = tuple(_clauses(name, before, after))
-        if clauses:
-            is_removal = name not in after.exported.named
-            effects.append(Effect(name, before.get(name), after.get(name), clauses, is_removal))
+        is_removal = name not in after.exported.named
+        effect = Effect(name, before.get(name), after.get(name), _clauses(name, before, after), is_removal)
+        is_new = effect.old is None and effect.new is not None
+        if is_new or effect.clauses:
+            effects.append(effect)
     return sorted(effects, key=lambda effect: effect.old is None)
 
 
@@ -163,10 +171,11 @@ def effect_lines(effects: list[Effect], *, is_brief: bool = False) -> list[str]:
         names = first_few(removed, EFFECTS_SHOWN_MAX)
         lines.append(f"{len(removed)} flags are removed, so the defaults in the code apply: {names}")
         listed = [effect for effect in listed if not effect.is_removal]
-    lines += [effect.text for effect in listed]
-    if len(lines) == EFFECTS_SHOWN_MAX + 1:  # a count would save no line
-        return lines
-    return abridged(lines, EFFECTS_SHOWN_MAX, "{} more flags change")
+    room = EFFECTS_SHOWN_MAX - len(lines)
+    if len(listed) <= room + 1:  # a count would save no line
+        return lines + [effect.text for effect in listed]
+    lines += [effect.text for effect in listed[:room]]
+    return [*lines, f"{len(listed) - room} more flags change"]
 
 
 class _Members:
@@ -321,12 +330,15 @@ def _of_setting(old: ExportedFlag, new: ExportedFlag, before: _Flags, after: _Fl
     if not is_same(old.value, new.value):
         yield f"is {shown(new.value)} instead of {shown(old.value)}"
     earlier = {exception.flag.name: exception for exception in old.exceptions}
+    changed_count = 0
     for position, exception in enumerate(new.exceptions):
         flag, value = exception
         was = earlier.pop(flag.name, None)
         if was is None or not is_same(was.value, value) or _of_change(was.flag, flag, before, after):
             clause = f"is {shown(value)} with {shown_name(flag.name)}, which is {after.describe(flag)}"
-            if any(rival.may_take_users_of(exception) for rival in new.exceptions[:position]):
+            changed_count += 1
+            rivals = islice(new.exceptions, position)
+            if changed_count > EXCEPTIONS_COMPARED_MAX or any(rival.may_take_users_of(exception) for rival in rivals):
                 clause += ", unless an earlier exception applies"
             yield clause
     for flag, value in earlier.values():

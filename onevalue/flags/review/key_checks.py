@@ -5,6 +5,7 @@ A command asks about these before it writes, so this module avoids the slow impo
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
+from functools import cache, partial
 from itertools import islice
 from typing import Any, NamedTuple
 
@@ -130,21 +131,24 @@ def _hint(old: Value, similar: Path) -> str:
 
 def _new_keys(old: Value, new: Value) -> Iterator[Path]:
     """Yield the added keys as a command would name them: `.shpo.sale` for a new `shpo: {sale: true}`."""
+    exception_flags = cache(partial(_exception_flags, new))
     for added, before, _ in differences(old, new):
         if before is not ABSENT:
             continue
         path = added
         while kind_of(item := find(new, path), path) is GROUP and len(item) == 1:
             path = (*path, *item)
-        if _is_read_by_name(new, path):
+        if _is_read_by_name(new, path) and path not in exception_flags(path[:-1]):
             yield path
 
 
 def _is_read_by_name(document: Value, path: Path) -> bool:
-    """The users of an audience, and the flags of a setting's exceptions, may well resemble each other."""
+    """The users of an audience may well resemble each other."""
     if {"segments", EXCEPTIONS, BROWSER_FLAGS}.intersection(path):
         return False
-    if any(is_flag(find(document, path[:end]), path[:end]) for end in range(len(path))):
-        return False
-    group = path[:-1]
-    return all(entry.flag_path != path for entry in written_exceptions(find(document, group), group))
+    return not any(is_flag(find(document, path[:end]), path[:end]) for end in range(len(path)))
+
+
+def _exception_flags(document: Value, group: Path) -> set[Path]:
+    """The flags of a setting's exceptions may resemble each other too."""
+    return {entry.flag_path for entry in written_exceptions(find(document, group), group)}

@@ -8,7 +8,7 @@ from onevalue.common.text.wording import first_few
 from onevalue.document.diffs import differences
 from onevalue.document.paths import ABSENT, Path, command_for, find, path_text
 from onevalue.document.values import Value, canonical, is_same
-from onevalue.flags.browser_flags import changed_listings, is_listed, is_served, why_not_served
+from onevalue.flags.browser_flags import changed_listings, listed_among, why_not_served
 from onevalue.flags.controls import EXCEPTIONS_SHOWN_MAX, describe, is_on
 from onevalue.flags.edits import Edit
 from onevalue.flags.export.exported_document import export
@@ -63,23 +63,27 @@ def publications(old: Value, new: Value) -> list[Finding]:
     """Say which keys browsers start or stop getting through `browser_flags`."""
     unlisted, listed = changed_listings(old, new)
     keys = {*unlisted, *listed}
-    keys.update(path for path, _, _ in changed_keys(old, new) if is_listed(new, path))
+    keys |= listed_among(new, [path for path, _, _ in changed_keys(old, new)])
     if not keys:
         return []
     before = export(old)
     after = export(new)
+    old_listed = listed_among(old, keys)
+    new_listed = listed_among(new, keys)
     found = []
     for key in sorted(keys):
         name = shown_name(name_of(key))
-        match is_served(before, key), is_served(after, key):
+        was_served = key in old_listed and not why_not_served(before, key)
+        is_served = key in new_listed and not why_not_served(after, key)
+        match was_served, is_served:
             case False, True:
                 found.append(note(f"{name} becomes public: any visitor can evaluate it", Code.BECOMES_PUBLIC, key))
             case True, False:
                 text = f"{name} stops being public, so browsers fall back to the default in their code"
-                if is_listed(new, key) and find(new, key) is ABSENT:
+                if key in new_listed and find(new, key) is ABSENT:
                     text += f". Its name stays in {BROWSER_FLAGS}, so a new key of that name would be public"
                 found.append(note(text, Code.BECOMES_PRIVATE, key))
-            case False, False if not is_listed(old, key):
+            case False, False if key not in old_listed:
                 text = f"{name} is in {BROWSER_FLAGS}, but browsers do not get it: {why_not_served(after, key)}"
                 found.append(note(text, Code.NOT_PUBLIC, key))
     if rest := found[EFFECTS_SHOWN_MAX:]:

@@ -7,7 +7,14 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import InputError
 from onevalue.document.paths import patched
-from onevalue.flags.browser_flags import changed_listings, is_served, listing_patch, served_flags
+from onevalue.flags.browser_flags import (
+    changed_listings,
+    is_listed,
+    listed_among,
+    listing_patch,
+    served_flags,
+    why_not_served,
+)
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.listing import list_flags
 from onevalue.flags.switches import only_turns_off
@@ -27,6 +34,11 @@ SERVED = [
     ({"enabled": 1, "browser_flags": SPLIT}, []),
     ({"nav": {**SPLIT, "browser_flags": ["enabled_for"]}}, []),
 ]
+
+
+def is_served(flags, key):
+    assert listed_among(flags.document, [key]) == ({key} if is_listed(flags.document, key) else set())
+    return is_listed(flags.document, key) and not why_not_served(flags, key)
 
 
 class BrowserFlagsTests(SynchronousTestCase):

@@ -1,24 +1,13 @@
 """A write costs what it changes. These tests count Python calls, so the machine's speed does not matter."""
 
-import sys
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.store.crdt.attribution import changes_of_others
 from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.overrides import Layers, reverts
 from onevalue.store.transition import Transition
+from tests.support.costs import calls
 from tests.support.store.writes import EMPTY, write
-
-
-def calls(function):
-    events, previous = [], sys.getprofile()
-    sys.setprofile(lambda _frame, event, _argument: events.append(event))
-    try:
-        function()
-    finally:
-        sys.setprofile(previous)
-    return events.count("call")
 
 
 def numbered(count, value):

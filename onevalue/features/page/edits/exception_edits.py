@@ -5,7 +5,7 @@ from contextlib import suppress
 from typing import Any
 
 from onevalue.common.errors import InputError, RemoteProtocolError
-from onevalue.document.paths import ABSENT, Path, find, patch_at, patched, path_text
+from onevalue.document.paths import ABSENT, Path, find, patch_at, patched, path_text, with_keys
 from onevalue.document.values import Value, parse_json
 from onevalue.features.page.edits.flag_edits import first_edit, require_unused_name
 from onevalue.features.page.edits.forms import parse_form
@@ -103,10 +103,8 @@ def plan_removal(document: Value, path: Path) -> Plan:
         return Plan({})
     patch = setting(document, path, ABSENT)
     ended, _ = changed_exceptions(document, patched(document, patch))
-    for entry in ended:
-        if path in {entry.flag_path, entry.setting_path}:
-            patch = combined(patch, patch_at(entry.path, None))
-    return Plan(patch)
+    removals = [(entry.path, None) for entry in ended if path in {entry.flag_path, entry.setting_path}]
+    return Plan(combined(patch, with_keys({}, removals)))
 
 
 def _entry_patch(document: Value, entry: ExceptionEntry) -> Value:

@@ -81,8 +81,9 @@ def _copies_stored_values(edit: RuleEdit, text: str) -> bool:
 
 
 def require_no_override(state: State, converted: list[Path]) -> None:
+    roots = set(converted)
     for override in context_of(state).overrides:
-        if is_within(override.path, converted):
+        if is_within(override.path, roots):
             raise InputError(f"{path_text(override.path)} has an override. End it or make it permanent first")
 
 

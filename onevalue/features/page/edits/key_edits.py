@@ -24,15 +24,31 @@ def setting(document: Value, path: Path, new: Any) -> Value:
     Raises:
         InputError: the key is inside a single value, or the new value needs a null.
     """
+    return setting_keys(document, {path: new})
+
+
+def setting_keys(document: Value, values: Mapping[Path, Any]) -> Value:
+    """Like `setting`, for several keys. None of them may be inside another."""
+    wanted: dict[Path, Any] = {}
+    patch: dict[Path, bytes] = {}
+    for path, value in values.items():
+        _require_objects_around(document, path)
+        old = value_at(document, path)
+        new = _with_floats(old, value)
+        if not (isinstance(new, dict) and is_same(old, new)):
+            wanted[path] = new
+            patch |= _patched_leaves(old, new, path)
+    if not wanted:
+        return {}
+    return _checked(document, overlay({}, patch), wanted)
+
+
+def _require_objects_around(document: Value, path: Path) -> None:
     for end in range(len(path)):
         parent = path[:end]
         found = value_at(document, parent)
         if found is not ABSENT and not isinstance(found, dict):
             raise InputError(f"{path_text(parent)} is a single value, so it cannot contain a key")
-    new = _with_floats(value_at(document, path), new)
-    if isinstance(new, dict) and is_same(value_at(document, path), new):
-        return {}
-    return _checked(document, overlay({}, _patched_leaves(value_at(document, path), new, path)), {path: new})
 
 
 def rebased(base: Any, edited: Any, current: Any, path: Path) -> tuple[Any, list[Path]]:

@@ -9,14 +9,14 @@ from collections.abc import Iterator
 from typing import Any
 
 from onevalue.common.errors import InputError
-from onevalue.common.text.wording import first_few
+from onevalue.common.text.wording import abridged, first_few
 from onevalue.document.paths import ABSENT, Path, find, leaves, patched, path_text, with_key
 from onevalue.document.values import Value, is_same
 from onevalue.features.page.edits.copying import FlagCopy
 from onevalue.features.page.edits.flag_edits import require_no_override
-from onevalue.features.page.edits.key_edits import setting
+from onevalue.features.page.edits.key_edits import setting, setting_keys
 from onevalue.features.page.edits.plans import Plan, combined
-from onevalue.features.page.rows.segments import audience_of
+from onevalue.features.page.rows.segments import audience_of, prefixes
 from onevalue.flags.audiences.conditions import NAMES_SHOWN_MAX, NameList
 from onevalue.flags.audiences.containment import audience_is_within
 from onevalue.flags.browser_flags import is_listed
@@ -37,9 +37,10 @@ from onevalue.flags.shapes import (
     segment_path,
 )
 from onevalue.flags.switching import keys_named
-from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within, value_at
 from onevalue.store.state import State, context_of
+
+SEGMENTS_SHOWN_MAX = 10
 
 
 def plan_paste(state: State, copy: FlagCopy) -> tuple[Plan, list[str]]:
@@ -49,11 +50,13 @@ def plan_paste(state: State, copy: FlagCopy) -> tuple[Plan, list[str]]:
     is_new = value_at(document, path) is ABSENT
     patch = _creation(document, copy) if is_new else _update(state, copy)
     read = [path]
+    missing = {}
     for segment in segments_of(copy.document, path):
         existing = segment_path(document, path, segment[-1])
         read.append(existing or segment)
         if existing is None:
-            patch = combined(patch, setting(document, segment, value_at(copy.document, segment)))
+            missing[segment] = value_at(copy.document, segment)
+    patch = combined(patch, setting_keys(document, missing))
     if patch:
         require_no_override(state, [*_overrides_in_the_way(state, path, patch)])
     new = patched(document, patch)
@@ -104,11 +107,14 @@ def _joined_exclusions(flag: Value, copied: Value) -> Any:
         return find(copied, (DISABLED_FOR,))
     excluded = written_audience(copied, DISABLED_FOR)
     known = written_audience(flag, DISABLED_FOR).written_names()
+    added = {}
     for key, names in excluded.written_names().items():
-        added = {(key, name): True for name in set(names).difference(known.get(key, ()))}
-        flag = patched(flag, audience_patch(flag, None, {}, added))
+        for name in set(names).difference(known.get(key, ())):
+            added[key, name] = True
+    flag = patched(flag, audience_patch(flag, None, {}, added))
+    own_rules = rules_in(own)
     for name, rule in rules_in(excluded.entries).items():
-        if not is_same(rules_in(own).get(name, rule), rule):
+        if not is_same(own_rules.get(name, rule), rule):
             raise InputError(f"the rule {name} keeps other users out here than in the copy. Edit or remove it first")
         flag = with_key(flag, (DISABLED_FOR, RULES, name), rule)
     return find(flag, (DISABLED_FOR,))
@@ -128,25 +134,33 @@ def _keeping_object_form(current: Value, permanent: Value, wanted: Value) -> Val
 
 def _overrides_in_the_way(state: State, flag: Path, patch: Value) -> Iterator[Path]:
     """Yield the overrides that a patch would end, and those that it could bypass, such as 0% for an hour."""
-    written = [key for key, _ in leaves(patch)]
+    written = {key for key, _ in leaves(patch)}
+    parents = {parent for key in written for parent in prefixes(key)}
     for override in context_of(state).overrides:
         is_trial = override.text == b"true" and rule_around(override.path) is None
         may_narrow = is_within(override.path, [(*flag, ENABLED_FOR)]) and not is_trial
-        if may_narrow or overlaps([override.path], written):
+        if may_narrow or override.path in parents or is_within(override.path, written):
             yield override.path
 
 
-def _segment_notes(document: Value, copy: FlagCopy) -> Iterator[str]:
+def _segment_notes(document: Value, copy: FlagCopy) -> list[str]:
+    created = []
+    differing = []
     for segment in segments_of(copy.document, copy.path):
         name = segment[-1]
         copied = audience_of(value_at(copy.document, segment), segment)
         existing = segment_path(document, copy.path, name)
         if existing is None:
-            yield f"this also creates the segment {name}: {copied.describe()}"
+            created.append(f"this also creates the segment {name}: {copied.describe()}")
             continue
         own = audience_of(value_at(document, existing), existing)
         if not (audience_is_within(own, copied) and audience_is_within(copied, own)):
-            yield f"the segment {name} differs, and stays as it is. Here: {own.describe()}. Copied: {copied.describe()}"
+            members = f"Here: {own.describe()}. Copied: {copied.describe()}"
+            differing.append(f"the segment {name} differs, and stays as it is. {members}")
+    return [
+        *abridged(differing, SEGMENTS_SHOWN_MAX, "{} more segments differ, and stay as they are"),
+        *abridged(created, SEGMENTS_SHOWN_MAX, "this also creates {} more segments"),
+    ]
 
 
 def _omissions(new: Value, copy: FlagCopy) -> Iterator[str]:

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from onevalue.document.paths import ABSENT, Path, leaves, patch_at, patched
+from onevalue.document.paths import ABSENT, Path, leaves, patched, with_keys
 from onevalue.document.values import Value
 from onevalue.flags.edits import Edit
 from onevalue.flags.shapes import is_rule_path, rule_around
@@ -64,9 +64,12 @@ def keeping_rules_whole(state: State, plan: Plan) -> Plan:
 
     Otherwise a late write or an expiry could leave a part of a rule, which matches more users than the whole.
     """
-    patch = plan.patch
-    for rule in plan.rules:
-        result = value_at(patched(state.value, patch), rule)
+    rules = plan.rules
+    new = patched(state.value, plan.patch)
+    whole_rules = {}
+    for rule in rules:
+        result = value_at(new, rule)
         if result is not ABSENT and is_temporary(state, rule):
-            patch = combined(patch, patch_at(rule, result))
-    return plan._replace(patch=patch, read=(*plan.read, *plan.rules))
+            whole_rules[rule] = result
+    patch = combined(plan.patch, with_keys({}, whole_rules.items()))
+    return plan._replace(patch=patch, read=(*plan.read, *rules))

@@ -6,7 +6,8 @@ the web UI shows its JSON.
 """
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache, partial
 from typing import Any, NamedTuple
 
 from onevalue.common.errors import RemoteProtocolError
@@ -49,6 +50,8 @@ _LABELS = ("description", "owner")
 _FLAGD_SWITCH = ("state", "defaultVariant", "targeting")
 _TIMER_EVENTS = {"extend": "{} renewed for {}", "permanent": "{} made permanent", "expire": "{} ended"}
 
+_SubjectOf = Callable[[Path], str]  # names the exception at a path
+
 
 class Change(NamedTuple):
     """What a write did to one key. `old` and `new` are ABSENT for a missing key, and `event` is the audit trail's."""
@@ -67,7 +70,8 @@ def narrate(document: Value, text: str) -> list[dict[str, object]]:
         raise RemoteProtocolError("text must be a JSON list with a list of changes for each write")
     if sum(map(len, writes)) > CHANGES_MAX:
         raise RemoteProtocolError(f"text has more than {CHANGES_MAX} changes")
-    return [_narrate_write(document, [*map(_change_of, write)]) for write in writes]
+    subject_of = cache(partial(exception_subject, export(document)))
+    return [_narrate_write(document, [*map(_change_of, write)], subject_of) for write in writes]
 
 
 def _change_of(entry: Value) -> Change | None:
@@ -93,7 +97,7 @@ def _side(text: Value) -> Any:
     return parse_value(text.encode(), VALUE_SIZE_MAX) if isinstance(text, str) else ABSENT
 
 
-def _narrate_write(document: Value, changes: Sequence[Change | None]) -> dict[str, object]:
+def _narrate_write(document: Value, changes: Sequence[Change | None], subject_of: _SubjectOf) -> dict[str, object]:
     """Return a line for each flag, and the positions of the changes that no line covers."""
     named = {flag for change in changes if change and (flag := _flag_named_in(change.path))}
     named |= {change.path[:-1] for change in changes if change and _removes_default_variant(change)}
@@ -118,7 +122,7 @@ def _narrate_write(document: Value, changes: Sequence[Change | None]) -> dict[st
             lines.append({"path": path_text(flag), "text": ", ".join(phrases)})
             covered.update(known)
     for position, change in enumerate(changes):
-        if change and (found := _exception_lines(document, change) or _publishing_lines(change)):
+        if change and (found := _exception_lines(document, change, subject_of) or _publishing_lines(change)):
             lines += found
             covered.add(position)
     return {"lines": lines, "others": [position for position in range(len(changes)) if position not in covered]}
@@ -147,7 +151,7 @@ def _publishing_lines(change: Change) -> list[dict[str, str]]:
     return [{"path": path_text(key), "text": text} for key, text in texts.items()]
 
 
-def _exception_lines(document: Value, change: Change) -> list[dict[str, str]]:
+def _exception_lines(document: Value, change: Change, subject_of: _SubjectOf) -> list[dict[str, str]]:
     """Return a line for each exception that a change names. Empty if it names anything else."""
     if EXCEPTIONS not in change.path or change.event == "unchanged":
         return []
@@ -157,7 +161,7 @@ def _exception_lines(document: Value, change: Change) -> list[dict[str, str]]:
         setting = (*key[:-3], *key[-2:-1])
         if key[-3:-2] != (EXCEPTIONS,) or not can_have_exceptions(find(document, setting)):
             return []
-        text = _of_exception(exception_subject(export(document), key), new.get(key), change)
+        text = _of_exception(subject_of(key), new.get(key), change)
         lines.append({"path": path_text(setting), "text": text})
     return lines
 
@@ -238,7 +242,7 @@ def _phrases(changes: list[Change], current: Value) -> Iterator[str]:
                 yield f"removed the flag{suffix}"
                 continue
             phrases = list(_differences(before, after, current))
-            phrases += rule_phrases(before, after, [change.path for change in group], current)
+            phrases += rule_phrases(before, after, {change.path for change in group}, current)
             phrases += _splitting(before.get(SPLIT, {}), after.get(SPLIT, {}))
             if not phrases and any(map(_is_conversion, group)):
                 phrases = ["kept the same users, stored so that each can have a trial"]
@@ -271,8 +275,8 @@ def _with_field(flag: Value, path: Path, value: Any) -> Value:
     return patched(flag, patch_at(path, value))
 
 
-def _is_whole(partial: dict[str, Any]) -> bool:
-    return ("enabled" in partial or "state" in partial) and len(partial) > 1
+def _is_whole(fields: dict[str, Any]) -> bool:
+    return ("enabled" in fields or "state" in fields) and len(fields) > 1
 
 
 def _differences(before: dict[str, Any], after: dict[str, Any], current: Value) -> Iterator[str]:
@@ -332,9 +336,9 @@ def _variant(flag: dict[str, Any]) -> str:
     return name if isinstance(name, str) else json.dumps(name)
 
 
-def _is_wrapped(partial: dict[str, Any], current: Value) -> bool:
+def _is_wrapped(fields: dict[str, Any], current: Value) -> bool:
     """Return whether the rules of a partial flag in flagd's format turn it off."""
-    return unwrapped_rules({"variants": find(current, ("variants",), None), "targeting": partial.get("targeting")})[1]
+    return unwrapped_rules({"variants": find(current, ("variants",), None), "targeting": fields.get("targeting")})[1]
 
 
 def _label(flag: dict[str, Any], label: str) -> str:

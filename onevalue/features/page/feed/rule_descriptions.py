@@ -1,6 +1,6 @@
 """Say what a write did to rules. The audit trail has only the changed entries of a rule, so these may be partial."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Container, Iterator
 from typing import Any
 
 from onevalue.document.paths import Path, find
@@ -13,6 +13,7 @@ from onevalue.flags.audiences.rules import Rule
 from onevalue.flags.audiences.spellings import names_of, percent_of
 from onevalue.flags.flagd.rules import shown
 from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, PERCENT_BY, RULES, rules_in
+from onevalue.store.crdt.registers import is_within
 
 _ENTRY_DEPTH = 4  # as in enabled_for.rules.germany.plan
 
@@ -31,7 +32,7 @@ def _is_readable(entries: Value) -> bool:
     return not conditions or not _parsed(conditions).is_void
 
 
-def rule_phrases(before: Value, after: Value, changed: Collection[Path], current: Value) -> Iterator[str]:
+def rule_phrases(before: Value, after: Value, changed: Container[Path], current: Value) -> Iterator[str]:
     """Compare the rules of two partial flags. `changed` has the fields that were written as a whole."""
     for field in (ENABLED_FOR, DISABLED_FOR):
         old = rules_in(find(before, (field,)))
@@ -39,7 +40,7 @@ def rule_phrases(before: Value, after: Value, changed: Collection[Path], current
         existing = rules_in(find(current, (field,), current))  # a segment is its own audience
         for name in sorted(old.keys() | new.keys()):
             title = rule_title(field, name)
-            is_whole = any((field, RULES, name)[: len(path)] == path for path in changed)
+            is_whole = is_within((field, RULES, name), changed)
             if is_whole and name not in new:
                 yield f"removed {title} ({_parsed(old[name]).describe()})"
             elif is_whole:
