@@ -20,6 +20,7 @@ RULES = "rules"
 PERCENT_BY = "percent_by"
 EXCEPTIONS = "exceptions"
 BROWSER_FLAGS = "browser_flags"
+LABELS = ("description", "owner")
 VARIANT_SUFFIX = ".variant"
 STATES = ("ENABLED", "DISABLED")
 

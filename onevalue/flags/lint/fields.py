@@ -20,13 +20,12 @@ from onevalue.flags.lint.entries import ineffective_exclusions, mistakes_in_audi
 from onevalue.flags.lint.misspellings import (
     ENTRIES,
     EXCLUSIONS,
-    LABELS,
     audience_field_like,
     fold,
     resembles,
 )
 from onevalue.flags.review.findings import Code, Finding, note
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, FLAGD, PERCENT_BY, SPLIT, are_rules
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, FLAGD, LABELS, PERCENT_BY, SPLIT, are_rules
 
 _KNOWN = {"enabled", ENABLED_FOR, DISABLED_FOR, SPLIT, "key", *LABELS}  # `key` names a flag in the list `flags`
 _KNOWN_TO_FLAGD = {

@@ -22,7 +22,6 @@ ENTRIES = {
     "segments": "segments",
     "segment": "segments",
 }
-LABELS = {"description", "owner"}
 
 TYPO_LENGTH_MIN = 5
 

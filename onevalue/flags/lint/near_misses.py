@@ -10,8 +10,8 @@ from typing import Any
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
 from onevalue.flags.flagd.rules import PERCENT, shown
-from onevalue.flags.lint.misspellings import AUDIENCE_FIELDS, ENTRIES, LABELS, audience_field_like, fold, resembles
-from onevalue.flags.shapes import ENABLED_FOR, GROUP, RULES, kind_of, rules_in
+from onevalue.flags.lint.misspellings import AUDIENCE_FIELDS, ENTRIES, audience_field_like, fold, resembles
+from onevalue.flags.shapes import ENABLED_FOR, GROUP, LABELS, RULES, kind_of, rules_in
 
 FIELDS_MAX = 100  # a group with more keys was not meant as one flag
 

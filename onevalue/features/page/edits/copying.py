@@ -3,6 +3,9 @@
 The two clusters may run different releases, so a reader ignores fields that it does not know.
 """
 
+import json
+import re
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Self
 
@@ -21,6 +24,11 @@ from onevalue.store.crdt.registers import value_at
 from onevalue.store.state import State, context_of
 
 _NOT_A_COPY = "this is not a copied flag. Open the flag in the other cluster, press Copy flag, and paste the whole text"
+_ALTERED = (
+    "the copied text was altered or cut off, as chat programs may do. Copy the flag again, and send it as a code block"
+)
+_START = re.compile(r'\{\s*"copied_flag"')  # `canonical` sorts this field first
+_TRACE = re.compile(r"copied\\?_?flag|has\\?_?overrides")  # Markdown drops or escapes underscores
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,15 +67,16 @@ class FlagCopy:
 
     @classmethod
     def parse(cls, text: str) -> Self:
+        """Parse a copy, which may be a part of a chat message. Raise InputError if the text has no intact one."""
+        problem = _ALTERED if _TRACE.search(text) else _NOT_A_COPY
         try:
-            fields = parse_value(text.encode(), VALUE_SIZE_MAX)
-            match fields:
+            match _json_in(text):
                 case {"copied_flag": str(key), "document": document, "settings": list(settings), **others}:
                     path = path_of(key)
                 case _:
-                    raise InputError(_NOT_A_COPY)
+                    raise InputError(problem)
         except (PathError, RemoteProtocolError):
-            raise InputError(_NOT_A_COPY) from None
+            raise InputError(problem) from None
         _flag_in(document, path)
         return cls(
             path=path,
@@ -87,6 +96,22 @@ class FlagCopy:
             "settings": [*self.settings],
         }
         return canonical(fields).decode()
+
+
+def _json_in(text: str) -> Value:
+    """Return the JSON of the whole text, or else of the copy inside it, or None."""
+    with suppress(RemoteProtocolError):
+        return parse_value(text.encode(), VALUE_SIZE_MAX)
+    start = _START.search(text)
+    if start is None:
+        return None
+    try:
+        _, end = json.JSONDecoder().raw_decode(text, start.start())
+    except (ValueError, RecursionError):
+        return None
+    if _START.search(text, end):  # a reply may quote the copy that it replaces
+        raise InputError("this text has more than one copied flag. Paste only one")
+    return parse_value(text[start.start() : end].encode(), VALUE_SIZE_MAX)
 
 
 def _flag_in(document: Value, path: Path) -> ExportedFlag:

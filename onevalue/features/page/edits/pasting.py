@@ -2,7 +2,8 @@
 
 A paste must not undo a kill. So the patch of an existing flag never names its switch, and cannot win a merge against a
 kill that this node has yet to receive. It takes nobody out of `disabled_for`, ends no override, and changes no existing
-segment. The write is conditional on the flag and its segments.
+segment. But it replaces `enabled_for`, even a rule's `country != FR`. The write is conditional on the flag and its
+segments.
 """
 
 from collections.abc import Iterator
@@ -28,6 +29,7 @@ from onevalue.flags.related_keys import exceptions_of, segments_of
 from onevalue.flags.shapes import (
     DISABLED_FOR,
     ENABLED_FOR,
+    LABELS,
     RULES,
     is_audience_flag,
     is_switch,
@@ -96,6 +98,9 @@ def _update(state: State, copy: FlagCopy) -> Value:
     if not is_audience_flag(permanent):
         raise InputError(f"{name_of(path)} exists only temporarily. Make it permanent first")
     wanted: Any = with_key(copied, ("enabled",), find(permanent, ("enabled",)))
+    for label in LABELS:
+        if not find(copied, (label,), None):
+            wanted = with_key(wanted, (label,), find(permanent, (label,)))
     wanted = with_key(wanted, (DISABLED_FOR,), _joined_exclusions(permanent, copied))
     return setting(state.view.permanent, path, _keeping_object_form(current, permanent, wanted))
 

@@ -33,6 +33,7 @@ from onevalue.flags.shapes import (
     DISABLED_FOR,
     ENABLED_FOR,
     EXCEPTIONS,
+    LABELS,
     SPLIT,
     has_segment_form,
     is_audience_flag,
@@ -46,7 +47,6 @@ NAMES_SHOWN_MAX = 8
 LABEL_LENGTH_MAX = 120
 
 _AUDIENCES = (ENABLED_FOR, DISABLED_FOR)
-_LABELS = ("description", "owner")
 _FLAGD_SWITCH = ("state", "defaultVariant", "targeting")
 _TIMER_EVENTS = {"extend": "{} renewed for {}", "permanent": "{} made permanent", "expire": "{} ended"}
 
@@ -201,12 +201,12 @@ def _has_words(change: Change, *, is_switched: bool) -> bool:
     if change.path[0] == "targeting":  # only the rule that turns a flag off has words
         return is_switched
     if change.path[0] == "metadata":
-        return change.path[-1] in _LABELS
+        return change.path[-1] in LABELS
     if change.path[0] == SPLIT:
         return all(_are_weights(flag.get(SPLIT, {})) for flag in _partial_flags([change]))
     if change.path[0] in _AUDIENCES:
         return all(_is_readable(change.path, side) for side in (change.old, change.new))
-    return change.path[0] in {"enabled", *_LABELS, *_FLAGD_SWITCH}
+    return change.path[0] in {"enabled", *LABELS, *_FLAGD_SWITCH}
 
 
 def _is_readable(inner: Path, value: Any) -> bool:
@@ -312,7 +312,7 @@ def _splitting(before: Any, after: Any) -> Iterator[str]:
 
 
 def _labelling(before: dict[str, Any], after: dict[str, Any]) -> Iterator[str]:
-    for label in _LABELS:
+    for label in LABELS:
         text = _label(after, label)
         if text != _label(before, label):
             yield f"set the {label} to “{ellipsized(text, LABEL_LENGTH_MAX)}”" if text else f"removed the {label}"

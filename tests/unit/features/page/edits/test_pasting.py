@@ -76,10 +76,50 @@ class ContentTests(SynchronousTestCase):
                 assert node.value["shop"]["nav"]["enabled_for"]["users"]["acme"]
                 assert "acme" not in str(node.store.current.view.permanent)
 
+    def test_a_copy_is_found_in_a_message(self):
+        shop = {"nav": {**LAUNCH, "description": 'A } or `code`, and {"copied_flag": 1}'}}
+        text = copy_of(shop)
+        indented = json.dumps(json.loads(text), indent=2)
+        for message in (f"`{text}`", f"```json\n{indented}\n```", f"Ann 10:42\nfor {{prod}}: {text} Thanks :-}}"):
+            node = node_with({})
+            paste(node, message)
+            assert node.value["shop"] == shop
+
+    def test_a_message_with_two_copies_is_refused(self):
+        message = f"> {copy_of({'nav': LAUNCH})}\nNo, take this: {copy_of(FOR_STAFF)}"
+        assert "more than one" in refusal(node_with({}), message)
+
+    def test_an_altered_copy_is_called_altered(self):
+        text = copy_of(FOR_STAFF)
+        for altered in (
+            text[:-1],
+            text[20:],
+            text.replace('"', "“"),
+            text.replace("_", ""),
+            text.replace("_", "\\_"),
+            text.replace(".shop.nav", "nav"),
+            '{"copied_flag":' + "[" * 100_000,
+        ):
+            assert "was altered" in refusal(node_with({}), altered)
+
+    def test_a_description_and_an_owner_stay_unless_the_copy_has_its_own(self):
+        labels = {"description": "The new menu", "owner": "pam"}
+        for copied, expected in (({}, labels), ({"owner": ""}, labels), ({"owner": "ann"}, labels | {"owner": "ann"})):
+            node = node_with({"nav": on_for(percent=5) | labels})
+            paste(node, copy_of({"nav": LAUNCH | copied}))
+            assert node.value["shop"]["nav"] == LAUNCH | expected
+
+    def test_the_review_shows_that_a_rule_loses_a_negated_condition(self):
+        node = node_with({"nav": on_for(rules={"pro": {"plan": "pro", "country": {"not": "FR"}}})})
+        preview = paste(node, copy_of({"nav": on_for(rules={"pro": {"plan": "pro"}})}))
+        [effect] = preview["effects"]
+        assert "widens the rule pro" in effect
+        assert "country other than FR" in effect
+
     def test_other_text_is_refused(self):
         node = node_with({})
         text = copy_of(FOR_STAFF)
-        for wrong in ("nav", "[]", json.dumps(LAUNCH), text[:-1], text.replace(".shop.nav", "nav")):
+        for wrong in ("nav", "[]", json.dumps(LAUNCH)):
             assert "not a copied flag" in refusal(node, wrong)
         for key in (".", ".shop", ".other"):
             assert "not a flag" in refusal(node, text.replace(".shop.nav", key))
@@ -148,7 +188,7 @@ class KillTests(SynchronousTestCase):
     def test_a_new_key_cannot_hide_a_killed_one(self):
         assert "exists here as" in refusal(PageNode({"shop.nav": False}), copy_of({"nav": True}))
 
-    def test_users_who_are_kept_out_stay_out(self):
+    def test_nobody_is_taken_out_of_disabled_for(self):
         node = node_with({"nav": {**on_for(), "disabled_for": {"users": ["globex"], "plan": ["free"]}}})
         rules = {"old": {"os": "ios"}}
         paste(node, copy_of({"nav": {**LAUNCH, "disabled_for": {"users": ["bob"], "rules": rules}}}))
