@@ -54,12 +54,14 @@ class Subject(NamedTuple):
     Attributes:
         names: of the document before the change if it removes the flag, and otherwise of the one after it.
         is_quiet: whether only a mistake gets a note, as for a new value of a plain setting.
+        is_new: whether the change creates it, so that nobody expects a check yet.
     """
 
     flag: ExportedFlag
     names: FlagNames
     is_removed: bool = False
     is_quiet: bool = False
+    is_new: bool = False
 
     @property
     def text(self) -> str:
@@ -78,12 +80,19 @@ def subjects_of(review: Review) -> list[Subject]:
         subjects += (Subject(flag, old_names, is_removed=True) for flag in removed if _is_key(flag))
     if flags:
         new_names = FlagNames(review.new_flags)
-        subjects += (Subject(flag, new_names, is_quiet=_is_plain(flag)) for flag in flags.values() if _is_key(flag))
+        created = {effect.path for effect in review.effects if _is_creation(effect)}
+        for flag in filter(_is_key, flags.values()):
+            subjects.append(Subject(flag, new_names, is_quiet=_is_plain(flag), is_new=flag.path in created))
     return subjects
 
 
 def subject_in(flags: Export, flag: ExportedFlag) -> Subject:
     return Subject(flag, FlagNames(flags))
+
+
+def _is_creation(effect: Effect) -> bool:
+    """A new `false` does not count. It may be a kill whose name is misspelt."""
+    return effect.old is None and effect.new is not None and effect.new.source is not False
 
 
 def _follows_its_flags(effect: Effect) -> bool:
@@ -200,7 +209,7 @@ class _Notes:
     def findings(self) -> Iterator[Finding]:
         removals = [finding for subject in self._still_checked for finding in self._removal(subject)]
         yield from sorted(removals, key=lambda finding: -finding.emphasis)  # only the first few are shown
-        if self._unchecked:
+        if self._missed:
             yield self._absence()
         elif self._still_checked and (readers := self._not_reporting(self._still_checked)):
             yield note(f"others may check it too. {readers}", Code.NOT_REPORTING, _path_of(self._still_checked))
@@ -213,8 +222,13 @@ class _Notes:
     def _not_reporting(self, subjects: Sequence[Subject]) -> str:
         return self._usage.not_reporting([(subject.flag, subject.names) for subject in subjects])
 
+    @property
+    def _missed(self) -> list[Subject]:
+        """The unchecked subjects that a program could have checked."""
+        return [subject for subject in self._unchecked if not subject.is_new]
+
     def _absence(self) -> Finding:
-        subjects = self._unchecked
+        subjects = self._missed
         keys = first_few([subject.text for subject in subjects], NAMES_SHOWN_MAX)
         period = f"in {self._usage.period}"
         if checks := [check for subject in subjects for check in self._checks[subject]]:
@@ -236,7 +250,7 @@ class _Notes:
         for programs, keys in keys_by_programs.items():
             clauses.append(f"{first_few(keys, NAMES_SHOWN_MAX)} {plural(len(keys), 'is', 'are')} checked by {programs}")
         text = first_few(clauses, NAMES_SHOWN_MAX, "; ")
-        if not (self._unchecked or self._still_checked) and (readers := self._not_reporting(self._checked)):
+        if not (self._missed or self._still_checked) and (readers := self._not_reporting(self._checked)):
             text += f". {readers}"
         return note(text, Code.CHECKED, _path_of(self._checked), Emphasis.FACT)
 

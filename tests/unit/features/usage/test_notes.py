@@ -27,6 +27,20 @@ class SwitchTests(UsageTestCase):
             "api checks shop.banner, which does not exist",
         ]
 
+    def test_a_new_flag_is_not_called_unchecked(self):
+        self.node.report("api", check("shop.checkout"))
+        assert self.node.preview_form("create", ".shop.wallet", percent="10%").json["notes"] == []
+        assert self.notes("flag .shop.wallet 10%") == []
+
+    def test_a_new_flag_shows_the_name_that_programs_check(self):
+        self.node.report("api", check("shop.wallets"))
+        assert self.notes("flag .shop.wallet 10%") == ["api checks shop.wallets, which does not exist"]
+
+    def test_a_kill_that_creates_its_key_is_called_unchecked(self):
+        self.node.report("api", check("shop.checkout"))
+        [line] = self.notes("set .shop.payments=false")
+        assert line.startswith("no program has reported a check of .shop.payments")
+
     def test_a_switch_that_is_already_off_gets_its_notes_again(self):
         self.node.report("api", check("shop.check_out"))
         assert self.notes("flag .shop.checkout off") == self.notes("flag .shop.checkout off") != []
