@@ -1,10 +1,11 @@
 """Serialize a change for the web UI: the keys that differ, and the progress of a rollout."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from onevalue.document.diffs import Difference, differences, first_difference, json_excerpt, within_lists, writer_at
 from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import canonical
+from onevalue.flags.shapes import BROWSER_FLAGS, DISABLED_FOR, ENABLED_FOR, segment_around
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State
 from onevalue.store.transition import Transition
@@ -27,7 +28,27 @@ def serialize_change(transition: Transition, others: Mapping[Path, Stamp] | None
             **_serialize_differences(found or differences(before.value, transition.new.newest), others),
             "rollout": step,
         }
-    return _serialize_differences(found, others) if found else _serialize_timers(transition)
+    return _serialize_differences(_by_name(found), others) if found else _serialize_timers(transition)
+
+
+def _by_name(keys: Iterable[Difference]) -> Iterator[Difference]:
+    """Spell the change of an array of names like that of `{"ann": true}`, which has words. Its positions have none."""
+    for key in keys:
+        path, old, new = key
+        if _holds_names(path) and _are_strings(old) and _are_strings(new) and set(old) != set(new):
+            yield from differences(dict.fromkeys(old, True), dict.fromkeys(new, True), path)
+        else:
+            yield key
+
+
+def _holds_names(path: Path) -> bool:
+    if path[-1:] == (BROWSER_FLAGS,) or path[-2:-1] in {(ENABLED_FOR,), (DISABLED_FOR,)}:
+        return True
+    return segment_around(path) == path[:-1] and path[-1] == "users"
+
+
+def _are_strings(value: object) -> bool:
+    return isinstance(value, list) and all(isinstance(item, str) for item in value)
 
 
 def _serialize_timers(transition: Transition) -> dict[str, object]:

@@ -5,8 +5,12 @@ import json
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.text.durations import duration_in_words
-from onevalue.document.paths import leaves, path_text
+from onevalue.common.types import Generation
+from onevalue.document.paths import leaves, patch_at, path_text
+from onevalue.features.page.feed.change_json import serialize_change
 from onevalue.features.page.feed.descriptions import CHANGES_MAX
+from onevalue.store.state import State
+from onevalue.store.transition import Transition
 from tests.support.features.page_node import ON_OFF, RULES, PageNode
 
 DOCUMENT = {
@@ -110,6 +114,26 @@ class NarrationTests(SynchronousTestCase):
     def test_a_change_of_the_public_keys(self):
         assert self.words(entry(".browser_flags", ["nav", "sale"], ["sale"])) == "no longer public"
         assert self.words(entry(".browser_flags.nav", None, True)) == "made public"
+
+    def test_a_latest_change_of_an_array_of_names(self):
+        def lines(old, new):
+            transition = Transition(State(Generation(1), old, "n1", 1.0), State(Generation(2), new, "n1", 2.0))
+            entries = [{**change, "key": change["path"]} for change in serialize_change(transition)["differences"]]
+            story = self.story(*entries)
+            assert story["others"] == []
+            return [f"{line['path']}: {line['text']}" for line in story["lines"]]
+
+        assert lines({"browser_flags": ["nav"]}, {"browser_flags": ["nav", "sale"]}) == [".sale: made public"]
+        assert lines({"browser_flags": ["a", "nav"]}, {"browser_flags": ["nav", "sale"]}) == [
+            ".a: no longer public",
+            ".sale: made public",
+        ]
+        for path, expected in (
+            (("nav", "enabled_for", "users"), ".nav: added the user bob"),
+            (("nav", "disabled_for", "country"), ".nav: kept out users with country bob"),
+            (("segments", "staff", "users"), ".segments.staff: added the user bob"),
+        ):
+            assert lines(patch_at(path, ["ann"]), patch_at(path, ["ann", "bob"])) == [expected]
 
     def test_the_time_until_a_date_is_rounded(self):
         assert self.words(entry(".nav.enabled", True, False, ttl=2403 * 60)) == "turned off for about 40 hours"
