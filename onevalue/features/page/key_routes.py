@@ -189,8 +189,8 @@ class KeyRoutes:
             return respond_json(request, serialize_review(self._reviews.of_plan(state, new, old=state.value)))
         pasted = FlagCopy.parse(text) if action == "paste" else None
         path = pasted.path if pasted else _path_in(body)
-        is_first_flag = action in {"create", "paste"} and state.is_placeholder
-        if not (isinstance(state.value, dict) or is_first_flag):
+        is_first_key = action in {"create", "create_segment", "paste"} and state.is_placeholder
+        if not (isinstance(state.value, dict) or is_first_key):
             raise ProblemError(409, "the document is not an object, so it has no keys")
         if action == "evaluate":
             return respond_json(request, evaluation(state.value, path, body.optional("user", (str,), ""), text))

@@ -113,12 +113,14 @@ async function merging() {
 }
 
 async function words() {
-  const { ago, clock, counted, duration, describeHosts, describeStage, size } = await import("/page/words.js");
+  const { ago, clock, countdown, counted, duration, describeHosts, describeStage, size } = await import("/page/words.js");
   same([0.0002, 0.0412, 0.9999, 1.24, 12.4, 130, 7200, 400000].map(duration),
     ["1 ms", "41 ms", "1.0 s", "1.2 s", "12 s", "2 min", "2 h", "5 days"], "durations");
   same([0, 9.9, 12, 61, 3599, 3600, 90000, 200000].map(ago),
     ["just now", "just now", "10 seconds ago", "1 minute ago", "59 minutes ago", "1 hour ago", "1 day ago", "2 days ago"],
     "how long ago");
+  same([-1, 90, 3547, 73202, 200000].map((until) => countdown({ until, for_s: 1e6 }, 0)),
+    ["0 s", "90 s", "59 min", "20 h 20 min", "2 days"], "countdowns");
   same([counted(1, "byte"), counted(2, "byte"), size(2048)], ["1 byte", "2 bytes", "2.0 KiB"], "counts");
   same(describeStage({ on: ["b"], replicas: 2 }, 3),
     "b has the new value, 1 of 3 nodes. The stage also names 2 replicas.");

@@ -265,3 +265,14 @@ async def test_without_reports_or_with_failing_requests_the_page_has_nothing_new
     await page.shows(row(".shop.nav", ".receipt"), "Saved")
     assert not browser.shown("key-notes")
     assert browser.console_errors() == []
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_flag_that_was_just_created_is_not_called_unchecked(sandbox, browser, page):
+    node = await checked_shop(sandbox)
+    browser.open(node.url)
+    await page.press("#add-flag")
+    page.fill("#new-name", "wallet")
+    await page.confirm("shop.wallet")
+    await page.shows("#key-notes", "orders checks shop.check_out")
+    assert "no program has reported" not in page.get("#key-notes", "textContent")

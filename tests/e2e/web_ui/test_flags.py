@@ -12,6 +12,7 @@ from tests.support.browser.switchboard import Switchboard, row, switch
 pytestmark = NEEDS_BROWSER
 
 NAV = {"enabled": True, "enabled_for": {"percent": 25, "users": {"acme": True, "<b>": True}}}
+CANCEL = "document.getElementById('change-cancel').click()"
 
 
 @pytest_twisted.ensureDeferred
@@ -149,6 +150,31 @@ async def test_the_first_flag_replaces_the_initial_value(sandbox, browser):
     await page.confirm("10% of users")
     await page.shows("#flag-state", "On: 10% of users.")
     assert await value_of(node) == {"shop": {"nav": {"enabled": True, "enabled_for": {"percent": 10}}}}
+    assert browser.console_errors() == []
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_new_cluster_can_start_with_the_segment_of_its_first_flag(sandbox, browser):
+    node, page = await sandbox.node("n1").start(), Switchboard(browser)
+    browser.open(node.url)
+    await page.click("#add-flag")
+    page.fill("#new-name", "shop.nav")
+    await page.click("#new-who [value=segments]")
+    for leave in (lambda: browser.press(Keys.ESCAPE), lambda: browser.script(CANCEL)):
+        await page.click("#new-first-segment")
+        await page.shows("#change-heading", "New segment")
+        leave()
+        await page.shows("#change-heading", "New flag")
+        assert page.get("#new-name", "value") == "shop.nav"
+
+    await page.click("#new-first-segment")
+    page.fill("#new-name", "shop.staff")
+    page.fill("#new-users", "ann")
+    await page.shows("#change-diff", "shop.segments.staff")
+    await page.click("#change-go")
+    await page.confirm("The segment staff")
+    await page.shows("#flag-state", "On: the segment staff.")
+    assert (await value_of(node))["shop"]["segments"] == {"staff": {"users": {"ann": True}}}
     assert browser.console_errors() == []
 
 

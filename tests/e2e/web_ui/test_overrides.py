@@ -22,7 +22,7 @@ async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> N
     await node.call("PATCH", "/v1/value?for=3600&author=ann", json={"debug": True, "log": {"level": 2}})
     await browser.wait_for_text("temporary", "debug reverts to false ")
     listed = browser.text("temporary")
-    assert re.search(r"(1:00:00|59:\d\d) left", listed), listed
+    assert re.search(r"(1 h 0 min|59 min) left", listed), listed
     assert "(set by ann)." in listed, listed
     assert re.search(r"log\.level reverts to 1 (today|\w+ \d+ \w+) at \d\d:\d\d", listed), listed
     assert violations(browser) == []

@@ -115,8 +115,23 @@ async def test_confirmations_name_the_flags_that_use_a_segment(sandbox: Sandbox,
     browser.open(f"{node.url}/?view=history")
     await page.click(NEWEST_UNDO)
     await page.shows("#writing-effects", 'shop.nav: no longer keeps out "<b>"; keeps out "initech"')
+    await page.shows("#undone-heading", "The change to undo")
+    await page.shows("#undo-effects-heading", "What the undo does")
     await page.shows("#writing-effects .news", ".segments.blocked instead of .shop.segments.blocked")
     browser.open(f"{node.url}/?key=.shop.segments.blocked")
     await page.click("[aria-label='Remove <b> from users']")
     await page.confirm('shop.nav: no longer keeps out "<b>"')
     assert browser.console_errors() == []
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_undo_of_a_public_name_is_in_words_and_has_no_warning(sandbox: Sandbox, browser: Browser) -> None:
+    [node] = await shop(sandbox, schema={})
+    page = Switchboard(browser)
+    await patch(node, {"shop": {"gift_cards": True, "browser_flags": ["checkout"]}})
+    await patch(node, {"shop": {"browser_flags": ["checkout", "gift_cards"]}})
+    browser.open(node.url)
+    await page.shows("#history li", "shop.gift_cards: made public")
+    await page.click("#history li:first-child > button")
+    await page.shows("#writing-effects", "stops being public")
+    assert page.get("#undo-note", "textContent") == ""

@@ -37,7 +37,7 @@ const showKey = (key) => navigate(linkTo({ key }));
 const sectionOf = ({ control }) => SECTIONS[control] ?? "settings";
 
 export class Board {
-  /** `actions` has `change(request)`, `undo(state)`, `signIn()` and `redraw()`. */
+  /** `actions` has `change(request)`, `switchTo(request)`, `undo(state)`, `signIn()` and `redraw()`. */
   constructor(page, actions) {
     this.page = page;
     this.actions = actions;
@@ -62,7 +62,7 @@ export class Board {
     for (const id of ["add", "key-add"]) when(id, add);
     for (const id of ["add-flag", "key-add-flag"]) when(id, () => this.create("create"));
     when("add-segment", () => this.create("create_segment"));
-    when("new-first-segment", () => this.create("create_segment", undefined, byId("new-group").value));
+    when("new-first-segment", () => this.createSegmentFirst());
     when("paste-flag", () => this.change({ action: "paste", path: "", form: new PasteForm(), done: showKey }));
     when("key-edit", () => this.single.editJson());
     when("key-remove", () => this.change({ action: "remove", path: route.key }));
@@ -95,12 +95,30 @@ export class Board {
   }
 
   /** Open the form for a new flag or segment, and afterwards its own view. A `path` fills in the group and the name. */
-  create(action, path, group = route.key) {
+  create(action, path) {
     const { access } = this.page;
-    this.newFlag.reset({ isSegment: action === "create_segment", rows: this.allRows, access, group, path });
+    this.newFlag.reset({ isSegment: action === "create_segment", rows: this.allRows, access, group: route.key, path });
     this.change({ action, path: "", form: this.newFlag, done: showKey });
     const { rule } = this.newFlag;
     loadAttributes(path ?? ".").then((passed) => rule.suggestPassed(passed));
+  }
+
+  /** Interrupt the form for a new flag with that for a segment. */
+  createSegmentFirst() {
+    const form = this.newFlag;
+    const draft = form.draft;
+    const { access } = this.page;
+    const reset = (isSegment) => form.reset({ isSegment, rows: this.allRows, access, group: draft.group });
+    const back = (segment) => {
+      reset(false);
+      form.restore(draft, segment);
+      this.actions.switchTo({ action: "create", path: "", form, done: showKey });
+    };
+    reset(true);
+    form.chooseGroup(draft.group);
+    this.actions.switchTo({ action: "create_segment", path: "", form, back });
+    const { rule } = form;
+    loadAttributes(".").then((passed) => rule.suggestPassed(passed));
   }
 
   /** The suggestions for the forms of the key that the page shows. */
@@ -132,10 +150,10 @@ export class Board {
   }
 
   /** This page has written a key. */
-  onWritten(path, { tag, generation, node, superseded_by: winner, unfinished }) {
+  onWritten(path, { tag, generation, node, superseded_by: winner, unfinished, isNew }) {
     let note = unfinished === undefined ? "" : `Saved, but ${unfinished}`;
     if (winner !== undefined) note = "Overwritten by a concurrent write";
-    this.receipts.set(path, { tag, generation, node, note, have: 1, at: Date.now() });
+    this.receipts.set(path, { tag, generation, node, note, isNew, have: 1, at: Date.now() });
     for (const row of this.rows.values()) {
       if (row.data.path === path && row.save !== undefined) row.reset();
     }
@@ -315,7 +333,9 @@ export class Board {
   /** What programs check: of the `row` that is shown alone, or else of the list. */
   drawChecks(row) {
     this.checks.follow(row);
-    showNotes("key-notes", this.checks.notes);
+    const isNew = this.receipts.get(row?.path)?.isNew; // no program can have checked it yet
+    const notes = this.checks.notes.filter(({ code }) => !(isNew && code === "unchecked"));
+    showNotes("key-notes", notes);
     const overview = row === undefined ? this.checks.overview : null;
     byId("board").classList.toggle("with-checks", Boolean(overview));
     this.unknownNames.render(overview?.unknown ?? []);

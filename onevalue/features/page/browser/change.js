@@ -79,7 +79,12 @@ export class Change {
       event.preventDefault();
       if (enabled(byId("change-go"))) this.write();
     });
-    byId("change-cancel").addEventListener("click", () => this.dialog.close());
+    byId("change-cancel").addEventListener("click", () => this.leave());
+    this.dialog.addEventListener("cancel", (event) => {
+      if (!event.cancelable) return;
+      event.preventDefault();
+      this.leave();
+    });
     for (const id of ["change-path", "change-text", "change-fields", "new-flag"]) {
       byId(id).addEventListener("input", () => this.typed());
     }
@@ -90,7 +95,8 @@ export class Change {
   /**
    * `request` has `path`, `action`, and either a `text` or a `form` that supplies the path and the text. It may also
    * have a `name` for the heading, a `note`, a `summary` that replaces the JSON, an initial duration `forS`, and
-   * `done(path)`, which is called after the write.
+   * `done(path)`, which is called after the write. A request that interrupts another has `back(path)` instead, which
+   * shows the other again. It gets no path if the user has cancelled.
    * A form has `read()`, and its `nodes` or its `partIds` in dialogs.html. It may also have a `layout`.
    */
   open(request) {
@@ -130,6 +136,12 @@ export class Change {
     // On a phone, the keyboard would cover the button.
     (field ?? byId(matchMedia("(pointer: coarse)").matches ? "change-heading" : "change-reason")).focus();
     this.check();
+  }
+
+  /** `path` is that of the key that was written, if any. */
+  leave(path) {
+    if (this.request.back === undefined) this.dialog.close();
+    else this.request.back(path);
   }
 
   clear() {
@@ -304,8 +316,8 @@ export class Change {
     try {
       const written = await writeReviewed(this.current, preview, about);
       const isStillOpen = request === this.request && this.dialog.open;
-      if (isStillOpen) this.dialog.close();
-      this.onWritten(preview.path, { ...written, unfinished: preview.unfinished });
+      if (isStillOpen) this.leave(preview.path);
+      this.onWritten(preview.path, { ...written, unfinished: preview.unfinished, isNew: preview.is_new });
       if (isStillOpen) request.done?.(preview.path);
     } catch (error) {
       const isCertain = error instanceof Refusal && error.status !== 504;

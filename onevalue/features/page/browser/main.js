@@ -95,7 +95,8 @@ const undoNewest = ifWritable(() => {
 const onWritten = (path, written) => board.onWritten(path, written);
 const change = new Change(page, onWritten, () => board.overrides);
 const changeKey = ifWritable((request) => change.open(request));
-const board = new Board(page, { change: changeKey, undo, signIn: () => session.open(), redraw: draw });
+const switchTo = (request) => change.show(request);
+const board = new Board(page, { change: changeKey, switchTo, undo, signIn: () => session.open(), redraw: draw });
 const views = [
   { render: frame },
   { render: renderWarnings },

@@ -10,6 +10,7 @@ import { suggestionsFor } from "./suggestions.js";
 import { quoted } from "./words.js";
 
 const TOP_LEVEL = "";
+const TEXT_FIELDS = ["new-name", "new-description", "new-owner", "new-users", "new-percent"];
 
 const pathOf = (names) => names.map((name) => `.${quoted(name)}`).join("");
 const groupOption = (path) => element("option", { value: path, text: path.slice(1) || "None" });
@@ -22,6 +23,7 @@ export class NewFlagForm {
     this.partIds = ["new-flag"];
     acceptPastedCells(byId("new-users"));
     byId("new-group").addEventListener("change", () => this.offerSegments());
+    byId("new-name").addEventListener("input", () => this.offerSegments());
     byId("new-who").addEventListener("change", () => {
       this.showChoice();
       byId(`new-${this.choice}-field`)?.scrollIntoView({ block: "nearest" });
@@ -35,7 +37,7 @@ export class NewFlagForm {
   reset({ isSegment, rows, access, group, path }) {
     this.isSegment = isSegment;
     this.segments = rows.filter(({ control }) => control === "segment");
-    for (const id of ["new-name", "new-description", "new-owner", "new-users"]) byId(id).value = "";
+    for (const id of TEXT_FIELDS) byId(id).value = "";
     byId("new-percent").value = "10";
     byId("new-name").placeholder = isSegment ? "e.g. staff" : "e.g. new_menu";
     byId("new-labels").hidden = isSegment;
@@ -47,7 +49,7 @@ export class NewFlagForm {
     const groups = groupsFor(rows, access);
     byId("new-group").replaceChildren(...groups.map(groupOption));
     if (group !== TOP_LEVEL && groups.includes(group)) byId("new-group").value = group;
-    if (path !== undefined) this.fillIn(namesOf(path), groups);
+    if (path !== undefined) this.fillIn(namesOf(path));
     const owners = [...new Set(rows.map(({ owner }) => owner).filter(Boolean))];
     byId("new-owners").replaceChildren(...owners.map((value) => element("option", { value })));
     this.rule = new RuleFields(suggestionsFor(rows, byId("new-group").value || "."));
@@ -56,11 +58,38 @@ export class NewFlagForm {
     this.showChoice();
   }
 
-  fillIn(names, groups) {
-    const group = pathOf(names.slice(0, -1));
-    if (!groups.includes(group)) byId("new-group").append(groupOption(group));
-    byId("new-group").value = group;
+  fillIn(names) {
+    this.chooseGroup(pathOf(names.slice(0, -1)));
     byId("new-name").value = names.at(-1);
+  }
+
+  chooseGroup(group) {
+    const field = byId("new-group");
+    if (![...field.options].some(({ value }) => value === group)) field.append(groupOption(group));
+    field.value = group;
+  }
+
+  /** What the user has entered for a flag that needs a segment. */
+  get draft() {
+    return { group: byId("new-group").value, texts: TEXT_FIELDS.map((id) => byId(id).value), rule: this.rule };
+  }
+
+  /** Fill in a `draft`, and tick the segment at the path `created`, if there is one. The rows may still lack it. */
+  restore({ group, texts, rule }, created) {
+    this.chooseGroup(group);
+    TEXT_FIELDS.forEach((id, at) => (byId(id).value = texts[at]));
+    this.rule = rule;
+    byId("new-rule-field").replaceChildren(rule.node);
+    byId("new-who").querySelector("[value=segments]").checked = true;
+    const names = created === undefined ? [] : namesOf(created);
+    if (created !== undefined) this.segments.push({ names, scope: pathOf(names.slice(0, -2)) || "." });
+    this.offerSegments(names.slice(-1));
+    this.showChoice();
+  }
+
+  /** The path of the group that gets the new key. A name such as shop.nav adds to the chosen one. */
+  get group() {
+    return byId("new-group").value + pathOf(asKeyName(byId("new-name").value).split(".").slice(0, -1));
   }
 
   get choice() {
@@ -74,10 +103,9 @@ export class NewFlagForm {
   }
 
   /** Offer the segments that flags of the chosen group can use. */
-  offerSegments() {
-    const group = byId("new-group").value || ".";
+  offerSegments(ticked = this.tickedSegments) {
+    const group = this.group || ".";
     const usable = this.segments.filter(({ scope }) => isWithin(group, scope));
-    const ticked = this.tickedSegments;
     const boxes = [...new Set(usable.map(({ names }) => names.at(-1)))].map((name) => {
       const box = element("input", { type: "checkbox", value: name, checked: ticked.includes(name) });
       return element("label", { class: "choice" }, box, name);
@@ -101,7 +129,7 @@ export class NewFlagForm {
       return { missing: this.choice === "users" ? "Enter at least one user." : "Choose at least one segment." };
     }
     const labels = { description: byId("new-description").value.trim(), owner: byId("new-owner").value.trim() };
-    const path = byId("new-group").value + (this.isSegment ? ".segments" : "") + pathOf(name.split("."));
+    const path = this.group + (this.isSegment ? ".segments" : "") + pathOf(name.split(".").slice(-1));
     return { path, text: JSON.stringify({ ...labels, ...audience }) };
   }
 

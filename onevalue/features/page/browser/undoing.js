@@ -42,7 +42,8 @@ export function scopeProblem(access, keys, isRollback) {
 /** A warning about the `keys` that are not within the described `paths`; "" if there are none. */
 export function otherKeysWarning(keys, paths) {
   const described = paths.map(namesOf);
-  const others = keys.filter((names) => !described.some((path) => startsWith(names, path)));
+  // A list is one key, but a path may name its element.
+  const others = keys.filter((names) => !described.some((path) => startsWith(names, path) || startsWith(path, names)));
   return others.length === 0 ? "" : `The undo also reverts ${listed(others)}, which changed with it.`;
 }
 

@@ -13,15 +13,14 @@ export function duration(seconds) {
   return `${Math.round(seconds / 86400)} days`;
 }
 
-/** The time until an override expires, as a clock shows it: 0:42, 59:07, 3:20:00, and then 2 days. */
+/** The time until an override expires: 90 s, 59 min, 20 h 20 min, 2 days. 20:20 would read as a time of day. */
 export function countdown({ until, for_s: forS }, now) {
   const left = Math.max(0, Math.floor(Math.min(forS, until - Math.floor(now))));
   if (left >= 48 * 3600) return duration(left);
-  const two = (number) => String(number).padStart(2, "0");
   const hours = Math.floor(left / 3600);
   const minutes = Math.floor(left / 60) % 60;
-  const seconds = two(left % 60);
-  return hours > 0 ? `${hours}:${two(minutes)}:${seconds}` : `${minutes}:${seconds}`;
+  if (hours > 0) return `${hours} h ${minutes} min`;
+  return minutes >= 2 ? `${minutes} min` : `${left} s`;
 }
 
 /** The beginning of a long value. */

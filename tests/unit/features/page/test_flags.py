@@ -4,8 +4,11 @@ import json
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.common.types import Generation
+from onevalue.store.state import INITIAL_DEFAULT, State
 from tests.support.features.page_node import ON_OFF, RULES, PageNode
 from tests.support.flags.prepared import DOUBLING
+from tests.support.web.secured_node import SecuredNode
 
 NAV = {"enabled": True, "owner": "ann", "enabled_for": {"percent": 25, "users": {"a": True, "b": True, "c": False}}}
 
@@ -204,3 +207,12 @@ class FormTests(SynchronousTestCase):
         node = PageNode({"plain": False, "listed": {"enabled": True, "enabled_for": {"users": ["a"]}}})
         node.override({"plain": True, "listed": {"enabled_for": {"users": ["a", "b"]}}})
         assert [node.preview("include", path, "users=z").status for path in (".plain", ".listed")] == [400, 400]
+
+
+class NewClusterTests(SynchronousTestCase):
+    def test_a_team_learns_who_must_write_first(self):
+        node = SecuredNode(state=State(Generation(0), json.loads(INITIAL_DEFAULT)))
+        token = node.create("shop", write=[".shop"])
+        for action, path in (("create", ".shop.nav"), ("create_segment", ".shop.segments.staff")):
+            body = {"action": action, "path": path, "text": json.dumps({"entries": ["users=ann"]})}
+            assert "an administrator must first" in node.call(token, "POST /v1/page/preview", body).json["detail"]
