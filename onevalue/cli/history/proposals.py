@@ -178,10 +178,16 @@ def _alternatives(problem: Document, path: Path) -> str:
         return rest
     if path:
         return f"{rest}\nTo see its earlier values:\n  {history_command(path)}"
+    if problem.get("killed"):  # no earlier value that is offered would turn the flag on
+        return rest
+    candidates = entries_in(problem, "candidates")
+    heading = "To restore a whole earlier value"
+    if any(isinstance(candidate.value, dict) for candidate in candidates):
+        heading += ", which reverts all later changes of all teams, including kill switches"
     lines = []
-    for candidate in entries_in(problem, "candidates"):
+    for candidate in candidates:
         # Not a comment after the command: interactive zsh has no comments, and would run a message's backticks.
         about = f"{brief(candidate.value)}, {credit(candidate.state)}"
         lines.append(f"  {utc(candidate.state.time)} {shlex.quote(about)}")
         lines.append(f"    onevalue set --from-history {candidate.tag}")
-    return "\n".join([f"{rest}\nTo restore a whole earlier value:", *lines])
+    return "\n".join([f"{rest}\n{heading}:", *lines])

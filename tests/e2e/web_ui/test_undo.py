@@ -135,3 +135,16 @@ async def test_the_undo_of_a_public_name_is_in_words_and_has_no_warning(sandbox:
     await page.click("#history li:first-child > button")
     await page.shows("#writing-effects", "stops being public")
     assert page.get("#undo-note", "textContent") == ""
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_reason_of_an_undo_omits_the_ttl_of_the_undone_write(sandbox: Sandbox, browser: Browser) -> None:
+    [node] = await shop(sandbox)
+    page = Switchboard(browser)
+    override = await node.call("PATCH", "/v1/value?for=3600&message=INC-9", data=b'{"shop": {"checkout": false}}')
+    assert override.status == 200
+    browser.open(node.url)
+    await page.shows("#history li", "INC-9")
+    await page.click("#history li:first-child > button")
+    await page.shows("#diff", "checkout")  # the reason is filled in first
+    assert page.get("#message", "value") == "undo of INC-9"

@@ -23,6 +23,18 @@ class UndoTests(PromptTestCase):
             status, _, err = self.run_("undo", "--yes", *arguments)
             assert (bool(status), f"wrote .on again after {tag}" in err, self.value["on"]) == (True, True, False)
 
+    def test_a_refusal_for_a_kill_offers_no_whole_value(self) -> None:
+        self.write(".on=false")
+        status, _, err = self.run_("undo", "--yes")
+        assert status == 1
+        assert "--from-history" not in err
+
+    def test_an_offer_of_a_whole_value_says_that_it_reverts_other_teams_changes(self) -> None:
+        tag = self.write(".percent=20")
+        self.write(".percent=30")
+        _, _, err = self.run_("undo", "--yes", tag)
+        assert "including kill switches" in err.partition("--from-history")[0]
+
     def test_writes_of_one_key_are_undone_in_reverse_order(self) -> None:
         for tag in reversed([self.write(f".percent={percent}") for percent in (20, 30, 40)]):
             assert self.run_("undo", "--yes", "-m", "too soon", tag)[0] == 0

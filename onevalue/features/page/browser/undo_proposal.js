@@ -13,7 +13,7 @@ import {
   scopeProblem,
   unknownStateAdvice,
 } from "./undoing.js";
-import { clock, sentence } from "./words.js";
+import { clock, reasonOf, sentence } from "./words.js";
 
 const SET_KEY_HINT = "Set the key in its row instead. Its name links to its earlier values.";
 
@@ -62,7 +62,7 @@ export class Undo extends Proposal {
     if (isRollback) return this.dialog.switchTo(Rollback).refresh();
     this.tag = undoes.tag;
     this.base = { tag: current.tag, text: indented(plain(member(member(tree, "current"), "value"))) };
-    const what = undoes.message?.slice(0, 90) || `the change by ${undoes.author || undoes.origin}`;
+    const what = reasonOf(undoes).slice(0, 90) || `the change by ${undoes.author || undoes.origin}`;
     byId("message").value ||= `undo of ${what}`;
     this.compare(indented(member(tree, "value")));
   }
