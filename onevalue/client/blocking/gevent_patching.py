@@ -9,6 +9,8 @@ import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from onevalue.client.blocking.fork_safety import delaying_forks
+
 
 @dataclass(frozen=True)
 class _Subscriber:
@@ -27,7 +29,9 @@ def call_around_patching(before: Callable[[], object], after: Callable[[], objec
     """Have `patch_all` call these functions, if the process has imported it. Repeating this has no effect."""
     if "gevent.monkey" not in sys.modules:
         return
-    subscribers = importlib.import_module("gevent.events").subscribers
+    # OpenFeature's SDK starts a watch in a thread. A child that is forked during this import would hang on its lock.
+    with delaying_forks():
+        subscribers = importlib.import_module("gevent.events").subscribers
     subscriber = _Subscriber(before, after)
     if subscriber not in subscribers:
         subscribers.append(subscriber)

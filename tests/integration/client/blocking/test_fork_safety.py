@@ -141,6 +141,24 @@ onevalue.Nodes(sys.argv[1:]).watch().observe(slow_call, initial=True)
 fork_meanwhile()
 """
 
+GEVENTS_IMPORT = """
+import types
+from importlib.machinery import ModuleSpec
+from onevalue.client.blocking.gevent_patching import call_around_patching
+
+def exec_module(module):
+    module.subscribers = slow_call()
+
+def find_spec(name, *_):
+    if name == "gevent.events":
+        return ModuleSpec(name, types.SimpleNamespace(create_module=lambda _: None, exec_module=exec_module))
+
+sys.modules["gevent"] = sys.modules["gevent.monkey"] = types.SimpleNamespace(__path__=[], __spec__=None)
+sys.meta_path.insert(0, types.SimpleNamespace(find_spec=find_spec))
+in_thread(call_around_patching, id, id)
+fork_meanwhile()
+"""
+
 DEAD_NAME_SERVER = """
 import queue, socket, time, onevalue
 
@@ -255,6 +273,9 @@ class SlowCallTests(SynchronousTestCase):
     @skipIf(find_spec("gevent") is None, "needs gevent")
     def test_a_fork_waits_for_the_lookup_of_a_greenlet(self):
         assert lines_of(GEVENT + PRELUDE + FORK_IN_A_SLOW_CALL + LOOKUP) == {"after"}
+
+    def test_a_fork_waits_for_the_import_of_gevents_events(self):
+        assert lines_of(PRELUDE + FORK_IN_A_SLOW_CALL + GEVENTS_IMPORT) == {"after"}
 
     def test_a_fork_waits_for_a_log_line(self):
         node = self.enterContext(scripted_node(lambda link, _: link.sendall(raw_response(503, {}))))
