@@ -15,6 +15,7 @@ from functools import partial
 from itertools import islice
 from pathlib import Path
 
+from tests import samples
 from tests.conformance.audit import Audit
 from tests.conformance.count_steps import AllCounted, LetMembersShare
 from tests.conformance.programs import PROGRAMS, PROVIDERS, command_of, version_of
@@ -135,7 +136,7 @@ def parse_arguments():
     parser.add_argument("words", nargs="*", help="run only scenarios with one of these in their name or row")
     parser.add_argument("--programs", type=lambda text: text.split(","), default=PROGRAMS, help=",".join(PROGRAMS))
     parser.add_argument(
-        "--quick", action="store_true", help="leave out slow scenarios, and some programs where they cost most"
+        "--quick", action="store_true", help="run only CI's sample, and omit some programs where they cost most"
     )
     parser.add_argument("--jobs", type=int, default=10, help="scenarios at once (default: 10)")
     parser.add_argument("--build", action="store_true", help="only build the drivers, and print their commands")
@@ -171,10 +172,11 @@ def main():
     if reason := why_not():
         sys.exit(f"cannot run the conformance suite: {reason}")
     words = arguments.words or [""]
-    chosen = [scenario for scenario in SCENARIOS if any(word in f"{scenario.row} {scenario.name}" for word in words)]
-    chosen = [scenario for scenario in chosen if set(programs) & set(scenario.programs)]
+    scenarios = SCENARIOS
     if arguments.quick:
-        chosen = [quick_variant(scenario) for scenario in chosen if not scenario.is_slow]
+        scenarios = map(quick_variant, samples.sample_of(SCENARIOS, samples.CONFORMANCE))
+    chosen = [scenario for scenario in scenarios if any(word in f"{scenario.row} {scenario.name}" for word in words)]
+    chosen = [scenario for scenario in chosen if set(programs) & set(scenario.programs)]
     if not chosen:
         sys.exit(f"no scenario matches {' or '.join(words)}")
 

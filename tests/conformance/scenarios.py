@@ -45,7 +45,6 @@ class Scenario:
         programs: those that can take part.
         goes_back: a known exception. These programs read a killed switch as on again, and the steps expect that.
         final_count: the last step of an audited scenario.
-        is_slow: whether `--quick` leaves it out.
         is_alone: whether it runs after all others, because it keeps the providers busy, or its times depend on that.
         is_secured: whether the members have a key, a token file, and all other options that go together.
         older_release: the release on which the members start; None for today's code.
@@ -59,7 +58,6 @@ class Scenario:
     programs: tuple = PROGRAMS
     goes_back: tuple = ()
     final_count: count.AllCounted = count.AllCounted()  # noqa: RUF009  # it is frozen
-    is_slow: bool = False
     is_alone: bool = False
     is_secured: bool = False
     older_release: str | None = None
@@ -485,16 +483,13 @@ WITH_THREE_URLS = (
         do.Reads({SEARCH: False}, 2 * FAILOVER_S),
         do.StayedOff(CHECKOUT),
         do.Heal("n1"),
-        is_slow=True,
     ),
-    with_three_urls("a node is frozen", *failover(do.Freeze("n1")), do.Thaw("n1"), is_slow=True),
-    with_three_urls("nodes of 0.9 are partitioned", *NOBODY_MOVES, older_release=commit_of("0.9"), is_slow=True),
-    with_three_urls("a partition, and clients of 0.9", *NOBODY_MOVES, client_release=commit_of("0.9"), is_slow=True),
+    with_three_urls("a node is frozen", *failover(do.Freeze("n1")), do.Thaw("n1")),
+    with_three_urls("nodes of 0.9 are partitioned", *NOBODY_MOVES, older_release=commit_of("0.9")),
+    with_three_urls("a partition, and clients of 0.9", *NOBODY_MOVES, client_release=commit_of("0.9")),
 )
 
-UNREACHABLE_MEMBER = Scenario(
-    "failure", "programs cannot reach their node", failover(do.BlockPrograms("n1")), is_slow=True
-)
+UNREACHABLE_MEMBER = Scenario("failure", "programs cannot reach their node", failover(do.BlockPrograms("n1")))
 SILENT_HOSTS = Scenario(
     "failure",
     "programs' hosts go silent, and return",
@@ -508,7 +503,6 @@ SILENT_HOSTS = Scenario(
         do.StartClock(),
         do.Reads({CHECKOUT: False}, 60),
     ),
-    is_slow=True,
 )
 
 WORKERS = ("watch", "node")
@@ -638,7 +632,6 @@ UPGRADES = (
         "upgrade",
         "a rolling upgrade and a rollback, under writes",
         UPGRADE_AND_ROLLBACK,
-        is_slow=True,
         is_alone=True,
         older_release=PREVIOUS,
         client_release=PREVIOUS,
@@ -692,7 +685,6 @@ WHOLE_COMPANY = Scenario(
         do.StayedOff(CHECKOUT),
         company.NeverDefaults(),
     ),
-    is_slow=True,
     is_alone=True,
     is_secured=True,
 )
@@ -712,7 +704,7 @@ def behind_haproxy(scenario):
 def with_tls(scenario):
     proxied = behind_haproxy(scenario)
     name = f"{proxied.name} with TLS"
-    return replace(proxied, name=name, balancer=TlsHaproxy, programs=("watch", "typescript"), is_slow=True)
+    return replace(proxied, name=name, balancer=TlsHaproxy, programs=("watch", "typescript"))
 
 
 SCENARIOS = (

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack
 from pathlib import Path
 
+from tests import samples
 from tests.conformance.programs import TAB, command_of
 from tests.faults.deployment import Deployment
 from tests.faults.node_faults import NODE_FAULTS
@@ -55,16 +56,17 @@ def groups_of(faults, readers):
 def main():
     parser = argparse.ArgumentParser(prog="python -m tests.faults", description=__doc__)
     parser.add_argument("words", nargs="*", default=[""], help="run only faults with one of these in their name")
-    parser.add_argument("--quick", action="store_true", help="run a sample, and end each at its expected outcome")
+    parser.add_argument("--quick", action="store_true", help="run CI's sample, and end each at its expected outcome")
     parser.add_argument("--jobs", type=int, default=5, help="faults at once (default: 5)")
     arguments = parser.parse_args()
     if reason := why_not():
         sys.exit(f"cannot run the faults: {reason}")
-    faults = [fault for fault in (*FAULTS, *NODE_FAULTS) if any(word in fault.name for word in arguments.words)]
+    faults = [*FAULTS, *NODE_FAULTS]
     readers = READERS
     if arguments.quick:
-        faults = [fault for fault in faults if fault.is_sampled]
+        faults = samples.sample_of(faults, samples.FAULTS)
         readers = [reader for reader in READERS if reader not in COSTLY_READERS]
+    faults = [fault for fault in faults if any(word in fault.name for word in arguments.words)]
     if not faults:
         sys.exit(f"no fault matches {' or '.join(arguments.words)}")
 

@@ -60,8 +60,7 @@ def _at_once_from_python(name, **fields):
 def _each_node_at_once():
     for condition, node, writer in product(CONDITIONS, MEMBERS, (_at_once, _at_once_from_python)):
         inject, mount = CONDITIONS[condition]
-        is_sampled = (condition, node, writer) == ("is partitioned", "n1", _at_once)
-        yield writer(f"{node} {condition}", first_node=node, inject=inject, mount=mount, is_sampled=is_sampled)
+        yield writer(f"{node} {condition}", first_node=node, inject=inject, mount=mount)
     for node in MEMBERS:
         yield _at_once(f"{node} loses large packets", first_node=node, inject=do.drop_large_packets)
     # Only the node of the write: if another one fails like that, a majority has the write, and `patch` is content.
@@ -98,6 +97,5 @@ NODE_FAULTS = (
         "apply, a rollout and a ramp avoid a partition",
         inject=do.partition_node,
         afterwards=commands.apply_roll_out_and_ramp,
-        is_sampled=True,
     ),
 )

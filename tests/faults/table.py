@@ -34,7 +34,6 @@ class Fault:
         has_proxy: False puts the nodes behind NAT, which closes no connection.
         may_fail_check: whether the check may fail although no outcome is an alarm, as when a node is down.
         runs_apart: whether each reader gets its own deployment, because `status` would name only one.
-        is_sampled: whether CI runs it.
     """
 
     name: str
@@ -54,7 +53,6 @@ class Fault:
     has_proxy: bool = True
     may_fail_check: bool = False
     runs_apart: bool = False
-    is_sampled: bool = False
 
     def outcome_of(self, reader):
         if reader == TAB:
@@ -86,7 +84,6 @@ FAULTS = (
         refused("removed from the token file"),
         ARRIVES,
         inject=do.replace_read_token,
-        is_sampled=True,
     ),
     Fault("a scoped token is revoked", refused("revoked"), ARRIVES, before=do.issue_token, inject=do.revoke_token),
     Fault("a token expires", refused("expired"), ARRIVES, before=do.issue_short_lived_token, inject=do.await_expiry),
@@ -126,7 +123,7 @@ FAULTS = (
     ),
     Fault("the proxy restarts", ARRIVES, ARRIVES, inject=do.restart_proxy),
     Fault("the proxy dies", MISSING, CUT_OFF_TAB, inject=do.kill_proxy),
-    Fault("DNS goes silent under open connections", ARRIVES, ARRIVES, inject=do.silence_dns, is_sampled=True),
+    Fault("DNS goes silent under open connections", ARRIVES, ARRIVES, inject=do.silence_dns),
     Fault("DNS is silent from the start", NEVER_CONNECTED, CUT_OFF_TAB, before=do.silence_dns),
     Fault("DNS takes 9 s", ARRIVES, ARRIVES, before=do.slow_down_dns),
     Fault(
@@ -136,7 +133,6 @@ FAULTS = (
         inject=do.power_off_node,
         has_proxy=False,
         may_fail_check=True,
-        is_sampled=True,
     ),
     Fault("a node returns without its disk", ARRIVES, ARRIVES, inject=do.replace_disk),
     Fault(

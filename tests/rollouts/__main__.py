@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
+from tests import samples
 from tests.lab.network import why_not
 from tests.rollouts.combinations import sample
 from tests.rollouts.compatibility import COMPATIBILITY
@@ -72,8 +73,8 @@ def run_all(scenarios, jobs):
 def parse_arguments():
     parser = argparse.ArgumentParser(prog="python -m tests.rollouts", description=__doc__)
     parser.add_argument("words", nargs="*", help="run only scenarios with one of these in their name")
-    parser.add_argument("--quick", action="store_true", help="run only the scenarios of CI")
-    parser.add_argument("--seed", type=int, default=0, help="chooses the combinations that CI omits (default: 0)")
+    parser.add_argument("--quick", action="store_true", help="run only CI's sample")
+    parser.add_argument("--seed", type=int, default=0, help="chooses the random combinations (default: 0)")
     parser.add_argument("--jobs", type=int, default=8, help="scenarios at once (default: 8)")
     return parser.parse_args()
 
@@ -86,9 +87,9 @@ def main():
     scenarios = []
     for scenario in (*HISTORIES, *COMPATIBILITY, *sample(arguments.seed)):
         scenarios += variants_of(scenario)
-    chosen = [scenario for scenario in scenarios if any(word in scenario.name for word in words)]
     if arguments.quick:
-        chosen = [scenario for scenario in chosen if not scenario.is_extended]
+        scenarios = samples.sample_of(scenarios, samples.ROLLOUTS)
+    chosen = [scenario for scenario in scenarios if any(word in scenario.name for word in words)]
     if not chosen:
         sys.exit(f"no scenario matches {' or '.join(words)}")
     for scenario in chosen:

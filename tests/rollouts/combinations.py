@@ -103,11 +103,10 @@ class Combination(NamedTuple):
             before=self.event.before,
             meanwhile=self.event.meanwhile,
             every_s=EVERY_S,
-            is_extended=self not in IN_CI,
         )
 
 
-IN_CI = (
+FIXED = (
     Combination(Layout.NAT, "node", AT_ONCE, GOOD, DEPLOYMENT),
     Combination(Layout.HOSTS, "gunicorn", AT_ONCE, GOOD, RECYCLING),
     Combination(Layout.HAPROXY, "gunicorn", GIVES_UP, GOOD, RESTART),
@@ -121,10 +120,10 @@ IN_CI = (
 
 
 def sample(seed):
-    """Return the scenarios of IN_CI, and enough others that every possible pair of choices occurs."""
+    """Return the FIXED scenarios, and enough others that every possible pair of choices occurs."""
     candidates = list(filter(Combination.is_possible, starmap(Combination, product(*CHOICES))))
     random.Random(seed).shuffle(candidates)
-    chosen = list(IN_CI)
+    chosen = list(FIXED)
     covered = set().union(*(combination.pairs() for combination in chosen))
     while True:
         best = max(candidates, key=lambda candidate: len(candidate.pairs() - covered))

@@ -44,7 +44,6 @@ _SCENARIOS = (
         before=(UseRolloutToken(), *UPGRADE),
         every_s=60,
         options=("--stages", "10%,100%"),
-        is_extended=True,
         why_no_ramp="such a token may not ramp",
     ),
     Scenario(
@@ -55,7 +54,6 @@ _SCENARIOS = (
         Promoted(first_stage=1),
         command_release="0.5",
         why_no_ramp="the command of 0.5 has no ramps",
-        is_extended=True,
     ),
     Scenario(
         "0.5's clients with the new command",
@@ -79,7 +77,6 @@ _SCENARIOS = (
         GOOD,
         Promoted(first_stage=1),
         old_members=("n1", "n2"),
-        is_extended=True,
     ),
     Scenario(
         "the previous release is upgraded on a member during the rollout",
@@ -91,7 +88,6 @@ _SCENARIOS = (
         meanwhile=(RestartMember("n2"),),
         every_s=10,
         options=HOST_BY_HOST,
-        is_extended=True,
     ),
     Scenario(
         "0.5's command and a crash",
@@ -102,7 +98,6 @@ _SCENARIOS = (
         every_s=60,
         command_release="0.5",
         why_no_ramp="the command of 0.5 has no ramps",
-        is_extended=True,
     ),
     Scenario(
         "0.6's command and clients",
@@ -112,7 +107,6 @@ _SCENARIOS = (
         Promoted(first_stage=1),
         others=(replace(RELOAD, release="0.6"),),
         command_release="0.6",
-        is_extended=True,
     ),
     Scenario(
         "0.6's command and clients, and a crash",
@@ -121,7 +115,6 @@ _SCENARIOS = (
         CRASH,
         RolledBack(within_s=10),
         command_release="0.6",
-        is_ramp_in_ci=True,
     ),
     Scenario(
         "0.6's command, and its watch --exec fails",
@@ -131,7 +124,6 @@ _SCENARIOS = (
         RolledBack(within_s=20, culprit="n1"),
         options=HOST_BY_HOST,
         command_release="0.6",
-        is_extended=True,
     ),
     Scenario(
         "the previous release on the member whose watch --exec fails",
@@ -141,7 +133,6 @@ _SCENARIOS = (
         RolledBack(within_s=20, culprit="n1"),
         old_members=("n1",),
         options=HOST_BY_HOST,
-        is_extended=True,
     ),
 )
 
@@ -149,7 +140,7 @@ _SCENARIOS = (
 def with_check(scenario):
     """Return the same history under a passing check, which released scripts have."""
     options = (*scenario.options, *PASSING_CHECK)
-    return replace(scenario, name=f"{scenario.name}, with --check", options=options, is_extended=True)
+    return replace(scenario, name=f"{scenario.name}, with --check", options=options)
 
 
 COMPATIBILITY = (*_SCENARIOS, *map(with_check, _SCENARIOS))

@@ -57,7 +57,6 @@ MISLEADING = (
         CRASH,
         RolledBack(within_s=10),
         others=(replace(SEARCH, replicas=9, is_named=False),),
-        is_extended=True,
     ),
     Scenario(
         "six of nine replicas crash, and restart at other members",
@@ -93,7 +92,6 @@ MISLEADING = (
         CRASH,
         RolledBack(within_s=15),
         others=(RELOAD,),
-        is_ramp_in_ci=True,
     ),
     Scenario(
         "the service was restarted 30 s earlier, and stays down",
@@ -114,7 +112,6 @@ MISLEADING = (
         others=(SEARCH,),
         before=(EarlierAttempt(),),
         every_s=8,
-        is_ramp_in_ci=True,
     ),
     Scenario(
         "the canary's node restarts during the stage",
@@ -182,7 +179,6 @@ MISLEADING = (
         first_members=("n1",),
         before=(RestartMember("n1"),),
         options=PASSING_CHECK,
-        is_extended=True,
     ),
     Scenario(
         "a host leaves before its stage begins",
@@ -206,7 +202,6 @@ HARMLESS_EXITS = (
         RolledBack(within_s=10),
         before=(Idle(10), Stop(), Start(), Migrate(7)),
         options=PASSING_CHECK,
-        is_extended=True,
     ),
     Scenario(
         "the service is stopped just after a restart, and crashes at each later start",
@@ -218,7 +213,6 @@ HARMLESS_EXITS = (
         before=(Idle(10), Stop(), Start(), Stop()),
         meanwhile=(Start(),),
         every_s=12,
-        is_extended=True,
     ),
     Scenario(
         "a probe runs under the name of the service, which crashes every 20 s",
@@ -228,7 +222,6 @@ HARMLESS_EXITS = (
         RolledBack(within_s=75, earliest_s=20),
         before=(StartProbes(pause_s=1), Idle(150)),  # about as many exits as one in 10 s for 15 minutes
         every_s=30,
-        is_extended=True,
     ),
     Scenario(
         "a fifth replica comes and goes three times",
@@ -238,7 +231,6 @@ HARMLESS_EXITS = (
         Promoted(),
         meanwhile=3 * (Idle(4), AddAndRemoveReplica(life_s=12)),
         every_s=30,
-        is_extended=True,
     ),
 )
 """Exits that neither count against a value nor excuse its crashes."""
@@ -261,7 +253,6 @@ NINE_REPLICAS = (
         RolledBack(within_s=10),
         every_s=60,
         is_alone=True,
-        is_extended=True,
     ),
     Scenario(
         "nine replicas behind NAT, and the command is killed",
@@ -280,7 +271,6 @@ NINE_REPLICAS = (
         RolledBack(within_s=40),
         meanwhile=(KillCommand(),),
         every_s=60,
-        is_extended=True,
     ),
 )
 
@@ -293,7 +283,6 @@ OTHER_HISTORIES = (
         RolledBack(within_s=10),
         before=(EarlierAttempt(), Idle(5)),
         options=PASSING_CHECK,
-        is_extended=True,
     ),
     Scenario(
         "all programs leave the command's partitioned node",
@@ -303,7 +292,6 @@ OTHER_HISTORIES = (
         Promoted(),
         others=(RELOAD,),
         meanwhile=(AwaitCanary(), PartitionUntilProgramsMove()),
-        is_extended=True,
     ),
     Scenario(
         "the programs have left a partitioned node earlier",
@@ -313,7 +301,6 @@ OTHER_HISTORIES = (
         RolledBack(within_s=20, harmed_max=3, culprit="n1"),
         options=HOST_BY_HOST,
         before=(PartitionUntilProgramsMove(),),
-        is_extended=True,
     ),
     Scenario(
         "the stage's node is down for 40 s",
@@ -324,7 +311,6 @@ OTHER_HISTORIES = (
         meanwhile=(RestartMember("n2", down_s=40),),
         every_s=25,
         options=("--stages", "n2,100%", *PASSING_CHECK),
-        is_extended=True,
     ),
     Scenario(
         "the service had barely run, and comes up during the first stage",
@@ -335,7 +321,6 @@ OTHER_HISTORIES = (
         before=(Stop(), Launch(SEARCH)),
         meanwhile=(Start(),),
         every_s=12,
-        is_extended=True,
         why_no_ramp="all replicas start with the step and exit once, exactly as a short job does",
     ),
     Scenario(
@@ -345,7 +330,6 @@ OTHER_HISTORIES = (
         GOOD,
         Promoted(),
         others=(RELOAD,),
-        is_extended=True,
     ),
     Scenario(
         "Go's provider crashes",
@@ -353,7 +337,6 @@ OTHER_HISTORIES = (
         Application("go"),
         CRASH,
         RolledBack(within_s=10),
-        is_ramp_in_ci=True,
     ),
     Scenario(
         "Java's provider freezes",
@@ -361,7 +344,6 @@ OTHER_HISTORIES = (
         Application("java", replicas=2),
         FREEZE,
         RolledBack(within_s=20),
-        is_extended=True,
     ),
     Scenario(
         "a program freezes, and the command is killed",
@@ -371,7 +353,6 @@ OTHER_HISTORIES = (
         RolledBack(within_s=40),
         meanwhile=(KillCommand(),),
         every_s=60,
-        is_extended=True,
     ),
     Scenario(
         "another team writes during a good rollout",
@@ -380,7 +361,6 @@ OTHER_HISTORIES = (
         GOOD,
         Promoted(first_stage=1),
         before=(StartWriter(),),
-        is_ramp_in_ci=True,
     ),
     Scenario(
         "another team writes during a bad rollout",
@@ -389,7 +369,6 @@ OTHER_HISTORIES = (
         CRASH,
         RolledBack(within_s=20),
         before=(StartWriter(),),
-        is_extended=True,
     ),
     Scenario(
         "Python's provider renews its stream, and another application was already crashing",
@@ -406,7 +385,6 @@ OTHER_HISTORIES = (
         GOOD,
         Promoted(),
         options=PASSING_CHECK,
-        is_extended=True,
     ),
     Scenario(
         "an ignored job ends",
@@ -417,7 +395,6 @@ OTHER_HISTORIES = (
         others=(MIGRATION,),
         meanwhile=(Stop("migration"),),
         options=("--ignore", "migration"),
-        is_extended=True,
     ),
     Scenario(
         "a job ends under a passing check",
@@ -429,7 +406,6 @@ OTHER_HISTORIES = (
         meanwhile=(Idle(12), Stop("migration")),
         every_s=15,
         options=PASSING_CHECK,
-        is_extended=True,
     ),
 )
 

@@ -7,19 +7,17 @@ from tests.rollouts.endings import Promoted
 
 
 def variants_of(scenario):
-    """Return the scenario as a rollout and, unless it says why not, as a ramp. CI runs at most one of them."""
+    """Return the scenario as a rollout and, unless it says why not, as a ramp."""
     if scenario.why_no_ramp:
         return [scenario]
-    rollout = replace(scenario, is_extended=scenario.is_extended or scenario.is_ramp_in_ci)
     ramp = replace(
         scenario,
         name=f"{scenario.name}, as a ramp",
         ending=_for_all_replicas(scenario.ending),
         options=_without_stages(scenario.options),
         is_ramp=True,
-        is_extended=scenario.is_extended or not scenario.is_ramp_in_ci,
     )
-    return [rollout, ramp]
+    return [scenario, ramp]
 
 
 def _for_all_replicas(ending):

@@ -26,9 +26,7 @@ class Scenario:
         old_members: those that run the previous release until they restart.
         command_release: such as "0.5"; None for the tree under test.
         is_alone: it measures a promised time, so no other scenario runs meanwhile.
-        is_extended: CI omits it.
         why_no_ramp: why it runs only as a rollout.
-        is_ramp_in_ci: CI runs it as a ramp instead of a rollout.
         is_ramp: set by ramps.py.
     """
 
@@ -46,9 +44,7 @@ class Scenario:
     old_members: tuple[str, ...] = ()
     command_release: str | None = None
     is_alone: bool = False
-    is_extended: bool = False
     why_no_ramp: str = ""
-    is_ramp_in_ci: bool = False
     is_ramp: bool = False
 
     def flag(self, *, is_on):
