@@ -100,7 +100,7 @@ setup(
             "unleashclient>=6.9",  # the reference for examples/unleash
         ],
         "lint": ["build", "mypy>=1.11", "mypy-zope>=1.0.7", "ruff>=0.6", "types-pyyaml", "types-setuptools", "uv"],
-        # Only for the slow tests. On a new Python, some of these need a compiler.
+        # Only for the end-to-end tests. On a new Python, some of these need a compiler.
         "workers": [
             "celery>=5.4",
             "gevent>=24.11",

@@ -10,13 +10,13 @@ from hypothesis import is_hypothesis_test
 from twisted.trial.runner import DestructiveTestSuite, TestLoader
 
 PACKAGES = ["tests.unit", "tests.integration"]
-COSTLY_MARKERS = frozenset({"slow", "extended", "thorough"})
+COSTLY_MARKERS = frozenset({"slow", "extended"})
 
 
 def test_suite() -> unittest.TestSuite:
     """Trial calls a function of this name instead of searching the module for tests."""
     everything = TestLoader().loadByNames(PACKAGES, recurse=True)
-    return DestructiveTestSuite(filter(is_quick, _tests_in(everything)))
+    return DestructiveTestSuite(filter(is_quick, tests_in(everything)))
 
 
 def is_quick(test: object) -> bool:
@@ -29,9 +29,9 @@ def is_quick(test: object) -> bool:
     return not is_hypothesis_test(method)
 
 
-def _tests_in(suite: unittest.TestSuite) -> Iterator[unittest.TestCase]:
+def tests_in(suite: unittest.TestSuite) -> Iterator[unittest.TestCase]:
     for item in suite:
         if isinstance(item, unittest.TestSuite):
-            yield from _tests_in(item)
+            yield from tests_in(item)
         else:
             yield item

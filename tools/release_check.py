@@ -1,10 +1,12 @@
-"""The gate before a release: run the named stages, or those that have yet to pass for this commit.
+"""The gate before a release: run the named stages, or those that have yet to pass for today's inputs.
 
-A failure does not stop the later stages. Each attempt keeps its log and result in build/release-check/COMMIT, so the
-report also shows a stage that passed only when it was repeated.
+A stage's inputs are all committed files, except those that it is known not to read. A failure does not stop the later
+stages. Each attempt keeps its log and result in build/release-check/STAGE/DIGEST_OF_INPUTS, so the report also shows a
+stage that passed only when it was repeated.
 """
 
 import argparse
+import hashlib
 import json
 import os
 import subprocess
@@ -14,19 +16,45 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+
+@dataclass(frozen=True, slots=True)
+class Stage:
+    """A command of the gate.
+
+    Attributes:
+        unread: git's pathspecs for the files that cannot change the result. If in doubt, leave a file out of this list.
+        read: the exceptions among those files.
+    """
+
+    command: str
+    unread: tuple[str, ...] = ()
+    read: tuple[str, ...] = ()
+
+
+# CHANGELOG.md is not prose, because tests find the earlier releases there.
+PROSE = ("docs", "README.md", "CONTRIBUTING.md", "SECURITY.md", "mkdocs.yml", "tests/data/pages", ".github")
+UNIT_TESTS = ("tests/unit", "tests/integration")
+
+
+def _scenarios(command: str) -> Stage:
+    """The providers' programs take their settings from a guide."""
+    return Stage(command, (*PROSE, *UNIT_TESTS, "tests/e2e", "tests/simulation"), read=("docs/guides/providers.md",))
+
+
 STAGES = {
-    "build": ".venv/bin/python tools/build_release.py --twice",
-    "package": "make package ARGS=--all",
-    "platforms": ".venv/bin/python tools/check_platforms.py",
-    "debian": ".venv/bin/python tools/check_debian.py",
-    "image": ".venv/bin/python tools/check_image.py",
-    "trial": 'NEW_SEEDS=yes make unit TESTS="tests.unit tests.integration" PYTHONHASHSEED=random',
-    "newest": ".ci/test-as-user 'python>=3.15'",
-    "extended": "make test-extended",
-    "conformance": "make conformance",
-    "faults": "make faults",
-    "rollouts": "make rollouts",
-    "deadlines": "make deadlines",
+    "build": Stage(".venv/bin/python tools/build_release.py --twice"),
+    "package": Stage("make package ARGS=--all"),
+    "platforms": Stage(".venv/bin/python tools/check_platforms.py"),
+    "debian": Stage(".venv/bin/python tools/check_debian.py"),
+    "image": Stage(".venv/bin/python tools/check_image.py"),
+    "trial": Stage('NEW_SEEDS=yes make unit TESTS="tests.unit tests.integration" PYTHONHASHSEED=random'),
+    "newest": Stage(".ci/test-as-user 'python>=3.15'"),
+    "e2e": Stage("make test-extended ARGS=tests/e2e", UNIT_TESTS),
+    "simulation": Stage("make test-extended ARGS=tests/simulation", (*PROSE, *UNIT_TESTS, "tests/e2e")),
+    "conformance": _scenarios("make conformance"),
+    "faults": _scenarios("make faults"),
+    "rollouts": _scenarios("make rollouts"),
+    "deadlines": Stage("make deadlines", UNIT_TESTS),
 }
 
 
@@ -45,11 +73,20 @@ class Attempt:
 
 
 class Gate:
-    def __init__(self, clone: Path, stages: Mapping[str, str]) -> None:
+    def __init__(self, clone: Path, stages: Mapping[str, Stage]) -> None:
         self._clone = clone
         self._stages = stages
         self._commit = self._git("rev-parse", "HEAD")
-        self._directory = clone / "build" / "release-check" / self._commit
+        self._digests = {name: self._digest_of_inputs(stage) for name, stage in stages.items()}
+
+    def _digest_of_inputs(self, stage: Stage) -> str:
+        inputs = self._git("ls-files", "--stage", "--", ".", *(f":(exclude){path}" for path in stage.unread))
+        if stage.read:
+            inputs += self._git("ls-files", "--stage", "--error-unmatch", "--", *stage.read)
+        return hashlib.sha256(inputs.encode()).hexdigest()[:12]
+
+    def _directory(self, stage: str) -> Path:
+        return self._clone / "build" / "release-check" / stage / self._digests[stage]
 
     def _git(self, *arguments: str) -> str:
         return subprocess.check_output(["git", *arguments], cwd=self._clone, text=True).strip()
@@ -59,7 +96,7 @@ class Gate:
             sys.exit(f"the clone differs from commit {self._commit}: commit your changes, and start the gate again")
 
     def attempts(self, stage: str) -> list[Attempt]:
-        results = sorted((self._directory / stage).glob("*.json"), key=lambda path: int(path.stem))
+        results = sorted(self._directory(stage).glob("*.json"), key=lambda path: int(path.stem))
         return [Attempt(**json.loads(path.read_bytes())) for path in results]
 
     def pending(self) -> list[str]:
@@ -73,7 +110,7 @@ class Gate:
     def run(self, stages: Sequence[str]) -> None:
         self._require_commit()
         for stage in stages:
-            result = self._directory / stage / f"{len(self.attempts(stage)) + 1}.json"
+            result = self._directory(stage) / f"{len(self.attempts(stage)) + 1}.json"
             result.parent.mkdir(parents=True, exist_ok=True)
             result.write_text(json.dumps(asdict(Attempt())))
             attempt = self._attempt(stage, result.with_suffix(".log"))
@@ -88,15 +125,15 @@ class Gate:
         began_s = time.monotonic()
         with log.open("wb") as output:
             status = subprocess.call(
-                self._stages[stage], shell=True, cwd=self._clone, env=environ, stdout=output, stderr=output
+                self._stages[stage].command, shell=True, cwd=self._clone, env=environ, stdout=output, stderr=output
             )
         return Attempt(status, round(time.monotonic() - began_s))
 
     def report(self) -> str:
-        lines = [f"Commit {self._commit}:"]
+        lines = [f"Commit {self._commit}. Each stage, the digest of its inputs, and its attempts:"]
         for stage in self._stages:
             results = ", ".join(map(str, self.attempts(stage)))
-            lines.append(f"  {stage:<12} {results or 'not run'}")
+            lines.append(f"  {stage:<12} {self._digests[stage]}  {results or 'not run'}")
         return "\n".join(lines)
 
 

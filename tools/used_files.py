@@ -7,11 +7,11 @@ from pathlib import Path
 
 
 def used_files(clone: Path) -> set[str]:
-    """Return the pages, the Makefile that they run, and every file, directory or module that one of those names."""
+    """Return the pages, the makefiles that they run, and every file, directory or module that one of those names."""
     tracked = subprocess.check_output(["git", "ls-files"], cwd=clone, text=True).splitlines()
     pages = [name for name in tracked if name.endswith(".md")]
     named = set()
-    for page in (*pages, "Makefile"):
+    for page in (*pages, "Makefile", "tools/targets.mk"):
         named.add(page)
         named |= _possible_paths((clone / page).read_text(encoding="utf-8"), posixpath.dirname(page))
     return {name for name in tracked if _is_within(name, named)}

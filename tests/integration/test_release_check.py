@@ -10,9 +10,12 @@ from tempfile import TemporaryDirectory
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
-from tools.release_check import Gate
+from tools.release_check import Gate, Stage
 
-STAGES = {"flaky": "test -e build/tried || ! touch build/tried", "steady": "true"}
+STAGES = {
+    "flaky": Stage("test -e build/tried || ! touch build/tried"),
+    "steady": Stage("true", unread=("docs",), read=("docs/settings.md",)),
+}
 
 
 class GateTests(SynchronousTestCase):
@@ -20,6 +23,8 @@ class GateTests(SynchronousTestCase):
         self.enterContext(redirect_stdout(io.StringIO()))
         self.clone = Path(self.enterContext(TemporaryDirectory()))
         (self.clone / ".gitignore").write_text("build\n")
+        (self.clone / "docs").mkdir()
+        (self.clone / "docs/settings.md").touch()
         self.git("init")
         self.git("add", ".")
         self.git("commit", "-m", "first")
@@ -36,13 +41,30 @@ class GateTests(SynchronousTestCase):
     def test_the_report_shows_every_attempt(self):
         self.gate.run(["flaky"])
         Gate(self.clone, STAGES).run(["flaky"])
-        assert re.search(r"flaky +FAILED \(\d+ s\), passed \(\d+ s\)\n +steady +not run", self.gate.report())
+        assert re.search(r"flaky +\w+ +FAILED \(\d+ s\), passed \(\d+ s\)\n +steady +\w+ +not run", self.gate.report())
         assert self.gate.pending() == ["steady"]
 
-    def test_results_do_not_count_for_another_commit(self):
+    def is_repeated_after_changing(self, name):
         self.gate.run(["steady"])
-        self.git("commit", "--allow-empty", "-m", "second")
-        assert Gate(self.clone, STAGES).pending() == ["flaky", "steady"]
+        (self.clone / name).write_text("changed")
+        self.git("add", ".")
+        self.git("commit", "-m", "second")
+        return "steady" in Gate(self.clone, STAGES).pending()
+
+    def test_a_new_file_is_an_input(self):
+        assert self.is_repeated_after_changing("docs.py")
+
+    def test_a_result_outlasts_a_change_of_an_unread_file(self):
+        assert not self.is_repeated_after_changing("docs/guide.md")
+
+    def test_an_exception_among_the_unread_files_is_an_input(self):
+        assert self.is_repeated_after_changing("docs/settings.md")
+
+    def test_a_staged_change_is_refused(self):
+        (self.clone / "new.py").touch()
+        self.git("add", ".")
+        with pytest.raises(SystemExit, match="differs from commit"):
+            Gate(self.clone, STAGES).run([])
 
     def test_uncommitted_changes_are_refused(self):
         (self.clone / "new.py").touch()
@@ -51,7 +73,7 @@ class GateTests(SynchronousTestCase):
         assert self.gate.attempts("steady") == []
 
     def test_a_stage_does_not_pass_if_the_clone_changes_meanwhile(self):
-        gate = Gate(self.clone, {"editing": "touch new.py"})
+        gate = Gate(self.clone, {"editing": Stage("touch new.py")})
         with pytest.raises(SystemExit, match="differs from commit"):
             gate.run(["editing"])
         assert gate.pending() == ["editing"]

@@ -12,6 +12,7 @@ import tracemalloc
 from functools import cache
 from pathlib import Path
 
+import pytest
 from openfeature.contrib.tools.flagd.core.targeting import targeting
 from openfeature.evaluation_context import EvaluationContext
 from twisted.trial.unittest import SynchronousTestCase
@@ -23,7 +24,6 @@ from onevalue.flags.flagd.rules import OPERATORS
 from tests.lab.npm import node_modules
 from tests.support.flags.prepared import ACCUMULATOR, DOUBLING, slow_rule
 from tests.support.garbage import freeze_heap
-from tests.support.skips import takes_long
 
 RULE_TIME_MAX_S = 1
 RULE_MEMORY_MAX = 64 * 1024 * 1024
@@ -140,7 +140,7 @@ def times_in_node_s(documents):
     return [time_s for _, time_s in results]
 
 
-@takes_long
+@pytest.mark.slow
 class RuleCostTests(SynchronousTestCase):
     timeout = NODE_TIME_MAX_S
 

@@ -79,3 +79,13 @@ async def secured(sandbox: Sandbox, tokens: str) -> Node:
 
 async def issue(node: Node, name: str, **scopes: list[str]) -> str:
     return str((await node.call("POST", "/v1/tokens", json={"name": name, **scopes}, headers=AS_ADMIN)).json()["token"])
+
+
+def bearer(token: str) -> dict[str, str]:
+    return {"Authorization": f"Bearer {token}"}
+
+
+def assert_silent(sandbox: Sandbox) -> None:
+    """Check that no process has printed a token."""
+    for token in (WRITE, READ, OTHER):
+        assert token not in sandbox.report()

@@ -145,7 +145,7 @@ class PoolServer(WebServer):
 
 class CeleryWorker(Server):
     def __init__(self, words: Sequence[str], directory: Path, environ: Mapping[str, str]) -> None:
-        from celery import Celery  # noqa: PLC0415  # only installed for the slow tests
+        from celery import Celery  # noqa: PLC0415  # only installed for the end-to-end tests
 
         super().__init__(words, directory, {**environ, "C_FORCE_ROOT": "yes"})
         self._job_numbers = count()

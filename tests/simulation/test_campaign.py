@@ -28,7 +28,7 @@ EXTENDED_SEEDS = (0, 1, 3, 5, 11, 12, 15, 17)
 @pytest.mark.parametrize(
     "seed",
     [
-        *(pytest.param(seed, marks=pytest.mark.smoke if seed in SMOKE_SEEDS else ()) for seed in SEEDS),
+        *(seed for seed in SEEDS if seed not in SMOKE_SEEDS),
         *(pytest.param(seed, marks=pytest.mark.extended) for seed in EXTENDED_SEEDS),
     ],
 )

@@ -1,8 +1,6 @@
-"""Skip conditions: slow tests, and missing prerequisites."""
+"""Leave out the tests of older releases, and those whose prerequisites are missing."""
 
 import os
-from collections.abc import Callable
-from typing import Any, TypeVar
 from unittest import SkipTest
 
 import pytest
@@ -11,14 +9,6 @@ from tests.lab.releases import RELEASES
 
 LATEST_IN_CI = [*(pytest.param(release, marks=pytest.mark.extended) for release in RELEASES[:-2]), *RELEASES[-2:]]
 """All releases as parameters of a test. CI runs only the last two."""
-
-_Test = TypeVar("_Test", bound=Callable[..., Any])
-
-
-def takes_long(test: _Test) -> _Test:
-    """Leave a unit test or class to `make test-all`, and run it without coverage, which would quadruple its time."""
-    marked: _Test = pytest.mark.slow(pytest.mark.no_cover(test))
-    return marked
 
 
 def skip_if_missing(missing: str | None) -> None:

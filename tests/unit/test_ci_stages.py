@@ -1,4 +1,4 @@
-"""No stage of .ci/run is left out of the whole run, of the workflow, or of CONTRIBUTING.md."""
+"""No stage of .ci/run is left out of the whole run or of the workflow, and CONTRIBUTING.md lists those of the gate."""
 
 import re
 from pathlib import Path
@@ -14,13 +14,11 @@ ROOT = Path(__file__).parents[2]
 class StageTests(SynchronousTestCase):
     def setUp(self):
         self.script = (ROOT / ".ci/run").read_text("utf-8")
-        self.stages = set(re.search(r"STAGES=\((.+)\)", self.script)[1].split())
+        self.stages = set(re.findall(r"(?m)^stage_(\w+)\(\)", self.script))
 
-    def test_the_usage_lists_every_stage(self):
-        assert set(re.findall(r"(?m)^stage_(\w+)\(\)", self.script)) == self.stages
-
-    def test_the_whole_run_waits_for_every_stage(self):
-        assert set(re.findall(r"step (?:wait_for )?stage_(\w+)", self.script)) == self.stages
+    def test_the_whole_run_has_every_stage(self):
+        steps = " ".join(re.findall(r"(?m)^step .+", self.script))
+        assert set(re.findall(r"stage_(\w+)", steps)) == self.stages
 
     def test_the_workflow_runs_every_stage(self):
         workflow = yaml.safe_load((ROOT / ".github/workflows/ci.yml").read_text("utf-8"))
@@ -29,7 +27,3 @@ class StageTests(SynchronousTestCase):
     def test_every_stage_of_the_release_gate_is_described(self):
         section = (ROOT / "CONTRIBUTING.md").read_text("utf-8").partition("### The release gate")[2]
         assert re.findall(r"(?m)^\| `(\w+)`", section) == list(release_check.STAGES)
-
-    def test_every_stage_is_described(self):
-        section = (ROOT / "CONTRIBUTING.md").read_text("utf-8").partition("| Stage |")[2].partition("\n\n")[0]
-        assert set(re.findall(r"(?m)^\| `(\w+)`", section)) == self.stages

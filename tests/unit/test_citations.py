@@ -38,7 +38,7 @@ class CitationTests(SynchronousTestCase):
 
     def test_cited_pages_exist(self):
         missing = []
-        for path in sorted([*ROOT.glob("onevalue/**/*.py"), *ROOT.glob("deploy/*.*"), ROOT / "Makefile"]):
+        for path in sorted([*ROOT.glob("onevalue/**/*.py"), *ROOT.glob("deploy/*.*"), *ROOT.glob("tools/*.mk")]):
             pages = re.findall(r"docs/[\w/-]+\.md", path.read_text(encoding="utf-8"))
             missing += [f"{path.relative_to(ROOT)}: {page}" for page in pages if not (ROOT / page).exists()]
         assert missing == []

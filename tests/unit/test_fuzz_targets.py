@@ -12,7 +12,6 @@ from onevalue.gossip.wire.streams import encode_stream
 from onevalue.web.server.response_cache import ResponseCache
 from tests.fuzz import fuzz_node, fuzz_packets, fuzz_streams
 from tests.fuzz.targets import NAMES, SLOW_S, SlowError, Target, load, run_timed
-from tests.support.skips import takes_long
 
 MUTATIONS = {"packets": 500, "streams": 300, "node": 40, "reads": 40, "rpc": 300, "redis": 100}
 """So many of each target: its inputs take about 0.1 to 15 ms."""
@@ -39,13 +38,13 @@ def run_seeds(target: Target) -> None:
 
 
 class TargetTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_seeds(self) -> None:
         for name in NAMES:
             assert len(set(load(name).seeds())) > 100, name
             run_seeds(load(name))
 
-    @takes_long
+    @pytest.mark.slow
     def test_mutations(self) -> None:
         for name in NAMES:
             chance = random.Random(name)
@@ -81,7 +80,7 @@ class FailureTests(SynchronousTestCase):
         self._break(fuzz_node, "DATAGRAM_SIZE_MAX", 64)
         self._check_detects("node")
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_stale_cached_response_is_detected(self) -> None:
         self._break(ResponseCache, "clear", lambda _: None)
         self._check_detects("reads")

@@ -5,12 +5,12 @@ import pkgutil
 from importlib import import_module
 from pathlib import Path
 
+import pytest
 from twisted.logger import Logger
 from twisted.trial.unittest import SynchronousTestCase
 
 import onevalue
 from onevalue.common.monitoring.logs import StableLogger
-from tests.support.skips import takes_long
 
 RELEASED = Path(__file__).parents[1] / "data" / "log_namespaces.txt"
 
@@ -27,7 +27,7 @@ def todays_namespaces():
 
 
 class NamespaceTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_classes_keep_their_released_namespaces(self):
         lost = set(RELEASED.read_text(encoding="utf-8").split()) - set(todays_namespaces())
         assert lost == set(), "give each class that has moved a StableLogger"

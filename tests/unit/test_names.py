@@ -5,11 +5,11 @@ import sys
 from importlib import import_module
 from pathlib import Path
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.client import aio
 from onevalue.common import errors
-from tests.support.skips import takes_long
 
 ROOT = Path(__file__).parents[2]
 
@@ -26,7 +26,7 @@ class NameTests(SynchronousTestCase):
         for name in ("get", "set", "patch", "watch"):
             assert getattr(reexported, name) is getattr(aio, name)
 
-    @takes_long
+    @pytest.mark.slow
     def test_campaigns_and_figures_keep_their_commands(self) -> None:
         for words in (["-m", "onevalue.simulation"], ["tools/figures.py"]):
             result = subprocess.run([sys.executable, *words, "--help"], cwd=ROOT, capture_output=True, check=True)

@@ -73,7 +73,7 @@ class PrivateNamesTests(SynchronousTestCase):
             where = f"{owner.__module__}.{owner.__qualname__}"
             assert missing == [], f"this version of {where} lacks names that onevalue/{module} uses"
 
-    @pytest.mark.thorough
+    @pytest.mark.slow
     def test_only_the_web_server_uses_those_of_twisted(self) -> None:
         """Outside web/server/, allow only the listed names, none of which may belong to a framework."""
         trees = {path: parse(path) for path in ROOT.rglob("*.py") if not path.stem.startswith("__")}

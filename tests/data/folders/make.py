@@ -1,4 +1,4 @@
-"""Create a data directory with the code of a commit, for tests/e2e/upgrades/test_data_directories.py.
+"""Create a data directory with the code of a commit, for tests/e2e/smoke/test_earlier_data.py.
 
     python -m tests.data.folders.make COMMIT NAME [OPTION...]
 

@@ -12,8 +12,6 @@ from tests.lab.nodes import NodeProcess
 from tests.support.waiting import becomes_true, until
 from tools.loopback import reserve_address
 
-pytestmark = pytest.mark.clients
-
 TIME_MAX_S = 60
 READ = "read-token-of-tests"
 WRITE = "write-token-of-tests"

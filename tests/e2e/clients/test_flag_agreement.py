@@ -5,7 +5,6 @@ import os
 import random
 import sys
 
-import pytest
 import pytest_twisted
 
 from onevalue.document.paths import patched
@@ -14,8 +13,6 @@ from tests.lab.npm import node_modules
 from tests.lab.processes import Process
 from tests.lab.sandbox import SEEN_WITHIN_S
 from tests.support.waiting import at_once, eventually
-
-pytestmark = pytest.mark.clients
 
 USERS = 10_000
 TEAMS = 40

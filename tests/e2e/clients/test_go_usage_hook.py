@@ -18,8 +18,6 @@ from tests.support.skips import skip_if_missing
 from tests.support.waiting import until
 from tools.loopback import reserve_address
 
-pytestmark = pytest.mark.clients
-
 PAGE = Path(__file__).parents[3] / "examples/go-usage/README.md"
 TIME_MAX_S = 90
 FLAGD_PORT = 8015

@@ -8,8 +8,6 @@ from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 
-import pytest
-
 from onevalue import Nodes
 from tests.lab.certificates import Authority
 from tests.lab.node_provider import provider_command
@@ -18,8 +16,6 @@ from tests.lab.programs import Program
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import until
 from tools.loopback import reserve_address
-
-pytestmark = pytest.mark.clients
 
 TIME_MAX_S = 90
 PORT = 8080

@@ -19,8 +19,6 @@ from tests.support.waiting import until
 from tools.build_provider import SOURCE
 from tools.loopback import refusing_port, reserve_address
 
-pytestmark = pytest.mark.clients
-
 SCRIPT = Path(__file__).parents[2] / "support/client/short_script.mjs"
 CACHES = Path(__file__).parents[2] / "data/caches"
 TIME_MAX_S = 90

@@ -17,8 +17,6 @@ from tests.support.client.reported_checks import facts_by_name, record_of
 from tests.support.waiting import until
 from tools.loopback import reserve_address
 
-pytestmark = pytest.mark.clients
-
 SCRIPT = Path(__file__).parents[2] / "support/client/checking_script.mjs"
 TIME_MAX_S = 90
 CHUNK_SIZE = 65536

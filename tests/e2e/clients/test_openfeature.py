@@ -20,8 +20,6 @@ from tests.support.browser.chromium import CHROMEDRIVER, CHROMIUM, Browser
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import at_once, eventually
 
-pytestmark = pytest.mark.clients
-
 SEEN_WITHIN_S = 15.0
 """The programs poll five times a second, and the provider reads the file twice a second. The rest is start time."""
 

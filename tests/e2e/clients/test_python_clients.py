@@ -92,7 +92,6 @@ async def test_a_plain_program_never_loads_twisted(sandbox: Sandbox) -> None:
     assert await runs(PLAIN, node, sandbox) == "the child has heard it\ndone\n"
 
 
-@pytest.mark.clients
 @pytest_twisted.ensureDeferred
 async def test_the_documented_web_application_reads_a_flag(sandbox):
     if find_spec("fastapi") is None:

@@ -5,15 +5,11 @@ import subprocess
 import sys
 from contextlib import ExitStack, closing
 
-import pytest
-
 from onevalue import Nodes
 from tests.lab.nodes import NodeProcess, start_all
 from tests.lab.processes import environment
 from tests.support.manual.blocks import blocks_of
 from tools.loopback import reserve_address
-
-pytestmark = pytest.mark.clients
 
 RUNTIME = """
 import sys

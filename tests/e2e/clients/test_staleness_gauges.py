@@ -3,16 +3,12 @@
 import sys
 from contextlib import ExitStack, closing
 
-import pytest
-
 from tests.lab.node_provider import link_packages
 from tests.lab.nodes import NodeProcess, start_all
 from tests.lab.programs import Program
 from tests.support.manual.blocks import blocks_of
 from tests.support.waiting import until
 from tools.loopback import reserve_address
-
-pytestmark = pytest.mark.clients
 
 TIME_MAX_S = 90
 GAUGE = "onevalue_client_staleness_seconds"

@@ -22,7 +22,7 @@ from tests.support.skips import skip_if_missing
 from tests.support.waiting import at_once, eventually
 from tools.bench.deadlines import Deadline
 
-pytestmark = [pytest.mark.timed, pytest.mark.clients]
+pytestmark = pytest.mark.timed
 
 STARTED_WITHIN_S = 30.0
 TOKEN = "a-token-to-write-of-tests"

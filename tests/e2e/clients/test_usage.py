@@ -9,7 +9,6 @@ import threading
 from contextlib import suppress
 from unittest import mock
 
-import pytest
 import pytest_twisted
 from openfeature.evaluation_context import EvaluationContext
 from openfeature.exception import FlagNotFoundError
@@ -188,7 +187,6 @@ async def test_no_flag_that_was_read_is_called_unchecked_without_its_reader(sand
     assert "HTTP clients" in (await findings_of(node, f".{silent.name}.nav"))[0]["text"]
 
 
-@pytest.mark.long
 @pytest_twisted.ensureDeferred
 async def test_a_replica_with_other_code_ends_the_checks_of_the_one_that_it_replaces(sandbox):
     nodes = await sandbox.cluster(2)
@@ -221,7 +219,6 @@ async def test_a_replica_with_other_code_ends_the_checks_of_the_one_that_it_repl
     await new.stop()
 
 
-@pytest.mark.long
 @pytest_twisted.ensureDeferred
 async def test_the_records_survive_a_crash_of_all_nodes_a_lost_disk_and_a_damaged_file(sandbox):
     nodes = await sandbox.cluster(3)

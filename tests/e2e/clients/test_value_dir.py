@@ -12,8 +12,6 @@ from tests.lab.sandbox import Sandbox
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.clients
-
 GO_LIBRARIES = Path("/usr/share/gocode")
 """Where Debian puts the source of Go's libraries."""
 

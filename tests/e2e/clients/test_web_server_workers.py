@@ -64,8 +64,6 @@ WRITE_INTERVAL_S = 0.1
 UWSGI_STARTS = 200  # of workers, for each entry point
 UWSGI_BATCHES = 5  # keeps each test short
 
-pytestmark = pytest.mark.clients
-
 
 def fits(name, entry):
     if entry == "aio":

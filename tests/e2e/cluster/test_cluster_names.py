@@ -85,7 +85,6 @@ async def test_a_serf_agent_does_not_connect_two_clusters(sandbox: Sandbox) -> N
     assert ("stage" in await production.members(), "prod" in await staging.members()) == (False, False)
 
 
-@pytest.mark.slow
 @pytest.mark.without("cluster-name")
 @pytest_twisted.ensureDeferred
 async def test_a_cluster_with_several_names_survives_its_upgrade(sandbox: Sandbox) -> None:
@@ -144,7 +143,6 @@ async def test_unnamed_clusters_that_meet_report_unrelated_histories(sandbox: Sa
     await eventually(is_cleared, 10, "the write has ended the report")
 
 
-@pytest.mark.slow
 @pytest.mark.without("cluster-name")
 @pytest_twisted.ensureDeferred
 async def test_renaming_a_cluster(sandbox: Sandbox) -> None:

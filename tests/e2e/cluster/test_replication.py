@@ -1,9 +1,7 @@
 """A cluster of real nodes replicates writes through joins, departures, crashes and restarts."""
 
-import signal
 from typing import Any
 
-import pytest
 import pytest_twisted
 from twisted.internet.defer import gatherResults
 
@@ -12,64 +10,6 @@ from tests.lab.sandbox import Sandbox, free_address
 from tests.support.waiting import at_once, eventually, started
 
 CONCURRENT_ROUNDS = 15
-
-
-@pytest_twisted.ensureDeferred
-@pytest.mark.smoke
-async def test_a_write_on_one_is_read_on_all(sandbox: Sandbox) -> None:
-    nodes = await sandbox.cluster(3)
-    for value, writer in enumerate(nodes, start=100):
-        assert (await writer.set(value)).text == str(value)
-        for node in nodes:
-            await node.holds(value, within_s=5)
-
-
-@pytest_twisted.ensureDeferred
-@pytest.mark.smoke
-async def test_a_killed_node_catches_up_after_a_restart(sandbox: Sandbox) -> None:
-    one, two, three = await sandbox.cluster(3)
-    await three.kill()
-    await one.sees({"n3": "failed"}, within_s=30)
-    await two.sees({"n3": "failed"}, within_s=30)
-    await one.set(7)
-    await three.start()
-    assert await three.get() == "7"
-    await one.sees({"n3": "alive"})
-    await three.set(8)
-    await one.holds(8, within_s=5)
-
-
-@pytest_twisted.ensureDeferred
-@pytest.mark.smoke
-async def test_the_value_survives_a_crash_of_all_nodes(sandbox: Sandbox) -> None:
-    nodes = await sandbox.cluster(3)
-    await nodes[0].set(5)
-    await nodes[1].holds(5)
-    await nodes[1].set(6)
-    for node in nodes:
-        await node.holds(6)
-    before = await nodes[0].value()
-    for node in nodes:
-        await node.kill()
-    for node in nodes:
-        node.spawn()
-    for node in nodes:
-        await node.holds(6, within_s=20)
-    after = await nodes[2].value()
-    assert (after["generation"], after["origin"]) == (before["generation"], before["origin"])
-
-
-@pytest_twisted.ensureDeferred
-@pytest.mark.smoke
-async def test_a_node_joins_one_that_starts_later(sandbox: Sandbox) -> None:
-    """The original program never retries a join."""
-    late = sandbox.node("late")
-    early = await sandbox.node("early", join=[late]).start()  # ready: its join timeout of 5 s has passed
-    await early.set(9)
-    node = await late.start()
-    await early.sees({"late": "alive"}, within_s=40)
-    await node.sees({"early": "alive"})
-    await node.holds(9, within_s=10)
 
 
 @pytest_twisted.ensureDeferred
@@ -119,20 +59,6 @@ async def test_a_node_without_its_disk_loses_no_acknowledged_write(sandbox: Sand
 async def test_a_node_that_only_joins_itself_is_ready_immediately(sandbox: Sandbox) -> None:
     host = free_address()
     await sandbox.node("self", host=host, join=[host], options=["--join-timeout", "3600"]).start()
-
-
-@pytest_twisted.ensureDeferred
-@pytest.mark.smoke
-async def test_a_stopped_node_leaves(sandbox: Sandbox) -> None:
-    one, two, three = await sandbox.cluster(3)
-    # Twisted ends a program that a signal stopped by that same signal, after all has been shut down.
-    assert await three.stop(within_s=10) == -signal.SIGTERM
-    assert "Server Shut Down" in three.output
-    await one.sees({"n3": "left"})
-    await two.sees({"n3": "left"})
-    await three.start()
-    await one.sees({"n3": "alive"})
-    assert "Traceback" not in three.output
 
 
 @pytest_twisted.ensureDeferred

@@ -34,7 +34,6 @@ async def write(nodes: list[Node], numbers: range) -> None:
 
 
 @pytest_twisted.ensureDeferred
-@pytest.mark.long
 @pytest.mark.timed
 async def test_every_host_lists_every_write_once(sandbox: Sandbox) -> None:
     nodes = first, second, third = await sandbox.cluster(3)

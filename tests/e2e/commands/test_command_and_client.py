@@ -19,7 +19,7 @@ import pytest_twisted
 from twisted.internet.ssl import Certificate
 from twisted.web.client import BrowserLikePolicyForHTTPS
 
-from onevalue.client import Client, Reading, UnreachableError
+from onevalue.client import Client, UnreachableError
 from onevalue.client.blocking import http as wire
 from onevalue.client.plans import Lost, NotSent, Request
 from onevalue.client.responses import Response
@@ -38,23 +38,6 @@ from tests.support.client.scripted_node import (
 from tests.support.manual.blocks import blocks_of
 from tests.support.waiting import eventually, reactor
 from tools.loopback import reserve_address
-
-
-@pytest_twisted.ensureDeferred
-@pytest.mark.smoke
-async def test_get_and_set_at_a_node(sandbox: Sandbox) -> None:
-    node = await sandbox.node("n").start()
-    assert (await run(node, sandbox, "get"))[:2] == (0, "42\n")
-    status, tag, err = await run(node, sandbox, "set", "43")
-    assert (status, err) == (0, "")
-    printed = json.loads((await run(node, sandbox, "get", "--json"))[1])
-    assert (printed["value"], printed["tag"], printed["origin"]) == (43, tag.strip(), "n")
-    assert (await run(node, sandbox, "set", "44", "--if-match", tag.strip()))[0] == 0
-    status, out, err = await run(node, sandbox, "set", "45", "--if-match", tag.strip())
-    assert (status, out) == (3, "")
-    assert "412" in err
-    assert (await run(node, sandbox, "set", "-", stdin=b"46\n"))[0] == 0
-    assert await node.get() == "46"
 
 
 @pytest_twisted.ensureDeferred
@@ -311,22 +294,6 @@ async def test_https_requires_a_trusted_certificate(sandbox: Sandbox) -> None:
         trusting = Client(reactor, [node.url], tls=BrowserLikePolicyForHTTPS(authority))
         assert (await trusting.get()).value == 1
         await trusting.stop()
-
-
-@pytest_twisted.ensureDeferred
-@pytest.mark.smoke
-async def test_a_twisted_program_gets_and_sets(sandbox: Sandbox) -> None:
-    node = await sandbox.node("n").start()
-    client = Client(reactor, [NOBODY, node.url])
-    before: Reading = await client.get()
-    assert (before.value, before.generation) == (42, 0)
-    after = await client.set(43, if_match=before.tag)
-    assert (after.value, after.tag) == (43, (await client.get()).tag)
-    await client.stop()
-    alone = Client(reactor, [NOBODY])
-    with pytest.raises(UnreachableError, match=NOBODY):
-        await alone.set(44)
-    await alone.stop()
 
 
 @pytest_twisted.ensureDeferred

@@ -4,7 +4,6 @@ import json
 import os
 import shutil
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -19,12 +18,8 @@ from tests.lab.convergence import wait_for_convergence
 from tests.lab.http_client import Response
 from tests.lab.sandbox import Node, Sandbox
 from tests.lab.secured_processes import key_file, new_key
+from tests.lab.values import file_holds, history
 from tests.support.waiting import at_once, eventually
-
-
-async def history(node: Node, query: str = "") -> list[dict[str, Any]]:
-    listed: list[dict[str, Any]] = (await node.call("GET", f"/v1/history{query}")).json()["history"]
-    return listed
 
 
 async def values(node: Node, query: str = "") -> list[Any]:
@@ -35,19 +30,6 @@ async def put(node: Node, value: int, condition: str | None = None) -> Response:
     return await node.call(
         "PUT", "/v1/value", data=b"%d" % value, headers={} if condition is None else {"If-Match": condition}
     )
-
-
-def content(path: Path) -> str:
-    return path.read_text(encoding="utf-8")
-
-
-async def reads(path: Path, text: str, within_s: float = 5.0) -> None:
-    async def check() -> bool:
-        found = content(path)
-        assert found == text, found
-        return True
-
-    await eventually(check, within_s, f"{path} has {text!r}")
 
 
 # The history ----------------------------------------------------------------------------------------------------------
@@ -96,51 +78,7 @@ async def test_the_configured_number_of_entries_is_kept(sandbox: Sandbox) -> Non
     assert (await bare.call("GET", "/v1/history?limit=x")).status == 400
 
 
-@pytest_twisted.ensureDeferred
-@pytest.mark.smoke
-async def test_a_write_can_be_undone(sandbox: Sandbox) -> None:
-    one, two = await sandbox.cluster(2)
-    await one.set(41)
-    await one.set(666)
-    wrong, right = await history(one, "?limit=2")
-    undone = await put(one, right["value"], f'"{wrong["tag"]}"')
-    assert (undone.status, undone.json()["generation"]) == (200, wrong["generation"] + 1)
-    await two.holds(41)
-    assert (await put(one, 7, f'"{wrong["tag"]}"')).status == 412
-
-
 # The value file -------------------------------------------------------------------------------------------------------
-
-
-@pytest_twisted.ensureDeferred
-@pytest.mark.smoke
-async def test_the_value_file_follows_writes_on_another_node(sandbox: Sandbox) -> None:
-    path = sandbox.directory / "run" / "value"
-    path.parent.mkdir()
-    one, two = await sandbox.cluster(2)
-    await two.stop()
-    two.options = ["--value-file", str(path)]
-    await two.start()
-    await reads(path, "42\n")
-    assert oct(path.stat().st_mode)[-3:] == "644"
-    await one.set(7)
-    await reads(path, "7\n")
-
-    async def status_has_tag() -> bool:
-        status = (await two.call("GET", "/v1/status")).json()
-        tag = status["state"]["tag"]
-        return bool(status["value_file"] == {"path": str(path), "healthy": True, "trouble": None, "tag": tag})
-
-    await eventually(status_has_tag, 5, "the status has the tag of the file")  # the file is there a moment before
-    await two.kill()
-    assert content(path) == "7\n"
-    await one.set(8)
-    await two.start()
-    await reads(path, "8\n")
-    await two.set(9)
-    await two.stop()
-    assert content(path) == "9\n"
-    assert [each.name for each in path.parent.iterdir()] == ["value"]
 
 
 @pytest_twisted.ensureDeferred
@@ -148,7 +86,7 @@ async def test_a_value_file_that_cannot_be_written_stops_nothing(sandbox: Sandbo
     path = sandbox.directory / "run" / "value"
     path.parent.mkdir()
     node = await sandbox.node("alone", options=["--value-file", str(path)]).start()
-    await reads(path, "42\n")
+    await file_holds(path, "42\n")
     shutil.rmtree(path.parent)
     assert (await node.set(5)).status == 200
 
@@ -159,7 +97,7 @@ async def test_a_value_file_that_cannot_be_written_stops_nothing(sandbox: Sandbo
     await eventually(reports_problem, 5, "it says so")
     assert (await node.set(6)).status == 200
     path.parent.mkdir()
-    await reads(path, "6\n", within_s=10)
+    await file_holds(path, "6\n", within_s=10)
     assert node.output.count("The value file cannot be written") == 1
 
 

@@ -168,7 +168,6 @@ async def test_a_rollout_continues_while_another_team_writes_at_another_node(san
         assert ([each["path"] for each in report["temporary"]], report["lost"]) == ([".off"], [])
 
 
-@pytest.mark.long
 @pytest_twisted.ensureDeferred
 async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten(
     sandbox: Sandbox, network: Network

@@ -16,8 +16,6 @@ from tests.lab.releases import code_of, commit_of
 from tests.lab.sandbox import SEEN_WITHIN_S
 from tests.support.waiting import eventually, pause
 
-pytestmark = pytest.mark.clients
-
 RUNNING_S = 5  # much longer than a program lives that crashes on reading
 
 ROLLOUT_TIME_MAX_S = 120

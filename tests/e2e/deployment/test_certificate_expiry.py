@@ -1,6 +1,5 @@
 """From a real node's certificate to `status`, its metrics, and the alerts that promtool derives from them."""
 
-import pytest
 import pytest_twisted
 
 from tests.lab.alert_rules import check_alerts
@@ -8,8 +7,6 @@ from tests.lab.certificates import Authority
 from tests.lab.sandbox import Sandbox
 from tests.lab.secured_processes import tls_node
 from tests.support.waiting import eventually
-
-pytestmark = pytest.mark.clients
 
 TICKET = '{alertname="OneValueExpiresSoon", severity="ticket"}'
 PAGE = '{alertname="OneValueHostUnhealthy", severity="page"}'

@@ -20,8 +20,6 @@ from tests.support.project.manifests import DEPLOY
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.slow
-
 TIMEOUT_S = 20.0
 
 

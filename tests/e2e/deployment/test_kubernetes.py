@@ -5,7 +5,6 @@ import shutil
 import sys
 from pathlib import Path
 
-import pytest
 import pytest_twisted
 
 from onevalue.node.options.config import OPTIONS
@@ -198,7 +197,6 @@ class StatefulSet:
         assert self.program.output.splitlines() == self.steps
 
 
-@pytest.mark.clients
 @pytest_twisted.ensureDeferred
 async def test_a_stateful_set_forms_and_survives_an_update_and_a_lost_volume(sandbox, network):
     """The Service sends the program to pod 0 even before that is ready, which is the worst case."""

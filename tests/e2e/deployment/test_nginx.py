@@ -14,8 +14,6 @@ from tests.support.manual.blocks import ROOT, blocks_of
 from tests.support.skips import skip_if_missing
 from tools.loopback import reserve_port
 
-pytestmark = pytest.mark.slow
-
 STREAM = b"HTTP/1.1 200 OK\r\nX-Accel-Buffering: no\r\nServed-By: node\r\n\r\n: open\n\n"
 
 

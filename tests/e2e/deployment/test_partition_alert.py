@@ -6,8 +6,6 @@ import pytest
 
 from tests.lab.alert_rules import check_alerts
 
-pytestmark = pytest.mark.clients
-
 PAGE = '{alertname="OneValueNodesSeeDifferentMembers", severity="page"}'
 
 

@@ -11,8 +11,6 @@ from tests.lab.alert_rules import check_alerts, skip_without_promtool
 from tests.lab.sandbox import Sandbox
 from tests.support.manual.blocks import ROOT
 
-pytestmark = pytest.mark.clients
-
 TIME_MAX_S = 60
 
 

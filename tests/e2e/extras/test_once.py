@@ -71,7 +71,6 @@ async def cut(network: Network, hosts: Sequence[Host], rng: Random) -> None:
     network.heal(side)
 
 
-@pytest.mark.long
 @pytest_twisted.ensureDeferred
 @pytest.mark.extended
 async def test_a_command_never_runs_twice(sandbox: Sandbox, network: Network) -> None:

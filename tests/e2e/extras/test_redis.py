@@ -15,8 +15,6 @@ from tests.lab.npm import node_modules
 from tests.lab.sandbox import Node, Sandbox
 from tests.support.skips import skip_if_missing
 
-pytestmark = pytest.mark.clients
-
 TOKEN = "t" * 16
 
 EXPECTED = ["v1", "not written", "v2"]

@@ -100,7 +100,6 @@ async def test_one_host_becomes_the_primary(sandbox: Sandbox) -> None:
     assert (await nodes[0].value())["value"]["checkout"] is True
 
 
-@pytest.mark.long
 @pytest_twisted.ensureDeferred
 async def test_an_open_cluster_becomes_strict_and_open_again(sandbox: Sandbox) -> None:
     nodes = await sandbox.cluster(3)

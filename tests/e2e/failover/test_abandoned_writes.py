@@ -17,8 +17,6 @@ from tests.support.skips import skip_if_missing
 from tests.support.waiting import until
 from tools.loopback import reserve_address
 
-pytestmark = pytest.mark.slow
-
 TIME_MAX_S = 40
 CLIENT_TIMEOUT_S = 0.2
 PORT = 8443

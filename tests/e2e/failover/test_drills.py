@@ -20,8 +20,6 @@ from tests.lab import network
 from tests.lab.nodes import NodeProcess
 from tests.support.skips import skip_if_missing
 
-pytestmark = pytest.mark.clients
-
 ROOT = Path(__file__).parents[3]
 ENDS_WITHIN_S = 30.0
 SOAK = (

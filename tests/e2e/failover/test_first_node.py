@@ -8,7 +8,6 @@ from dataclasses import asdict, fields
 from itertools import product
 from random import Random
 
-import pytest
 from twisted.internet.task import Clock
 
 from onevalue import Nodes
@@ -20,8 +19,6 @@ from tests.lab.programs import Program
 from tests.support.manual.blocks import ROOT
 from tests.support.waiting import until
 from tools.loopback import reserve_address
-
-pytestmark = pytest.mark.clients
 
 TIME_MAX_S = 90
 

@@ -23,8 +23,6 @@ from tests.support.manual.blocks import ROOT
 from tests.support.waiting import until
 from tools.loopback import reserve_address
 
-pytestmark = pytest.mark.clients
-
 TIME_MAX_S = 40
 PORT = 8443
 TOKEN = "write-token-of-tests"

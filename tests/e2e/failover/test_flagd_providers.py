@@ -16,8 +16,6 @@ from tests.lab.processes import Process
 from tests.lab.sandbox import SEEN_WITHIN_S, free_address
 from tests.support.waiting import at_once, eventually
 
-pytestmark = pytest.mark.clients
-
 # Both check every 20 ms and after each document, and print each new result. The defaults are never correct.
 PYTHON = """
 import threading

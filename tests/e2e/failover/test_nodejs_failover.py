@@ -18,8 +18,6 @@ from tests.support.client.moving_programs import shop, with_rollout, with_whole
 from tests.support.store.writes import EMPTY, write
 from tests.support.web.node import WALL_TIME_S, WebNode
 
-pytestmark = pytest.mark.clients
-
 SHOP = shop(
     checkout=True,
     k0="v1",

@@ -17,8 +17,6 @@ from tests.lab.releases import code_of, commit_of
 from tests.support.waiting import until
 from tools.loopback import reserve_address
 
-pytestmark = pytest.mark.clients
-
 SCRIPT = Path(__file__).parents[2] / "support/client/named_nodes_script.mjs"
 TIME_MAX_S = 90
 READ = "read-token-of-tests"

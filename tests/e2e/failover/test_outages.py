@@ -13,8 +13,6 @@ from tests.support.client.outages import Expected, check_outages
 from tests.support.manual.blocks import blocks_of
 from tests.support.skips import skip_if_missing
 
-pytestmark = [pytest.mark.slow, pytest.mark.clients]
-
 PYTHON_WAYS = {
     "watch": Expected(),
     "watch_with_default": Expected(),

@@ -85,7 +85,6 @@ AT_THE_LIMIT = pytest.param(FAST_STREAMS_MAX, False, marks=pytest.mark.extended)
 """A rollout makes each program send a request a second. With TLS, both ends of so many would not fit on two cores."""
 
 
-@pytest.mark.long
 @pytest.mark.alone  # on a busy machine, the stall lasts so long that an alarm is correct
 @pytest.mark.parametrize(("count", "uses_tls"), [(8, True), AT_THE_LIMIT])
 @pytest_twisted.ensureDeferred

@@ -45,7 +45,6 @@ def test_the_description_is_valid_openapi() -> None:
 
 
 @pytest_twisted.ensureDeferred
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("phases", "requests_min"),
     [("examples,fuzzing", 100), pytest.param("examples,coverage,fuzzing", 400, marks=pytest.mark.extended)],

@@ -22,8 +22,6 @@ from tests.support.project.manifests import DEPLOY
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import at_once, eventually, until
 
-pytestmark = pytest.mark.slow
-
 TIMEOUT_S = 30.0
 PAGE = """
 <p id="checkout">loading</p>
@@ -143,7 +141,6 @@ async def shown_after_one_poll(browser, tab, since_s):
     return polls()[1]["shown"]
 
 
-@pytest.mark.clients
 @pytest_twisted.ensureDeferred
 async def test_every_visitor_gets_a_kill_switch_within_one_poll(sandbox, stack):
     if not (CHROMIUM and CHROMEDRIVER and NGINX and shutil.which("haproxy")):
@@ -186,7 +183,6 @@ async def test_every_visitor_gets_a_kill_switch_within_one_poll(sandbox, stack):
     assert set(browser.script("return shown")) == {"false"}
 
 
-@pytest.mark.clients
 @pytest_twisted.ensureDeferred
 async def test_the_site_serves_flags_without_its_haproxy_and_two_nodes(sandbox, stack):
     skip_if_missing(None if NGINX else "install Debian's package nginx")

@@ -1,6 +1,5 @@
 """Watching and waiting on real sockets: across nodes, with readers that do not read, and when the node stops."""
 
-import json
 import socket
 import time
 
@@ -10,11 +9,9 @@ import pytest_twisted
 from onevalue.web.watch.event_stream import BEHIND_TIME_MAX_S
 from tests.lab.http_client import HTTP_PORT
 from tests.lab.sandbox import Node, Sandbox
-from tests.support.load.raw import Raw, connect, resident_mb
+from tests.support.load.raw import WATCH, Raw, connect, resident_mb, watch
 from tests.support.waiting import at_once, eventually, pause
 
-WATCH = b"GET /v1/watch HTTP/1.1\r\nHost: localhost\r\n\r\n"
-RECEIVED_WITHIN_S = 1.0
 WAIT_S = 30
 STALLED = 20
 CHANGES = 200
@@ -22,16 +19,6 @@ LONG = b"x" * 5000
 """Padding for a value. Buffering every event for clients that do not read would take 20 MB."""
 
 GROWTH_MAX_MB = 2.5
-
-
-async def watch(host: str, port: int = HTTP_PORT) -> Raw:
-    raw = await connect(host, port, data=WATCH)
-    await raw.until(lambda raw: b"data: " in raw.received, 5)
-    return raw
-
-
-async def receives(raw: Raw, value: int, within_s: float) -> None:
-    await raw.until(lambda raw: b'"value": %d,' % value in raw.received, within_s)
 
 
 async def write_often(host: str, count: int, watcher: Raw) -> bytes:
@@ -62,24 +49,6 @@ def read_some(client: socket.socket) -> bytes:
     except BlockingIOError:
         pass
     return data
-
-
-@pytest_twisted.ensureDeferred
-@pytest.mark.smoke
-async def test_a_write_on_one_node_reaches_a_watcher_of_another(sandbox: Sandbox) -> None:
-    one, two = await sandbox.cluster(2)
-    raw = await watch(two.host, two.http_port)
-    assert raw.received.startswith(b"HTTP/1.1 200 OK\r\n")
-    for value in (43, 44, 45):
-        written = (await one.call("PUT", "/v1/value", data=str(value).encode())).json()
-        await receives(raw, value, RECEIVED_WITHIN_S)
-        assert b"id: " + written["tag"].encode() + b"\ndata: " in raw.received
-        assert raw.received.count(b'"value": %d,' % value) == 1
-        last = json.loads(raw.received.rpartition(b"data: ")[2].partition(b"\n")[0])
-        shown = await two.value()
-        assert last.pop("founded") <= shown["time"]
-        assert last == {name: shown[name] for name in last}
-    raw.abort()
 
 
 @pytest_twisted.ensureDeferred

@@ -16,8 +16,6 @@ from tests.support.manual import runner as page_runner
 from tests.support.manual.blocks import PAGES, ROOT, PageError, blocks, blocks_of, marks_of
 from tests.support.skips import skip_if_missing
 
-pytestmark = pytest.mark.clients
-
 FOLLOWED = [page for page in PAGES if marks_of(page).exists()]
 
 NEEDED = {

@@ -29,8 +29,6 @@ from tests.support.waiting import until
 from tools.demo import responds
 from tools.shop import PROGRAMS, SHOP, STOREFRONT_PORT, install
 
-pytestmark = [pytest.mark.slow, pytest.mark.clients, pytest.mark.long]
-
 NODES = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"}
 CUSTOMERS = ("ann", "zoë", "sam", "acme")
 STOREFRONT = f"http://127.0.0.1:{STOREFRONT_PORT}"

@@ -9,13 +9,17 @@ from onevalue import Nodes
 from tests.lab.certificates import Authority, Pair
 from tests.lab.http_client import HTTP_PORT
 from tests.lab.sandbox import Node, Sandbox, run_twistd
-from tests.lab.secured_processes import OTHER, READ, WRITE, key_file, new_key, tls_node, token_file
+from tests.lab.secured_processes import (
+    OTHER,
+    READ,
+    WRITE,
+    assert_silent,
+    bearer,
+    tls_node,
+    token_file,
+)
 from tests.support.load.raw import connect, exchange
 from tests.support.waiting import eventually
-
-
-def bearer(token: str) -> dict[str, str]:
-    return {"Authorization": f"Bearer {token}"}
 
 
 async def shown(node: Node, words: str) -> None:
@@ -23,43 +27,6 @@ async def shown(node: Node, words: str) -> None:
         return words in node.output
 
     await eventually(check, 10, f"{words!r} in the log of {node.name}")
-
-
-def assert_silent(sandbox: Sandbox) -> None:
-    """Check that no process has printed a token."""
-    for token in (WRITE, READ, OTHER):
-        assert token not in sandbox.report()
-
-
-@pytest_twisted.ensureDeferred
-@pytest.mark.smoke
-async def test_a_cluster_with_tokens_and_a_key(sandbox: Sandbox) -> None:
-    path = token_file(sandbox, f"write {WRITE} deploys", f"read {READ}", "# end")
-    options = ["--token-file", str(path), "--key-file", key_file(sandbox, new_key())]
-    n1 = sandbox.node("n0", options=options)
-    n2 = sandbox.node("n1", join=[n1], options=options)
-    for node in (n1, n2):
-        await node.start()  # /healthz and /readyz are open
-    assert (await n1.set(7)).status == 401
-    assert (await n1.call("GET", "/set/7", headers=bearer(READ))).status == 403
-    assert (await n1.call("GET", "/set/7", headers=bearer(WRITE))).text == "7"
-
-    async def arrived() -> bool:
-        return (await n2.call("GET", "/get", headers=bearer(READ))).text == "7"
-
-    await eventually(arrived, 10, "the value is on the other node")
-    assert (await n2.call("GET", "/get")).status == 401
-    refused = await n2.call("PUT", "/v1/value", json=8)
-    assert (refused.status, refused.header("WWW-Authenticate")) == (401, 'Bearer realm="onevalue"')
-    assert (await n2.call("PUT", "/v1/value", json=8, headers=bearer(WRITE))).json()["value"] == 8
-    status = (await n2.call("GET", "/v1/status", headers=bearer(READ))).json()
-    assert status["spread"]["exchanges"] > 0
-    assert status["spread"].get("failures", 0) == 0
-    assert status["http"]["requests_denied"] == 2
-    assert status["exposure"] == []  # on loopback, with a key
-    keys = await n2.call("GET", "/v1/keys", headers=bearer(WRITE))
-    assert (keys.status, keys.json()["answers"]) == (200, 2)
-    assert_silent(sandbox)
 
 
 @pytest.mark.without("key-file")  # the warning is about /notify, which a key closes

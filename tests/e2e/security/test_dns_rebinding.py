@@ -16,8 +16,6 @@ from tests.support.browser.chromium import CHROMIUM, FLAGS
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.clients
-
 PAGE = """<!doctype html><title>-</title><script>
 const ask = (method, path, body) => {
   for (const end = Date.now() + 30000; Date.now() < end;) {

@@ -246,7 +246,6 @@ async def drip(raw: Raw, data: bytes) -> None:
 
 
 @pytest_twisted.ensureDeferred
-@pytest.mark.long
 async def test_incomplete_requests_time_out_while_others_are_served(sandbox: Sandbox) -> None:
     node = await sandbox.node("n").start()
     halves = [

@@ -153,7 +153,6 @@ async def test_queries_acks_and_relays_cross_an_encrypted_mix(sandbox: Sandbox) 
 
 
 @pytest.mark.without("key-file")  # the cluster is plain at first
-@pytest.mark.long
 @pytest_twisted.ensureDeferred
 @pytest.mark.extended
 async def test_a_cluster_moves_from_plain_to_encrypted_without_a_failed_member(sandbox: Sandbox) -> None:

@@ -22,7 +22,6 @@ from onevalue.store.state import State
 from tests.support.cli.command_in_memory import CommandTestCase
 from tests.support.manual.blocks import ROOT, blocks_of
 from tests.support.project.manifests import DEPLOY
-from tests.support.skips import takes_long
 from tests.support.web.node import WebNode
 
 RELAY = """#!/bin/sh
@@ -54,7 +53,7 @@ def settings_in(document):
     return {"checkout": shop["checkout"], "rps": shop["limits"]["rps"], "banner": shop.get("banner"), **users}
 
 
-@takes_long
+@pytest.mark.slow
 class PipelineTests(CommandTestCase):
     def start(self):
         directory = TemporaryDirectory()

@@ -200,7 +200,7 @@ class TlsTests(TestCase):
             await self.client(nameless, creator=optionsForClientTLS("n1.example", self.trusted)).get()
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class LogTests(SynchronousTestCase):
     def test_a_program_whose_exit_waits_for_responses_logs_nothing_of_its_connections(self) -> None:
         def serve(link, request):

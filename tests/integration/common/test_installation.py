@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[3]
 REMEDY = "-m pip uninstall onevalue onevalue-client\n"
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class MixtureTests(SynchronousTestCase):
     def setUp(self):
         directory = tempfile.TemporaryDirectory()

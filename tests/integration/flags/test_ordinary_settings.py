@@ -3,12 +3,12 @@
 from importlib import import_module
 from random import Random
 
+import pytest
 from openfeature.evaluation_context import EvaluationContext
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.lab.releases import commit_of, module_of
 from tests.support.flags.examples import on_for
-from tests.support.skips import takes_long
 
 SCALARS = [True, False, None, 5, 0.5, "", "blue", "10%", [], {}]
 LISTS = [["/checkout"], [80, 443], {"ios": True, "web": False}]
@@ -68,7 +68,7 @@ def released(name):
 
 
 class OrdinarySettingTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_only_the_forms_in_the_upgrade_notes_are_treated_differently(self):
         random = Random(0)
         for _ in range(1500):

@@ -16,7 +16,7 @@ sys.exit(main())
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class IncompatibleTwistedTests(SynchronousTestCase):
     def test_the_node_exits_with_one_line_that_has_the_remedy(self):
         with tempfile.TemporaryDirectory() as directory:

@@ -17,7 +17,6 @@ from onevalue.simulation.command import NODES_MAX
 from onevalue.simulation.network import LATENCIES
 from onevalue.simulation.planning import Plan, SimulationResult, reached, simulate
 from tests.support.golden import check_wording
-from tests.support.skips import takes_long
 
 KEYS = [
     *("nodes", "loss", "seed", "virtual_s", "wall_s", "spread_s", "detect_s", "false_failures"),
@@ -46,7 +45,7 @@ def figures(*arguments: str) -> dict[str, object]:
     return found
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class JsonTests(SynchronousTestCase):
     def test_it_measures_a_write_and_a_crash(self) -> None:
         found = figures("--nodes", "8", "--duration", "40")
@@ -74,7 +73,7 @@ class JsonTests(SynchronousTestCase):
         assert (alone["spread_s"], alone["detect_s"]) == (nothing, {"first": None, "last": None})
         assert figures("--nodes", "3", "--duration", "4")["detect_s"] == {"first": None, "last": None}
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_cold_cluster_converges(self) -> None:
         for latency in ("lan", "wan"):
             replicator = figures("--nodes", "6", "--cold", "--latency", latency, "--duration", "60")["spread_s"]
@@ -82,7 +81,7 @@ class JsonTests(SynchronousTestCase):
             assert replicator["last"] is not None
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class TerminalTests(SynchronousTestCase):
     def test_the_table_has_the_same_figures(self) -> None:
         status, out, _ = run("--nodes", "8", "--duration", "40")
@@ -150,12 +149,12 @@ class DocumentTests(SynchronousTestCase):
         assert (status, out.count(" ms\n"), "ratio" in out) == (0, 2, True)
         assert run("--document", "2000", "--cold")[0] == 2
 
-    @takes_long
+    @pytest.mark.slow
     def test_one_key_of_55_kb_spreads_like_a_tiny_value(self) -> None:
         """On 20 WAN nodes it takes at most 1.5 times as long."""
         self.check_spread(20)
 
-    @takes_long
+    @pytest.mark.slow
     @pytest.mark.extended
     def test_one_key_of_55_kb_spreads_like_a_tiny_value_on_200_nodes(self) -> None:
         """Fetching the document would take 7 times as long."""
@@ -167,7 +166,7 @@ class DocumentTests(SynchronousTestCase):
         assert 0 < found["key_s"] <= 1.5 * found["tiny_s"]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class PlanTests(SynchronousTestCase):
     def test_quantiles(self) -> None:
         times = [0.3, 0.1, 0.2, 0.4]
@@ -181,7 +180,7 @@ class PlanTests(SynchronousTestCase):
         assert last is not None
         assert 0.2 < last < 3.0
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_killed_process_is_detected_sooner_than_a_dead_host(self) -> None:
         """Notice refused connections, which a dead host does not send."""
 
@@ -191,7 +190,7 @@ class PlanTests(SynchronousTestCase):
 
         assert median(power=False) + 1 < median(power=True)
 
-    @takes_long
+    @pytest.mark.slow
     def test_stalled_nodes_are_declared_failed(self) -> None:
         outcome = simulate(Plan(nodes=10, duration_s=120, crash=False, stalling=0.2, stall_s=40))
         assert 0 < outcome.false_failures < 10

@@ -15,7 +15,6 @@ from tests.support.browser.shop import SCHEMA, SHOP
 from tests.support.waiting import eventually
 
 NEEDS_BROWSER = [
-    pytest.mark.clients,
     pytest.mark.skipif(
         not (CHROMIUM and CHROMEDRIVER) and not os.environ.get("CI"),
         reason="no browser on this machine: install Debian's packages chromium and chromium-driver",

@@ -23,6 +23,7 @@ from tests.lab.http_client import HTTP_PORT
 from tests.lab.nodes import GOSSIP_PORT
 from tests.support.waiting import PATIENCE, pause, reactor
 
+WATCH = b"GET /v1/watch HTTP/1.1\r\nHost: localhost\r\n\r\n"
 T = TypeVar("T")
 CONNECT_TIME_MAX_S = 50.0
 BATCH = 50
@@ -174,3 +175,9 @@ def processor_s(pid: int) -> float:
 def resident_mb(pid: int) -> float:
     pages = int(Path(f"/proc/{pid}/statm").read_text().split()[1])
     return pages * resource.getpagesize() / 1e6
+
+
+async def watch(host: str, port: int = HTTP_PORT) -> Raw:
+    raw = await connect(host, port, data=WATCH)
+    await raw.until(lambda raw: b"data: " in raw.received, 5)
+    return raw

@@ -16,7 +16,6 @@ from onevalue.store.journal.history import queries as history_queries
 from onevalue.store.state import State
 from onevalue.web.routes import history as history_routes
 from tests.support.cli.command_in_memory import URL, CommandTestCase, json_response
-from tests.support.skips import takes_long
 from tests.support.web.node import WebNode
 
 
@@ -45,7 +44,7 @@ class HistoryTestCase(CommandTestCase):
         return self.node.store.current.value
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class SmallPageTests(HistoryTestCase):
     """A response holds four states, and the kill switch is 30 writes old."""
 
@@ -124,9 +123,9 @@ class SmallPageTests(HistoryTestCase):
         assert json.loads(out)["truncated"]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class FullSizeTests(HistoryTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_the_oldest_of_1000_versions_of_64_kib_is_shown_and_undone(self):
         self.start(64 * 1024 - 100)
         self.count_up(998)
@@ -135,7 +134,7 @@ class FullSizeTests(HistoryTestCase):
         assert (self.value["checkout"], self.value["counter"]) == (True, 998)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class LargeDocumentTests(HistoryTestCase):
     """The journal stores patches, and a response holds two whole states."""
 

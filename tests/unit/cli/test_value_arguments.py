@@ -7,6 +7,8 @@ from tempfile import TemporaryDirectory
 from time import process_time
 from typing import Any
 
+import pytest
+
 from onevalue.cli.inputs.sources import SOURCE_SIZE_MAX
 from onevalue.cli.subcommand import json_text
 from onevalue.client.plans import Outcome, Request
@@ -17,7 +19,6 @@ from onevalue.store.state import State
 from tests.support.cli.command_in_memory import URL, CommandTestCase
 from tests.support.garbage import freeze_heap
 from tests.support.golden import check_wording
-from tests.support.skips import takes_long
 from tests.support.web.node import WebNode
 
 BEFORE: dict[str, Any] = {
@@ -181,7 +182,7 @@ class ValueTests(InputTestCase):
             quoted = self.set_(f".new={typed}")[1].split("'")[1]
             assert (self.set_(f".new='{quoted}'")[0], self.holds(BEFORE | {"new": typed})) == (0, True)
 
-    @takes_long
+    @pytest.mark.slow
     def test_the_commands_that_status_and_the_log_suggest_write_exactly_their_value(self) -> None:
         """Both use `command_for`. No input rule may reinterpret its arguments, whatever is stored."""
         values: list[Value] = [True, 2, 1.1, 1e-07, 1e22, "1.10", "off", "", "@ann", "it's $5", [1], {"a.b": 1}]

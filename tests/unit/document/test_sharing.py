@@ -45,7 +45,7 @@ def items_in(value):
 
 
 class EncodingTests(SynchronousTestCase):
-    @pytest.mark.thorough
+    @pytest.mark.slow
     def test_edited_json_is_canonical_through_branching_histories(self):
         self.patch(encoding, "EDITED_SIZE_MIN", 0)
         edited_count = 0

@@ -81,7 +81,7 @@ class DiagnosisTests(SynchronousTestCase):
     def test_unicode_whitespace_is_tolerated_and_kept_in_strings(self) -> None:
         assert parse_json('\xa0{\u2003"a b":\u200b "x\xa0y"}\u2028'.encode()) == {"a b": "x\xa0y"}
 
-    @pytest.mark.thorough
+    @pytest.mark.slow
     def test_the_mistake_is_found_quickly_in_any_text(self) -> None:
         """Any client can make a node compute this message."""
         size = VALUE_SIZE_MAX

@@ -81,7 +81,7 @@ class ParserTests(SynchronousTestCase):
         for text in ("a: |#", "a: 3\n \t", "-\n...\n...", ">\n#", "['':]", "- &k:a b", "a: |\n \r  "):
             assert outcome(parse_yaml, text) == outcome(parse_with_reference, text), text
 
-    @pytest.mark.thorough
+    @pytest.mark.slow
     def test_generated_files_have_the_same_value_or_error(self):
         for text in map(generated_file, range(400)):
             assert outcome(parse_yaml, text) == outcome(parse_with_reference, text), text

@@ -95,7 +95,7 @@ class OddDocumentTests(SynchronousTestCase):
     def test_a_few_documents(self):
         check_documents(0)
 
-    @pytest.mark.thorough
+    @pytest.mark.slow
     def test_many_documents(self):
         for seed in range(1, 10):
             check_documents(seed)

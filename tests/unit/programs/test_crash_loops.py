@@ -63,7 +63,7 @@ class ProgramsTestCase(RolloutTestCase):
         return None if current.stage else current.message
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class PlainWriteTests(ProgramsTestCase):
     def write(self, **keys):
         return self.send("PATCH", "/v1/value?author=ann", keys).json["tag"]
@@ -358,7 +358,7 @@ class PlainWriteTests(ProgramsTestCase):
         assert tag in self.warnings()[0]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class ClusterTests(SynchronousTestCase):
     def check_each_member_reports_once(self, members):
         cluster = ProgramCluster()

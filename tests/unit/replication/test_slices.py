@@ -3,12 +3,12 @@
 import math
 from collections import Counter
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.membership.members import EVENT_NAME, Member, Status, UserEvent
 from onevalue.replication.events.rumours import encode_event, slices, targets_of_head, targets_of_origin
 from tests.support.replication.node import Node, member, members, state
-from tests.support.skips import takes_long
 
 MAX = 1000
 
@@ -30,7 +30,7 @@ class SliceTests(SynchronousTestCase):
             assert all(0 < len(run) <= math.isqrt(count) + 1 for run in cut)
             assert len(cut) <= math.sqrt(count) + 1
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_small_cluster_is_reached_directly(self) -> None:
         for count in (1, 2, 500, MAX + 1):
             all_members = members(count)
@@ -40,7 +40,7 @@ class SliceTests(SynchronousTestCase):
                     targets_of_head(all_members, one.name, MAX) == [] for one in all_members[:: max(1, count // 9)]
                 )
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_large_cluster_is_reached_through_heads(self) -> None:
         for count in (MAX + 2, MAX + 3, 1500, 2500):
             all_members = members(count)

@@ -3,9 +3,8 @@
 import subprocess
 import sys
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
-
-from tests.support.skips import takes_long
 
 SEED = 1002
 """A short run."""
@@ -23,7 +22,7 @@ print(sum(type(each) is Cluster for each in gc.get_objects()))
 
 
 class RunTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_a_run_leaks_nothing(self) -> None:
         result = subprocess.run([sys.executable, "-c", PROGRAM], check=True, capture_output=True, text=True)
         assert result.stdout == "0\n"

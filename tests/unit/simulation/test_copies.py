@@ -3,6 +3,7 @@
 from dataclasses import replace
 from functools import partial
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
@@ -15,7 +16,6 @@ from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.records import EMPTY
 from onevalue.store.state import State
 from tests.support.simulation.settings import SETTINGS
-from tests.support.skips import takes_long
 
 IMAGE = DirectoryIdentity("image").text
 
@@ -127,7 +127,7 @@ class CopyTests(SynchronousTestCase):
         self.start(second)
         assert self.held() == [(5, 1)]
 
-    @takes_long
+    @pytest.mark.slow
     def test_of_several_copies_the_newest_counts(self) -> None:
         for seed in range(20):
             hosts = self.build(4, seed)

@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.simulation.planning import Plan, simulate
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class PlanTests(SynchronousTestCase):
     def test_after_a_cold_start_a_write_reaches_all_other_nodes(self):
         result = simulate(Plan(nodes=4, cold=True, crash=False))

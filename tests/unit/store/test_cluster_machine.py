@@ -24,7 +24,6 @@ from onevalue.simulation.cluster import Host, Settings
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.state import State
 from tests.support.simulation.checked_cluster import CheckedCluster
-from tests.support.skips import takes_long
 from tests.support.strategies import LONG_PROPERTY
 
 LIVES = settings(LONG_PROPERTY, stateful_step_count=20)
@@ -265,7 +264,7 @@ class ClusterMachine(RuleBasedStateMachine):
             globalLogPublisher.removeObserver(checked.observe)
 
 
-@takes_long
+@pytest.mark.slow
 class ClusterMachineTests(SynchronousTestCase):
     def test_random_cluster_histories(self) -> None:
         self.check_lives(12)

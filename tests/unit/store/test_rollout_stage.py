@@ -13,7 +13,6 @@ from onevalue.store.rollout_stage import ROLLOUT, Stage, UnfitRolloutError, plai
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.transition import Transition
-from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY, strings, values
 
 OLD: Value = {"release": "v1.2", "checkout": True}
@@ -82,7 +81,7 @@ class StepTests(SynchronousTestCase):
 
 
 class StagedTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     @PROPERTY
     @given(st.dictionaries(strings | st.sampled_from(["$", "$rollouts", "$s", "!"]), values, max_size=4))
     def test_within_a_generation_the_state_without_the_rollout_wins(self, old: dict[str, Value]) -> None:

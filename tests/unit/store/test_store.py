@@ -15,7 +15,6 @@ from onevalue.common.types import GENERATION_MAX, Generation
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_MAX, VALUE_MIN, VALUE_SIZE_MAX, Value, canonical
 from onevalue.store.state import ORIGIN_LENGTH_MAX, State, state_from_json
 from onevalue.store.store import Change, Condition, Source, Store
-from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY, any_states, states, values
 
 
@@ -104,7 +103,7 @@ class OrderTests(SynchronousTestCase):
 
 
 class MergeTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     @PROPERTY
     @given(st.lists(any_states, min_size=1, max_size=6), st.randoms(use_true_random=False))
     def test_merge_is_commutative_and_idempotent(self, seen: list[State], chance: random.Random) -> None:
@@ -116,7 +115,7 @@ class MergeTests(SynchronousTestCase):
                 store.merge(one, Source.NOTIFY)
             assert store.current == max([*seen, state(0, VALUE_MIN)])
 
-    @takes_long
+    @pytest.mark.slow
     @PROPERTY
     @given(any_states, any_states, any_states)
     def test_merge_is_associative(self, one: State, other: State, third: State) -> None:

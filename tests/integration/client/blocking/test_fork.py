@@ -76,7 +76,7 @@ print(len(os.listdir("/proc/self/task")))
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class ForkTests(SynchronousTestCase):
     def setUp(self):
         self.parent_disconnected = threading.Event()
@@ -123,7 +123,7 @@ class ForkTests(SynchronousTestCase):
         assert program.communicate()[0] == "still running\n"
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class ProviderForkTests(BlockingClientTestCase):
     def output_of(self, child, member, set_provider="set_provider_and_wait"):
         """Fork once the parent has connected, and return what the child prints."""
@@ -148,7 +148,7 @@ class ProviderForkTests(BlockingClientTestCase):
         assert self.output_of(EVALUATE, self.member(stream_of(1, {"mode": "old"}), FROZEN)) == "old"
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class ImportTests(BlockingClientTestCase):
     def test_the_threads_import_nothing_whose_lock_a_child_could_inherit(self):
         directory = self.enterContext(tempfile.TemporaryDirectory())

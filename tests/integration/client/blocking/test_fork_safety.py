@@ -244,7 +244,7 @@ def lines_of(program, *arguments):
     return set(subprocess.check_output(command, text=True, timeout=TIME_MAX_S).splitlines())
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class ForkTests(SynchronousTestCase):
     def test_a_fork_waits_for_each_call_of_a_request(self):
         tls, ca_file = certified(Path(self.enterContext(TemporaryDirectory())))
@@ -265,7 +265,7 @@ class ForkTests(SynchronousTestCase):
         assert lines_of(PRELUDE + "call(lambda: in_thread(call, lambda: print('called')).join())") == {"called"}
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class SlowCallTests(SynchronousTestCase):
     def test_a_fork_waits_for_a_lookup(self):
         assert lines_of(PRELUDE + FORK_IN_A_SLOW_CALL + LOOKUP) == {"after"}

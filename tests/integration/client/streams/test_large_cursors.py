@@ -4,6 +4,7 @@ import tempfile
 import time
 from functools import cache
 
+import pytest
 from twisted.internet.defer import inlineCallbacks
 from twisted.internet.threads import deferToThread
 
@@ -25,7 +26,6 @@ from onevalue.store.store import Source
 from tests.support.client.blocking_client import BlockingClientTestCase, stream_of
 from tests.support.client.scripted_node import raw_response, state_json
 from tests.support.node.whole_node import WholeNodeTestCase, reactor
-from tests.support.skips import takes_long
 from tests.support.store.writes import EMPTY, write
 
 
@@ -70,7 +70,7 @@ class FailoverTests(WholeNodeTestCase):
         assert watched.value == {**self.ahead.value, "price": 2}
         assert "keeping .checkout." in watched.trouble
 
-    @takes_long
+    @pytest.mark.slow
     @inlineCallbacks
     def test_the_blocking_client_takes_exactly_the_new_write(self):
         watched = onevalue.Nodes(self.urls).watch()

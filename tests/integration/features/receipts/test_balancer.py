@@ -39,7 +39,7 @@ def until(check):
     return deferToThread(wait_until, check)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class BalancerTests(WholeNodeTestCase):
     @inlineCallbacks
     def setUp(self):

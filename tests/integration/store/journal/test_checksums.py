@@ -12,7 +12,6 @@ from onevalue.node.storage.disk_probe import PROBE_INTERVAL_S
 from onevalue.store.journal.records import Damage, Row
 from onevalue.store.journal.sqlite import database as sqlite_file
 from tests.lab.releases import commit_of, module_of
-from tests.support.skips import takes_long
 from tests.support.store.open_journal import JournalTestCase
 from tests.support.store.writes import EMPTY, write
 
@@ -104,7 +103,7 @@ class RowTests(FlipTestCase):
 
 
 class RollbackTests(FlipTestCase):
-    @takes_long
+    @pytest.mark.slow
     async def test_what_release_0_9_rewrites_is_not_damaged(self):
         release = commit_of("0.9")
         await self.journal.close()

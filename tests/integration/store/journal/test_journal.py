@@ -22,7 +22,6 @@ from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, PEERS_MAX, Conte
 from onevalue.store.journal.sqlite.database import FILE_NAME, open_file
 from onevalue.store.state import State, with_context
 from onevalue.store.store import Source
-from tests.support.skips import takes_long
 from tests.support.store.open_journal import JournalTestCase, Steps, state
 
 
@@ -343,7 +342,7 @@ class WaitTests(JournalTestCase):
         self.successResultOf(self.journal.when_durable(state(4)))
         assert self.clock.getDelayedCalls() == []
 
-    @takes_long
+    @pytest.mark.slow
     @inlineCallbacks
     def test_too_many_waiters_are_refused(self) -> Steps:
         waiting = [self.journal.when_durable(state(1)) for _ in range(DURABLE_WAITERS_MAX)]

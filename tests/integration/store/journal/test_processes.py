@@ -117,7 +117,7 @@ def main() -> None:
     reactor.run()
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class ProcessTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))

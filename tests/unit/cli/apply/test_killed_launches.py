@@ -173,7 +173,7 @@ class CancelledJobTests(LaunchTestCase):
         assert self.node.store.current is state
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class ReturnTests(LaunchTestCase):
     def launch_and_kill(self, *options):
         self.check_written(WALLET, *options)
@@ -251,7 +251,7 @@ class ReturnTests(LaunchTestCase):
         assert self.job(WALLET)[0] == 3
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class LongPastTests(LaunchTestCase):
     """Each page has three entries, so it may end within a write."""
 
@@ -297,7 +297,7 @@ class LongPastTests(LaunchTestCase):
         assert "is skipped" in self.check_still_off(self.launch)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class MessageTests(LaunchTestCase):
     """The text of -m is never taken for a mark."""
 
@@ -328,7 +328,7 @@ class MessageTests(LaunchTestCase):
         self.check_written(WALLET)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class OtherLaunchesTests(LaunchTestCase):
     def test_a_percentage(self):
         self.people("flag .nav 25%", "flag .nav 75%", "flag .nav 0%")
@@ -394,7 +394,7 @@ class OtherLaunchesTests(LaunchTestCase):
         self.check_kept({"segments": {"staff": {"users": users}}})
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class WrittenTests(LaunchTestCase):
     def test_a_first_launch_even_after_a_needless_kill(self):
         self.people("flag .wallet off")

@@ -19,7 +19,7 @@ def advised(err):
     return shlex.split(err.rpartition(", add ")[2])
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class StaleBaseTests(ApplyTestCase):
     def check_revert(self):
         status, _, err = self.apply({}, *STRICTLY)
@@ -84,7 +84,7 @@ class StaleBaseTests(ApplyTestCase):
         assert self.value == {**BASE, "ads": 2, "pay": 1}
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class OtherTeamsTests(ApplyTestCase):
     def test_a_terminal_gets_one_line_for_the_keys_that_the_file_never_had(self):
         self.by_hand(".checkout=false", *(f".team{number}.on=true" for number in range(25)))
@@ -96,7 +96,7 @@ class OtherTeamsTests(ApplyTestCase):
         assert self.run_(*words)[1].count("  = ") == 26
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class AudienceTests(ApplyTestCase):
     def setUp(self):
         super().setUp()

@@ -2,6 +2,7 @@
 
 from time import process_time
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
@@ -11,7 +12,6 @@ from onevalue.document.paths import ABSENT, patched, path_text
 from onevalue.document.values import is_same
 from onevalue.store.crdt.registers import value_at
 from tests.support.garbage import freeze_heap
-from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY
 
 FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
@@ -89,19 +89,19 @@ class PlanTests(SynchronousTestCase):
 
 
 class PropertyTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     @PROPERTY
     @given(documents, documents)
     def test_without_changes_by_hand_the_cluster_becomes_the_file(self, base, file):
         assert is_same(result_of(base, plan(base, file, base, Policy(prune=True))), file)
 
-    @takes_long
+    @pytest.mark.slow
     @PROPERTY
     @given(documents, documents)
     def test_an_unchanged_file_writes_nothing(self, live, file):
         assert {step.action for step in plan(live, file, file, Policy(prune=True))} <= {Action.KEEP}
 
-    @takes_long
+    @pytest.mark.slow
     @PROPERTY
     @given(documents, documents, documents)
     def test_a_write_replaces_only_what_the_base_had(self, live, file, base):

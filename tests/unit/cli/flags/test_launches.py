@@ -173,7 +173,7 @@ class Launching:
         return planned["findings"]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class LaunchTests(Launching, FlagTestCase):
     def start(self):
         self.node = PageNode(DOCUMENT, options=["--ofrep"]).start_features()
@@ -220,7 +220,7 @@ class LaunchTests(Launching, FlagTestCase):
         self.launch(self.by_http)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class RampedLaunchTests(Launching, RampTestCase):
     def start(self):
         self.cluster.write(0, DOCUMENT)

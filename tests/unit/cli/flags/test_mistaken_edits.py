@@ -395,7 +395,7 @@ class CommitTests(EditTestCase):
             assert self.apply({"nav": flag}, {"nav": on_for(percent=100, rules={"r": {"country": "DE"}})})[0] == 1
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class RampTests(RampTestCase):
     def hold(self, flag):
         self.write_flag(0, flag)

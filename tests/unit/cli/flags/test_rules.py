@@ -166,7 +166,7 @@ class RuleTests(FlagTestCase):
         assert self.nav["split"] == {"light": 90, "dark": 10}
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class RampTests(RampTestCase):
     def ramp_rule(self, *options):
         return self.ramp("10%,50%", "--every", "2s", "--rule", "r", *options)
@@ -197,7 +197,7 @@ class RampTests(RampTestCase):
             check_wording(err)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class ExampleTests(FlagTestCase):
     def examples(self):
         for example in EXAMPLES.values():

@@ -15,7 +15,6 @@ import pytest
 from onevalue.document.paths import ABSENT, find, path_text, with_key
 from tests.lab.releases import commit_of, module_of
 from tests.support.cli.ramp_cluster import RampTestCase
-from tests.support.skips import takes_long
 
 RULES = ("shop", "nav", "enabled_for", "rules")
 PASSING = (*RULES, "passing")
@@ -168,7 +167,7 @@ class RulesInPartitionsTests(RampTestCase):
     def wait(self):
         self.cluster.run_for(15)
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_few_schedules(self):
         for seed in range(4):
             self.play(seed)

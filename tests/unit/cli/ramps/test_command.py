@@ -5,6 +5,7 @@ import os
 import random
 import signal
 
+import pytest
 from twisted.internet.defer import Deferred
 
 from onevalue.cli.subcommand import Exit
@@ -15,7 +16,6 @@ from onevalue.store.rollout_stage import Stage
 from tests.support.cli.fleet_command import RespondingProgram
 from tests.support.cli.ramp_cluster import DOCUMENT, RampTestCase
 from tests.support.golden import check_wording
-from tests.support.skips import takes_long
 
 
 def percent(number):
@@ -23,7 +23,7 @@ def percent(number):
 
 
 class StepTests(RampTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_a_good_flag_reaches_its_last_step_permanently(self):
         status, err = self.ramp()
         assert status == Exit.DONE
@@ -31,7 +31,7 @@ class StepTests(RampTestCase):
         assert self.override_count() == 0
         check_wording(err)
 
-    @takes_long
+    @pytest.mark.slow
     def test_the_checks_repeat_every_ten_seconds(self):
         self.ramp("1%,10%", "--every", "35s")
         assert [step for _, step in self.checked] == ["1"] * 4 + ["10"] * 4
@@ -47,7 +47,7 @@ class StepTests(RampTestCase):
         assert self.states()[0].message.startswith("ramp rolled back: true ")
         check_wording(err)
 
-    @takes_long
+    @pytest.mark.slow
     def test_ctrl_c_rolls_back(self):
         self.check = lambda env: env["ONEVALUE_PERCENT"] == "10" and signal.raise_signal(signal.SIGINT)
         assert self.ramp()[0] == Exit.INTERRUPTED
@@ -59,7 +59,7 @@ class StepTests(RampTestCase):
         assert self.ramp("5%")[0] == Exit.DONE
         assert self.states()[1].value["shop"]["nav"]["enabled_for"] == {"percent": 5, "users": {"acme": True}}
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_second_run_does_not_wait_for_the_node_that_paused_the_first(self):
         self.after(10, self.cluster.crash, self.cluster.hosts[2])
         until_s = self.cluster.clock.now + 60
@@ -70,7 +70,7 @@ class StepTests(RampTestCase):
         self.check = lambda _: 0
         assert self.ramp("1%")[0] == Exit.DONE
 
-    @takes_long
+    @pytest.mark.slow
     def test_force_leave_ends_a_pause(self):
         host = self.cluster.hosts[2]
         self.after(10, self.cluster.crash, host)
@@ -79,7 +79,7 @@ class StepTests(RampTestCase):
         assert status == Exit.DONE
         assert "onevalue force-leave NAME" in err
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_long_step_is_renewed(self):
         seen = set()
         self.after(10, self.partition)
@@ -91,7 +91,7 @@ class StepTests(RampTestCase):
         assert self.checked[-1][0] - self.checked[0][0] > 60
         assert "Paused until these nodes respond or leave" in err
 
-    @takes_long
+    @pytest.mark.slow
     def test_after_the_command_has_died_the_flag_falls_back_to_the_last_good_step(self):
         self.after(30, self.kill)
         self.ramp()
@@ -99,7 +99,7 @@ class StepTests(RampTestCase):
         assert self.percents() == {1}
         assert self.override_count() == 0
 
-    @takes_long
+    @pytest.mark.slow
     def test_the_command_gives_up_when_its_node_stays_unreachable(self):
         self.after(30, setattr, self, "is_unreachable", True)
         status, err = self.ramp()
@@ -107,7 +107,7 @@ class StepTests(RampTestCase):
         assert "onevalue flag .shop.nav 0%" in err
         assert self.percents() == {1}
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_second_run_continues_while_the_first_one_s_step_is_pending(self):
         self.after(30, self.kill)
         self.ramp()
@@ -164,13 +164,13 @@ class StepTests(RampTestCase):
         assert status == Exit.ERROR
         assert "does not have the new value" in err
 
-    @takes_long
+    @pytest.mark.slow
     def test_lost_responses_do_not_end_a_ramp(self):
         self.loses_response = lambda request: request.method == "PUT"
         assert self.ramp("1%,10%", "--every", "40s")[0] == Exit.DONE
         assert self.percents() == {10}
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_ramp_runs_beside_a_rollout_and_other_writes(self):
         parts = self.cluster.parts(1)
         start = Stamp(parts.wall_clock(), 0, parts.store.writer)
@@ -236,7 +236,7 @@ class ProgramTests(RampTestCase):
 
         store.observe(changed)
 
-    @takes_long
+    @pytest.mark.slow
     def test_programs_can_stand_in_for_a_check(self):
         self.connect()
         assert self.run_("flag", ".shop.nav", "1%,10%", "--every", "10s")[0] == Exit.DONE
@@ -246,7 +246,7 @@ class ProgramTests(RampTestCase):
         assert status == Exit.USAGE
         assert "--check" in err
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_program_that_exits_at_a_later_step_rolls_the_ramp_back(self):
         self.harm_at(10, self.connect()[1].exit)
         status, err = self.ramp()
@@ -254,7 +254,7 @@ class ProgramTests(RampTestCase):
         assert "api on web-1 has stopped with the new value" in err
         assert self.percents() == {0}
 
-    @takes_long
+    @pytest.mark.slow
     def test_an_ignored_program_may_exit(self):
         self.harm_at(10, self.connect()[1].exit)
         assert self.ramp("1%,10%", "--ignore", "api")[0] == Exit.DONE
@@ -282,7 +282,7 @@ class PersonTests(RampTestCase):
         self.after(30, self.write_flag, 0, {"enabled": True})
         assert self.ramp()[0] == Exit.CONDITION
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_rollback_during_a_partition_loses_to_an_earlier_write_on_the_other_side(self):
         self.write_flag(0, percent(0.5))
         self.cluster.run_for(1)
@@ -295,7 +295,7 @@ class PersonTests(RampTestCase):
         self.cluster.run_for(60)
         assert self.percents() == {0}
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_step_that_passes_loses_to_an_earlier_write_that_has_not_arrived(self):
         def before_request(request):
             if "has+passed" in request.path and not self.cluster.network.cuts:
@@ -310,7 +310,7 @@ class PersonTests(RampTestCase):
         assert self.percents() == {0}
         assert self.override_count() == 0
 
-    @takes_long
+    @pytest.mark.slow
     def test_the_renewed_step_of_a_dead_command_does_not_hide_an_earlier_write(self):
         self.after(10, self.partition)
         self.after(12, self.write_flag, 1, percent(0))
@@ -321,7 +321,7 @@ class PersonTests(RampTestCase):
         self.cluster.run_for(30)
         assert self.percents() == {0}
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_person_s_write_stands_through_random_faults(self):
         first = random.randrange(10**6) if os.environ.get("NEW_SEEDS") else 0
         checked_count = 0

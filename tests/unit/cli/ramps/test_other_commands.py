@@ -34,7 +34,7 @@ class StepTestCase(RampTestCase):
         self.cluster.run_for(40)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class UndoTests(StepTestCase):
     def test_undo_of_a_renewed_step_ends_it(self):
         for target in ([".shop.nav"], []):
@@ -76,7 +76,7 @@ class UndoTests(StepTestCase):
         assert 10 in self.percents()
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class ApplyTests(StepTestCase):
     def apply(self, base, new):
         with tempfile.TemporaryDirectory() as directory:
@@ -101,7 +101,7 @@ class ApplyTests(StepTestCase):
         assert self.percents() == {50}
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class RaceTests(StepTestCase):
     def pass_step_and_begin_next(self):
         self.write_step(1, 50, "")

@@ -108,7 +108,7 @@ class CanaryTests(FleetTestCase):
         check_wording(stage_text(1, self.roll_out().judge.verdicts))
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class VerdictTests(FleetTestCase):
     def canary_of(self, count, **settings):
         self.programs = self.replicas(count)
@@ -233,7 +233,7 @@ class VerdictTests(FleetTestCase):
             self.roll_out()
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class BalancerTests(FleetTestCase):
     """A stage selects the first member. Two of its three programs crash, and reconnect to the other members."""
 

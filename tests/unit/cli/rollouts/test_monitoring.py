@@ -8,7 +8,7 @@ from onevalue.features.rollouts.fetching import StreamFetcher
 from tests.support.cli.ramp_cluster import RampTestCase
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class MonitorTests(RampTestCase):
     def roll_out(self, first, every="5s"):
         stages = f"{self.cluster.hosts[first].name},100%"

@@ -169,7 +169,7 @@ class Histories:
             assert self.change()[0] == Exit.DONE
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class RolloutTests(Histories, RampTestCase):
     def change(self, *options):
         stages = f"{self.cluster.hosts[1].name},100%"
@@ -187,7 +187,7 @@ class RolloutTests(Histories, RampTestCase):
         assert "does not respond" in err
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class RampTests(Histories, RampTestCase):
     def change(self, *options):
         return self.ramp("10%,100%", "--every", "8s", *options)

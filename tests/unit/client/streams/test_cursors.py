@@ -12,7 +12,6 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.crdt.merging import merge
 from tests.support.client.moving_programs import FIRST, KEYS, Cluster, Program, shop, with_rollout, with_whole
-from tests.support.skips import takes_long
 from tests.support.store.writes import write
 from tests.support.strategies import PROPERTY
 
@@ -113,7 +112,7 @@ def check_schedule(seed):
 
 
 class PropertyTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     @settings(PROPERTY, max_examples=60)
     @given(st.integers(0, 2**32))
     def test_a_key_without_concurrent_writes_reads_as_in_a_merge_of_all_received_states(self, seed):

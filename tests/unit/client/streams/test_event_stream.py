@@ -15,7 +15,6 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.store.state import State
-from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY, any_states
 
 
@@ -72,7 +71,7 @@ class StateFollowerTests(SynchronousTestCase):
             assert following.reading is not None
             assert following.reading.generation == 2
 
-    @takes_long
+    @pytest.mark.slow
     @PROPERTY
     @given(st.lists(any_states, max_size=10))
     def test_reads_are_monotonic(self, sent: list[State]) -> None:

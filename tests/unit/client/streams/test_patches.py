@@ -22,7 +22,6 @@ from onevalue.web.watch.event_stream import PIECE_SIZE
 from tests.support.client.followers import start_stream
 from tests.support.client.moving_programs import FIRST, Cluster, Program, shop, with_rollout, with_whole
 from tests.support.client.scripted_node import state_json
-from tests.support.skips import takes_long
 from tests.support.store.writes import write
 from tests.support.strategies import PROPERTY
 from tests.support.web.node import WebNode, unchunked
@@ -249,7 +248,7 @@ def check_schedule(seed):
 
 
 class PropertyTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     @settings(PROPERTY, max_examples=15)
     @given(st.integers(0, 2**32))
     def test_patches_give_the_same_readings_as_whole_states(self, seed):

@@ -26,7 +26,6 @@ from onevalue.common.security.tokens import (
 )
 from tests.lab.releases import commit_of, module_of
 from tests.support.golden import check_wording
-from tests.support.skips import takes_long
 
 WRITE, READ, OTHER = "w" * TOKEN_LENGTH_MIN, "ABCxyz019-._~+/==", "o" * TOKEN_LENGTH_MAX
 
@@ -144,7 +143,7 @@ class DigestTests(SynchronousTestCase):
         for sent in (entry.encode(), entry[7:].encode(), bytes.fromhex(entry[7:])):
             assert tokens.right_of(sent) is None
 
-    @takes_long
+    @pytest.mark.slow
     def test_release_0_3_refuses_a_file_with_a_digest(self):
         with pytest.raises(ValueError, match="in line 2"):
             module_of(commit_of("0.3"), "common.secret_files").parse_tokens(f"write {WRITE}\nread {hashed(READ)}")

@@ -94,7 +94,7 @@ class ClusterTestCase(SynchronousTestCase):
         return [(gap.host, gap.to_json()["reason"]) for gap in self.audit(name, **query).gaps]  # type: ignore[misc]  # a string
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class MergeTests(ClusterTestCase):
     def test_every_host_lists_every_write_once(self) -> None:
         self.patch(local_log, "PAGE_SIZE_MAX", 300)
@@ -137,7 +137,7 @@ class MergeTests(ClusterTestCase):
         assert [each == ids[0] for each in ids] == [True, True, True, False]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class GapTests(ClusterTestCase):
     def setUp(self) -> None:
         super().setUp()
@@ -202,7 +202,7 @@ class GapTests(ClusterTestCase):
                 decode_page(A, body)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class MemoryTests(ClusterTestCase):
     settings = Settings(with_journal=False)
 
@@ -213,7 +213,7 @@ class MemoryTests(ClusterTestCase):
         assert self.gaps() == [(B, "no_journal")]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class StrictTests(ClusterTestCase):
     settings = Settings(voters=NAMES)
 

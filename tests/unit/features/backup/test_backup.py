@@ -9,6 +9,8 @@ from hashlib import sha256
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import pytest
+
 from onevalue.cli.backup import command
 from onevalue.client.streams.event_stream import StateFollower
 from onevalue.common.membership.members import Status
@@ -22,7 +24,6 @@ from onevalue.store.store import Source
 from tests.support.cli.command_in_memory import CommandTestCase, Terminal, json_response
 from tests.support.client.followers import connect, start_stream
 from tests.support.fakes import make_member
-from tests.support.skips import takes_long
 from tests.support.web.node import unchunked
 from tests.support.web.secured_node import ADMIN, READER, SecuredNode
 
@@ -304,7 +305,7 @@ class RestoreTests(BackupTestCase):
         self.script["GET /v1/history"] = [json_response(200, {"history": []})]
         self.ok("backup", self.file)
 
-    @takes_long
+    @pytest.mark.slow
     def test_the_largest_document_fits_even_if_each_key_has_its_own_stamp(self):
         rng, value = random.Random(1), {f"{number:x}": 0 for number in range(ITEMS_MAX)}
         stamps = {(key,): Stamp(1.6e9 + rng.uniform(0, 1e8), rng.randrange(1, 10**6), "n1~a") for key in value}
@@ -315,7 +316,7 @@ class RestoreTests(BackupTestCase):
         self.ok("restore", self.file)
         assert self.value == value
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_state_with_far_too_many_items_is_refused_unparsed(self):
         packed = b64encode(zlib.compress(b"[" + b"[]," * 40 * ITEMS_MAX + b"0]")).decode()
         response = self.node.call(ADMIN, "POST /v1/backup", {"cluster_name": "prod", "state": packed})

@@ -13,12 +13,11 @@ from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.records import EMPTY, Contents
 from onevalue.store.state import State
 from tests.support.consensus.strict_cluster import StrictCluster
-from tests.support.skips import takes_long
 
 ELSEWHERE = DirectoryIdentity("elsewhere").text
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class CopiedVoteTests(StrictCluster):
     """Staging has the same voter names as production, and more writes."""
 
@@ -119,7 +118,7 @@ class CopiedVoteTests(StrictCluster):
         assert {node.current for node in self.cluster.nodes} == {before}
         self.written(0, "next")
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_moved_voter_needs_only_a_majority(self) -> None:
         """One voter that has stayed in place confirms its vote."""
         self.cluster.crash(self.cluster.hosts[1])

@@ -28,7 +28,7 @@ from tests.support.consensus.strict_cluster import VOTERS, StrictCluster
 from tests.support.golden import check_wording
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class DeciderTests(StrictCluster):
     def test_each_node_writes_and_all_agree(self) -> None:
         writes = [self.write(index, index) for index in range(4)]
@@ -210,7 +210,7 @@ class DeciderTests(StrictCluster):
         self.failureResultOf(written, InDoubtError, NotReadyError)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class MessageTests(SynchronousTestCase):
     def test_calls_round_trip(self) -> None:
         state = State(Generation(EPOCH_SIZE + 1), {"a": [1]}, "n1", 12.5, "ann", "INC-412")

@@ -14,7 +14,6 @@ from onevalue.store.state import State
 from onevalue.store.store import Condition
 from onevalue.store.writing.options import WriteOptions
 from tests.support.consensus.strict_cluster import StrictCluster
-from tests.support.skips import takes_long
 
 
 def with_member(name: str) -> Callable[[Value], Value]:
@@ -32,7 +31,7 @@ class ContentionTests(StrictCluster):
         node.clock.callLater(0, lambda: Deferred.fromCoroutine(change(with_member(name))).chainDeferred(done))
         return done
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_busy_node_does_not_starve_the_changes_of_another(self):
         def flood(_=None):
             self.change(1, "ads").addCallback(flood)
@@ -47,7 +46,7 @@ class ContentionTests(StrictCluster):
             self.successResultOf(switch)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class StrictWriteTests(StrictCluster):
     def change(self, name: str, condition: Condition | None = None) -> Deferred[State]:
         node = self.cluster.hosts[3].node

@@ -22,7 +22,7 @@ from onevalue.store.store import Source
 from tests.support.consensus.strict_cluster import VOTERS, StrictCluster
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class UnavailableVoterTests(StrictCluster):
     """The first voter is faulty, although gossip lists it as alive."""
 

@@ -20,7 +20,6 @@ from onevalue.flags.flagd.rules import OPERATORS
 from tests.support.flags.prepared import flags_of, slow_rule
 from tests.support.flags.warnings import flag_warnings
 from tests.support.garbage import freeze_heap
-from tests.support.skips import takes_long
 
 ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 PRO: Any = {"and": [{"==": [{"var": "plan"}, "pro"]}, {"$ref": "ours"}]}
@@ -124,7 +123,7 @@ class WarningTests(SynchronousTestCase):
         special = {"if", "?:", "and", "or", "filter", "reduce", "map", "all", "some", "none"}
         assert OPERATORS.keys() == OPERATORS_OF_LIBRARY.keys() | special
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_flag_without_warnings_evaluates_for_every_user(self) -> None:
         assert flag_warnings(DOCUMENT) == []
         silent = 0
@@ -140,7 +139,7 @@ class WarningTests(SynchronousTestCase):
         assert 100 < silent < 1400
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class TimeTests(SynchronousTestCase):
     def test_only_rules_are_interrupted(self) -> None:
         """Other code may run meanwhile, such as a finalizer, which would swallow the error."""

@@ -36,7 +36,7 @@ def with_audiences():
             yield example, node, row
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class ExampleTests(SynchronousTestCase):
     def test_the_list_the_filters_and_the_check_of_a_user(self):
         for example in EXAMPLES.values():

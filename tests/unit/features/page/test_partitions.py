@@ -3,6 +3,7 @@
 from itertools import count
 from random import Random
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue import FixedFlags
@@ -11,7 +12,6 @@ from onevalue.store.store import Source
 from onevalue.web.views.merges import serialize_conflicts
 from tests.support.features.page_node import PageNode
 from tests.support.flags.examples import on_for
-from tests.support.skips import takes_long
 
 SEEDS = range(12)
 EDITS_PER_SIDE = 5
@@ -77,7 +77,7 @@ class Editor:
 
 
 class PartitionTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_each_edit_reaches_its_own_customer_and_nobody_else(self):
         bystander = {"user": "eve", "os": "ios"} | {f"app{100 + number}": "4.0" for number in range(2 * EDITS_PER_SIDE)}
         untouched = [("mb", {}, 25), ("nav", {}, False), ("sale", {}, True), ("beta", {}, False)]

@@ -7,6 +7,7 @@ import json
 import re
 from random import Random
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.paths import find
@@ -15,7 +16,6 @@ from onevalue.features.page.edits.exception_edits import EXCEPTION_ACTIONS
 from onevalue.features.page.edits.flag_edits import FLAG_ACTIONS
 from tests.support.features.page_node import PageNode
 from tests.support.flags.ofrep import evaluate_flag
-from tests.support.skips import takes_long
 
 MARK = "zqx"
 FORMS = (*FLAG_ACTIONS, *EXCEPTION_ACTIONS, "remove", "on", "off", "keep", "end")
@@ -131,7 +131,7 @@ class Operator:
 
 
 class VisitorTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_no_form_shows_a_customer_or_an_entry_of_the_table_to_another_visitor(self):
         used = set()
         for seed in range(8):

@@ -17,7 +17,6 @@ from onevalue.programs.streams.records import REMEMBERED_S, Ending
 from onevalue.programs.streams.returned_programs import SETTLED_AFTER_S
 from onevalue.simulation.cluster import known_to_all
 from tests.support.simulation.program_cluster import ProgramCluster
-from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY
 
 
@@ -36,7 +35,7 @@ class ClusterTestCase(SynchronousTestCase):
             self.cluster.network.cuts |= {(alone, host.address): None, (host.address, alone): None}
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class FailureTests(ClusterTestCase):
     def setUp(self):
         super().setUp()
@@ -112,7 +111,7 @@ class FailureTests(ClusterTestCase):
         self.cluster.run_for(15)
         assert self.text().startswith("1 of 2 ")
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_missing_program_is_forgotten_in_the_end(self):
         self.cluster.crash(self.first)
         self.cluster.write(1, "off")
@@ -264,13 +263,13 @@ class OrdinaryOperationTests(ClusterTestCase):
         self.cluster.write(1, "off")
         assert self.text().startswith("1 of 2 have the value; worker on n00000 has not been seen")
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_member_stops_sending_once_its_streams_are_forgotten(self):
         self.cluster.exit(self.cluster.connect(0))
         self.cluster.run_for(REMEMBERED_S + 2)
         assert not self.cluster.parts(0).program_count.shared
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_large_cluster_shares_nothing_and_never_alarms_about_a_program_that_can_move(self):
         cluster = ProgramCluster(SHARING_MEMBERS_MAX + 1)
         cluster.start_all()
@@ -281,7 +280,7 @@ class OrdinaryOperationTests(ClusterTestCase):
         assert (status["missing"], status["problems"], list(cluster.parts(1).programs.table)) == (1, [], [])
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class ReplacementTests(ClusterTestCase):
     """Member 1 restarts, and its programs move to member 0, which then loses its record of them."""
 
@@ -460,7 +459,7 @@ def check_history(seed):
 
 
 class PropertyTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     @settings(PROPERTY, max_examples=15)
     @given(st.integers(0, 2**32))
     def test_recycled_namesakes_neither_hide_a_missing_program_nor_invent_one(self, seed):

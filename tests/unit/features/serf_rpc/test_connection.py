@@ -1,6 +1,7 @@
 """The states of an RPC connection, and when it is closed."""
 
 import msgpack
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -10,7 +11,6 @@ from onevalue.gossip.agent.flow import BEHIND_TIME_MAX_S, UNSENT_SIZE_MAX
 from onevalue.gossip.agent.rpc import REQUEST_SIZE_MAX, REQUESTS, ErrorText, encode_request
 from tests.support.features.rpc_node import Client, RpcTestCase
 from tests.support.golden import check_wording
-from tests.support.skips import takes_long
 
 HELLO = encode_request("handshake", 0, rpc.Handshake())
 NOBODY = encode_request("get-coordinate", 9, rpc.GetCoordinate("nobody"))
@@ -212,7 +212,7 @@ REQUEST = st.tuples(st.sampled_from([each for each in REQUESTS if each != "leave
 
 
 class RequestFuzzTests(RpcTestCase):
-    @takes_long
+    @pytest.mark.slow
     @settings(max_examples=300, deadline=None, suppress_health_check=list(HealthCheck))
     @given(st.lists(REQUEST, max_size=5))
     def test_no_body_causes_an_internal_error(self, requests: list[tuple[str, int, object]]) -> None:

@@ -17,7 +17,6 @@ from onevalue.features.tasks.register import (
     TaskRequest,
     decide,
 )
-from tests.support.skips import takes_long
 
 ONE, OTHER = "0" * 12, "1" * 12
 BEGIN = TaskRequest("begin", "migrate", ONE)
@@ -72,7 +71,7 @@ class RegisterTests(SynchronousTestCase):
         assert decide(document, TaskRequest("forget", "migrate", over=OTHER), "web-2", 101) is document
         assert decide(document, TaskRequest("forget", "migrate", over=ONE), "web-2", 101) == {}
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_new_task_is_refused_if_there_are_too_many(self) -> None:
         document: Document = {}
         for number in range(TASKS_MAX):

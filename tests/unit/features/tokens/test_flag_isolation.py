@@ -21,7 +21,6 @@ from onevalue.store.store import Source
 from tests.support.flags.ofrep import FLAGS, ON
 from tests.support.flags.prepared import DOUBLING, ENDLESS_COMPARISON, segment_users, slow_rule
 from tests.support.golden import check_wording
-from tests.support.skips import takes_long
 from tests.support.web.secured_node import ADMIN, READER, SecuredNode
 
 IS_PRO = {"if": [{"in": ["pro", {"merge": [{"var": "plan"}]}]}, "on", "off"]}
@@ -91,7 +90,7 @@ class CostTests(SynchronousTestCase):
         assert FixedFlags(node.store.current.value).enabled("ads", default=True) is False
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class RoomTests(SynchronousTestCase):
     def test_a_write_cannot_push_out_the_flags_of_another_team(self):
         team = segment_users(200, 10_000)
@@ -331,11 +330,11 @@ def simulate(seed):
 
 
 class PropertyTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_flags_keep_their_values_and_can_be_turned_off(self):
         assert sum(simulate(seed) for seed in range(4)) > 15
 
-    @takes_long
+    @pytest.mark.slow
     @pytest.mark.extended
     def test_more_seeds(self):
         for seed in range(4, 30):

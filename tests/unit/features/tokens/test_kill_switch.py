@@ -17,7 +17,6 @@ from onevalue.store.validation.schema import Schema
 from onevalue.store.writing.group_commit import WAITING_WRITES_MAX
 from onevalue.store.writing.options import WriteOptions
 from tests.support.consensus.local_voters import LocalVoters
-from tests.support.skips import takes_long
 from tests.support.web.secured_node import ADMIN, SecuredNode
 
 TEAMS = ("ads", "search")
@@ -195,17 +194,17 @@ def simulate(seed, *, is_strict):
 
 
 class PropertyTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_a_switch_can_be_set_and_keeps_its_value(self):
         for seed in range(3):
             simulate(seed, is_strict=False)
 
-    @takes_long
+    @pytest.mark.slow
     def test_the_same_holds_in_a_strict_cluster(self):
         for seed in range(3):
             simulate(seed, is_strict=True)
 
-    @takes_long
+    @pytest.mark.slow
     @pytest.mark.extended
     def test_more_seeds(self):
         for seed in range(3, 20):
@@ -259,7 +258,7 @@ class LimitTests(SynchronousTestCase):
         assert fleet.shop.patch({"flag": {"defaultVariant": "on"}}, "?for=60")
         assert [fleet.shop.patch({"flag": each}) for each in ({"state": "DISABLED"}, {"note": ""})] == [True, False]
 
-    @takes_long
+    @pytest.mark.slow
     def test_each_token_has_a_reserve_of_timers(self):
         fleet = Fleet()
         fleet.ads.fill_timers()

@@ -18,7 +18,6 @@ from onevalue.features.tokens.ledger import REVOKED, Ledger
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.replication.sync_messages import decode_sync_message, encode_sync_message
 from onevalue.store.journal.journal import Journal
-from tests.support.skips import takes_long
 from tests.support.store.journals import HeldStorage
 from tests.support.strategies import PROPERTY
 from tests.support.web.secured_node import SecuredNode
@@ -36,7 +35,7 @@ batches = st.lists(st.dictionaries(st.integers(0, 5).map(digest), st.sampled_fro
 
 
 class LedgerTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     @PROPERTY
     @given(batches, st.randoms())
     def test_any_order_gives_the_same_ledger_and_revocations_win(self, merged, random):
@@ -71,7 +70,7 @@ class SyncTests(SynchronousTestCase):
         message = replace(self.other.replicator.sync_message(), name="n2")
         self.one.replicator.receive_sync_message(decode_sync_message(encode_sync_message(message)), 0.0)
 
-    @pytest.mark.thorough
+    @pytest.mark.slow
     def test_large_ledgers_are_reconciled_in_both_directions(self):
         self.one.registry.merge(grants(range(2000)) | {digest(0): REVOKED})
         self.other.registry.merge(grants([0, *range(1500, 4000)]) | {digest(1): REVOKED})

@@ -24,7 +24,6 @@ from onevalue.store.writing.options import WriteOptions
 from tests.support.consensus.local_voters import LocalVoters
 from tests.support.features.redis_node import TurnReactor, connect, make_service
 from tests.support.golden import check_wording
-from tests.support.skips import takes_long
 from tests.support.web.secured_node import ADMIN, READER, VALUE, SecuredNode
 
 BANNER, CHECKOUT, RELEASE = {"shop": {"banner": "b"}}, {"shop": {"checkout": False}}, {"shop": {"release": "v2"}}
@@ -141,7 +140,7 @@ class ScopeTestCase(SynchronousTestCase):
             assert self.status("admin", request) == 200, (request, self.detail)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class TableTests(ScopeTestCase):
     def check_table(self, rows):
         refused = {"expired": 401, "revoked": 401, "nobody": 401}
@@ -157,7 +156,7 @@ class TableTests(ScopeTestCase):
     def test_http(self):
         self.check_table(WRITES)
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_strict_cluster(self):
         self.node.context.writer.voters = LocalVoters(self.node.store)
         self.check_table(row for row in WRITES if "for=" not in repr(row))

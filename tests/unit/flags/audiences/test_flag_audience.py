@@ -43,7 +43,7 @@ def in_python_types(rng, value):
     return Enum("Choice", {"ONE": value}).ONE if rng.random() < 0.05 else value
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class AgreementTests(SynchronousTestCase):
     def test_the_client_ofrep_and_the_exported_rules_give_the_documented_result(self):
         results = []

@@ -27,7 +27,6 @@ from tests.support.flags.prepared import flags_of
 from tests.support.flags.rule_cases import generate_rules, random_context, random_rule
 from tests.support.flags.warnings import flag_warnings
 from tests.support.golden import check_wording
-from tests.support.skips import takes_long
 from tests.support.store.writes import EMPTY, write
 
 USERS = [f"user-{number}" for number in range(200)]
@@ -71,7 +70,7 @@ def by_definition(definition, context):
 
 
 class AgreementTests(SynchronousTestCase):
-    @pytest.mark.thorough
+    @pytest.mark.slow
     def test_all_readers_give_the_documented_result(self):
         keys, cases = generate_rules(1, flags_count=80, contexts_count=15)
         client = FixedFlags({TEAM: keys})
@@ -95,7 +94,7 @@ class AgreementTests(SynchronousTestCase):
             assert len(flag.text) <= flag.size + flag.extra_size
 
 
-@takes_long
+@pytest.mark.slow
 class OlderReleaseTests(SynchronousTestCase):
     def older(self, module):
         return module_of(commit_of("0.6"), module)
@@ -229,7 +228,7 @@ class EffectTests(SynchronousTestCase):
         name = "a_long_name_" * 10
         assert flag_effects({}, {name: on_for()})[0].text.startswith(f"{name}: ")
 
-    @pytest.mark.thorough
+    @pytest.mark.slow
     def test_nobody_loses_a_rule_that_widens_or_gains_one_that_narrows(self):
         rng = random.Random(1)
         contexts = [random_context(rng) for _ in range(60)]

@@ -16,7 +16,6 @@ from onevalue.flags.audiences.buckets import murmur3
 from onevalue.flags.export.exported_document import Export, export
 from onevalue.flags.export.flagd_document import EXPORT_SIZE_MAX
 from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP, PLAIN
-from tests.support.skips import takes_long
 
 ON = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 SELECTED = [3, 16, 38, 39, 45, 56]
@@ -89,7 +88,7 @@ class ReuseTests(SynchronousTestCase):
 
 
 class SizeTests(SynchronousTestCase):
-    @pytest.mark.thorough
+    @pytest.mark.slow
     def test_no_team_can_use_up_the_export(self):
         shop = {"checkout": False, **{f"nav{n}": nav(percent=10, segments={"staff": True}) for n in range(20)}}
         own = {"shop": {**shop, "segments": {"staff": {"users": {f"user{n}": True for n in range(500)}}}}}
@@ -108,7 +107,7 @@ class SizeTests(SynchronousTestCase):
             assert served(found, "shop") == served(export(own))
             assert found.flagd_document().oversized
 
-    @takes_long
+    @pytest.mark.slow
     def test_the_oversized_flags_are_those_left_out_at_any_limit(self):
         names = [f"é{n}" for n in range(10)]
         for value in (None, False, 10**18, "é", [], {"a": None}, ON):

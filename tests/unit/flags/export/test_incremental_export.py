@@ -4,6 +4,7 @@ import json
 import random
 from unittest import mock
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.paths import ABSENT, find, patched, with_key
@@ -14,7 +15,6 @@ from onevalue.flags.export import key_tree, worst_case_size
 from onevalue.flags.export.exported_document import Export, export
 from onevalue.flags.review.older_release import misread
 from tests.support.flags.warnings import flag_warnings
-from tests.support.skips import takes_long
 
 STEPS = (
     "a",
@@ -114,7 +114,7 @@ def facts_of(flags):
 
 
 class EqualityTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_an_export_does_not_depend_on_the_one_that_it_was_made_from(self):
         earlier = [Export({}, None)]
         for document, rng in histories(range(40)):
@@ -122,7 +122,7 @@ class EqualityTests(SynchronousTestCase):
             earlier.append(Export(document, before))
             assert facts_of(earlier[-1]) == facts_of(Export(document, None)), document
 
-    @takes_long
+    @pytest.mark.slow
     def test_an_export_does_not_depend_on_its_twin(self):
         flags = Export({}, None)
         for document, rng in histories(range(20)):

@@ -91,7 +91,7 @@ def narrowing_edits(flag, rng):
             yield "exclude from a rule", Edit(rule=RuleEdit(name, exclusions_patch(flag, name, rng.sample(ENTRIES, 2))))
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class PropertyTests(SynchronousTestCase):
     def test_it_says_widens_and_never_narrows_if_anyone_gains(self):
         seen = Counter()

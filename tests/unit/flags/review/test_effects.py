@@ -3,6 +3,7 @@
 from collections import Counter
 from random import Random
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue import FixedFlags
@@ -12,7 +13,6 @@ from onevalue.flags.review.expiries import Expiry, by_deadline, expired, expirie
 from onevalue.flags.review.segment_references import DEADLINES_CHECKED_MAX, may_move_references, reference_warnings
 from tests.support.features.page_node import ON_OFF, PageNode
 from tests.support.golden import check_wording
-from tests.support.skips import takes_long
 
 NAV = {"enabled": True, "enabled_for": {"percent": 100}, "disabled_for": {"segments": {"blocked": True}}}
 SHOP = {"shop": {"nav": NAV}, "segments": {"blocked": {"users": {"initech": True}}}}
@@ -121,7 +121,7 @@ def results(document):
 
 
 class PropertyTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_the_effects_name_each_flag_whose_result_a_write_an_undo_or_an_expiry_changes(self):
         seen = Counter()
         for seed in range(12):

@@ -3,6 +3,7 @@
 from collections import Counter
 from dataclasses import replace
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.gossip.serf.common import PACKET_MARGIN, QUEUE_MAX, Broadcasts
@@ -12,7 +13,6 @@ from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import decode_packet
 from onevalue.gossip.wire.serf_messages import UserEventMessage, decode_serf
 from tests.support.gossip.serf_net import deliver, make_serf, receive_alive, time_of
-from tests.support.skips import takes_long
 
 OVERHEAD = 3
 SPACE = 1400
@@ -72,7 +72,7 @@ class BroadcastsTests(SynchronousTestCase):
 
 
 class UrgentTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_a_thousand_value_events_in_a_row_leave_room_for_others(self) -> None:
         serf = make_serf(1, swim_settings=replace(LAN, probe_interval_s=1e6))  # no peer would ack a probe
         serf.start(0.0)

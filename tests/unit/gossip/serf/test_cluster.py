@@ -3,6 +3,7 @@
 from dataclasses import replace
 from functools import partial
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.membership.members import Status
@@ -10,7 +11,6 @@ from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.events import JoinDone, MemberFailed, MemberJoin, MemberReap, UserEvents
 from onevalue.gossip.settings import LAN, SerfSettings
 from tests.support.gossip.serf_net import SerfNet, emitted, make_serf, member, quick, receive_alive
-from tests.support.skips import takes_long
 
 ALIVE, FAILED, LEFT = Status.ALIVE, Status.FAILED, Status.LEFT
 
@@ -65,7 +65,7 @@ class MembershipTests(SynchronousTestCase):
         net.run(3.0)
         assert [member(net.serfs[name], "n2").tags for name in net.names] == [{"role": "db"}] * 4
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_node_that_restarts_with_incarnation_one_becomes_alive_everywhere(self) -> None:
         for downtime_s, leaves in [(0.2, False), (20.0, False), (20.0, True)]:
             self._check_restart(downtime_s, leaves=leaves)
@@ -101,7 +101,7 @@ class MembershipTests(SynchronousTestCase):
 
 
 class ReconnectTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_a_partition_that_outlasts_all_timeouts_heals_automatically(self) -> None:
         for left in (["n1"], ["n1", "n2"]):
             self._check_partition(left)
@@ -160,7 +160,7 @@ class ReconnectTests(SynchronousTestCase):
 
 
 class EventTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_an_event_reaches_all_others_exactly_once(self) -> None:
         net = _joined(6, loss=0.1)
         for number, name in enumerate(net.names):

@@ -8,7 +8,6 @@ from onevalue.gossip.serf.events import MemberLeave, MemberReap
 from onevalue.gossip.settings import SerfSettings
 from onevalue.gossip.wire.serf_messages import LeaveIntent, encode_serf
 from tests.support.gossip.serf_net import SerfNet, deliver, make_serf, receive_alive, time_of
-from tests.support.skips import takes_long
 
 ALIVE, FAILED, LEAVING, LEFT = Status.ALIVE, Status.FAILED, Status.LEAVING, Status.LEFT
 FORGOTTEN = None
@@ -20,7 +19,7 @@ BACK_WITHIN_S = 120.0
 """Four reconnect intervals."""
 
 
-@takes_long
+@pytest.mark.slow
 class ForceLeaveTests(SynchronousTestCase):
     def cluster(self, seed: int = 1) -> SerfNet:
         net = SerfNet(4, seed=seed)

@@ -24,7 +24,6 @@ from onevalue.gossip.wire.serf_messages import LeaveIntent, encode_serf, encode_
 from onevalue.gossip.wire.streams import StreamDecoder
 from tests.support.gossip.serf_net import UNKNOWN_ADDRESS, SerfNet, make_serf, member, receive_alive, time_of
 from tests.support.gossip.swim_net import PORT, VSN, Engine
-from tests.support.skips import takes_long
 
 ALIVE, FAILED, LEFT = Status.ALIVE, Status.FAILED, Status.LEFT
 DAY_S = 24 * 3600.0
@@ -78,7 +77,7 @@ class LeavingTests(SynchronousTestCase):
         assert len(healing._common.swim.datagrams_to_send()) == REMINDERS_MAX
 
 
-@takes_long
+@pytest.mark.slow
 class PartitionTests(SynchronousTestCase):
     def heals(self, net: SerfNet, cut_s: float, within_s: float, left: list[str]) -> None:
         right = [name for name in net.names if name not in left]
@@ -207,7 +206,7 @@ class PartitionTests(SynchronousTestCase):
         assert net.serfs["n1"].lost() == []
 
 
-@takes_long
+@pytest.mark.slow
 class RedialRateTests(SynchronousTestCase):
     def dialled(self, failed: int, lost: int, until_s: float) -> list[tuple[float, bool]]:
         peers = [missing_member(f"lost{index}", (f"10.3.0.{index}", PORT)) for index in range(lost)]
@@ -237,7 +236,7 @@ class RedialRateTests(SynchronousTestCase):
         assert all(a != b for a, b in pairwise(kinds))
 
 
-@takes_long
+@pytest.mark.slow
 class FlapTests(SynchronousTestCase):
     def test_a_flapping_member_is_counted_and_reported(self) -> None:
         net = cluster(3)
@@ -254,7 +253,7 @@ class FlapTests(SynchronousTestCase):
             assert net.serfs["n1"].counters["serf_flaps"] == flaps
 
 
-@takes_long
+@pytest.mark.slow
 class ForgeryTests(SynchronousTestCase):
     """An attacker forges hundreds of members, which slows gossip, and declares the real ones dead."""
 

@@ -3,6 +3,7 @@
 from functools import partial
 from unittest.mock import patch
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.membership.members import Status
@@ -18,7 +19,6 @@ from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_p
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, decode_serf
 from tests.support.gossip.serf_net import SerfNet, deliver, emitted, make_serf, member, receive_alive, time_of
 from tests.support.gossip.swim_net import PORT, VSN
-from tests.support.skips import takes_long
 
 SECOND: Address = ("10.0.0.99", PORT)
 
@@ -143,7 +143,7 @@ class DuplicateNameTests(SynchronousTestCase):
             for each in names
         ]
 
-    @takes_long
+    @pytest.mark.slow
     def test_all_nodes_list_the_conflicting_machines_until_they_are_renamed(self) -> None:
         net = self.begin("raspberrypi", "raspberrypi", "raspberrypi", "web-4")
         self.run_on(net, 12.0)

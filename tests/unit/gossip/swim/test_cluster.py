@@ -2,6 +2,7 @@
 
 from functools import partial
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.gossip.settings import SwimSettings
@@ -9,7 +10,6 @@ from onevalue.gossip.swim.events import LeaveSent, MemberGone, MemberJoined, Mem
 from onevalue.gossip.swim.events import SuspicionEnded as Ended
 from onevalue.gossip.wire.memberlist_messages import NodeStatus
 from tests.support.gossip.swim_net import SwimNet, make_swim
-from tests.support.skips import takes_long
 
 ALIVE, SUSPECT, DEAD, LEFT = NodeStatus.ALIVE, NodeStatus.SUSPECT, NodeStatus.DEAD, NodeStatus.LEFT
 
@@ -43,7 +43,7 @@ class JoinTests(SynchronousTestCase):
         assert net.run_until(net.all_alive, 40.0)
 
 
-@takes_long
+@pytest.mark.slow
 class FailureTests(SynchronousTestCase):
     def test_a_crash_is_seen_by_all_within_bound(self) -> None:
         for seed in range(5):
@@ -124,7 +124,7 @@ class LeaveTests(SynchronousTestCase):
         assert {record.addr for record in records if record} == {bytes([10, 0, 0, 33])}
 
 
-@takes_long
+@pytest.mark.slow
 class PartitionTests(SynchronousTestCase):
     def test_one_exchange_repairs_a_healed_partition(self) -> None:
         for seed in range(3):
@@ -146,7 +146,7 @@ class PartitionTests(SynchronousTestCase):
         assert net.run_until(net.all_alive, 15.0)
 
 
-@takes_long
+@pytest.mark.slow
 class QuietTests(SynchronousTestCase):
     def test_ten_quiet_minutes_show_no_failure_and_little_traffic(self) -> None:
         net = _joined(8)

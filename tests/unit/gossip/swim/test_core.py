@@ -17,7 +17,6 @@ from onevalue.gossip.wire.memberlist_messages import Ack, Alive, Dead, Err, Node
 from onevalue.gossip.wire.packets import COMPOUND_PARTS_MAX, encode_message, encode_packet
 from tests.support.gossip.swim_bench import UNKNOWN_ADDRESS, Bench, addr_of, address_of, alive
 from tests.support.gossip.swim_net import PORT, VSN, decode_stream, make_swim
-from tests.support.skips import takes_long
 
 CRC_ID, COMPOUND_ID = 12, 7
 PLAIN = SwimSettings(compression=False)
@@ -271,7 +270,7 @@ class MalformedInputTests(SynchronousTestCase):
         bench.swim.receive_datagram(data, UNKNOWN_ADDRESS, 1.0)
         assert _members(bench) == before
 
-    @takes_long
+    @pytest.mark.slow
     @given(st.lists(_MESSAGES, max_size=12), st.integers(0, 3))
     def test_arbitrary_messages_do_not_crash_the_node(
         self, messages: list[Ping | Ack | Alive | User], seed: int

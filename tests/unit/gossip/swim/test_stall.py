@@ -149,7 +149,7 @@ class HealthTests(SynchronousTestCase):
             stall_for(bench, due - bench.now + STALL_SHARE * LAN.probe_timeout_s - 0.001)
         assert (bench.swim.health_score, bench.swim.counters["stalls"]) == (0, 0)
 
-    @pytest.mark.thorough
+    @pytest.mark.slow
     def test_an_expired_deadline_is_not_a_stall(self) -> None:
         """Ignore the past deadline of a suspicion that confirmations have shortened."""
         bench = Bench("bcde", QUIET)

@@ -134,7 +134,7 @@ class UpdateTests(SynchronousTestCase):
             bench.deliver(alive("b", 2))
         assert _known(bench, "b").incarnation == 2
 
-    @pytest.mark.thorough
+    @pytest.mark.slow
     def test_departed_members_are_reaped_on_time_during_a_long_probe_round(self) -> None:
         bench = Bench("b")
         for number in range(1000):

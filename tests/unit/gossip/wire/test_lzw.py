@@ -13,7 +13,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.gossip.wire.lzw import compress, decompress
 from tests.support.gossip.wire_vectors import DATA
-from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY
 
 CLEAR, EOF = 256, 257
@@ -86,7 +85,7 @@ class LzwPropertyTests(SynchronousTestCase):
         plain = piece * times
         assert decompress(compress(plain), len(plain)) == plain
 
-    @takes_long
+    @pytest.mark.slow
     @PROPERTY
     @given(st.integers(0), st.integers(3500, 9000), st.integers(2, 256))
     def test_data_that_resets_the_table_round_trips(self, seed: int, size: int, letters: int) -> None:

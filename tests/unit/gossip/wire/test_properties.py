@@ -2,6 +2,7 @@
 
 import contextlib  # not "suppress" itself: trial reads a list of that name from a module
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
@@ -63,7 +64,6 @@ from onevalue.gossip.wire.serf_messages import (
     encode_tags,
 )
 from onevalue.gossip.wire.streams import StreamDecoder, encode_stream
-from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY
 
 blobs = st.binary(max_size=40)
@@ -126,7 +126,7 @@ conflict_members = st.builds(ConflictMember, names, sources, ports, tags, i64, u
 
 
 class RoundTripTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     @PROPERTY
     @given(st.lists(packet_messages, min_size=1, max_size=COMPOUND_PARTS_MAX), st.booleans(), st.booleans())
     def test_the_messages_of_a_packet_round_trip_in_order(
@@ -195,7 +195,7 @@ def mutated(data: bytes, cut: int, position: int, byte: int) -> bytes:
 
 
 class AnyBytesTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     @PROPERTY
     @given(junk_messages)
     def test_any_packet_gives_a_message_or_an_error(self, data: bytes) -> None:

@@ -2,6 +2,7 @@
 
 from itertools import pairwise
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.membership.members import EVENT_NAME, Member, UserEvent
@@ -26,7 +27,6 @@ from onevalue.replication.sync_messages import (
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.replication.node import Node, member, members, state
-from tests.support.skips import takes_long
 from tests.support.store.writes import EMPTY, write
 
 LARGE = "x" * (STATE_SENT_SIZE_MAX + 1)
@@ -220,7 +220,7 @@ class EventTests(SynchronousTestCase):
         node.run(WAIT_MAX_S)
         assert node.asked == []
 
-    @takes_long
+    @pytest.mark.slow
     def test_fetches_are_jittered(self) -> None:
         for count in (10, 5000):
             longest = min(WAIT_MAX_S, SPACING_S * (count + 2))

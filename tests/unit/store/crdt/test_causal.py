@@ -18,7 +18,6 @@ from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.stamp_table import LOG_LENGTH_MAX, StampTable
 from onevalue.store.crdt.stamps import Conflict, Stamp
 from onevalue.store.state import State
-from tests.support.skips import takes_long
 from tests.support.store.writes import EMPTY, received, write
 from tests.support.strategies import PROPERTY, strings
 
@@ -49,7 +48,7 @@ contexts = st.builds(
 
 
 class TableTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     @PROPERTY
     @given(updates)
     def test_the_incremental_checksum_equals_that_of_a_parsed_copy(self, changes):
@@ -57,7 +56,7 @@ class TableTests(SynchronousTestCase):
         copy = table_from_json([json.loads(json.dumps(table.to_json()))])
         assert (copy, copy.removed, copy.checksum) == (table, table.removed, table.checksum)
 
-    @takes_long
+    @pytest.mark.slow
     @PROPERTY
     @given(updates)
     def test_the_log_leads_from_every_earlier_table_to_the_last(self, changes):
@@ -94,7 +93,7 @@ class TableTests(SynchronousTestCase):
 
 
 class JsonTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     @PROPERTY
     @given(contexts)
     def test_round_trip(self, context):

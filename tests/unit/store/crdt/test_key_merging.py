@@ -21,7 +21,6 @@ from onevalue.store.crdt.overrides import TIMERS_MAX
 from onevalue.store.crdt.registers import diff, overlay, patch_from_json, patch_to_json
 from onevalue.store.state import State, context_of, with_context
 from onevalue.store.transition import Transition
-from tests.support.skips import takes_long
 from tests.support.store import writes
 from tests.support.store.writes import EMPTY, received
 from tests.support.strategies import PROPERTY, values
@@ -232,7 +231,7 @@ class OverrideTests(SynchronousTestCase):
         with pytest.raises(TooLargeError, match="overrides plus the permanent document"):
             write(state, {"more": "z" * 30_000})
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_merge_keeps_more_timers_than_writes_may_make(self):
         sides = dict.fromkeys("lr", write(EMPTY, {"x": 0}))
         for number in range(TIMERS_MAX):

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
@@ -14,7 +15,6 @@ from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.crdt.merging import is_intact, merge
 from onevalue.store.state import EPOCH_SIZE, State, with_context
 from onevalue.store.transition import Transition
-from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY
 
 FIRST = with_context(State(Generation(0), {"a": 0, "b": {"x": 0}}))
@@ -90,7 +90,7 @@ class MergeTests(SynchronousTestCase):
         assert merge(found, ann).text == found.text, "it counts as containing all up to its generation"
         assert merge(ann, State(Generation(1), 5)) is ann
 
-    @takes_long
+    @pytest.mark.slow
     @PROPERTY
     @given(st.lists(st.tuples(st.integers(0, 2), objects, st.integers(1, 3)), max_size=6), st.randoms())
     def test_replicas_converge(self, writes: list[tuple[int, Value, int]], rng: Any) -> None:

@@ -26,7 +26,6 @@ from onevalue.store.journal.sqlite.tables import read_contents
 from onevalue.store.rollout_stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.skips import takes_long
 from tests.support.store.journals import read_whole
 
 LARGE = CausalContext(is_large=True)
@@ -118,7 +117,7 @@ class RolloutTests(SynchronousTestCase):
 
 
 class PropertyTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_patches_and_whole_states_give_the_same_journal(self):
         for seed in range(10):
             self.compare(memory(self), seed)

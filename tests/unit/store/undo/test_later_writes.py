@@ -73,7 +73,7 @@ class LaterKillTests(CommandTestCase):
         assert status == 1
         assert "bob@" in err
 
-    @pytest.mark.thorough
+    @pytest.mark.slow
     def test_each_kind_of_kill(self):
         for row in KILLS[1:]:
             self.check_refusals(*row)

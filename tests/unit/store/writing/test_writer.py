@@ -176,7 +176,7 @@ class WriterTests(WriterRig):
         self.writer.write(60)
         assert self.disk.commits == [[state(6, 60)]]
 
-    @pytest.mark.thorough
+    @pytest.mark.slow
     def test_too_many_writes_are_refused(self) -> None:
         self.writer.write(0)
         waiting = [self.writer.write(number) for number in range(WAITING_WRITES_MAX)]

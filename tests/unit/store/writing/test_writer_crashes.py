@@ -4,6 +4,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
+import pytest
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
@@ -23,7 +24,6 @@ from onevalue.store.writing.options import WriteOptions
 from onevalue.store.writing.writer import Writer
 from tests.support.fakes import FakeMembership, at_once
 from tests.support.replication.node import state
-from tests.support.skips import takes_long
 from tests.support.store.writes import write
 
 CRASHES = 40
@@ -75,7 +75,7 @@ class Host:
 
 
 class CrashTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_acknowledged_writes_survive(self) -> None:
         seen: set[tuple[str | None, int | None]] = set()
         for seed in range(RUNS):
@@ -135,7 +135,7 @@ def note(failure: Failure, values: list[int], value: int) -> None:
 
 
 class HistoryTests(SynchronousTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_the_history_has_all_acknowledged_writes_and_no_rejected_ones(self) -> None:
         ends = {"made": 0, "refused": 0}
         for seed in range(RUNS):

@@ -3,6 +3,7 @@
 import sqlite3
 from dataclasses import dataclass
 
+import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import (
     RuleBasedStateMachine,
@@ -23,7 +24,6 @@ from onevalue.store.journal.sqlite.database import InDoubtCommitError
 from onevalue.store.state import State
 from onevalue.store.store import Change, Condition, Source
 from onevalue.store.writing.options import WriteOptions
-from tests.support.skips import takes_long
 from tests.support.store.writer_rig import WriterRig
 from tests.support.strategies import LONG_PROPERTY
 
@@ -138,7 +138,7 @@ class WriterMachine(RuleBasedStateMachine):
         assert len(generations) == len(set(generations))
 
 
-@takes_long
+@pytest.mark.slow
 class WriterMachineTests(SynchronousTestCase):
     def test_random_write_sequences(self) -> None:
         run_state_machine_as_test(WriterMachine, settings=LONG_PROPERTY)

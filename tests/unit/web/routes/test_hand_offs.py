@@ -22,7 +22,6 @@ from onevalue.store.crdt.stamp_table import StampTable
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State, context_of
 from tests.support.simulation.served_cluster import ServedCluster
-from tests.support.skips import takes_long
 
 VALUE = {"checkout": True, "limit": 1}
 OFF = {"checkout": False}
@@ -279,13 +278,13 @@ class LargestStateTests(HandOffTestCase):
         received = self.cluster.parts(1).hand_offs.receive(parts.hand_offs.sign(state), self.cluster.clock.now)
         assert received.state.value == value
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_merge_of_three_forced_writes_at_the_size_limit(self):
         value = {side: [10] * (2 * ITEMS_MAX) for side in "abc"} | {"rest": ""}
         value["rest"] = "x" * (VALUE_SIZE_MAX - len(canonical(value)))
         self.assert_handed_off(value, {})
 
-    @takes_long
+    @pytest.mark.slow
     def test_a_document_in_which_each_key_has_its_own_stamp(self):
         value = {f"{number:x}": 0 for number in range(ITEMS_MAX)}
         stamps = {(key,): Stamp(1.6e9 + number, number + 1, "n9~a") for number, key in enumerate(value)}

@@ -3,6 +3,7 @@
 import json
 from typing import cast
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
@@ -34,7 +35,6 @@ from onevalue.web.server.factory import (
 from onevalue.web.server.request import DENSE_WAIT_MAX_S
 from onevalue.web.watch.watchers import ADDRESS_RESERVE_PERCENT
 from tests.support.fakes import TurnClock
-from tests.support.skips import takes_long
 from tests.support.store.journals import SlowJournal
 from tests.support.web.node import PausingWire, WebNode, Wire, logged_errors
 
@@ -453,7 +453,7 @@ class AnyBytesTests(SynchronousTestCase):
         + b" folded\r\n|Content-Type: multipart/form-data; boundary=x\r\n|Connection: close\r\n|\x00".split(b"|")
     )
 
-    @takes_long
+    @pytest.mark.slow
     @settings(max_examples=200, deadline=None)
     @given(st.lists(st.lists(st.one_of(pieces, st.binary(max_size=20)), max_size=12).map(b"".join), max_size=5))
     def test_any_bytes_leave_the_node_running_and_its_state_unchanged(self, packets: list[bytes]) -> None:

@@ -4,6 +4,7 @@ import re
 from typing import Any, ClassVar
 from unittest import mock
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from twisted.internet.address import IPv4Address, UNIXAddress
@@ -33,7 +34,6 @@ from onevalue.web.server.response_cache import (
 from tests.fuzz import fuzz_reads
 from tests.fuzz.fuzz_reads import BARE, GET, OTHERS, PUT, SET, VALUE
 from tests.support.fakes import FakeMembership, make_member
-from tests.support.skips import takes_long
 from tests.support.store.journals import SlowJournal
 from tests.support.web.node import PausingWire, Response, WebNode, Wire, logged_errors
 from tests.support.web.twins import Twins
@@ -420,7 +420,7 @@ class DifferentialTests(SynchronousTestCase):
         max_size=12,
     )
 
-    @takes_long
+    @pytest.mark.slow
     @settings(max_examples=150, deadline=None)
     @given(st.sampled_from([Wire, PausingWire]), steps)
     @example(PausingWire, [("send", number, b"GET /get HTTP/1.0\r\n\r\n") for number in (0, 1)])
@@ -473,7 +473,7 @@ class DifferentialTests(SynchronousTestCase):
             twins.send(twins.connect(), BARE[:-4] + line + tail + b"\r\n\r\n" + GET)
         twins.finish()
 
-    @takes_long
+    @pytest.mark.slow
     def test_the_fuzzer_seeds_hit_the_cache(self) -> None:
         """Otherwise the comparison would find nothing."""
         made: list[Twins] = []

@@ -1,10 +1,10 @@
 """The reactor's time is shared among HTTP connections, however many requests each of them sends at once."""
 
+import pytest
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.scheduling.scheduler import TURN_TIME_S
-from tests.support.skips import takes_long
 from tests.support.web.node import WebNode, Wire
 
 GET = b"GET /get HTTP/1.1\r\nHost: n1\r\n\r\n"
@@ -37,7 +37,7 @@ class TurnTests(SynchronousTestCase):
         wire.channel.dataReceived(data)
         return wire
 
-    @takes_long
+    @pytest.mark.slow
     def test_pipelined_requests_are_spread_over_several_turns(self) -> None:
         for requests, statuses in [([NONE], [404]), ([GET], [200]), ([NONE, GET, PUT], [404, 200, 200])]:
             count = 3000 // len(requests)

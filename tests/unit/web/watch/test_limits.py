@@ -2,6 +2,7 @@
 
 import socket
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
@@ -17,7 +18,6 @@ from onevalue.web.watch.event_stream import (
 )
 from onevalue.web.watch.watchers import WATCHERS_PERCENT_MAX
 from tests.support.fakes import TurnClock
-from tests.support.skips import takes_long
 from tests.support.web.node import (
     LAST_CHUNK,
     WATCH,
@@ -33,7 +33,7 @@ from tests.support.web.node import (
 
 
 class SlowTests(WatchTestCase):
-    @takes_long
+    @pytest.mark.slow
     def test_a_slow_client_costs_little_and_gets_the_latest(self) -> None:
         wire, quick = self.stall(), self.watch()
         for value in range(5000):

@@ -58,7 +58,7 @@ def many_flags():
     return {"ads": {f"f{number}": flag for number in range(BATCH_LENGTH_MAX)}, "shop": {"nav": flag, "pay": flag}}
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 class RowUpdateTests(SynchronousTestCase):
     def test_random_writes_and_expiries(self):
         self.patch(row_updates, "BATCH_LENGTH_MAX", 3)

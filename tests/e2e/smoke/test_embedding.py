@@ -8,16 +8,12 @@ import sys
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-import pytest
-
 from onevalue import Nodes
 from tests.lab.nodes import TWISTD
 from tests.lab.processes import Process, environment
 from tests.support.manual.blocks import ROOT
 from tests.support.waiting import until
 from tools.loopback import reserve_port
-
-pytestmark = pytest.mark.smoke
 
 BEFORE = """
 import gc, json, os, resource, signal, sys

@@ -1,0 +1,182 @@
+# The Makefile includes this file: its settings, its less common targets, and the installation of their tools.
+
+PYTHON ?= python3
+VENV := .venv
+BIN := $(VENV)/bin
+ARGS ?=
+WORKERS ?= 3
+SEEDS ?= 200
+
+PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal
+QUICK_DIRECTORIES := tests/unit tests/integration tests/e2e/smoke
+ALL_TEST_TOOLS := $(VENV)/installed-test $(VENV)/installed-workers $(VENV)/installed-lint
+TESTS = tests.quick
+UNIT_TOOLS = $(VENV)/installed-$(if $(filter-out tests.quick,$(TESTS)),test,test-quick)
+
+# Keep bytecode caching on: tests start hundreds of processes, and each would recompile all modules.
+unexport PYTHONDONTWRITEBYTECODE
+
+# Sets iterate in the same order in every run. `make release-check` tries other orders.
+test test-slow test-e2e unit: export PYTHONHASHSEED = 0
+
+# End-to-end tests often wait, but four of them keep two cores busy. More workers make nodes miss their deadlines.
+test-e2e test-extended test-all: WORKERS = 4
+
+.PHONY: shop docs reference promises clean help
+.PHONY: test-all test-slow test-coverage test-e2e test-extended test-alone test-tools test-coverage-tools
+.PHONY: simulate fuzz drills conformance faults rollouts deadlines soak
+.PHONY: bench figures picture pictures package provider deb packages lock release
+
+## Occasional
+
+shop: $(VENV)/installed-shop ## run examples/shop on three nodes with tokens: http://127.0.0.1:8000; needs npm
+	$(BIN)/python -m tools.shop
+
+docs: LINKED_CODE = $(shell grep -oE '(onevalue|tests|twisted)/[a-z0-9_/]+[.]py' README.md | sort -u) onevalue/node/assembly.py
+docs: $(VENV)/installed-docs ## the manual as a site with search, in build/site; fails on a broken link
+	rm -rf build/manual
+	mkdir -p build/manual
+	tar -c --exclude node_modules --exclude build *.md LICENSE docs deploy examples $(LINKED_CODE) | tar -x -C build/manual
+	$(BIN)/mkdocs build --strict
+
+reference: $(VENV)/installed-test ## regenerate the manual's tables of commands, options, routes, metrics and bounds
+	$(BIN)/python -m tools.reference
+
+promises: $(VENV)/installed-test ## record the current public interface as promised (docs/reference/guarantees.md)
+	RECORD=yes $(BIN)/python -m pytest tests/e2e/upgrades/test_promises.py
+
+clean: ## delete .venv, all builds, and the data of `make run` and `make demo`
+	rm -rf $(VENV) build *.egg-info client/build client/*.egg-info .mypy_cache .ruff_cache .pytest_cache _trial_temp* demo
+
+help: ## list the targets, the daily ones first
+	@awk -F ':.* ## ' '/^[a-z0-9-]+:.* ## / { printf "  %-14s %s\n", $$1, $$2 } /^## / { print "\n" substr($$0, 4) }' $(MAKEFILE_LIST)
+
+## Costly tests
+
+# Tests that need a missing program, such as a browser, are skipped.
+test-all: $(ALL_TEST_TOOLS) ## the tests of all tiers in some directories: ARGS=tests/e2e/web_ui
+	$(PYTEST) -m "not alone" $(ARGS)
+	$(MAKE) test-alone
+
+test-slow: test-coverage-tools ## the unit, integration and smoke tests with the marker `slow`
+	$(PYTEST) -o testpaths="$(QUICK_DIRECTORIES)" -m "slow and not extended" $(ARGS)
+
+test-coverage: ## `test` and `test-slow`; fails if they cover too little of the code
+	$(MAKE) test ARGS="--cov --cov-report= --cov-fail-under=0"
+	$(MAKE) test-slow ARGS="--cov --cov-append"
+
+test-e2e: $(ALL_TEST_TOOLS) ## the end-to-end tests and simulations of CI
+	$(PYTEST) -o testpaths="tests/e2e tests/simulation" --ignore tests/e2e/smoke -m "not extended" $(ARGS)
+
+test-extended: $(ALL_TEST_TOOLS) ## the tests with the marker `extended`, which CI omits
+	NEW_SEEDS=yes $(PYTEST) -m "extended and not alone" $(ARGS)
+	$(MAKE) test-alone
+
+# Status 5 means that ARGS selects no such test.
+test-alone: $(ALL_TEST_TOOLS)
+	$(BIN)/python -m pytest -m alone $(ARGS) || test $$? = 5
+
+simulate: $(VENV)/installed-test ## a campaign of SEEDS fresh seeds, then injected bugs that must be detected
+	$(BIN)/python -m tests.simulation --seeds $(SEEDS) $(ARGS)
+	$(BIN)/python -m tests.simulation.injected_bugs
+	$(BIN)/python -m tests.simulation.delivery --seeds $(SEEDS)
+	$(BIN)/python -m tests.simulation.strict --seeds $(SEEDS)
+	$(BIN)/python -m tests.simulation.tokens --seeds $(SEEDS)
+	$(BIN)/python -m tests.simulation.undo --seeds $(SEEDS)
+	$(BIN)/python -m tests.simulation.kills --seeds $(SEEDS)
+	$(BIN)/python -m tests.simulation.once --seeds $(SEEDS) --rounds 1
+
+fuzz: $(VENV)/installed-test $(VENV)/installed-fuzz ## fuzz the network parsers for a minute each; ARGS="--seconds 300 node"
+	$(BIN)/python -m tests.fuzz $(ARGS)
+
+drills: $(VENV)/installed ## failure drills (docs/internals/testing.md); ARGS="kill stop" or ARGS=all, without ARGS a list
+	$(BIN)/python -m tests.drills $(ARGS)
+
+conformance: $(VENV)/installed-test ## the conformance table of docs/internals/testing.md; needs root, nftables, haproxy, npm, go and mvn
+	$(BIN)/python -m tests.conformance $(ARGS)
+
+faults: $(VENV)/installed-test ## after each fault, a kill switch arrives or is reported; needs what conformance needs, and promtool
+	$(BIN)/python -m tests.faults $(ARGS)
+
+rollouts: $(VENV)/installed-test $(VENV)/installed-workers ## good and bad values, rolled out to real programs; needs what conformance needs, and jq
+	$(BIN)/python -m tests.rollouts $(ARGS)
+
+deadlines: $(VENV)/installed-test $(VENV)/installed-workers ## check the upper bounds on wall time; needs an idle machine
+	$(BIN)/python -m tools.bench.deadlines $(ARGS)
+
+soak: $(VENV)/installed ## a large cluster under writes and faults (docs/internals/testing.md); ARGS="--nodes 30 --minutes 30"; needs root and npm
+	$(BIN)/python -m tests.drills.soak $(ARGS)
+
+## Figures and pictures
+
+bench: $(VENV)/installed-test $(VENV)/installed-workers ## the tables of docs/reference/benchmarks.md; needs wrk
+	$(BIN)/python -m tools.bench $(ARGS)
+
+figures: $(VENV)/installed-plot ## the experiments of docs/internals/testing.md; ARGS="spread detect" for some of them; takes an hour
+	$(BIN)/python -m tools.simulation_figures $(ARGS)
+
+picture: $(VENV)/installed-test ## the animation in README.md, from real nodes; needs chromium and chromium-driver
+	$(BIN)/python tools/pictures.py film
+
+pictures: $(VENV)/installed-test ## the web UI in each state, from real nodes; ARGS="healthy large" for some of them
+	$(BIN)/python tools/pictures.py $(ARGS)
+
+## Packages and releases
+
+package: $(VENV)/installed-lint ## build and install the Python and npm packages, and upgrade an earlier release; ARGS=--all tries more installers
+	$(BIN)/python tools/check_package.py $(ARGS)
+	$(BIN)/python tools/check_client.py $(ARGS)
+	$(BIN)/python tools/check_provider.py $(ARGS)
+	$(BIN)/python tools/check_upgrade.py
+
+provider: $(VENV)/installed ## build the npm package for Node.js, build/onevalue-provider-VERSION.tgz; needs npm
+	$(BIN)/python tools/build_provider.py
+
+deb: $(VENV)/installed-lint ## build the package for this Debian or Ubuntu, build/onevalue_VERSION_ARCHITECTURE.deb
+	$(BIN)/python tools/build_debian.py
+
+packages: $(VENV)/installed-lint ## build and test the package on Debian 12 and 13, the image and compose.yaml; needs root, debootstrap, systemd-container, buildah, haproxy, Compose
+	$(BIN)/python tools/check_platforms.py
+	$(BIN)/python tools/check_debian.py
+	$(BIN)/python tools/check_image.py
+
+# The tools' lock omits OneValue's own libraries, so that tests can run with their newest and their lowest versions.
+lock: $(VENV)/installed ## update the locked versions: the libraries of the Debian package and the image, and all tools
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check uv
+	$(BIN)/uv pip compile setup.py --quiet --upgrade --generate-hashes --no-header --python-version 3.11 \
+		--python-platform linux --output-file deploy/requirements.lock
+	$(BIN)/uv pip compile setup.py --quiet --upgrade --all-extras --no-header --no-annotate --python-version 3.11 \
+		--universal $$(sed -nE 's/^([a-z0-9-]+)==.*/--no-emit-package \1/p' deploy/requirements.lock) \
+		--output-file tools/constraints.lock
+	cd tools/javascript && npm update --package-lock-only --omit-lockfile-registry-resolved --no-audit --no-fund
+	cd examples/shop && npm update --package-lock-only --ignore-scripts --no-audit --no-fund
+	cd client/node && npm update --package-lock-only --ignore-scripts --no-audit --no-fund
+
+release: $(VENV)/installed-release ## build the files of a release in build/release; needs Debian 12
+	$(BIN)/python tools/build_release.py
+
+# Installation
+
+test-tools: $(VENV)/installed-test-quick
+
+test-coverage-tools: test-tools $(VENV)/installed-plot
+
+$(BIN)/pip:
+	@echo "Installing OneValue and its packages into $(VENV): once, about half a minute."
+	$(PYTHON) -m venv $(VENV)
+
+$(VENV)/installed: setup.py | $(BIN)/pip
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable .
+	touch $@
+
+# Most modules of the tools are never imported, and Python compiles the others on first use.
+$(VENV)/installed-%: setup.py tools/constraints.lock | $(BIN)/pip
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --constraint tools/constraints.lock --editable '.[$*]'
+	touch $(VENV)/installed $@
+
+$(VENV)/javascript/installed: $(addprefix tools/javascript/,package.json package-lock.json eslint.config.mjs) | $(VENV)/installed
+	@command -v npm >/dev/null || { echo "The JavaScript linters need Node.js and npm: apt install npm" >&2; exit 1; }
+	mkdir -p $(@D)
+	cp $^ $(@D)
+	cd $(@D) && npm ci --loglevel=error --ignore-scripts --no-audit --no-fund
+	touch $@
