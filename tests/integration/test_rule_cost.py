@@ -168,6 +168,7 @@ class RuleCostTests(SynchronousTestCase):
         documents = [exported.flagd_json() for exported in largest_accepted().values()]
         assert max(times_in_node_s(documents)) < RULE_TIME_MAX_S
 
+    @pytest.mark.extended
     def test_all_rules_of_a_team_together_are_bounded_in_nodejs(self):
         growing = {"reduce": [[1] * 100, {"cat": [ACCUMULATOR, "a" * 500]}, ""]}
         many_loops = {"or": [{"some": [{"var": "list"}, {"!": {"var": ""}}]}] * 150}
@@ -177,6 +178,7 @@ class RuleCostTests(SynchronousTestCase):
             documents.append(export({"ads": team, "shop": True, "$evaluators": {"rule": rule}}).flagd_json())
         assert max(times_in_node_s(documents)) < DOCUMENT_TIME_MAX_S
 
+    @pytest.mark.extended
     def test_a_rule_beyond_the_bound_would_abort_nodejs(self):
         document = {"flags": {"ads": {**ON, "state": "DISABLED", "targeting": DOUBLING}}}
         assert b"out of memory" in run_in_node([canonical(document)]).stderr

@@ -126,6 +126,7 @@ def script_facts(node, executable):
     return facts_by_name(node, "script")
 
 
+@pytest.mark.extended
 def test_a_script_reports_types_defaults_and_attributes(script_facts):
     attributes = {"attribute:targetingKey", "attribute:plan", "attribute:*"}
     assert script_facts["shop.checkout"] == {"type:boolean", "default:true", *attributes}

@@ -47,16 +47,7 @@ SKIPPING_EXIT_HANDLERS = {"gevent", "uvicorn", "celery", "multiprocessing-fork"}
 
 ENTRIES = ("watch", "observer", "aio", "provider", "provider-waiting")  # see tests/data/workers/shop.py
 
-IN_CI = {
-    ("gunicorn-preload", "provider"),
-    ("gunicorn-gevent-preload", "observer"),
-    ("gunicorn-gevent-preload-patched", "watch"),
-    ("uvicorn", "aio"),
-    ("uwsgi", "provider-waiting"),
-    ("uwsgi-debian", "watch"),
-    ("celery", "provider-waiting"),
-    ("multiprocessing-fork", "observer"),
-}
+IN_CI = {("gunicorn-gevent-preload", "observer"), ("uvicorn", "aio"), ("multiprocessing-fork", "observer")}
 
 PROGRAM = "shop"
 RECONNECTED_WITHIN_S = 10.0

@@ -83,6 +83,7 @@ async def has_everywhere(node, document):
     await eventually(check, SEEN_WITHIN_S, f"{node.name} has the document")
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_company_survives_a_rollout_a_partition_a_new_member_and_a_restore(sandbox, network):
     document = company()

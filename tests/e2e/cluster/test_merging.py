@@ -194,6 +194,7 @@ async def test_a_partitioned_rollback_says_what_it_knows_and_beats_the_promotion
     await fleet.hold(new)
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_keys_merge_at_any_depth_and_a_new_host_joins_by_key(sandbox: Sandbox, network: Network) -> None:
     """web-3 boots without a network and takes three writes. Later it is partitioned, and writes a nested key."""

@@ -51,6 +51,7 @@ async def lists(member: Node | SerfAgent, name: str, address: str) -> None:
     await eventually(check, FOLLOWED_WITHIN_S, f"{member.name} lists {name} at {address}")
 
 
+@pytest.mark.extended
 @pytest.mark.interop
 @pytest_twisted.ensureDeferred
 async def test_all_members_follow_a_host_that_gets_another_address(sandbox: Sandbox, network: Network) -> None:

@@ -1,5 +1,6 @@
 """A node that has stalled declares no member failed because of the pause."""
 
+import pytest
 import pytest_twisted
 
 from tests.lab.sandbox import Node, Sandbox
@@ -21,6 +22,7 @@ async def suspects(node: Node, name: str) -> bool:
     return bool((await node.members())[name]["suspect"])
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_stalled_node_declares_no_member_failed(sandbox: Sandbox) -> None:
     """The member refuted a suspicion during a stall that outlasted the suspicion timeout."""

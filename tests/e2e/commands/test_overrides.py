@@ -84,6 +84,7 @@ async def remaining_s(node: Node, skew_s: float = 0.0) -> dict[str, float]:
     return {each["path"]: each["until"] - skew_s - time.time() for each in overrides}
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(clock_skip_reason() is not None, reason=str(clock_skip_reason()))
 @pytest_twisted.ensureDeferred
 async def test_a_host_whose_clock_is_two_hours_ahead(sandbox: Sandbox) -> None:
@@ -107,6 +108,7 @@ async def test_a_host_whose_clock_is_two_hours_ahead(sandbox: Sandbox) -> None:
     await eventually(is_named, 60.0, "n1 names the host with the wrong clock")
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(clock_skip_reason() is not None, reason=str(clock_skip_reason()))
 @pytest_twisted.ensureDeferred
 async def test_a_ttl_survives_an_upgrade_and_a_restart(sandbox: Sandbox) -> None:

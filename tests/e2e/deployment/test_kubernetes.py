@@ -5,6 +5,7 @@ import shutil
 import sys
 from pathlib import Path
 
+import pytest
 import pytest_twisted
 
 from onevalue.node.options.config import OPTIONS
@@ -88,6 +89,7 @@ async def create_secret(sandbox):
     return sandbox.directory / "onevalue-admin.token"
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_daemon_set_pods_find_each_other_and_keep_the_value(sandbox):
     if os.geteuid() != 0 or shutil.which("unshare") is None:
@@ -197,6 +199,7 @@ class StatefulSet:
         assert self.program.output.splitlines() == self.steps
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_stateful_set_forms_and_survives_an_update_and_a_lost_volume(sandbox, network):
     """The Service sends the program to pod 0 even before that is ready, which is the worst case."""

@@ -99,6 +99,7 @@ async def test_a_command_never_runs_twice(sandbox: Sandbox, network: Network) ->
         assert set(statuses) <= {FAILED if lost else STATUS, *(each.status for each in killed)}, (number, results)
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_task_is_run_again_only_on_request(sandbox: Sandbox) -> None:
     join = [free_address() for _ in range(3)]

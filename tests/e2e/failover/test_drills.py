@@ -61,6 +61,7 @@ def test_a_node_whose_disk_turned_readonly_keeps_what_it_had_acknowledged() -> N
     assert broken_by("readonly") == []
 
 
+@pytest.mark.extended
 def test_a_jump_of_the_wall_clock_changes_only_the_time_of_writes() -> None:
     assert broken_by("clock") == []
 
@@ -80,6 +81,7 @@ def test_status_names_the_program_that_a_power_loss_keeps_from_a_kill_switch() -
     assert broken_by("power") == []
 
 
+@pytest.mark.extended
 def test_acknowledged_writes_survive_a_power_cut_of_all_nodes() -> None:
     assert broken_by("blackout") == []
 
@@ -96,10 +98,12 @@ def test_the_power_cut_exposes_a_journal_that_does_not_sync(tmp_path: Path, monk
     assert any("which is not on its disk" in fault for fault in broken_by("blackout"))
 
 
+@pytest.mark.extended
 def test_a_node_whose_data_directory_was_removed_acknowledges_nothing() -> None:
     assert broken_by("folder") == []
 
 
+@pytest.mark.extended
 def test_programs_keep_running_while_a_destroyed_cluster_is_restored() -> None:
     assert broken_by("restore") == []
 
@@ -109,6 +113,7 @@ def test_a_staged_value_that_crashes_its_readers_stays_on_the_canary() -> None:
     assert broken_by("canary") == []
 
 
+@pytest.mark.extended
 def test_the_audit_files_have_every_acknowledged_write_despite_rotations_and_kills() -> None:
     assert broken_by("audit") == []
 

@@ -153,7 +153,8 @@ def settings(directory, *, tls):
     return authority.pair("flagd", host).endpoint(host, FLAGD_PORT_DEFAULT), environ
 
 
-@pytest.mark.parametrize("tls", [False, pytest.param(True, marks=pytest.mark.extended)])
+@pytest.mark.extended
+@pytest.mark.parametrize("tls", [False, True])
 @pytest_twisted.ensureDeferred
 async def test_running_programs_never_get_a_wrong_flag_value(sandbox, tls):
     """The programs know one address, at which different members listen in turn, as behind a load balancer."""

@@ -44,10 +44,11 @@ def test_the_description_is_valid_openapi() -> None:
     schemathesis.openapi.from_dict(description).validate()
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 @pytest.mark.parametrize(
     ("phases", "requests_min"),
-    [("examples,fuzzing", 100), pytest.param("examples,coverage,fuzzing", 400, marks=pytest.mark.extended)],
+    [("examples,fuzzing", 100), ("examples,coverage,fuzzing", 400)],
 )
 async def test_node_responses_match_the_openapi_description(sandbox: Sandbox, phases: str, requests_min: int) -> None:
     node = await sandbox.node("n1", options=["--cluster-size", "1"]).start()
@@ -56,6 +57,7 @@ async def test_node_responses_match_the_openapi_description(sandbox: Sandbox, ph
     assert await node.get() == "43"
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_task_responses_match_the_openapi_description(sandbox: Sandbox) -> None:
     first, *_ = await sandbox.cluster(3, options=["--task-voters", "n1,n2,n3"])
@@ -71,6 +73,7 @@ async def test_task_responses_match_the_openapi_description(sandbox: Sandbox) ->
     assert "began" in (await first.call("GET", "/v1/tasks")).text
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_key_responses_match_the_openapi_description(sandbox: Sandbox) -> None:
     """The node needs a key, or no key operation would succeed."""

@@ -141,6 +141,7 @@ async def shown_after_one_poll(browser, tab, since_s):
     return polls()[1]["shown"]
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_every_visitor_gets_a_kill_switch_within_one_poll(sandbox, stack):
     if not (CHROMIUM and CHROMEDRIVER and NGINX and shutil.which("haproxy")):

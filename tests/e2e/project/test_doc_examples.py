@@ -36,7 +36,11 @@ APART = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
 TIME_MAX_S = 600
 
 
-@pytest.mark.parametrize("page", FOLLOWED)
+def with_cost(page):
+    return pytest.param(page, marks=pytest.mark.extended if page == "examples/go/README.md" else ())
+
+
+@pytest.mark.parametrize("page", list(map(with_cost, FOLLOWED)))
 def test_documented_commands_produce_the_documented_output(page: str, tmp_path: Path) -> None:
     skip_if_missing(why_not())
     missing = [each for each in NEEDED.get(page, ()) if shutil.which(each, path=PATH) is None]

@@ -46,6 +46,7 @@ async def all_tagged(node: Node, names: Sequence[str]) -> None:
     await eventually(check, 20, f"{node.name} sees {names}")
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_write_spreads_through_agents_without_anti_entropy(sandbox: Sandbox) -> None:
     nodes = await three(sandbox, *NO_ANTI_ENTROPY)
@@ -63,6 +64,7 @@ async def test_a_write_spreads_through_agents_without_anti_entropy(sandbox: Sand
     assert [json.loads(each)["value"] for each in json.loads(text)["Responses"].values()] == [102] * 3
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_node_survives_a_restart_of_its_agent(sandbox: Sandbox) -> None:
     """The node keeps serving and replicating meanwhile, and makes the agent rejoin without an operator."""
@@ -95,6 +97,7 @@ async def test_a_node_survives_a_restart_of_its_agent(sandbox: Sandbox) -> None:
     assert "\nonevalue_agent_connected 1.0\n" in metrics
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_node_that_starts_without_its_agent_contacts_the_members_of_its_last_run(sandbox: Sandbox) -> None:
     nodes = await three(sandbox)
@@ -112,6 +115,7 @@ async def test_a_node_that_starts_without_its_agent_contacts_the_members_of_its_
     await at_once(*(all_tagged(node, ["a1", "a2", "a3"]) for node in nodes))
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_stalled_agent_counts_as_unavailable_until_it_resumes(sandbox: Sandbox) -> None:
     node = await beside(sandbox, "a1")
@@ -152,6 +156,7 @@ async def test_a_cluster_of_both_engines_holds_one_value(sandbox: Sandbox) -> No
     assert confirmed.status == 200, confirmed.text
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_node_switches_to_the_embedded_engine_and_back(sandbox: Sandbox) -> None:
     nodes = await three(sandbox)

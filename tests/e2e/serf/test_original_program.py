@@ -86,6 +86,7 @@ async def test_writes_cross_both_ways(sandbox: Sandbox, original: Callable[[str]
     assert {method for method, *_ in notifications} == {"POST"}
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_original_program_is_sent_nothing_while_the_value_is_not_an_integer(
     sandbox: Sandbox, original: Callable[[str], Original]
@@ -105,6 +106,7 @@ async def test_an_original_program_is_sent_nothing_while_the_value_is_not_an_int
     await all_hold(101, 3, nodes, (only,))
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_tie_that_our_nodes_win_is_resolved_by_raising_the_generation(
     sandbox: Sandbox, original: Callable[[str], Original]

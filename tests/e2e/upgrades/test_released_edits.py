@@ -101,6 +101,7 @@ async def same_status(sandbox, nodes, command, *, has_terminal=False):
     return status
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_script_of_0_7_gets_the_same_documents_and_statuses(sandbox):
     nodes = await start_beside(sandbox, "0.7")

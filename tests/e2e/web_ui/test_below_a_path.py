@@ -54,6 +54,7 @@ async def proxied(sandbox: Sandbox, node: Node, more_locations: str = "") -> Asy
         await nginx.kill()
 
 
+@pytest.mark.extended
 @pytest.mark.without("value-dir")  # with a scalar value, the page would report a stale directory
 @pytest_twisted.ensureDeferred
 async def test_the_page_works_below_a_path(sandbox: Sandbox, browser: Browser) -> None:

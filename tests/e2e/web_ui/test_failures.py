@@ -240,6 +240,7 @@ async def test_a_host_that_returns_with_another_key_is_listed_first(sandbox: San
     assert browser.script(NAMES) == ["n2", "n1"]
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_unhealthy_host_is_listed_first_with_its_reason(sandbox: Sandbox, browser: Browser) -> None:
     missing = free_address()

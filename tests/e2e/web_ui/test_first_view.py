@@ -17,6 +17,7 @@ VISIBLE_CONTROLS = """
 """
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_details_appear_on_request_and_hosts_when_one_fails(sandbox, browser):
     (node, other), page = await shop(sandbox, 2), Switchboard(browser)
@@ -131,6 +132,7 @@ async def test_an_idle_node_with_a_failed_disk_points_to_another(sandbox, browse
     await page.shows("#seen", other.name, 20)
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_node_without_a_majority_says_so_and_keeps_its_switches(sandbox, browser):
     (node, other), page = await shop(sandbox, 2), Switchboard(browser)

@@ -72,6 +72,7 @@ async def checked_shop(sandbox):
     return node
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_confirmations_show_notes_apart_from_warnings(sandbox, browser, page):
     node = await checked_shop(sandbox)
@@ -96,6 +97,7 @@ async def test_confirmations_show_notes_apart_from_warnings(sandbox, browser, pa
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_edit_and_an_undo_show_notes_and_do_not_count_as_a_program(sandbox, browser, page):
     node = await checked_shop(sandbox)
@@ -129,6 +131,7 @@ async def test_a_note_that_changes_neither_delays_nor_fails_a_write(sandbox, bro
     await page.shows("#flag-state", "team")
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_key_shows_its_notes_and_suggests_the_attributes_that_programs_pass(sandbox, browser, page):
     node = await checked_shop(sandbox)
@@ -156,7 +159,7 @@ async def test_a_key_shows_its_notes_and_suggests_the_attributes_that_programs_p
     assert page.each("#change-fields option[label*=programs]", "value") == ["tier"]
 
 
-@pytest.mark.parametrize("is_phone", [False, True])
+@pytest.mark.parametrize("is_phone", [pytest.param(False, marks=pytest.mark.extended), True])
 @pytest_twisted.ensureDeferred
 async def test_the_list_shows_last_checks_and_creates_an_unknown_name(sandbox, browser, page, is_phone):
     node = await checked_shop(sandbox)

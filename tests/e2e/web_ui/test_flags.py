@@ -1,5 +1,6 @@
 """A flag's own view in Chromium."""
 
+import pytest
 import pytest_twisted
 from selenium.webdriver.common.keys import Keys
 
@@ -15,6 +16,7 @@ NAV = {"enabled": True, "enabled_for": {"percent": 25, "users": {"acme": True, "
 CANCEL = "document.getElementById('change-cancel').click()"
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_audience_is_edited_and_evaluated_without_json(sandbox, browser):
     node, page = await secured(sandbox, f"write {ADMIN} ann\n"), Switchboard(browser)
@@ -68,6 +70,7 @@ WRITE_BEFORE_EACH_PATCH = """
 """A colleague's writes, each of which arrives between the user's click and the page's request."""
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_colleague_neither_resets_a_form_nor_loses_an_edit(sandbox, browser):
     [node], page = await shop(sandbox), Switchboard(browser)
@@ -97,6 +100,7 @@ async def test_a_colleague_neither_resets_a_form_nor_loses_an_edit(sandbox, brow
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_plain_switch_gets_trials_that_end_one_by_one(sandbox, browser):
     [node], page = await shop(sandbox), Switchboard(browser)
@@ -205,6 +209,7 @@ async def test_a_pasted_column_is_shown_and_written_as_separate_names(sandbox, b
     assert set(value["shop"]["nav"]["disabled_for"]["users"]) == {"1001", "1002", "Acme, Inc."}
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_variants_are_edited_and_a_change_says_who_moves(sandbox, browser):
     [node], page = await shop(sandbox), Switchboard(browser)

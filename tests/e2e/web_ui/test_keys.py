@@ -66,6 +66,7 @@ async def test_a_switch_counts_the_hosts_and_can_be_undone(sandbox: Sandbox, bro
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_each_kind_of_key_can_be_changed(sandbox: Sandbox, browser: Browser) -> None:
     [node], page = await shop(sandbox), Switchboard(browser)
@@ -166,6 +167,7 @@ async def test_other_writers_do_not_get_in_the_way(sandbox: Sandbox, browser: Br
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_overrides_and_rollouts_are_badges(sandbox: Sandbox, browser: Browser) -> None:
     [node], page = await shop(sandbox), Switchboard(browser)
@@ -201,6 +203,7 @@ async def test_overrides_and_rollouts_are_badges(sandbox: Sandbox, browser: Brow
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_every_view_has_a_url(sandbox: Sandbox, browser: Browser) -> None:
     [node], page = await shop(sandbox), Switchboard(browser)
@@ -277,6 +280,7 @@ async def test_the_page_recovers_from_failed_requests(sandbox: Sandbox, browser:
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_no_pasted_reason_blocks_a_switch(sandbox: Sandbox, browser: Browser) -> None:
     [node], page = await shop(sandbox, 1), Switchboard(browser)

@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 import pytest_twisted
 from selenium.webdriver.common.keys import Keys
 
@@ -12,6 +13,7 @@ from tests.support.browser.chromium import JSON_VIEW, Browser
 pytestmark = NEEDS_BROWSER
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> None:
     node = await sandbox.node("n1").start()

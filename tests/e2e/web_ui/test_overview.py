@@ -39,6 +39,7 @@ HOLD_REVIEW_TIMER = """
 """The page ignores Enter for 800 ms after it shows a diff. On a busy machine the test needs longer than that."""
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_page_shows_the_value_and_the_hosts(sandbox: Sandbox, browser: Browser) -> None:
     nodes = await sandbox.cluster(3, options=["--cluster-name", "shop", "--tag", "rack=b"])
@@ -69,6 +70,7 @@ async def test_the_page_shows_the_value_and_the_hosts(sandbox: Sandbox, browser:
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_failed_host_can_be_removed(sandbox: Sandbox, browser: Browser) -> None:
     """Ask for confirmation. Until then, the node expects the host even after a restart; afterwards only --join does."""
@@ -167,6 +169,7 @@ async def test_the_editor_merges_concurrent_changes(sandbox: Sandbox, browser: B
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_write_that_reverts_a_missed_write_says_so(sandbox: Sandbox, browser: Browser) -> None:
     one, two = await sandbox.cluster(2)
@@ -250,6 +253,7 @@ async def test_a_busy_button_keeps_the_focus(sandbox: Sandbox, browser: Browser)
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_large_value_folds_and_can_be_searched(sandbox: Sandbox, browser: Browser) -> None:
     node = await sandbox.node("n1").start()
@@ -280,6 +284,7 @@ async def test_a_large_value_folds_and_can_be_searched(sandbox: Sandbox, browser
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_unreachable_node_is_reported(sandbox: Sandbox, browser: Browser) -> None:
     node = await sandbox.node("n1").start()
@@ -335,9 +340,8 @@ async def test_hidden_tabs_release_their_connections(sandbox: Sandbox, browser: 
         browser.close_tabs()
 
 
-@pytest.mark.parametrize(
-    "layouts", [[(320, True)], pytest.param([(1280, False), (768, True), (320, False)], marks=pytest.mark.extended)]
-)
+@pytest.mark.extended
+@pytest.mark.parametrize("layouts", [[(320, True)], [(1280, False), (768, True), (320, False)]])
 @pytest_twisted.ensureDeferred
 async def test_the_json_view_is_accessible(sandbox: Sandbox, browser: Browser, layouts: list[tuple[int, bool]]) -> None:
     node = await sandbox.node("n1").start()
@@ -370,6 +374,7 @@ async def test_the_javascript_unit_tests_pass(sandbox: Sandbox, browser: Browser
     assert browser.driver.execute_async_script(LOGIC) == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_value_that_the_schema_refuses_can_be_forced(sandbox: Sandbox, browser: Browser) -> None:
     schema = sandbox.directory / "schema.json"

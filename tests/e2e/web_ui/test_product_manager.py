@@ -117,6 +117,7 @@ async def test_a_flag_is_promoted_without_its_trial_and_without_undoing_a_kill(s
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_phone_turns_a_flag_off_until_monday_morning(sandbox, browser_in_india):
     browser = browser_in_india

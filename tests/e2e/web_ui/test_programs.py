@@ -34,6 +34,7 @@ def watch(sandbox, node, name="program", **environ):
     return Process("program", command, {"ONEVALUE_URL": node.url, **environ}, sandbox.directory)
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_receipt_of_a_switch_ignores_later_writes(sandbox, browser):
     (node,), page = await shop(sandbox, 1), Switchboard(browser)
@@ -72,6 +73,7 @@ async def test_the_last_program_disconnects(sandbox, browser):
     await page.lacks("#hosts-card")
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_suspected_crash_loop_is_a_folded_warning(sandbox, browser):
     (node,), page = await shop(sandbox, 1), Switchboard(browser)
@@ -93,6 +95,7 @@ async def test_a_suspected_crash_loop_is_a_folded_warning(sandbox, browser):
         await program.kill()
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_programs_of_a_failed_member_are_listed(sandbox, browser):
     nodes, page = await shop(sandbox, 3), Switchboard(browser)
@@ -119,6 +122,7 @@ async def test_the_programs_of_a_failed_member_are_listed(sandbox, browser):
         await program.kill()
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_receipt_is_pending_before_it_is_overdue(sandbox, browser):
     nodes, page = await shop(sandbox, 2), Switchboard(browser)

@@ -26,6 +26,7 @@ async def stage(node: Node, *hosts: str) -> None:
     await node.call("PUT", "/v1/rollout?author=ann&message=INC-412", json={"on": hosts, "next": NEXT})
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_rollout_is_shown_and_rolled_back(sandbox: Sandbox, browser: Browser) -> None:
     node = await begin(sandbox, "n1")
@@ -116,6 +117,7 @@ async def test_a_host_where_a_program_failed_is_marked_with_the_reason(sandbox: 
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_other_writes_leave_a_rollout_with_an_id_running(sandbox: Sandbox, browser: Browser) -> None:
     node = await sandbox.node("n1").start()

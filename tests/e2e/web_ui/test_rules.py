@@ -112,7 +112,8 @@ async def check_program(flags):
     assert not flags.enabled("shop.export", plan="free")
 
 
-@pytest.mark.parametrize("screen", ["phone", pytest.param("desktop", marks=pytest.mark.extended)])
+@pytest.mark.extended
+@pytest.mark.parametrize("screen", ["phone", "desktop"])
 @pytest_twisted.ensureDeferred
 async def test_six_audiences_need_no_json(sandbox, browser, screen):
     unreleased = dict.fromkeys(("scanner", "admin", "teams", "export"), on_for(percent=0))

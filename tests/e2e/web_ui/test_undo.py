@@ -1,5 +1,6 @@
 """Undoing a change from the page's history, and with the shortcut."""
 
+import pytest
 import pytest_twisted
 from selenium.webdriver.common.keys import Keys
 
@@ -69,6 +70,7 @@ async def test_a_row_keeps_the_focus_and_explains_that_it_is_too_old(sandbox: Sa
     assert page.is_locked("#writing-go")
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_scoped_token_is_offered_only_its_own_changes(sandbox: Sandbox, browser: Browser) -> None:
     node = await secured(sandbox, f"write {ADMIN} ann\n")

@@ -118,9 +118,10 @@ async def test_names_descriptions_and_messages_stay_text(sandbox: Sandbox, brows
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "layouts",
-    [((1280, False), (390, True)), pytest.param(((1280, True), (390, False)), marks=pytest.mark.extended)],
+    [((1280, False), (390, True)), ((1280, True), (390, False))],
     ids=["light-desktop-dark-phone", "dark-desktop-light-phone"],
 )
 @pytest_twisted.ensureDeferred
