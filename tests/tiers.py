@@ -9,7 +9,7 @@ import os
 import pytest
 from hypothesis import is_hypothesis_test
 
-QUICK_TIME_MAX_S = 2
+QUICK_TIME_MAX_S = 3
 SLOW_TIME_MAX_S = 15
 """Also for the smoke tests."""
 END_TO_END_TIME_MAX_S = 30

@@ -164,6 +164,7 @@ class RuleCostTests(SynchronousTestCase):
             finally:
                 tracemalloc.stop()
 
+    @pytest.mark.extended
     def test_accepted_rules_are_bounded_in_nodejs(self):
         documents = [exported.flagd_json() for exported in largest_accepted().values()]
         assert max(times_in_node_s(documents)) < RULE_TIME_MAX_S

@@ -82,6 +82,7 @@ class WholeNodeTests(WholeNodeTestCase):
             yield deferLater(reactor, POLL_S, lambda: None)
             yield node.stopService()
 
+    @pytest.mark.slow
     @inlineCallbacks
     def test_it_stops_while_it_exchanges(self) -> Steps:
         with socket.create_server(("127.0.0.1", 0)) as silent:

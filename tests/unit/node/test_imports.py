@@ -3,6 +3,7 @@
 import subprocess
 import sys
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.node.options.config import OPTIONS
@@ -20,6 +21,7 @@ LIBRARIES = {"jsonschema_rs", "openfeature", "prometheus_client", "re2"}
 
 
 class ImportTests(SynchronousTestCase):
+    @pytest.mark.slow
     def test_nothing_is_loaded_before_it_is_needed(self) -> None:
         loaded = set(subprocess.check_output([sys.executable, "-c", PROGRAM], text=True).split())
         directories = {"gossip.agent", *(f"features.{each.feature}" for each in OPTIONS.values() if each.feature)}

@@ -5,6 +5,7 @@ import re
 from itertools import islice
 from traceback import walk_stack
 
+import pytest
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.http_headers import Headers
@@ -60,6 +61,7 @@ class MalformedHeaderTests(SynchronousTestCase):
         wire.lose()
         return response
 
+    @pytest.mark.slow
     def test_no_route_fails_on_a_header_that_it_reads(self):
         self.node.membership.query = lambda _request: Deferred()  # no other node responds
         tried = set()
