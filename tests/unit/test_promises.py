@@ -81,13 +81,12 @@ class RemovalTests(SynchronousTestCase):
         assert {"metric onevalue_ready", "metric onevalue_members label status"} <= self.gone(before, after)
 
     def test_a_removed_python_function_or_argument_is_detected(self) -> None:
-        page = "`onevalue.Nodes(urls).set(43)`"
-        before = {*promises.python(page)}
+        before = {*promises.python()}
         with patch.object(Nodes, "set", Nodes.get), patch.object(functions, "set", functions.get):
-            gone = self.gone(before, {*promises.python(page)})
+            gone = self.gone(before, {*promises.python()})
         assert {"python onevalue.Nodes.set takes message = None", "python onevalue.set takes 1: value"} <= gone
         with patch.object(Nodes, "set", None):
-            assert "python onevalue.Nodes.set" in self.gone(before, {*promises.python("")})
+            assert "python onevalue.Nodes.set" in self.gone(before, {*promises.python()})
 
     def test_a_moved_column_is_detected(self) -> None:
         before = {*promises.prints("members", "NAME  ADDRESS  STATUS\nn1  10.0.0.1  alive\n")}
@@ -110,7 +109,7 @@ class CompletenessTests(SynchronousTestCase):
 
     def test_a_new_method_of_a_client_is_detected_even_if_undocumented(self) -> None:
         with patch.object(Nodes, "undo", Nodes.get, create=True):
-            assert "python onevalue.Nodes.undo" in {*promises.python("")}
+            assert "python onevalue.Nodes.undo" in {*promises.python()}
 
 
 class DifferenceTests(SynchronousTestCase):

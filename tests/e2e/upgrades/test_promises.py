@@ -14,8 +14,6 @@ from tests.support.waiting import eventually
 TABLES = ("members", "history", "keys list", "query onevalue --ack", "set 7", "get")
 """Commands whose output in a pipe has columns."""
 
-PYTHON_PAGES = [promises.ROOT / "docs" / name for name in ("guides/python-client.md", "guides/twisted.md")]
-
 
 @pytest_twisted.ensureDeferred
 async def test_all_promised_interfaces_exist_and_new_ones_are_recorded(sandbox: Sandbox) -> None:
@@ -30,7 +28,7 @@ async def test_all_promised_interfaces_exist_and_new_ones_are_recorded(sandbox: 
         *promises.protocols(),
         *promises.flag_forms(),
         *promises.embedding(),
-        *promises.python("".join(page.read_text(encoding="utf-8") for page in PYTHON_PAGES)),
+        *promises.python(),
         *promises.metrics(full_node().get("/metrics").body.decode()),
     }
     for each in (node, voter):

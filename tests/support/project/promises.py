@@ -57,7 +57,13 @@ INTERNAL_METHODS = {
     "TwistedWatch": {"changed"},
     "Watched": {"reading"},
 }
-"""By class, the public methods and properties that the manual does not offer. All others are promised."""
+"""By class, the public methods and properties that are not for users. All others are promised."""
+
+PUBLIC_ATTRIBUTES = {"__aiter__", "__iter__", "generation", "ready", "staleness_s", "state", "tag", "trouble", "value"}
+"""The attributes and special methods that are promised on each exported class that has them."""
+
+PUBLIC_CONSTRUCTORS = {"Client", "FixedFlags", "Nodes", "Provider"}
+"""The exported classes that programs instantiate themselves."""
 
 HEAD = "# What programs rely on: docs/reference/guarantees.md. `make promises` adds new lines. None may go.\n"
 
@@ -277,8 +283,8 @@ def _reads(method: str, document: Mapping[str, Any]) -> str:
 # Python ---------------------------------------------------------------------------------------------------------------
 
 
-def python(page: str) -> Iterator[str]:
-    """Yield the importable names with their parameters, the methods of classes, and their documented attributes."""
+def python() -> Iterator[str]:
+    """Yield the importable names with their parameters, the methods of classes, and their public attributes."""
     loaded_later = re.findall(r"import (\w+) as \1$", inspect.getsource(onevalue), re.MULTILINE)
     errors = [name for name in client.__all__ if name.endswith("Error")]
     functions = import_module("onevalue.aio").__all__
@@ -288,7 +294,7 @@ def python(page: str) -> Iterator[str]:
         "onevalue.client": client.__all__,
         "onevalue.errors": errors,
         "onevalue.openfeature": ("Provider",),
-        "onevalue.common.errors": errors,  # the page has named the file
+        "onevalue.common.errors": errors,  # programs have been told to import them from here
     }
     for module, names in modules.items():
         for name in names:
@@ -298,7 +304,7 @@ def python(page: str) -> Iterator[str]:
                 continue
             yield f"python {module}.{name}"
             if inspect.isclass(found):
-                yield from _members(f"python {module}.{name}", found, page)
+                yield from _members(f"python {module}.{name}", found)
             elif callable(found):
                 yield from _parameters(f"python {module}.{name}", found)
 
@@ -329,15 +335,14 @@ def _member(name: str, kind: type, member: str) -> Iterator[str]:
         yield from _parameters(f"{name}.{member}", found)
 
 
-def _members(name: str, kind: type, page: str) -> Iterator[str]:
+def _members(name: str, kind: type) -> Iterator[str]:
     yield from (f"{name} is a {base.__name__}" for base in kind.__mro__[1:] if base.__module__.startswith("onevalue"))
-    if f"{kind.__name__}(" in page:
+    if kind.__name__ in PUBLIC_CONSTRUCTORS:
         yield from _parameters(name, kind)
     # A class does not know the attributes that its `__init__` sets, nor the fields of a dataclass.
     attributes = re.findall(r"^ {4}(?: {4}self\.)?(\w+)(?::| =) ", inspect.getsource(kind), re.MULTILINE)
-    shown = {*re.findall(r"\.(\w+)", page), "__iter__", "__aiter__"}
-    documented = shown & {*dir(kind), *attributes}
-    for member in documented | _methods(kind):
+    public = PUBLIC_ATTRIBUTES & {*dir(kind), *attributes}
+    for member in public | _methods(kind):
         yield from _member(name, kind, member)
 
 
