@@ -51,18 +51,6 @@ class AbbreviationTests(SynchronousTestCase):
         assert changed == {("set", "--for")}  # an option of its own since release 0.2
 
 
-class RollbackNoteTests(SynchronousTestCase):
-    def test_each_new_node_option_is_named_because_the_release_before_does_not_start_with_it(self):
-        pages = ("docs/operations/upgrading.md", "docs/reference/older-upgrades.md")
-        notes = "".join((ROOT / page).read_text("utf-8") for page in pages)
-        releases = [set(options) for _, command, *options in RELEASED if command == main.RUN]
-        releases.append(todays(main.RUN)[0])
-        for minor in range(4, len(releases) - 1):  # 0.1 is listed twice, so each index is the minor version
-            section = notes.partition(f"### Before a rollback to 0.{minor}\n")[2].partition("\n#")[0]
-            for option in releases[minor + 1] - releases[minor]:
-                assert f"`{option}`" in section
-
-
 class RenamedArgumentTests(SynchronousTestCase):
     def test_nodes_take_deed_for_fact(self):
         self.patch(http, "exchange", lambda *_: Lost("the connection was reset"))

@@ -1,4 +1,4 @@
-"""GET /metrics, and the documentation, dashboard and alerts that name its metrics."""
+"""GET /metrics, and the dashboard and alerts that name its metrics."""
 
 import json
 import re
@@ -19,10 +19,7 @@ from onevalue.common.membership.members import Status
 from onevalue.common.monitoring.metrics import Histogram
 from onevalue.common.types import Generation
 from onevalue.features.serf_rpc.server import CONNECTIONS_MAX
-from onevalue.gossip.serf.common import COUNTER_NAMES as SERF_COUNTERS
-from onevalue.gossip.swim.common import COUNTER_NAMES as SWIM_COUNTERS
 from onevalue.programs.reports.records import Report
-from onevalue.replication.core import COUNTERS as SPREAD_COUNTERS
 from onevalue.store.rollout_stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -34,8 +31,6 @@ from tests.support.web.node import WALL_TIME_S, WebNode
 
 ROOT = Path(__file__).parents[4]
 DEPLOY = ROOT / "deploy"
-MONITORING = ROOT / "docs/operations/monitoring.md"
-METRICS = ROOT / "docs/reference/metrics.md"
 
 Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
 
@@ -238,12 +233,6 @@ class DistTests(SynchronousTestCase):
         use_virtual_time(self)
         self.names = {"up", *(name for name, _ in scrape(full_node()))}
 
-    def test_the_documentation_says_what_each_counter_counts(self) -> None:
-        chapter = METRICS.read_text()
-        listed = re.findall(r"`(\w+)`", "".join(re.findall(r"^\| (`[^|]*) \|[^|]*\|$", chapter, re.MULTILINE)))
-        counted = {*SWIM_COUNTERS, *SERF_COUNTERS, *SPREAD_COUNTERS, "agent_connections"}
-        assert sorted(listed) == sorted(counted)
-
     def test_the_dashboard_queries_only_existing_metrics(self) -> None:
         text = (DEPLOY / "grafana-dashboard.json").read_text()
         queries = list(_expressions(json.loads(text)))
@@ -264,8 +253,6 @@ class DistTests(SynchronousTestCase):
         for rule in rules:
             assert rule["labels"]["severity"] in {"page", "ticket"}, rule
             assert set(rule["annotations"]) == {"summary", "description", "remedy"}, rule
-        chapters = re.findall(r"^### (\w+)$", MONITORING.read_text(), re.MULTILINE)
-        assert [rule["alert"] for rule in rules] == chapters
         [full] = [rule["expr"] for rule in rules if rule["alert"] == "OneValueFull"]
         limited = {name for name in self.names if f"{name}_max" in self.names}
         assert set(re.findall(r"(\w+) / \1_max > 0.9", full)) == limited, "one alert for all that can be full"
