@@ -1,1 +1,1 @@
-"""Prometheus metrics (docs/operations/monitoring.md)."""
+"""Prometheus metrics (docs/operations/prometheus.md)."""

@@ -124,10 +124,17 @@ def _value(context: Context, changed: State) -> Iterator[Metric]:
 
 
 def _writes(context: Context, arrivals: Arrivals) -> Iterator[Metric]:
-    yield _counters("onevalue_writes", "Writes at this node, by result.", "result", context.writer.results)
+    meaning = (
+        "Writes at this node, by result: acknowledged, conflict (412), forbidden (403), schema (422), not_ready,"
+        " not_durable (503), in_doubt (504) or exhausted (409)."
+    )
+    yield _counters("onevalue_writes", meaning, "result", context.writer.results)
     merges = {source.value: count for source, count in arrivals.merges.items() if source is not Source.SET}
     yield _counters("onevalue_merges", "States accepted from other nodes, by source.", "source", merges)
-    meaning = "Time from a write at another node to its arrival here, by the wall clocks of the two hosts."
+    meaning = (
+        "Time from a write at another node to its arrival here, by the wall clocks of the two hosts."
+        " Excludes the states that this node receives as it joins."
+    )
     yield _histogram("onevalue_spread_seconds", meaning, arrivals.delays)
 
 
@@ -236,12 +243,13 @@ def _journal(context: Context) -> Iterator[Metric]:
 def _reactor(lag: LagFigures) -> Iterator[Metric]:
     yield _histogram("onevalue_reactor_lag_seconds", "Event loop lag, sampled twice a second.", lag.lags)
     yield _gauge("onevalue_reactor_lag_max_seconds", "Maximum lag in the last minute.", lag.lag_max_s)
-    yield CounterMetricFamily("onevalue_reactor_stalls", "Event loop stalls.", lag.stalls)
+    yield CounterMetricFamily("onevalue_reactor_stalls", "Event loop stalls of 0.25 s or more.", lag.stalls)
 
 
 def _http(traffic: Traffic, served: Served) -> Iterator[Metric]:
     labels = ["method", "route", "code"]
-    responses = CounterMetricFamily("onevalue_http_requests", "Responses, excluding cache hits.", labels=labels)
+    meaning = "Responses, excluding cache hits. The route is none if the request was refused before routing."
+    responses = CounterMetricFamily("onevalue_http_requests", meaning, labels=labels)
     yield _rows(responses, (([method, route, str(code)], count) for method, route, code, count in served.rows()))
     for name, count, meaning in (
         ("requests_remembered", traffic.requests_remembered, "Reads served from the response cache."),

@@ -1,4 +1,4 @@
-"""Prometheus discovers the nodes through `GET /v1/targets`, configured as in docs/operations/monitoring.md."""
+"""Prometheus discovers the nodes through `GET /v1/targets`, configured as in docs/operations/prometheus.md."""
 
 import json
 import subprocess
@@ -20,7 +20,7 @@ async def test_prometheus_finds_all_nodes_by_one_of_them(sandbox: Sandbox) -> No
     one, two = await sandbox.cluster(2)
     [example] = [
         block
-        for block in (ROOT / "docs/operations/monitoring.md").read_text().split("```")
+        for block in (ROOT / "docs/operations/prometheus.md").read_text().split("```")
         if block.startswith("yaml\n") and "http_sd_configs" in block
     ]
     file = sandbox.directory / "prometheus.yml"
