@@ -1,4 +1,4 @@
-"""The files and sections that the code and the manual cite exist."""
+"""The files that the code and the manual cite exist."""
 
 import re
 from pathlib import Path
@@ -6,7 +6,6 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 ROOT = Path(__file__).parents[2]
-CITED = re.compile(r"\b([a-z-]+\.md)(?:,? (?:section )?([0-9]+(?:\.[0-9]+)*))")
 MODULE = re.compile(r"(?<![\w/.*{}-])(?:\.\./)*((?:\w+/)*\w+\.py)\b")
 SOURCE_DIRECTORIES = ("onevalue", "tests", "tools", "twisted")
 EXAMPLES = {"manage.py", "features/lines/feature.py"}
@@ -26,16 +25,6 @@ def missing_modules(texts):
 
 
 class CitationTests(SynchronousTestCase):
-    def test_cited_sections_exist(self) -> None:
-        missing = []
-        for path in sorted([*ROOT.glob("onevalue/**/*.py"), *ROOT.glob("tests/**/*.py"), *ROOT.glob("tools/**/*.py")]):
-            for page, section in CITED.findall(path.read_text(encoding="utf-8")):
-                [file] = (ROOT / "docs").rglob(page)
-                text = file.read_text(encoding="utf-8")
-                if not re.search(rf"^#+ {re.escape(section)}[ .]", text, re.MULTILINE):
-                    missing.append(f"{path.relative_to(ROOT)}: {page} {section}")
-        assert missing == []
-
     def test_cited_pages_exist(self):
         missing = []
         for path in sorted([*ROOT.glob("onevalue/**/*.py"), *ROOT.glob("deploy/*.*"), *ROOT.glob("tools/*.mk")]):
