@@ -48,6 +48,7 @@ class Operation:
 
     Attributes:
         name: the operationId. A route without one is left out of the OpenAPI description.
+        description: what the author of a client must know beyond the summary, parameters and schemas, in Markdown.
         success: the response for status 200.
         failures: the error statuses besides those that the method, path and parameters imply.
         parameters: the query parameters and headers, each by its name in `components.PARAMETERS` or in full. With
@@ -63,6 +64,7 @@ class Operation:
     name: str = ""
     summary: str = ""
     _: KW_ONLY
+    description: str = ""
     success: Part | None = None
     failures: Sequence[int] = ()
     parameters: Sequence[str | Part] = ()

@@ -10,6 +10,7 @@ from onevalue.web.openapi.builders import (
     TEXT,
     Description,
     Part,
+    described,
     listed,
     number,
     record,
@@ -19,6 +20,28 @@ from onevalue.web.openapi.builders import (
 from onevalue.web.openapi.components import PARAMETERS
 
 _TIME = number(0, TIME_MAX_S, "number")
+
+_EVENTS = """\
+- `set`: the key was changed, created or removed, also by an undo.
+- `unchanged`: the write named the key without changing it. It still wins against an earlier concurrent write.
+- `override`, `extend`, `permanent`, `expire`: an override began, was renewed, was made permanent, or expired.
+- `stage`, `promote`, `rollback`: a rollout gave the value to `hosts`, gave it to all nodes, or withdrew it.
+- `dismiss`: the conflicts at or below the key were dismissed.
+- `action`: a token was created or revoked. Only administrators see these entries.
+- `unknown`: a write in a strict cluster whose previous value is not known.
+- `lost`: a node of a strict cluster could not log some writes. In the audit file, it also marks pruned entries."""
+
+_REASONS = """\
+Why the response may lack that node's writes:
+
+- `down`, `unreachable`: it has failed, or did not respond. Its entries return with it.
+- `left`, `gone`: it is no longer in the cluster. Its log is in its data directory.
+- `missing`: its log lacks some of its writes, because it lost its disk or was restored from a backup.
+- `no_journal`: it runs with --no-journal, and was restarted.
+- `no_key`: it requires a read token, but the cluster has no key, so it cannot tell nodes from other clients.
+- `pruned`: it has reached its retention limit.
+
+`gone`, `missing` and `no_journal` are reported only for writers that the responding node remembers."""
 
 _PARAMETERS = {
     "path": ({**TEXT, "pattern": r"^(\.|$)"}, "only this key and those below it: .flags.checkout"),
@@ -63,7 +86,7 @@ def _entry() -> Part:
             "id": TEXT,
             "time": SECONDS,
             "key": {**TEXT, "description": "a path, or the subject of an action"},
-            "event": words(event.value for event in Event),
+            "event": described(words(event.value for event in Event), _EVENTS),
             "author": TEXT,
             "host": TEXT,
             "message": TEXT,
@@ -81,4 +104,5 @@ def _entry() -> Part:
 
 def _gap() -> Part:
     until = {**SECONDS_OR_NULL, "description": "the time of the last write that may be missing, if known"}
-    return record({"host": TEXT, "reason": words(reason.value for reason in Reason), "until": until, "text": TEXT})
+    reasons = described(words(reason.value for reason in Reason), _REASONS)
+    return record({"host": TEXT, "reason": reasons, "until": until, "text": TEXT})

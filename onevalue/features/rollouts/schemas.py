@@ -28,7 +28,7 @@ def description() -> Description:
                 {"on": hosts, "next": OBJECT},
                 {
                     "id": rollout_id,
-                    "old": {**OBJECT, "description": "the value that `next` is based on; needs `id`"},
+                    "old": {**OBJECT, "description": "what `next` is based on; needs `id`. Default: the document"},
                     "canaries": canaries,
                 },
             ),

@@ -32,6 +32,10 @@ def words(found: Iterable[str]) -> Part:
     return {"type": "string", "enum": list(found)}
 
 
+def described(schema: Part, text: str) -> Part:
+    return {**schema, "description": text}
+
+
 def listed(items: Part, **more: object) -> Part:
     return {"type": "array", "items": items, **more}
 

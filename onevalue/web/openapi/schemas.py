@@ -26,6 +26,7 @@ from onevalue.web.openapi.builders import (
     Description,
     Part,
     both,
+    described,
     fields,
     listed,
     mapped,
@@ -53,6 +54,15 @@ HEALTH: Part = record(
     },
     description="overall health",
 )
+_SOURCES = (
+    "where the state came from. set: a client of this node; event: gossip; notify: a sync that another node"
+    " started; anti-entropy: a sync that this node started; vote: the voters of a strict cluster; join: the"
+    " initial sync; copy: a copied data directory"
+)
+_GENERATION = (
+    "the number of writes that led to the state. Concurrent writes can have the same generation, so a higher"
+    " generation does not prove that a state has a particular write"
+)
 
 
 def schemas(value_size_max: int, features: Sequence[Description]) -> Part:
@@ -65,7 +75,7 @@ def schemas(value_size_max: int, features: Sequence[Description]) -> Part:
 def naming() -> Part:
     """Return the schema properties of a state's metadata."""
     return {
-        "generation": GENERATION,
+        "generation": described(GENERATION, _GENERATION),
         "origin": {**TEXT, "maxLength": ORIGIN_LENGTH_MAX, "description": "the node where it was written"},
         "time": {"type": "number", "description": "when it was written there, seconds since 1970"},
     }
@@ -162,6 +172,7 @@ def _value(value_size_max: int) -> Part:
         "Value": {
             "description": f"Any JSON value, at most {value_size_max} bytes of JSON when it is written here and"
             f" {VALUE_DEPTH_MAX} deep; integers have 64 bits, other numbers 64 bits of floating point."
+            " Duplicate keys and NaN are rejected. JavaScript rounds integers beyond 2^53, so write those as strings."
         },
         "BareState": record(state, credit()),
         "State": record({**state, "tag": ref("Tag")}, credit()),
@@ -179,7 +190,9 @@ def _value(value_size_max: int) -> Part:
             {
                 "write_id": {**TEXT, "description": "opaque; pass it as `after_write` to read this write at any node"},
                 "acks": ref("Acks"),
-                "superseded_by": ref("State"),
+                "superseded_by": described(
+                    ref("State"), "the winner, if part of the write has already lost to another"
+                ),
                 "timers": ref("TimerChanges"),
                 "warnings": listed(TEXT, description="problems that clients would have with the value"),
                 "notes": listed(TEXT, description="what only some setups would have a problem with"),
@@ -223,7 +236,7 @@ def _value(value_size_max: int) -> Part:
                 "history": listed(
                     both(
                         ref("State"),
-                        {"source": words(source.value for source in Source)},
+                        {"source": described(words(source.value for source in Source), _SOURCES)},
                         {
                             "changes": listed(
                                 record({"path": TEXT, **_change()}),
@@ -255,7 +268,9 @@ def _errors() -> Part:
             "reason": {**TEXT, "description": "for status 422: `detail` without the advice to force the write"},
             "excerpt": {**TEXT, "description": "for invalid JSON: the line, with a caret under the error"},
             "write_id": {**TEXT, "description": "with `written`: the id of that write, for `after_write`"},
-            **dict.fromkeys(("current", "written", "winner"), ref("State")),
+            "current": described(ref("State"), "this node's state, if it does not satisfy the request"),
+            "written": described(ref("State"), "with 409 or 504: the write was made, and produced this state"),
+            "winner": described(ref("State"), "with 409: the state of the concurrent write that has won"),
             "parts": {
                 **OBJECT,
                 "description": "with /v1/undo: the previous values of the keys that no later write changed",
@@ -362,7 +377,12 @@ def _bodies() -> Part:
         "names": listed(TEXT, description="the path of a key; all keys if empty"),
         "program": {**NAME, "description": "clear the alarms about the programs with this name instead"},
     }
-    last_run = {"etag": {"type": "string", "pattern": "^([0-9a-f]{16})?$"}, "failure": TEXT}
+    etag = {"type": "string", "pattern": "^([0-9a-f]{16})?$"}
+    last_run = {
+        "etag": described(etag, "the ETag of the document of a watcher's last run, without quotes; empty before that"),
+        "failure": described(TEXT, "why that run failed"),
+    }
+    kept = described(TEXT, "names the keys in which the program has newer writes than the state with that tag")
     progress = fields({"id": NAME, "program": NAME, "state": words(STATES)}, last_run)
     payload: Part = {"payload": TEXT, "payload_base64": BASE64}
     both_payloads = record({"payload": TEXT, "payload_base64": TEXT})
@@ -379,7 +399,7 @@ def _bodies() -> Part:
     }
     event_name: Part = {**NAME, "not": {"const": EVENT_NAME}, "description": f"{EVENT_NAME} is reserved"}
     return {
-        "Heartbeat": {"anyOf": [progress, fields({"id": NAME, "tag": NAME}, {**last_run, "kept": TEXT})]},
+        "Heartbeat": {"anyOf": [progress, fields({"id": NAME, "tag": NAME}, {**last_run, "kept": kept})]},
         "Query": {**fields({"name": NAME}, question), "not": both_payloads},
         "Patch": {**OBJECT, "description": "RFC 7396: the keys to change; null removes one"},
         "Event": {**fields({"name": event_name}, {**payload, "coalesce": FLAG}), "not": both_payloads},
@@ -395,7 +415,7 @@ def _between_nodes() -> Part:
     """Return the schemas of `/notify`, through which nodes exchange states."""
     held: Part = {
         "anyOf": [
-            record({"state": both(ref("BareState"), {}, {"past": OBJECT})}),
+            record({"state": both(ref("BareState"), {}, {"context": OBJECT})}),
             record({"tag": TAG}, {"digest": {**TEXT, "description": "a hash of the causal context"}}),
         ],
         "description": f"the tag alone if the value has more than {STATE_SENT_SIZE_MAX} bytes",
@@ -472,7 +492,7 @@ def hosts() -> Part:
         "health": HEALTH,
         "not_ready": {"type": ["string", "null"], "description": "why this node refuses writes"},
         "exposure": listed(TEXT, description="warnings about unprotected interfaces"),
-        "expected": {**COUNT, "description": "the expected number of nodes"},
+        "expected": described(COUNT, "nodes that are up, down for under a day, or in --join; at least --cluster-size"),
         "asked": {**COUNT, "description": "nodes that are up; in a fleet of more than 100 only some of them"},
         "have": {**COUNT, "description": "those of them that are in sync with this node, or ahead of it"},
         "programs": _program_count(),
@@ -482,9 +502,22 @@ def hosts() -> Part:
 
 
 def _program_count() -> Part:
-    counts = ("connected", "have", "overdue", "disconnected", "missing", "missing_have")
     lacking = record({**dict.fromkeys(("name", "address", "member", "why", "host"), TEXT), "pid": COUNT})
     sizes = dict.fromkeys(("replicas", "programs", "have"), COUNT)
     application = record({"name": TEXT, "selector": {"type": ["string", "null"]}, **sizes})
-    lists = {"incomplete": listed(TEXT), "applications": listed(application), "lacking": listed(lacking)}
-    return record({**dict.fromkeys(counts, COUNT), **lists, "text": TEXT})
+    return record(
+        {
+            "connected": described(COUNT, "programs with an open stream"),
+            "have": described(COUNT, "connected programs that have the value"),
+            "overdue": described(COUNT, "connected programs that are 5 s behind"),
+            "disconnected": described(
+                COUNT, "programs that closed their streams in the last 5 minutes, unless replaced"
+            ),
+            "missing": described(COUNT, "programs that have lost their streams"),
+            "missing_have": described(COUNT, "missing programs that have the value"),
+            "incomplete": listed(TEXT, description="the reasons why programs may be uncounted"),
+            "applications": listed(application, description="up to 100"),
+            "lacking": listed(lacking, description="up to 100; one without a name stands for a node's local programs"),
+            "text": described(TEXT, "the summary that `onevalue status` prints; empty if no program is known"),
+        }
+    )

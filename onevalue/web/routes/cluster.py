@@ -139,6 +139,11 @@ class ClusterRoutes:
         Level.ADMIN,
         "changeKeys",
         "Install, use or remove a key on all members; only for clients on this host",
+        description=(
+            "After 409 or 504 the change is partly applied, so repeat it. `remove` gets 409 while a node has"
+            " failed or is absent, unless `force` is true. A fingerprint is the first 16 hex digits of the SHA-256"
+            " of `onevalue key` followed by the key."
+        ),
         success=_KEYS,
         failures=(404, 503),
         body="Key",

@@ -37,6 +37,11 @@ class ConflictRoutes:
         Level.SCOPED_WRITE,
         "dismissConflicts",
         "Dismiss the conflicts of a key, all conflicts, or the alarms about a program, on every node",
+        description=(
+            "If `lost` and `possibly_lost` are both empty, nothing was written. For a `program`, the response"
+            " lists the nodes that cleared an alarm (`cleared`), whose alarm is outside the token's scope"
+            " (`refused`), and that did not respond (`unconfirmed`)."
+        ),
         success=response("what was dismissed", ref("Dismissed")),
         failures=(409, 503, 504),
         parameters=CREDIT,

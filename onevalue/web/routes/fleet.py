@@ -71,6 +71,11 @@ class FleetRoutes:
         Level.READ,
         "tellFleet",
         "Poll all nodes, and report the fleet's health",
+        description=(
+            "The node responds when all nodes are in sync, or after `within` seconds. All programs have the value"
+            " if, in `programs`, `have` equals `connected`, `missing_have` equals `missing`, and `incomplete` is"
+            " empty."
+        ),
         success=response("the nodes, unhealthy ones first", ref("Fleet")),
         parameters=("within", "programs"),
     )
@@ -86,6 +91,9 @@ class FleetRoutes:
         Level.READ,
         "listTargets",
         "List the nodes as targets for Prometheus (http_sd_configs)",
+        description=(
+            "Nodes that have left are omitted. Each tag of a node becomes a label, such as `__meta_onevalue_tag_role`."
+        ),
         success=response("the nodes, also failed ones", ref("Targets")),
     )
     async def targets(self, request: IRequest) -> bytes:

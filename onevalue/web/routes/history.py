@@ -54,6 +54,10 @@ class HistoryRoutes:
         Level.READ,
         "readHistory",
         "List the states that this node has accepted, newest first",
+        description=(
+            "Each node has its own history, which has gaps. But every acknowledged write is in the history of the"
+            " node that accepted it, and rejected writes never appear."
+        ),
         success=response("the newest states", ref("History")),
         failures=(503,),
         parameters=("limit", "max_generation", "patches"),

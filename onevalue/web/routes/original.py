@@ -77,6 +77,7 @@ class OriginalRoutes:
         Level.SCOPED_WRITE,
         "setValue",
         "Write an integer; the response echoes it once it is on disk",
+        description="**This replaces the whole document** with the integer.",
         path="/set/{newVal}",
         success=text_response("the value that was written"),
         failures=(403, 404, 409, 413, 422, 503, 504),
@@ -93,6 +94,9 @@ class OriginalRoutes:
         Level.OPEN,
         "pushValue",
         "Push a state, as the original Go program does",
+        description=(
+            "**A state with a higher generation replaces the whole document.** A cluster with a key responds with 403."
+        ),
         path="/notify/{curVal}/{curGeneration}",
         success=response("this node's state, and whether the push changed it", ref("Pushed")),
         failures=(403, 404),

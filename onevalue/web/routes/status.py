@@ -43,6 +43,11 @@ class ProbeRoutes:
         Level.OPEN,
         "checkReadiness",
         "Check that this node is ready; the response mentions disk problems",
+        description=(
+            "A node with a full disk still serves reads, so it is ready unless you ask for `writable`. Let a load"
+            " balancer drop `majority` and `writable` while no node meets them, or the last surviving node gets no"
+            " traffic."
+        ),
         success=text_response("ready"),
         parameters=("majority", "writable"),
         others={503: text_response("catching up, stopping, or a requirement is not met")},

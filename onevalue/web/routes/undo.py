@@ -68,6 +68,11 @@ class UndoRoutes:
         Level.SCOPED_WRITE,
         "undo",
         "Undo a write, and recreate the TTLs that it ended. Send the tag of the preview's `current` in If-Match",
+        description=(
+            "To let other keys change since the preview, send `tag` and omit If-Match. The response is 409 if the"
+            " state before the write is unknown, or if a later write changed the same key or turned the same flag"
+            " off. In its `parts`, null can mean a null value or a missing key; look the key up in `before`."
+        ),
         success=response("the state that was written", ref("WrittenState")),
         failures=(404, 409, 412, 503, 504),
         parameters=("If-Match", "ack", "timeout", *CREDIT),

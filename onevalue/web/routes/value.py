@@ -83,6 +83,16 @@ class ValueRoutes:
         Level.READ,
         "readValue",
         "Read the state: the document, its generation, where and when it was written",
+        description=(
+            "During a rollout, the document has the reserved key `$rollout`. /v1/value.json has the document that"
+            " this node's programs should use.\n\n"
+            "With `wait`, the node responds when the state satisfies If-None-Match, `after_write` and"
+            " `min_generation`. A stopping node ends the wait with 304 or 503.\n\n"
+            "`after_write` is meant for a read soon after the write. It gets 504 once 512 newer node processes"
+            " have written, or after a strict cluster's voters have changed. Discard the ids of a strict cluster"
+            " that was rebuilt. An id covers no later writes, so a client that moves between nodes can still see"
+            " those disappear and return."
+        ),
         success=response("the state", ref("HeldState")),
         failures=(409, 503, 504),
         parameters=("If-Match", "If-None-Match", "wait", "after_write", "min_generation", "max_stale", "consistent"),
@@ -186,6 +196,11 @@ class ValueRoutes:
         Level.SCOPED_WRITE,
         "writeValue",
         "Write the document; responds once it is on disk on this node, or on as many as `ack` requires",
+        description=(
+            "**This replaces the whole document**, and so removes every key that the body lacks. Only the keys"
+            " that differ count as written, so a concurrent change of another key survives. The node strips"
+            " `$rollout` from a document that is written back. A JSON Patch (RFC 6902) is stored, not applied."
+        ),
         success=response("the state that was written", ref("WrittenState")),
         failures=(409, 412, 422, 503, 504),
         parameters=("If-Match", "If-None-Match", "ack", "timeout", "force", "for", *CREDIT),
@@ -200,6 +215,10 @@ class ValueRoutes:
         Level.SCOPED_WRITE,
         "patchValue",
         "Change keys with a JSON Merge Patch (RFC 7396); null removes a key",
+        description=(
+            "Every key that the patch names counts as written, even if its value stays the same. The response is"
+            " 409 if the body or the stored document is not an object."
+        ),
         success=response("the state that was written", ref("WrittenState")),
         failures=(409, 412, 422, 503, 504),
         parameters=("If-Match", "If-None-Match", "if_key", "ack", "timeout", "force", "for", *CREDIT),
@@ -229,6 +248,11 @@ class ValueRoutes:
         Level.READ,
         "dryRunPatch",
         "Validate a PATCH of /v1/value, and write nothing",
+        description=(
+            "The response is the error that the write would get, or else its result. The ETag is the tag of the"
+            " state against which the write was validated. With a write token, the node also checks the token's"
+            " scope."
+        ),
         success=_DRY_RUN,
         failures=(409, 412, 422),
         parameters=("If-Match", "If-None-Match", "force", "for", *CREDIT),
@@ -276,6 +300,11 @@ class BareValueRoutes:
         Level.READ,
         "readBareValue",
         "Read the bare value, or one key. The ETag depends only on the content, not on the generation",
+        description=(
+            "During a rollout, this is the document that this node's programs should use. The route never waits."
+            " It refuses `after_write`, and ignores `wait`, `min_generation` and `consistent`, so read /v1/value"
+            " if you need those."
+        ),
         success=response("the value", ref("Value")),
         failures=(404,),
         parameters=("pointer", "If-Match", "If-None-Match"),

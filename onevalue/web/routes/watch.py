@@ -3,10 +3,38 @@
 from klein import Klein
 from twisted.internet.defer import Deferred
 
-from onevalue.web.openapi.builders import OBJECT, SECONDS, TEXT, both, ref, response
+from onevalue.web.openapi.builders import FLAG, OBJECT, SECONDS, TEXT, both, described, listed, record, ref, response
 from onevalue.web.router import Level, operation
 from onevalue.web.server.request import LimitedRequest
-from onevalue.web.watch.watchers import Watchers
+from onevalue.web.watch.watchers import HEARTBEAT_INTERVAL_S, Watchers
+
+_FOUNDED = (
+    "the time of the cluster's first write or restore. Generations restart when a cluster is rebuilt, so accept a"
+    " lower generation if it comes with a later `founded`"
+)
+_PLACE = (
+    "with OneValue-Place, before the first state. The program is a canary, and reads `$rollout.next`, if"
+    " `$rollout.canaries` has one of its `replica_ids`. A remote program is also a canary if that list has `*`, or"
+    " `@` followed by its `member`. A local program is also a canary if its `member` is in `$rollout.on`. Without"
+    " `canaries` or without `replica_ids`, only `on` counts"
+)
+_EVENTS = {
+    "message": both(ref("NodeState"), {}, {"founded": described(SECONDS, _FOUNDED)}),
+    "rebuilt": described(OBJECT, "a strict cluster has neither the state in OneValue-Held nor a later one"),
+    "receipts": described(TEXT, "with OneValue-Program, before any state: the `id` for /v1/heartbeat, unquoted"),
+    "probe": described(OBJECT, "with OneValue-Program: post the last receipt again"),
+    "place": record({"member": TEXT, "replica_ids": listed(TEXT), "is_remote": FLAG}, description=_PLACE),
+}
+_PROGRAM_HEADERS = (
+    "OneValue-Program",
+    "OneValue-Process",
+    "OneValue-Hostname",
+    "OneValue-Pid",
+    "OneValue-Entry-Point",
+    "OneValue-Select",
+    "OneValue-Host",
+    "OneValue-Place",
+)
 
 
 class WatchRoutes:
@@ -20,13 +48,23 @@ class WatchRoutes:
         Level.READ,
         "watchValue",
         "Watch the document: the state, then each change, as server-sent events",
+        description=(
+            "The stream begins with the current state, unless Last-Event-ID is its tag. A slow client skips"
+            " states, and there is no replay. `x-events` describes each kind of event. Programs should add"
+            " `local=true`, because a rollout otherwise appears as the key `$rollout`.\n\n"
+            f"The node sends a comment every {HEARTBEAT_INTERVAL_S:g} s. If nothing arrives for longer, the node"
+            " may be frozen, so connect to another node.\n\n"
+            "A node that is stopping or full responds with 503, as does a starting node to `local=true`. But a"
+            " client that accepts `text/event-stream` gets status 200 and an empty stream instead, because"
+            " EventSource gives up after any error. So reconnect whenever a stream ends. After a proxy's 502, even"
+            " a web page must reconnect by itself.\n\n"
+            "The values of the headers that describe a program are percent-encoded."
+        ),
         success=response(
-            "events: `id` is the tag, `data` the state",
-            {**TEXT, "x-events": {"message": both(ref("NodeState"), {}, {"founded": SECONDS}), "rebuilt": OBJECT}},
-            "text/event-stream",
+            "events: `id` is the tag, `data` the state", {**TEXT, "x-events": _EVENTS}, "text/event-stream"
         ),
         failures=(503,),
-        parameters=("Last-Event-ID", "OneValue-Held", "files", "local"),
+        parameters=("Last-Event-ID", "OneValue-Held", "files", "local", *_PROGRAM_HEADERS),
     )
     def watch(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
         return self._watchers.watch(request)

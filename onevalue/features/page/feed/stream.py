@@ -317,6 +317,10 @@ class LiveRoutes:
         Level.READ,
         "watchNode",
         "Watch the document, the nodes and their history, as the web UI does",
+        description=(
+            "The stream sends `access` and `node` once, and the other events whenever they change. Its comments"
+            " and refusals are those of /v1/watch."
+        ),
         success=response(
             "events: `event` is a kind, `data` its newest object, which replaces the one before",
             {**TEXT, "x-events": _EVENTS},

@@ -85,6 +85,13 @@ class DocumentTests(SynchronousTestCase):
         assert len(names) == len(dict.fromkeys(names))
         assert [each["operationId"] for _, _, each in operations() if not each["summary"]] == []
 
+    def test_each_operation_names_the_token_that_it_needs(self) -> None:
+        tokens = {each["operationId"]: each["x-token"] for _, _, each in operations()}
+        assert tokens["checkHealth"] == "none"
+        assert tokens["readValue"] == "read"
+        assert tokens["patchValue"] == "write"
+        assert tokens["forceLeave"] == "administrator"
+
     def test_parameters_of_paths_are_described(self) -> None:
         for _, path, each in operations():
             named = [found["name"] for found in each.get("parameters", []) if found["in"] == "path"]
