@@ -2,6 +2,8 @@
 
 The facts only grow, and each step is atomic. So a check takes no lock, and any report can replace a lost one.
 No user, value, result or count is kept.
+
+A counter would need a lock, which makes the evaluation of a switch more than twice as slow.
 """
 
 from collections.abc import Mapping

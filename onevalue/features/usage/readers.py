@@ -1,4 +1,9 @@
-"""Record the readers whose checks may be unreported, so that a missing check is never taken for proof."""
+"""Record the readers whose checks may be unreported, so that a missing check is never taken for proof.
+
+A client declares in the header `OneValue-Usage` whether its process reports. Otherwise one upgraded replica would vouch
+for all programs of its name. A process cannot know that it will end by `os._exit`, so a short stream without a last
+report at this node marks its application as partial.
+"""
 
 from collections.abc import Callable, Collection
 from operator import attrgetter

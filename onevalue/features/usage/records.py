@@ -2,6 +2,10 @@
 
 Records merge by maximum, so any node takes any report, in any order, and a report can only add.
 Times are whole seconds of this process's monotonic clock. Messages and the file carry ages, so no wall clock counts.
+
+Time alone cannot tell a running process from one that a deployment has just replaced. So each fact also has the latest
+time at which a process that reported it has connected. If the application's oldest open stream began later, only ended
+processes had the fact.
 """
 
 from collections.abc import Container, Mapping

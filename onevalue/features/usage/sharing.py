@@ -2,6 +2,8 @@
 
 A request also says which revision its sender has. So a node announces new facts by pulling, and the other pulls back.
 While all tables are empty, nodes exchange nothing.
+
+Each node responds from its own table, because querying all nodes for each note would wait for a frozen node.
 """
 
 import json

@@ -1,4 +1,9 @@
-"""The comparisons of a rule, such as `seats: {at_least: 50}`. Each operator of an attribute is one condition."""
+"""The comparisons of a rule, such as `seats: {at_least: 50}`. Each operator of an attribute is one condition.
+
+To add a comparison, subclass `Comparison`, and list it in `_KINDS`. Its `matches` and its `tests` must select the same
+users. Add it to tests/support/flags/rule_cases.py, whose cases compare all evaluators, and any new form of a flag to
+examples.py beside that. A release that does not know a comparison treats the rule as invalid, so the rule fails closed.
+"""
 
 import re
 from abc import abstractmethod

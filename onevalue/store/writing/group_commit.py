@@ -11,6 +11,9 @@ previous write produces, and form the next batch. These invariants hold:
 - If a commit fails, each of its writes learns whether it certainly had no effect (NotDurableError), or may have had
   one (InDoubtError). Only the first kind is safe to repeat at another node.
 - Authors take turns, so one team's bulk writes cannot hold back another team's kill switch.
+
+A state from another node is saved only after the running commit has finished. Otherwise a node that crashed could
+restart with the received state, which lacks that commit's writes.
 """
 
 from collections import deque

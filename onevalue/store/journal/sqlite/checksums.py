@@ -2,6 +2,10 @@
 
 The checksum is the object's first field, so it costs no further page. An earlier release can read such an object. What
 that release writes has no checksum, and counts as unchecked. If a flip hits the field's name, the rest is still intact.
+
+The causal context, the stamps, the countdown, the vote and each token record have a checksum. These have none: the
+authors and overrides in the history, the audit trail, the peers, the Lamport clocks, and the author, time and message
+of a strict cluster's state.
 """
 
 import re
