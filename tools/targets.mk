@@ -92,7 +92,7 @@ fuzz: $(VENV)/installed-test $(VENV)/installed-fuzz ## fuzz the network parsers 
 drills: $(VENV)/installed ## failure drills (docs/internals/testing.md); ARGS="kill stop" or ARGS=all, without ARGS a list
 	$(BIN)/python -m tests.drills $(ARGS)
 
-conformance: $(VENV)/installed-test ## the conformance table of docs/internals/testing.md; needs root, nftables, haproxy, npm, go and mvn
+conformance: $(VENV)/installed-test ## the same scenarios for all clients (docs/internals/testing.md); needs root, nftables, haproxy, npm, go and mvn
 	$(BIN)/python -m tests.conformance $(ARGS)
 
 faults: $(VENV)/installed-test ## after each fault, a kill switch arrives or is reported; needs what conformance needs, and promtool
@@ -112,7 +112,7 @@ soak: $(VENV)/installed ## a large cluster under writes and faults (docs/interna
 bench: $(VENV)/installed-test $(VENV)/installed-workers ## the tables of docs/reference/benchmarks.md; needs wrk
 	$(BIN)/python -m tools.bench $(ARGS)
 
-figures: $(VENV)/installed-plot ## the experiments of docs/internals/testing.md; ARGS="spread detect" for some of them; takes an hour
+figures: $(VENV)/installed-plot ## simulated experiments, in build/simulation.md; ARGS="spread detect" for some of them; takes an hour
 	$(BIN)/python -m tools.simulation_figures $(ARGS)
 
 picture: $(VENV)/installed-test ## the animation in README.md, from real nodes; needs chromium and chromium-driver

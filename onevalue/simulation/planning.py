@@ -1,6 +1,6 @@
 """The capacity-planning scenario: measure one write, one crash, and the traffic of a cluster.
 
-`simulate` runs a Plan for `onevalue simulate`, and for the figures in docs/internals/testing.md.
+`simulate` runs a Plan for `onevalue simulate`, and for `make figures`.
 """
 
 from collections.abc import Callable, Sequence

@@ -4,6 +4,8 @@ Five nodes, three of them voters, run in network namespaces. They are killed, st
 are filled and wiped, while clients read and write on all of them. The checks match tests/simulation/strict.py: every
 response carries a generation, and each generation has one write. tests/e2e/extras/test_linearizability.py also gives
 the history of a short run to Porcupine.
+
+`--minutes 30` makes a long run.
 """
 
 import argparse

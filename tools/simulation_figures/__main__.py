@@ -2,6 +2,10 @@
 
 Runs each simulation in its own process. Results go to build/simulation/NAME.json, plots next to them, and tables into
 build/simulation.md.
+
+The experiments assume established clusters, a quiet LAN and no CPU time. A write needs one hop up to 101 nodes, and two
+beyond. Detecting a crash takes mostly the suspicion timeout. An idle node sends one probe and one ack per second at any
+size.
 """
 
 import argparse

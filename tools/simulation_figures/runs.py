@@ -62,7 +62,7 @@ Results = dict[Point, dict[int, Runs]]
 
 @dataclass(frozen=True)
 class Section:
-    """One section of docs/internals/testing.md.
+    """One section of build/simulation.md.
 
     Attributes:
         title: shown in progress lines.
