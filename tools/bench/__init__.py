@@ -1,1 +1,1 @@
-"""Benchmarks of real processes on loopback addresses. docs/reference/benchmarks.md describes the method."""
+"""Benchmarks of real processes on loopback addresses. Each module describes its method."""

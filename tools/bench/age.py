@@ -1,4 +1,8 @@
-"""What routine requests cost in a young and an old cluster. The clusters run at the same time and take turns."""
+"""What routine requests cost in a young and an old cluster. The clusters run at the same time and take turns.
+
+Each round changes the document before it reads, so the response cache does not apply. /v1/status and /v1/usage grow
+with the evaluations of removed flags, which they report for a day. This needs libfaketime.
+"""
 
 import json
 import statistics

@@ -1,6 +1,10 @@
 """How long a kill switch takes if it is typed just after a fault, beside the previous release, etcd and Consul.
 
 Every sample has a new cluster. The systems start together, and then get their faults one after the other.
+
+A killed node refuses connections. A frozen node accepts them, and a host without power drops all packets. Clients can
+still reach a partitioned node. For OneValue, the fault hits the first URL of the command and of one watcher. The other
+watcher uses the third node.
 """
 
 import shutil

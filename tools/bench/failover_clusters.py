@@ -1,6 +1,10 @@
 """Three-node clusters of OneValue, etcd and Consul for failover.py, each with its own command and watcher.
 
 Every node and each of two watchers has a host of its own. Clients reach the nodes with TLS.
+
+The peers get the settings with which they fail over soonest: short timeouts in their commands, which are repeated, and
+`raft_multiplier = 1` for Consul, with a client agent on each host. Their clients choose their own servers, so their
+samples vary more.
 """
 
 import json

@@ -1,4 +1,8 @@
-"""Latency from the acknowledgement of a write until other nodes and watchers have it."""
+"""Latency from the acknowledgement of a write until other nodes and watchers have it.
+
+Writes are spaced so that the rate limit of events does not apply. All nodes share the machine, so their CPU times add
+up.
+"""
 
 import json
 import random

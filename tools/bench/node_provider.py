@@ -1,6 +1,9 @@
 """What our provider for Node.js costs a program and a node, beside flagd's provider and Unleash's client.
 
 All figures are CPU time, which other load on the machine affects less than wall time.
+
+A change includes the next evaluation of the changed flag. Unleash's client polls a minimal server, saves no file, and
+is called without the OpenFeature SDK, in which a provider spends most of an evaluation.
 """
 
 import json

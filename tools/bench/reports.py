@@ -1,4 +1,8 @@
-"""What it costs a node to keep the reports of checks, in the production layout of the busy day."""
+"""What it costs a node to keep the reports of checks, in the production layout of the busy day.
+
+The CPU is that of a period in which each program reports once, including sharing and saving, less that of the idle
+node.
+"""
 
 import json
 import statistics

@@ -1,4 +1,8 @@
-"""What a fleet's programs do to the other nodes when their own node dies or stalls."""
+"""What a fleet's programs do to the other nodes when their own node dies or stalls.
+
+After a death, the programs are one script that reconnects on the Python client's schedule, but searches for no better
+node. After a stall, they are real processes with `watch()`, and each needs at least three handshakes to move.
+"""
 
 import os
 import signal

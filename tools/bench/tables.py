@@ -48,16 +48,22 @@ def table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
 
 
 def with_tables(page: str, tables: str) -> str:
-    """Return a page in which each of these tables replaces the one with the same first heading."""
+    """Return a page in which each of these tables replaces the one with the same first heading, if any."""
     for new in re.findall(r"(?m)(?:^\|.*\n)+", tables + "\n"):
         if new.splitlines()[0].endswith(f"| {TARGET} |"):
             continue
         heading = new[: new.index(" |") + 2]
         old = re.findall(rf"(?m)(?<=\n\n){re.escape(heading)}.*\n(?:\|.*\n)+", page)
-        if len(old) != 1:
-            raise RuntimeError(f"docs/reference/benchmarks.md needs exactly one table that starts with {heading}")
-        page = page.replace(old[0], _without_previous_release(new))
+        if len(old) > 1:
+            raise RuntimeError(f"docs/reference/benchmarks.md has several tables that start with {heading}")
+        if old:
+            page = page.replace(old[0], _without_previous_release(new))
     return page
+
+
+def headings_in(text: str) -> set[str]:
+    """Return the first heading of each table."""
+    return set(re.findall(r"(?m)^\| (.+?) \|.*\n\|---", text))
 
 
 def _without_previous_release(text: str) -> str:

@@ -1,4 +1,9 @@
-"""Throughput of reads, flag evaluations and writes, compared with other servers."""
+"""Throughput of reads, flag evaluations and writes, compared with other servers.
+
+Each figure is the median of three rounds, which alternate between the servers. The load generator shares the cores with
+the server, so requests per CPU second show the cost of a request better than requests per second do. Consul serves the
+same body from its KV store, and etcd by a serializable range request.
+"""
 
 import json
 import time

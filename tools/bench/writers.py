@@ -1,4 +1,8 @@
-"""Each node of a cluster writes a key at once. How long until all nodes have all keys?"""
+"""Each node of a cluster writes a key at once. How long until all nodes have all keys?
+
+All nodes share the machine, so the time is mostly the sum of their CPU times, divided by the cores. A suspicion means
+that a node was too busy to respond to a probe.
+"""
 
 import json
 import re
