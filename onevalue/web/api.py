@@ -18,6 +18,7 @@ from onevalue.web.routes.undo import UndoRoutes
 from onevalue.web.routes.value import BareValueRoutes, ValueRoutes
 from onevalue.web.routes.watch import WatchRoutes
 from onevalue.web.server.response_cache import ContactSample
+from onevalue.web.staleness_check import StalenessCheck
 from onevalue.web.views.hosts import serialize_hosts
 from onevalue.web.views.status import StatusView
 
@@ -26,11 +27,18 @@ def core_routes(
     context: Context, http: HttpParts, contact: ContactSample, calls: FeatureCallRoutes, openapi: OpenApiRoutes
 ) -> list[Routes]:
     status = StatusView(context, http.extensions, contact, http.traffic, http.last_change, http.stale_switches)
+    staleness = StalenessCheck(
+        name=context.name,
+        clock=context.clock,
+        replicator=context.replicator,
+        membership=context.membership,
+        health=context.health,
+    )
     return [
         original_routes(context),
         calls,
-        _value_routes(context, http, contact),
-        BareValueRoutes(context.store, context.programs),
+        _value_routes(context, http, contact, staleness),
+        BareValueRoutes(context.store, context.programs, staleness),
         UndoRoutes(context.undo, context.store, context.writer, context.countdown, http.writes),
         HandOffRoutes(
             name=context.name,
@@ -66,15 +74,14 @@ def original_routes(context: Context) -> OriginalRoutes:
     )
 
 
-def _value_routes(context: Context, http: HttpParts, contact: ContactSample) -> ValueRoutes:
+def _value_routes(context: Context, http: HttpParts, contact: ContactSample, staleness: StalenessCheck) -> ValueRoutes:
     return ValueRoutes(
         name=context.name,
         clock=context.clock,
         store=context.store,
         writer=context.writer,
-        replicator=context.replicator,
         journal=context.journal,
-        membership=context.membership,
+        staleness=staleness,
         health=context.health,
         programs=context.programs,
         access=context.access,

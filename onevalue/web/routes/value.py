@@ -10,8 +10,6 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.membership.interface import IMembership
-from onevalue.common.membership.members import Status
 from onevalue.common.protocol.fitness import FITNESS_FOR_WRITE, FITNESS_HEADER
 from onevalue.common.protocol.limits import STALE_MAX_S, WAIT_MAX_S
 from onevalue.common.protocol.voters import NO_CONSISTENT_READS
@@ -20,7 +18,6 @@ from onevalue.document.paths import PathError, path_of_pointer, value_at_path
 from onevalue.document.values import Value
 from onevalue.health.report import HealthReport
 from onevalue.programs.registry import Programs
-from onevalue.replication import Replicator
 from onevalue.store.journal.journal import Journal
 from onevalue.store.state import State
 from onevalue.store.store import Store
@@ -46,6 +43,7 @@ from onevalue.web.router import Level, operation
 from onevalue.web.server.connection import RESPONSE_TIME_MAX_S
 from onevalue.web.server.request import LimitedRequest
 from onevalue.web.server.response_cache import ContactSample, mark_cacheable
+from onevalue.web.staleness_check import StalenessCheck
 from onevalue.web.watch.program_streams import note_unnamed_read
 from onevalue.web.watch.watchers import Watchers
 from onevalue.web.writes.execution import Write, Writes
@@ -67,9 +65,8 @@ class ValueRoutes:
     clock: IReactorTime
     store: Store
     writer: Writer
-    replicator: Replicator
     journal: Journal
-    membership: IMembership
+    staleness: StalenessCheck
     health: HealthReport
     programs: Programs
     access: Access
@@ -149,45 +146,16 @@ class ValueRoutes:
         def wanted(state: State) -> bool:
             return _why_behind(state, min_generation, write_id) is None and not includes(known, state.tag)
 
-        self._require_contact(stale_max_s)
+        self.staleness.require_contact(stale_max_s)
         if wait_s and known != ["*"] and not wanted(store.current):
             request.channel.respond_within(wait_s + RESPONSE_TIME_MAX_S)
             await self.watchers.wait(request, wanted, wait_s)
-            self._require_contact(stale_max_s)
+            self.staleness.require_contact(stale_max_s)
         if why := _why_behind(store.current, min_generation, write_id):
             if stopping := request.channel.site.stopping:
                 why += ", and this node is stopping; try another node"
             raise ProblemError(503 if stopping else 504, why, extras={"current": store.current})
         return self._read_now(request)
-
-    def _require_contact(self, stale_max_s: float | None) -> None:
-        """Raise ProblemError (503) if this node's last contact with another member is older than `stale_max_s`.
-
-        Also raise if the node has been unable to fetch a newer state for that long. A single-node cluster always
-        passes.
-        """
-        if stale_max_s is None:
-            return
-        replicator = self.replicator
-        now = self.clock.seconds()
-        missed = replicator.missed
-        if missed is not None and now - missed.since_s > stale_max_s and replicator.is_present(missed.holder):
-            why = f"this node cannot fetch generation {missed.generation} from {missed.holder}"
-            raise ProblemError(503, f"{why}; try another node")
-        contact_s = self.membership.last_contact_s()
-        if (contact_s is not None and contact_s <= stale_max_s) or self._is_alone():
-            return
-        contact = "has had no contact with another node yet"
-        if contact_s is not None:
-            contact = f"last had contact with another node {contact_s:.3f} s ago"
-        raise ProblemError(503, f"this node {contact}; try another node", extras={"last_contact_s": contact_s})
-
-    def _is_alone(self) -> bool:
-        """Return whether this node was not started to join others, and every other member it knows has left."""
-        if self.membership.problem() is not None:  # then the member list may be outdated
-            return False
-        others = (member for member in self.membership.members() if member.name != self.name)
-        return all(member.status is Status.LEFT for member in others) and not self.health.expects_others()
 
     # Writing ----------------------------------------------------------------------------------------------------------
 
@@ -291,9 +259,10 @@ class ValueRoutes:
 class BareValueRoutes:
     app = Klein()
 
-    def __init__(self, store: Store, programs: Programs) -> None:
+    def __init__(self, store: Store, programs: Programs, staleness: StalenessCheck) -> None:
         self._store = store
         self._programs = programs
+        self._staleness = staleness
 
     @app.route("/v1/value.json", methods=["GET"])
     @operation(
@@ -306,8 +275,8 @@ class BareValueRoutes:
             " if you need those."
         ),
         success=response("the value", ref("Value")),
-        failures=(404,),
-        parameters=("pointer", "If-Match", "If-None-Match"),
+        failures=(404, 503),
+        parameters=("pointer", "max_stale", "If-Match", "If-None-Match"),
     )
     def read_bare_value(self, request: IRequest) -> bytes:
         """Respond with the bare value, for programs that load their settings from a URL, or 304 if the ETag matches.
@@ -316,6 +285,7 @@ class BareValueRoutes:
         """
         if b"after_write" in request.args:  # ignoring it would pass an older value off as the write's result
             raise ProblemError(400, "/v1/value.json does not take after_write; read /v1/value instead")
+        self._staleness.require_contact(seconds(request.args, "max_stale", 0.0, STALE_MAX_S))
         state = self._store.here
         pointer = text(request.args, "pointer")
         if pointer is not None:

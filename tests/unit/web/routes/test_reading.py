@@ -199,6 +199,18 @@ class StaleTests(ReadTestCase):
         assert [self.read(f"max_stale={s}").status for s in ("2", "2.5", "1.9", "0")] == [200, 200, 503, 503]
         assert self.read("max_stale=1").json["last_contact_s"] == 2.0
 
+    def test_the_bare_value_is_refused_from_the_moment_that_it_is_stale(self) -> None:
+        self.node = WebNode(expects_others=True)
+        self.node.membership.contact_s = 1.0
+        assert self.node.get("/v1/value.json?max_stale=5").json == 42
+        self.node.membership.contact_s = 6.0
+        assert self.node.get("/v1/value.json?max_stale=5").status == 503
+        assert self.node.get("/v1/value.json?pointer=&max_stale=5").status == 503
+        assert self.node.get("/v1/value.json").status == 200
+
+    def test_the_bare_value_does_not_ignore_a_malformed_bound(self) -> None:
+        assert self.node.get("/v1/value.json?max_stale=1m").status == 400
+
     def test_a_node_without_contact_is_stale(self) -> None:
         self.node = WebNode(expects_others=True)
         response = self.read("max_stale=1000")
