@@ -1,4 +1,4 @@
-"""Each exemption in docs/guides/rollouts.md and docs/internals/judge.md, on both sides of its boundary."""
+"""Each exemption from the judge (docs/internals/judge.md), on both sides of its boundary."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
