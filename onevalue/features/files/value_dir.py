@@ -6,6 +6,8 @@
 Each change creates a new timestamped directory and atomically repoints the `..data` symlink. Readers see either the old
 files or the new ones, and tools that reload a ConfigMap work unchanged. Links for new keys are created afterwards, so
 they never dangle.
+
+For a consistent snapshot, a reader opens the files below `..data`, and starts over if a file vanishes.
 """
 
 import errno
