@@ -3,6 +3,9 @@
     Schema(b'{"properties": {"percent": {"maximum": 100}}}').refusal({"percent": 250})
 
 returns `.percent must be at most 100, not 250 (schema). To write it anyway, add --force`.
+
+The default draft is 2020-12. `$ref` may name files in or below the schema's directory. Patterns have no look-around or
+back-references, and `format` is not validated.
 """
 
 from collections import Counter
