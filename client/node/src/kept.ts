@@ -2,6 +2,15 @@
 //
 // A definition is compiled from several keys, so the two cannot be merged. The program keeps its own until the node
 // has a new write of one of those keys, and never lets a switch move that the node has not written.
+//
+// So an edit at a lagging node can bring back an older part of the same flag, until that node catches up:
+//
+// - A write of a flag's switch, audience, segment or split brings the node's version of the last three. Likewise for a
+//   flag's `targeting` and `variants`, and for a setting and its exceptions.
+// - An exception whose flag is off applies again if the node turns off another exception of that setting, or gives the
+//   flag a new exception. The flag itself stays off.
+// - When an override ends, a setting or an audience gets the node's older value, and a switch is off. If that is the
+//   switch of an exception's flag, the setting loses all its exceptions.
 import { applyEdit, idOf, isWithin, valueAt, type Writes } from "./paths";
 import type { Entry, Path, Switch } from "./protocol";
 

@@ -207,7 +207,7 @@ def test_a_rollout_that_has_ended_does_not_return(program):
 
 
 class TestWhatCanGoBack:
-    """The cases that docs/guides/node.md lists."""
+    """The cases that client/node/src/kept.ts lists."""
 
     @pytest.mark.parametrize(
         "theirs", [{"nav": ADD_EVE}, {"nav": {"enabled": True}}, {"segments": {"staff": {"users": {"eve": True}}}}]
