@@ -1,4 +1,8 @@
 // Evaluates two flags through flagd's provider. docs/guides/providers.md lists its environment variables.
+//
+// Add dev.openfeature.contrib.providers:flagd and dev.openfeature:sdk to your build. With provider 0.14.0 on a JDK, set
+// FLAGD_COMPILE_TARGETING to "disabled", or the first evaluation takes 5 s. The provider logs a warning for each
+// document that has a list as a value, so leave lists out of the selector.
 
 import dev.openfeature.contrib.providers.flagd.FlagdProvider;
 import dev.openfeature.sdk.MutableContext;
