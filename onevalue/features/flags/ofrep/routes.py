@@ -3,6 +3,9 @@
 For example, `POST /ofrep/v1/evaluate/flags/sale` with `{"context": {"targetingKey": "ann"}}` returns `{"key": "sale",
 "value": true, ...}`. Browsers evaluate all flags at once, and listen for changes at /ofrep/v1/events.
 
+If the document has a top-level `flags`, only its keys are served. It may also be a list of flags that each have a
+`key`. Streams are limited to a share of the node's connections, and further tabs poll.
+
 The protocol: https://github.com/open-feature/protocol. flagd's format: https://flagd.dev/reference/flag-definitions.
 """
 
