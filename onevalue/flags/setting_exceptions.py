@@ -1,6 +1,8 @@
 """Exceptions: another value of a setting for the users of a flag, as in `exceptions: {upload_mb: {big_uploads: 500}}`.
 
 The table, the setting and the flag are keys of one group. Any other key named `exceptions` is an ordinary key.
+
+To write an exception, a token must also be allowed to write its setting, and the value must pass the setting's schema.
 """
 
 from collections.abc import Iterator, Mapping

@@ -2,6 +2,9 @@
 
 They say "no reported check" and never "unused": a switch on an error path may go unchecked for a year.
 If no application that could see a flag reports, there are none, unless the cluster is too large to know that.
+
+Evaluating `NAME.variant` counts as a use of its flag. Reading a setting counts for the flags of its exceptions, and
+reading a group counts for its plain keys.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

@@ -3,6 +3,14 @@
 A client declares in the header `OneValue-Usage` whether its process reports. Otherwise one upgraded replica would vouch
 for all programs of its name. A process cannot know that it will end by `os._exit`, so a short stream without a last
 report at this node marks its application as partial.
+
+A note lists these readers by name:
+
+- flagd's providers, `watch --exec`, and any program whose reports are turned off or blocked, under the program's name.
+- "some replicas of NAME", if its other replicas report.
+- "some reads of NAME", if the program reads the raw document, exceeds a limit, or ends early without a last report.
+- "browsers", "OFREP clients", "Redis clients" and "readers of files", by the node's options.
+- "HTTP clients", once someone has read or streamed the document without a program's name.
 """
 
 from collections.abc import Callable, Collection

@@ -35,6 +35,7 @@ from onevalue.web.openapi.builders import (
     ref,
     words,
 )
+from onevalue.web.openapi.findings import finding_schema
 
 KEY: Part = {**BASE64, "pattern": "^([A-Za-z0-9+/]{22}==|[A-Za-z0-9+/]{32}|[A-Za-z0-9+/]{43}=)$"}  # 16, 24, 32 bytes
 HEALTH: Part = record(
@@ -229,7 +230,7 @@ def _value(value_size_max: int) -> Part:
         "DryRun": record(
             {"value": ref("Value"), "warnings": listed(TEXT), "findings": listed(ref("Finding")), "scope": OBJECT}
         ),
-        "Finding": record({"code": TEXT, "path": TEXT, "level": TEXT, "text": TEXT}),
+        "Finding": finding_schema(),
         "Dismissed": record(_conflicts(), dict.fromkeys(("cleared", "refused", "unconfirmed"), listed(TEXT))),
         "History": record(
             {
