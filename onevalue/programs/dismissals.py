@@ -1,4 +1,9 @@
-"""Clear the current alarms about a program. The member that gets the request passes it to all others in a query."""
+"""Clear the current alarms about a program. The member that gets the request passes it to all others in a query.
+
+A missing or refused program leaves the count. A program that is behind stays in it, and can raise the alarm again after
+it has caught up or reconnected. A crash loop needs a later write for that, and a stuck `watch --exec` must first
+recover; until then, rollouts do not wait for it. A node that was down misses the query, and may raise the alarm again.
+"""
 
 import json
 import shlex

@@ -78,10 +78,9 @@ class Warns:
 
 @dataclass(frozen=True, slots=True)
 class Blind:
-    """No node can know. This is a row of the manual's table."""
+    """No node can know."""
 
     case: str
-    advice: str
     word = "blind"
 
     def mismatch(self, seen):

@@ -6,7 +6,7 @@ from functools import partial
 
 from tests.conformance.programs import OUR_CLIENTS, TAB
 from tests.faults import injections as do
-from tests.faults.blind_spots import CUT_OFF_TAB, NEVER_CONNECTED, UNSELECTED, WITHOUT_FAULT
+from tests.faults.blind_spots import CUT_OFF_TAB, NEVER_CONNECTED, UNSELECTED
 from tests.faults.outcomes import Alarm, Arrives, Blind, Warns
 
 PROGRAMS = (*OUR_CLIENTS, "go", "java")
@@ -168,13 +168,3 @@ FAULTS = (
         has_proxy=False,
     ),
 )
-
-
-def blind_spot_rows():
-    """Return the manual's rows: each blind spot, and the advice."""
-    spots = []
-    for fault in FAULTS:
-        for outcome in map(fault.outcome_of, READERS):
-            if isinstance(outcome, Blind) and outcome not in spots:
-                spots.append(outcome)
-    return [(spot.case, spot.advice) for spot in (*spots, *WITHOUT_FAULT)]
