@@ -1,6 +1,13 @@
 #!/bin/sh
 # Upgrade the Debian package of a cluster over ssh: a canary first, and then one host at a time. See docs/operations/systemd.md.
 # List all hosts of the cluster. The script stops with status 1 at the first problem, and leaves the other hosts alone.
+# It rolls nothing back. To continue, repeat the command: hosts that have the version are only checked. Always use the
+# same copy of the script, because its lock against a second run covers only that copy.
+#
+# If reads need a token, set ONEVALUE_TOKEN for root's ssh sessions on each host. With TLS, also set ONEVALUE_CA_FILE
+# there, and set ONEVALUE_URL to that host's node alone, such as https://n1.flags.example:8080.
+#
+# To change the times below, set their variables in this script's environment, in seconds.
 set -eu
 
 : "${CANARY_S:=600}" # how long the first host must stay healthy
