@@ -2,6 +2,15 @@
 #
 #   docker compose -f deploy/compose.yaml up --build --detach
 #   docker compose -f deploy/compose.yaml cp init:/secrets/. ~/onevalue-secrets
+#
+# After each of these changes, repeat the first command:
+#
+# - Options: add them under x-options, and commit that edit. With -f, Compose ignores compose.override.yaml.
+# - Secrets: edit them in the volume onevalue_secrets. The service init copies each changed file to the nodes' volume.
+# - haproxy.cfg: append `--force-recreate init proxy` to the command.
+# - FLAGS_HOST in deploy/.env: delete onevalue.crt and onevalue.tls-key from onevalue_secrets, and append
+#   `--force-recreate`. Copy out the secrets again, and give clients the new certificate.
+# - If Docker reports that networks overlap, set FLAGS_NETWORK in deploy/.env, such as FLAGS_NETWORK=172.30.80.
 name: onevalue
 
 # The addresses are fixed, because HAProxy would resolve the nodes' names only when it starts.

@@ -26,6 +26,7 @@ spec:
     - {name: http-browsers, port: 8017}
 ---
 # For joining, and for clients that take a list of nodes: gives each pod the name onevalue-N.onevalue-members.
+# In a large fleet, vary the order of that list between applications, because clients prefer its first node.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,5 +1,6 @@
 # OneValue on each node of a Kubernetes cluster, 1.26 or newer. docs/operations/kubernetes.md says how to install and use it.
 # An update replaces this file, so keep your settings in the kustomization.yaml of that guide.
+# The pods need port 7946, TCP and UDP, between them. They run as user 7946, and write only to their hostPath.
 
 # For applications: http://onevalue:8080 always routes to the pod on their own node.
 apiVersion: v1
