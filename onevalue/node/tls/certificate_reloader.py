@@ -2,7 +2,8 @@
 
 A renewal is loaded by itself if the clients of the old certificate would accept it (client_acceptance.py), under the
 same names. Any other certificate waits for SIGHUP: a proxy that rejects it would drop all nodes as soon as the files
-are distributed. The wait ends when the old certificate expires.
+are distributed. The wait ends when the old certificate expires, or, if only names are missing, just before the old
+certificate would fail the health check. A certificate that is not valid now, or does not match its key, is not loaded.
 """
 
 from collections.abc import Iterator, Sequence
