@@ -45,7 +45,9 @@ wait for it to finish. All of them exit with its status.
 
 A completed task never runs again: a later call with the same NAME runs nothing. The nodes need --task-voters.
 
-Status {FAILED}: the task's outcome is unknown. Status {BUSY}: another host is running it (--no-wait)."""
+Status {FAILED}: the task's outcome is unknown. Status {BUSY}: another host is running it (--no-wait).
+Status 126 or 127: COMMAND could not start here, so another host may run it, unless COMMAND itself
+returned that status. Status 128 + N: signal N has ended COMMAND."""
     parser.add_argument("task", nargs="?", metavar="NAME", help="name of the task, such as migrate-v7")
     parser.add_argument("command", nargs=argparse.REMAINDER, metavar="COMMAND", help="what to run, with its arguments")
     parser.add_argument(

@@ -2,7 +2,9 @@
 
 The command stays in the caller's process group, so the terminal, job control and signals to the group work as they do
 without a wrapper. A signal sent only to `onevalue once` is forwarded to all descendants. Otherwise a shell script would
-exit and leave its child running.
+exit and leave its child running. After a signal, the task ends when the descendants have exited, or at another Ctrl-C.
+
+Unlike `env`, Python resets SIGPIPE to its default, and replaces the C locale with `LC_CTYPE=C.UTF-8`.
 """
 
 import errno
