@@ -96,7 +96,8 @@ def add_restore_options(parser: argparse.ArgumentParser) -> None:
     parser.description = """\
 Restore the document, overrides and scoped tokens from a backup. Show the plan, and ask on a terminal.
 
-  onevalue restore prod.backup    keep the changes made after the backup, unless you add --overwrite"""
+  onevalue restore prod.backup    keep the changes made after the backup, unless you add --overwrite
+  gunzip < prod.backup.gz | onevalue restore /dev/stdin --yes"""
     parser.add_argument("file", type=path_in, metavar="FILE", help="the backup")
     parser.add_argument("--overwrite", action="store_true", help="also revert the changes made after the backup")
     parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")

@@ -2,7 +2,8 @@
 
 A backup is a replica that was offline, so it is merged like one: its keys keep their stamps, and lose against every
 later write, whenever the host that has that write returns. One write on top of the merge ends the expired overrides.
-That write stamps no key, unless it overwrites later changes.
+That write stamps no key, unless it overwrites later changes. A key that was written to the emptied cluster is kept, and
+reported as a conflict.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
