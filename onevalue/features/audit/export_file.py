@@ -1,7 +1,9 @@
 """`--audit-file`: copy this host's audit log to a file of JSON lines, for a log shipper.
 
 The log in the journal is the source, so a write never waits for this file. The position of the last copied entry is
-saved only after the lines are synced. A crash can therefore repeat entries, but cannot leave a gap.
+saved only after the lines are synced. A crash can therefore repeat entries, but cannot leave a gap. It can
+also leave half a line, whose entry is then written again in full. The first start copies the entries that the log
+already has. If the log has dropped entries before they were copied, a `lost` entry says so.
 """
 
 import json
