@@ -41,7 +41,8 @@ _TRUNCATED = "this node runs an older release, which sends only the newest 4 MiB
 def add_history_options(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s [PATH] [options]"
     parser.description = """\
-List the writes in the node's history, newest first: who wrote, when and why, and what each write changed.
+List the writes in the node's history, newest first: who wrote, when and why, and what each write changed. It
+lacks the writes that the node missed while it was stopped; `onevalue audit` lists those of all nodes.
 
   onevalue history                   the last hundred
   onevalue history .shop.checkout    only those that changed this key: who turned it off, and why?
