@@ -197,7 +197,7 @@ def _value(value_size_max: int) -> Part:
                 "timers": ref("TimerChanges"),
                 "warnings": listed(TEXT, description="problems that clients would have with the value"),
                 "notes": listed(TEXT, description="what only some setups would have a problem with"),
-                "findings": listed(ref("Finding")),
+                "findings": listed(ref("Finding"), description="likely mistakes, also some that `warnings` lacks"),
             },
         ),
         "Undo": record(
