@@ -1,4 +1,15 @@
-"""Interpret a value on the command line: JSON, `@FILE`, or an unquoted string (docs/reference/commands.md)."""
+"""Interpret a value on the command line: JSON, `@FILE`, or an unquoted string.
+
+What an argument means depends on the value that is stored at its key:
+
+- Valid JSON is JSON. But where a string is stored, a number that would lose its spelling, such as `1.10`, stays a
+  string.
+- Anything else is a string where a string is stored.
+- It is also a string where the key is new or null, unless it looks like broken JSON or is a word such as `off`.
+- Where any other type is stored, it is refused.
+
+An empty argument is always refused, because it is usually an unset variable.
+"""
 
 import re
 from typing import TextIO

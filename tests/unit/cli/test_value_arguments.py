@@ -1,4 +1,4 @@
-"""Test the input rules of `onevalue set` (docs/reference/commands.md)."""
+"""Test the input rules of `onevalue set`."""
 
 import json
 import shlex
