@@ -1,81 +1,38 @@
-"""The constant behind each row of docs/reference/limits.md, by the row's first cell. Modules are below `onevalue`."""
+"""The constant behind each row of docs/reference/limits.md, by the row's first cell. Modules are below `onevalue`.
+
+Only a limit that users plan for has a row. Any other bound is explained beside its constant, and by its error message.
+"""
 
 CONSTANTS = {
     # The document
-    "bytes of [canonical JSON](#the-size-of-the-document)": "document.values.VALUE_SIZE_DEFAULT",
-    "bytes after a forced write or a merge, or with overrides": "document.values.VALUE_SIZE_MAX",
-    "bytes in a strict cluster, including a rollout": "document.values.SMALL_SIZE_MAX",
+    "size of the document, as JSON without whitespace": "document.values.VALUE_SIZE_DEFAULT",
     "keys and list elements": "document.values.ITEMS_MAX",
     "levels of nesting": "document.values.VALUE_DEPTH_MAX",
-    "bytes of a YAML or TOML file": "document.formats.conversion.SLOW_FORMAT_SIZE_MAX",
-    "conflicts": "store.crdt.causal.CONFLICTS_MAX",
+    "size of the document in a strict cluster": "document.values.SMALL_SIZE_MAX",
+    "size after a merge or a forced write": "document.values.VALUE_SIZE_MAX",
+    "unresolved conflicts that are listed": "store.crdt.causal.CONFLICTS_MAX",
     # Overrides
     "pending writes with `--for`, of all authors": "store.crdt.overrides.TIMERS_MAX",
-    "such writes in each author's reserve": "store.crdt.overrides.TIMERS_RESERVED",
-    "bytes of all overrides": "store.crdt.causal.OVERRIDES_SIZE_MAX",
-    "bytes in each reserve, for booleans and a flag's `state`": "store.crdt.overrides.RESERVED_SIZE",
+    "size of all overrides": "store.crdt.causal.OVERRIDES_SIZE_MAX",
+    "pending writes in each author's reserve": "store.crdt.overrides.TIMERS_RESERVED",
     # Flags
+    "size of one provider's flags, or of the flags file": "flags.export.flagd_document.EXPORT_SIZE_MAX",
     "names in a flag's path": "flags.export.key_tree.PATH_DEPTH_MAX",
     "characters of a flag's path": "flags.export.key_tree.PATH_LENGTH_MAX",
     "rules of an audience or segment": "flags.audiences.rules.RULES_MAX",
     "conditions of a rule": "flags.audiences.rules.CONDITIONS_MAX",
-    "strings of a `starts_with` or `ends_with`": "flags.audiences.comparisons.AFFIXES_MAX",
     "variants of a flag": "flags.audiences.splits.VARIANTS_MAX",
-    "characters of a variant's name": "flags.audiences.splits.VARIANT_LENGTH_MAX",
-    "bytes of one provider's flags, or the flags file": "flags.export.flagd_document.EXPORT_SIZE_MAX",
-    "[steps](#the-cost-of-a-rule) of a rule in flagd's format": "flags.flagd.rule_cost.STEPS_MAX",
-    "levels of such a rule": "flags.flagd.limits.RULE_NESTING_MAX",
-    "bytes of a key's name": "flags.flagd.parser_limits.KEY_SIZE_MAX",
-    "OFREP's time for one flag in flagd's format": "features.flags.evaluation.RULES_TIME_MAX_S",
-    "OFREP's time for all such flags of a request": "features.flags.evaluation.REQUEST_TIME_MAX_S",
-    "extra time for each such flag": "features.flags.evaluation.TIME_PER_RULE_S",
-    "bytes of an OFREP request": "features.flags.ofrep.routes.REQUEST_SIZE_MAX",
-    "wait of an OFREP request for all flags": "features.flags.ofrep.bulk_queue.WAIT_TIME_MAX_S",
-    "steps of a ramp": "cli.ramps.options.STEPS_MAX",
-    "canaries of a rollout": "store.rollout_stage.CANARIES_MAX",
+    "steps that a rule in flagd's format may take": "flags.flagd.rule_cost.STEPS_MAX",
     # HTTP
     "connections of a node": "web.server.factory.CONNECTIONS_MAX",
     "percent of them for streams and long polls": "web.watch.watchers.WATCHERS_PERCENT_MAX",
-    "percent for OFREP's streams": "web.watch.watchers.VISITORS_PERCENT_MAX",
-    "percent for one address, except loopback": "common.net.connections_per_host.CONNECTIONS_PER_ADDRESS_PERCENT_MAX",
-    "further percent for that address's commands and web UI": "web.watch.watchers.ADDRESS_RESERVE_PERCENT",
-    "percent for each of `--ofrep-public` and `--redis`": "common.net.services.CONNECTIONS_PERCENT_MAX",
-    "bytes of a request's body": "web.server.factory.BODY_SIZE_MAX",
-    "bytes of the request line, or a header": "web.server.connection.HEADER_LINE_SIZE_MAX",
-    "bytes of all headers": "web.server.connection.HEADERS_SIZE_MAX",
-    "headers": "web.server.connection.HEADERS_MAX",
-    "time to send a request": "web.server.connection.REQUEST_TIME_MAX_S",
-    "time to read a response": "web.server.connection.RESPONSE_TIME_MAX_S",
+    "percent for the streams of browsers": "web.watch.watchers.VISITORS_PERCENT_MAX",
+    "percent for one address, such as a proxy": "common.net.connections_per_host.CONNECTIONS_PER_ADDRESS_PERCENT_MAX",
+    "size of a request's body": "web.server.factory.BODY_SIZE_MAX",
     "idle time": "web.server.connection.IDLE_TIME_MAX_S",
-    "connections that one address keeps open for receipts": "web.server.kept_connections.KEPT_PER_ADDRESS_MAX",
-    "writes that wait for the disk": "store.writing.group_commit.WAITING_WRITES_MAX",
-    # Audit trail
-    "bytes of a reason (`-m`)": "store.state.MESSAGE_SIZE_MAX",
-    "bytes of an author's name": "store.state.AUTHOR_SIZE_MAX",
+    # History and tokens
     "writes that `history` and `undo` reach, by default": "node.options.config.HISTORY_MAX_DEFAULT",
-    "bytes of a node's audit log": "features.audit.local_log.LOG_SIZE_MAX",
-    "logged bytes of a value": "features.audit.changes.TEXT_SIZE_MAX",
-    "logged keys of a write": "features.audit.changes.KEYS_MAX",
-    "logged bytes of a write": "features.audit.changes.WRITE_SIZE_MAX",
-    "entries that `apply` searches for a cancelled job's write": "cli.apply.stale_base.ENTRIES_MAX",
-    "such lookups": "cli.audit.past_writes.LOOKUPS_MAX",
-    # Tokens
+    "size of a node's audit log": "features.audit.local_log.LOG_SIZE_MAX",
     "tokens in the token file": "common.security.tokens.TOKENS_MAX",
     "scoped tokens ever created": "features.tokens.ledger.ISSUED_MAX",
-    "bytes of a token's name and scopes": "features.tokens.ledger.GRANT_SIZE_MAX",
-    # Flag usage
-    "names that a process reports": "client.usage.recorder.RECORDED_NAMES_MAX",
-    "bytes of an application's records, about 8,000 names": "features.usage.table.APPLICATION_SIZE_MAX",
-    "bytes of all records": "features.usage.table.TABLE_SIZE_MAX",
-    "applications": "features.usage.table.APPLICATIONS_MAX",
-    # Redis protocol
-    "bytes of a Redis request": "features.redis.resp.REQUEST_SIZE_MAX",
-    "time to authenticate": "features.redis.server.AUTH_TIME_MAX_S",
-    "time to read a Redis response": "features.redis.server.BEHIND_TIME_MAX_S",
-    "keys of `MGET`, or subscriptions": "features.redis.listener.NAMES_MAX",
-    # Replication
-    "generations by which a pushed state is ahead": "replication.admission.GENERATION_LEAP_MAX",
-    "bytes of a node's name": "gossip.wire.schema.NAME_LENGTH_MAX",
-    "join addresses": "gossip.serf.join_addresses.TARGETS_MAX",
-    "encryption keys": "common.security.key_text.KEYS_MAX",
 }

@@ -1,4 +1,4 @@
-"""Each rule that the export accepts stays within the time and memory of limits.md, here and in Node.js."""
+"""Each rule that the export accepts stays within its bounds of time and memory, here and in Node.js."""
 
 import bisect
 import contextlib
