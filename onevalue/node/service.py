@@ -50,6 +50,8 @@ class Node(MultiService):
     """A MultiService that stops its children one at a time, each within a deadline. It runs only once.
 
     Its methods and properties, except `add`, are promised to applications that embed a node (docs/guides/twisted.md).
+    Call them in the reactor's thread. Reads, writes and observers wait until the node has started and finished its
+    initial sync. A write needs no token, but is validated and recorded like any other.
 
     Attributes:
         stop_order: the children to stop first, and functions to call between them. The other children stop after
@@ -67,13 +69,24 @@ class Node(MultiService):
         self.stop_order: list[IService | Callable[[], object]] = []
 
     def get(self) -> Deferred[Reading]:
-        """Read the state as `Client.get` does, once the node has started and finished its initial sync."""
+        """Read the `value`, `generation` and `tag`. During a rollout, the value is the one that this node uses."""
         return Deferred.fromCoroutine(self._value.get())
 
     def set(
         self, value: Any, *, if_match: str | None = None, author: str | None = None, message: str | None = None
     ) -> Deferred[Reading]:
-        """Write the value as `Client.set` does, once the node has started and finished its initial sync."""
+        """Replace the whole document. The Deferred fires with the new state once it is on disk.
+
+        Args:
+            value: any JSON value. Every key that it lacks is removed.
+            if_match: write only if this node's state has this tag.
+            author: who is writing; by default, the program's name.
+            message: the reason, for the history.
+
+        Raises:
+            ConditionFailedError: the state has a different tag. Nothing was written.
+            ClientError: the write has failed for another reason, such as the schema, or a node that has stopped.
+        """
         return Deferred.fromCoroutine(self._value.set(value, if_match, author, message or ""))
 
     def patch(
@@ -84,7 +97,10 @@ class Node(MultiService):
         author: str | None = None,
         message: str | None = None,
     ) -> Deferred[Reading]:
-        """Write some keys as `Client.patch` does, once the node has started and finished its initial sync."""
+        """Write the keys that `changes` names, at any depth, and keep all others. None removes a key.
+
+        The other arguments, the result and the errors are those of `set`.
+        """
         return Deferred.fromCoroutine(self._value.patch(changes, if_match, author, message or ""))
 
     def set_enabled(
@@ -95,13 +111,21 @@ class Node(MultiService):
         author: str | None = None,
         message: str | None = None,
     ) -> Deferred[Reading]:
-        """Turn a flag on or off as `Client.set_enabled` does, once the node has finished its initial sync."""
+        """Turn the flag `name`, such as "shop.checkout", on or off, and keep its audience.
+
+        `author`, `message` and the result are those of `set`.
+        """
         return Deferred.fromCoroutine(self._value.set_enabled(name, author, message or "", enabled=enabled))
 
     def observe(self, observer: Callable[[Reading], object], *, initial: bool = False) -> Callable[[], None]:
         """Call `observer` when the value changes, logging its errors. Return a function that unsubscribes.
 
-        With `initial`, it begins with the current value, even if the node has already finished its initial sync.
+        The observer runs at most once per turn of the reactor, and after the Deferred of a write has fired.
+
+        Args:
+            observer: takes a `Reading`. It may be an `async def`, whose calls never overlap: if the value changes
+                during a call, the next call gets the newest value.
+            initial: begin with the current value, even if the node has already finished its initial sync.
         """
         return self._value.observe(observer, initial=initial)
 

@@ -36,10 +36,21 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 Simulate a cluster by running the real node code in virtual time. One node writes after 1/6 of the duration, and one \
 host crashes after 1/2. The same seed gives the same run.
 
-  onevalue simulate --nodes 200 --loss 0.02 --latency wan"""
+  onevalue simulate --nodes 200 --loss 0.02 --latency wan
+
+With --json, `spread_s` has the seconds until half of the other nodes have the write (`p50`), 99% of them (`p99`), and \
+all (`last`). `detect_s` has the seconds until the `first` and the `last` node know of the crash. `false_failures` \
+counts how often a running node was declared failed. `packets_per_node_s` and `bytes_per_node_s` are what a node sends \
+each second. `virtual_s` is the simulated time, and `wall_s` the real time. `nodes`, `loss` and `seed` repeat the \
+options. A figure that was not observed is null.
+
+With --document, the figures are instead the median seconds until the last node has a tiny value (`tiny_s`), or one \
+key (`key_s`) of a document with `document_bytes` bytes."""
     parser.add_argument("--nodes", type=_nodes, default=100, help=f"number of nodes, from 1 to {NODES_MAX} (100)")
     parser.add_argument("--loss", type=_share, default=0.0, help="packet loss rate, at least 0 and below 1 (0)")
-    parser.add_argument("--latency", choices=sorted(LATENCIES), default="lan", help="network latency profile (lan)")
+    parser.add_argument(
+        "--latency", choices=sorted(LATENCIES), default="lan", help="network latency, and the gossip profile (lan)"
+    )
     parser.add_argument("--seed", type=int, default=1, help="random seed (1)")
     parser.add_argument("--duration", type=_seconds, default=60.0, help="duration in virtual seconds (60)")
     parser.add_argument(

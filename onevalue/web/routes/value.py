@@ -185,7 +185,8 @@ class ValueRoutes:
         "Change keys with a JSON Merge Patch (RFC 7396); null removes a key",
         description=(
             "Every key that the patch names counts as written, even if its value stays the same. The response is"
-            " 409 if the body or the stored document is not an object."
+            " 409 if the body or the stored document is not an object. But the first patch of a new cluster"
+            " replaces its default value, 42."
         ),
         success=response("the state that was written", ref("WrittenState")),
         failures=(409, 412, 422, 503, 504),

@@ -12,6 +12,10 @@ _FOUNDED = (
     "the time of the cluster's first write or restore. Generations restart when a cluster is rebuilt, so accept a"
     " lower generation if it comes with a later `founded`"
 )
+_REBUILT = (
+    "a strict cluster has neither the state in OneValue-Held nor a later one. Accept the next state, whatever its"
+    " generation"
+)
 _PLACE = (
     "with OneValue-Place, before the first state. The program is a canary, and reads `$rollout.next`, if"
     " `$rollout.canaries` has one of its `replica_ids`. A remote program is also a canary if that list has `*`, or"
@@ -20,7 +24,7 @@ _PLACE = (
 )
 _EVENTS = {
     "message": both(ref("NodeState"), {}, {"founded": described(SECONDS, _FOUNDED)}),
-    "rebuilt": described(OBJECT, "a strict cluster has neither the state in OneValue-Held nor a later one"),
+    "rebuilt": described(OBJECT, _REBUILT),
     "receipts": described(TEXT, "with OneValue-Program, before any state: the `id` for /v1/heartbeat, unquoted"),
     "probe": described(OBJECT, "with OneValue-Program: post the last receipt again"),
     "place": record({"member": TEXT, "replica_ids": listed(TEXT), "is_remote": FLAG}, description=_PLACE),
@@ -53,7 +57,10 @@ class WatchRoutes:
             " states, and there is no replay. `x-events` describes each kind of event. Programs should add"
             " `local=true`, because a rollout otherwise appears as the key `$rollout`.\n\n"
             f"The node sends a comment every {HEARTBEAT_INTERVAL_S:g} s. If nothing arrives for longer, the node"
-            " may be frozen, so connect to another node.\n\n"
+            " may be frozen, so connect to another node. A partitioned node keeps sending comments, and this route"
+            " ignores `max_stale`, so also poll /readyz?majority=true.\n\n"
+            "After a reconnection, the node may lack writes that you have seen. Ignore a state with a lower"
+            " generation, unless `founded` or the event `rebuilt` shows that the cluster was rebuilt.\n\n"
             "A node that is stopping or full responds with 503, as does a starting node to `local=true`. But a"
             " client that accepts `text/event-stream` gets status 200 and an empty stream instead, because"
             " EventSource gives up after any error. So reconnect whenever a stream ends. After a proxy's 502, even"
