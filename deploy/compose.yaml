@@ -7,6 +7,7 @@
 #
 # - Options: add them under x-options, and commit that edit. With -f, Compose ignores compose.override.yaml.
 # - Secrets: edit them in the volume onevalue_secrets. The service init copies each changed file to the nodes' volume.
+#   Then restart n1, n2 and n3 in turn, because a running node still accepts its old tokens.
 # - haproxy.cfg: append `--force-recreate init proxy` to the command.
 # - FLAGS_HOST in deploy/.env: delete onevalue.crt and onevalue.tls-key from onevalue_secrets, and append
 #   `--force-recreate`. Copy out the secrets again, and give clients the new certificate.

@@ -1,14 +1,15 @@
 #!/bin/sh
 # Apply what has changed in prod.yaml since the last successful run. Arguments go to `onevalue apply`.
 # Copy this script into your repository, and run it after each merge, one job at a time. See docs/guides/git.md.
-# With --dry-run, it exits with 3 on a conflict, and with 1 if the node would refuse the write.
+# With --dry-run, it exits with 3 on a conflict, and with 1 on a warning or if the node would refuse the write.
 #
 # The script keeps two refs on origin. `applied` is the last commit that was applied, and `started` is the last commit
 # whose job has begun. Each directory has its own, such as refs/onevalue/flags/applied for flags/prod.yaml.
 #
 # - To list them, run: git ls-remote origin 'refs/onevalue/*'
 # - After moving the repository or the directory, or changing `refs` below, push `applied` again.
-# - After rewriting the branch's history, run this at the new head: git push -f origin HEAD:refs/onevalue/started
+# - After rewriting the branch's history, run this at the new head, in the directory of prod.yaml:
+#   git push -f origin "HEAD:refs/onevalue/$(git rev-parse --show-prefix)started"
 # - Only plain git servers are tested. If your host refuses these refs, set refs=refs/heads/onevalue, and exclude those
 #   branches from CI.
 set -eu
