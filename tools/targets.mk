@@ -32,7 +32,7 @@ test-e2e test-extended test-all: WORKERS = 4
 shop: $(VENV)/installed-shop ## run examples/shop on three nodes with tokens: http://127.0.0.1:8000; needs npm
 	$(BIN)/python -m tools.shop
 
-docs: LINKED_CODE = $(shell grep -oE '(onevalue|tests|twisted)/[a-z0-9_/]+[.]py' README.md | sort -u) onevalue/node/assembly.py
+docs: LINKED_CODE = $(shell grep -oE '(onevalue|tests|twisted)/[a-z0-9_/]+[.]py' README.md | sort -u)
 docs: $(VENV)/installed-docs ## the manual as a site with search, in build/site; fails on a broken link
 	rm -rf build/manual
 	mkdir -p build/manual
