@@ -45,7 +45,14 @@ ABBREVIATIONS = {
 """Abbreviations that worked in a release, and that a later option would make ambiguous."""
 
 # Variables that only clients read. A node that inherits them does not report them as unknown.
-OF_THE_COMMAND = ("ONEVALUE_URL", "ONEVALUE_TOKEN", "ONEVALUE_CACHE_DIR", "ONEVALUE_PROGRAM", "ONEVALUE_SELECT")
+OF_THE_COMMAND = (
+    "ONEVALUE_URL",
+    "ONEVALUE_TOKEN",
+    "ONEVALUE_CACHE_DIR",
+    "ONEVALUE_PROGRAM",
+    "ONEVALUE_SELECT",
+    "ONEVALUE_USAGE",
+)
 _LINK = re.compile(r"\[([^][]*)\]\([^)]*\)")
 
 

@@ -254,6 +254,10 @@ class InvalidOptionTests(SynchronousTestCase):
         )
         assert config.ignored == ("ONEVALUE_JOIM",)
 
+    def test_the_variables_of_clients_are_not_reported(self) -> None:
+        config = parse(ONEVALUE_TOKEN="t", ONEVALUE_CACHE_DIR="/c", ONEVALUE_SELECT="shop", ONEVALUE_USAGE="off")
+        assert config.ignored == ()
+
     def test_the_error_is_not_buried_by_the_help(self) -> None:
         options = Options({"HOME": "/home/x"})
         assert "--advertise" in options.getUsage()
