@@ -37,24 +37,28 @@ class CancelledJobs:
         return not self._has_returned_since[write.generation]
 
 
-def record_return(nodes: Nodes, mark: Mark, at: Path, message: str | None, err: TextIO) -> None:
-    """Leave the mark of a job that has nothing to write, if it is needed. The job succeeds even if this fails."""
+def record_return(nodes: Nodes, mark: Mark, at: Path, message: str | None, err: TextIO) -> dict[str, str]:
+    """Leave the mark of a job that has nothing to write, if it is needed. The job succeeds even if this fails.
+
+    Return the new tag by the tag that it has replaced, or {} if nothing was written.
+    """
     try:
         if may_return_to_base(nodes, mark, at):
-            _send_empty_patch(nodes, message)
+            return _send_empty_patch(nodes, message)
     except (ClientError, CommandError, RemoteProtocolError) as error:
         note = f"this job was not recorded, so a later relaunch may need --overwrite: {error}"
         err.write(f"onevalue: note: {printable(note)}\n")
+    return {}
 
 
-def _send_empty_patch(nodes: Nodes, message: str | None) -> None:
+def _send_empty_patch(nodes: Nodes, message: str | None) -> dict[str, str]:
     for _ in range(WRITE_ATTEMPTS_MAX):
         before = nodes.whole()
         if not isinstance(before.value, dict):  # a patch would replace it, and it has no flags
-            return
+            return {}
         if before.state.stage is not None and not before.state.stage.id:
             raise CommandError("a rollout is in progress, and any write would end it")
         with suppress(ConditionFailedError):
-            Write({}, before.value, "PATCH", before.tag, message=message).send(nodes)
-            return
+            after = Write({}, before.value, "PATCH", before.tag, message=message).send(nodes)
+            return {before.tag: after.tag}
     raise CommandError("other writes kept intervening")

@@ -70,6 +70,10 @@ class Mark:
         found = _MARK.fullmatch(message)
         return found is not None and found["file"] == self.base
 
+    def is_in(self, message: str) -> bool:
+        found = _MARK.fullmatch(message)
+        return found is not None and self == Mark(found["base"], found["file"])
+
 
 def is_from_pipeline(message: str) -> bool:
     """Return whether `apply --base` made a write. Up to 0.12, the web UI's undo quoted the undone write's mark."""
@@ -86,7 +90,8 @@ def stale_keys(nodes: Nodes, live: Live, steps: Sequence[Step], mark: Mark, at: 
     skipped = [step for step in steps if not step.writes]  # a stale base does no harm to a key that is written
     if skipped and not trail.read(at):  # other writes fill the page
         trail.look_up(sorted(skipped, key=_priority))
-    trail.read_returns()
+    if trail.since_base():
+        trail.read_returns()
     stage = live.reading.state.stage
     stale: set[Path] = set()
     for entry in trail.since_base():
@@ -107,10 +112,13 @@ def may_return_to_base(nodes: Nodes, mark: Mark, at: Path) -> bool:
     """Return whether the file may be a base that an earlier job has left, and that no job has returned to since."""
     trail = _Trail(nodes, Mark(base=mark.file, file=mark.base))
     is_complete = trail.read(at) and not trail.gap
-    trail.read_returns()
+    may_lack_departure = not is_complete and mark.file != mark.base  # most jobs have an unchanged file
+    if trail.since_base() or may_lack_departure:
+        trail.read_returns()
     if trail.since_base():
         return True
-    return not is_complete and mark.file != mark.base  # most jobs have an unchanged file, and must write nothing
+    # A node that has left is a permanent gap, so a repeated job would otherwise write in every run.
+    return may_lack_departure and not any(map(mark.is_in, trail.arrivals))
 
 
 def _priority(step: Step) -> tuple[bool, int]:
@@ -135,10 +143,12 @@ class _Trail:
 
     Attributes:
         gap: why some may be missing, or "".
+        arrivals: the messages of the writes that were found to have applied the base.
     """
 
     def __init__(self, nodes: Nodes, mark: Mark) -> None:
         self.gap = ""
+        self.arrivals: list[str] = []
         self._nodes = nodes
         self._mark = mark
         self._entries: list[Document] = []
@@ -154,7 +164,7 @@ class _Trail:
             self.gap = page["gaps"][0]["text"]
         for entry in page["entries"]:
             if entry["event"] in _LASTING_EVENTS and self._mark.reached_base(entry["message"]):
-                self._base_time = max(self._base_time, entry["time"])
+                self._note_arrival(entry)
                 return True
             if self._mark.left_base(entry["message"]):
                 self._entries.append(entry)
@@ -162,11 +172,13 @@ class _Trail:
 
     def read_returns(self) -> None:
         """Look for a job that returned to the base without changing a key (returns.py). No path selects its entry."""
-        if not self.since_base():
-            return
         for entry in self._page(event="unchanged")["entries"]:
             if self._mark.reached_base(entry["message"]):
-                self._base_time = max(self._base_time, entry["time"])
+                self._note_arrival(entry)
+
+    def _note_arrival(self, entry: Document) -> None:
+        self.arrivals.append(entry["message"])
+        self._base_time = max(self._base_time, entry["time"])
 
     def look_up(self, steps: Sequence[Step]) -> None:
         deadline = time.monotonic() + LOOKUP_TIME_MAX_S

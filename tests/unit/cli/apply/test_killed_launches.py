@@ -165,6 +165,15 @@ class CancelledJobTests(LaunchTestCase):
             assert self.node.store.current.generation == generation + 1
         self.check_written(WALLET)
 
+    def test_the_tag_of_a_job_that_returns_to_the_base_is_current(self):
+        self.check_written(WALLET)
+        self.people("flag .wallet off")
+        generation = self.node.store.current.generation
+        result = json.loads(self.job({"wallet": False}, "--json")[1])
+        assert self.node.store.current.generation == generation + 1
+        assert result["tag"] == self.node.store.current.tag
+        assert result["written"] is None
+
     def test_a_job_that_only_records_a_change_by_hand_writes_nothing(self):
         self.people("flag .wallet on")
         state = self.node.store.current
@@ -175,9 +184,18 @@ class CancelledJobTests(LaunchTestCase):
 
 @pytest.mark.slow
 class ReturnTests(LaunchTestCase):
+    has_node_left = False
+
     def launch_and_kill(self, *options):
         self.check_written(WALLET, *options)
         self.people("flag .wallet off")
+
+    def exchange(self, url, request, *arguments, **keywords):
+        response = super().exchange(url, request, *arguments, **keywords)
+        if self.has_node_left and request.path.startswith("/v1/audit"):
+            gap = {"host": "n2", "until": None, "text": "n2 has left"}
+            return json_response(200, {**json.loads(response.body), "gaps": [gap]})
+        return response
 
     def test_with_at(self):
         self.launch_and_kill("--at", ".wallet")
@@ -219,6 +237,21 @@ class ReturnTests(LaunchTestCase):
         self.lose_audit_trail()
         self.check_written({"wallet": False})
         self.check_written(WALLET)
+
+    def test_a_repeated_job_writes_nothing_although_a_node_has_left(self):
+        self.cancelled_job(FASTER)
+        self.has_node_left = True
+        state = self.node.store.current
+        self.cancelled_job(FASTER)
+        assert self.node.store.current is state
+
+    def test_a_job_is_recorded_only_once_although_a_node_has_left(self):
+        self.people("flag .wallet on")
+        self.has_node_left = True
+        generation = self.node.store.current.generation
+        for _ in range(2):
+            self.cancelled_job(WALLET)
+            assert self.node.store.current.generation == generation + 1
 
     def test_the_history_has_the_cancelled_job_of_a_node_that_is_down(self):
         self.cancelled_job(WALLET)
