@@ -1,28 +1,30 @@
 """What a fleet's programs do to the other nodes when their own node dies or stalls.
 
 After a death, the programs are one script that reconnects on the Python client's schedule, but searches for no better
-node. After a stall, they are real processes with `watch()`, and each needs at least three handshakes to move.
+node. That script needs a whole core, so the time until its programs have a write says nothing about the nodes.
+
+After a stall, they are real processes with `watch()`, and each needs at least three handshakes to move.
 """
 
 import os
 import signal
+import statistics
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from tests.lab.certificates import Authority
-from tests.lab.errors import LabError
 from tests.lab.http_client import HTTP_PORT
 from tests.lab.nodes import ONEVALUE
 from tests.lab.processes import environment
 from tests.lab.releases import PREVIOUS, ROOT, code_of
 from tests.support.waiting import until
-from tools.bench.processes import Server, cpu_s_of
+from tools.bench.processes import Server
 from tools.bench.production import SHARING_TIME_S, Cluster, Figures, time_until
 from tools.bench.production_programs import Programs
 from tools.bench.tables import PREVIOUS_RELEASE, table
@@ -32,6 +34,8 @@ OVER_TIME_MAX = f"over {TIME_MAX_S:.0f}"
 
 SCRIPTED_COUNT = 3000
 SWITCH_AFTER_DEATH_S = 0.2
+CURL_COUNT = 20
+CURL_INTERVAL_S = 0.2
 
 REAL_COUNT = 240
 STALL_S = 3.0
@@ -74,35 +78,36 @@ def _death(cluster: Cluster, count: int) -> Figures:
     victim, survivor, _ = cluster.nodes
     programs = Programs(count, cluster.hosts, HTTP_PORT, cluster.read_token)
     programs.keeps_connections.value = True
-    with programs.running() as script_pid:
+    with programs.running():
         time_until(programs.confirmed, 1, time.monotonic())
         time.sleep(SHARING_TIME_S)
         generation = max(programs.received[:]) + 1
         survivor_before_s = survivor.cpu_s()
-        script_before_s = cpu_s_of(script_pid)
         handshakes_before = programs.handshakes.value
         victim.process.close()
         time.sleep(SWITCH_AFTER_DEATH_S)
-        start_s = time.monotonic()
-        with ThreadPoolExecutor(1) as pool:
+        with ThreadPoolExecutor(1 + CURL_COUNT) as pool:
             command = pool.submit(_flag_off_s, cluster)
-            received_s = _time_or_limit(programs.received, generation, start_s)
-            confirmed_s = _time_or_limit(programs.confirmed, generation, start_s)
+            curls = [pool.submit(_curl_s, cluster, number * CURL_INTERVAL_S) for number in range(CURL_COUNT)]
+        time_until(programs.confirmed, generation, time.monotonic())
+        curls_s = [curl.result() for curl in curls]
         return {
             f"a node with {count:,} programs dies: `flag off`, s": command.result(),
-            "until the last program has the switch, s": received_s,
-            "until all have confirmed it, s": confirmed_s,
+            "curl at the node that they move to: median, s": statistics.median(curls_s),
+            f"the slowest of those {CURL_COUNT} requests, s": max(curls_s),
+            "that node's CPU until all programs have confirmed the switch, s": survivor.cpu_s() - survivor_before_s,
             "handshakes per program": (programs.handshakes.value - handshakes_before) / count,
-            "the CPU of the node at their second URL, s": survivor.cpu_s() - survivor_before_s,
-            "the CPU of the script, s": cpu_s_of(script_pid) - script_before_s,
         }
 
 
-def _time_or_limit(generations: Sequence[int], generation: int, start_s: float) -> float | str:
-    try:
-        return time_until(generations, generation, start_s, start_s + TIME_MAX_S - time.monotonic())
-    except LabError:
-        return OVER_TIME_MAX
+def _curl_s(cluster: Cluster, delay_s: float) -> float:
+    """Time a request on one new connection to the second node. It is a read, so that the programs get no more work."""
+    command = ["curl", "--silent", "--fail", "--noproxy", "*", "--cacert", str(cluster.ca_file)]
+    command += ["--oauth2-bearer", cluster.read_token, f"{cluster.urls[1]}/v1/value"]
+    time.sleep(delay_s)
+    start_s = time.monotonic()
+    subprocess.run(command, capture_output=True, timeout=TIME_MAX_S, check=True)
+    return time.monotonic() - start_s
 
 
 def _stall(cluster: Cluster, count: int) -> Figures:
@@ -115,8 +120,8 @@ def _stall(cluster: Cluster, count: int) -> Figures:
         time.sleep(STALL_S + SWITCH_AFTER_STALL_S)
         connections = log.read_text().split()[earlier_count:]
         return {
-            f"a starved node with {count} programs stalls: `flag off`, s": _flag_off_s(cluster),
-            "connections to the other nodes before that": str(sum(map(connections.count, cluster.hosts[1:]))),
+            f"a slow node with {count} programs stalls: `flag off`, s": _flag_off_s(cluster),
+            "connections that they open to the other nodes": str(sum(map(connections.count, cluster.hosts[1:]))),
         }
 
 

@@ -3,8 +3,11 @@
 When a node dies, thousands of programs connect to the others, and each connects again until it has a stream. Without a
 budget, their handshakes would starve the requests that end this storm.
 
-A waiting connection is not read, so it costs no cryptography. The newest goes first: an operator's write then passes
-the queue, and the oldest connections are those that their clients are about to give up.
+A waiting connection is not read, so it costs no cryptography. The newest goes first, because the oldest are those that
+their clients are about to give up. Most new requests then pass the queue.
+
+But a node cannot tell an operator's connection from a program's. A connection that arrives just before a burst waits
+for all later ones, which can take the whole storm. The command then tries its next URL, but curl and browsers wait.
 """
 
 from collections import OrderedDict
