@@ -9,7 +9,7 @@ CONSTANTS = {
     "keys and list elements": "document.values.ITEMS_MAX",
     "levels of nesting": "document.values.VALUE_DEPTH_MAX",
     "size of the document in a strict cluster": "document.values.SMALL_SIZE_MAX",
-    "size after a merge or a forced write": "document.values.VALUE_SIZE_MAX",
+    "size of the document with `--force`, or after a merge": "document.values.VALUE_SIZE_MAX",
     "unresolved conflicts that are listed": "store.crdt.causal.CONFLICTS_MAX",
     # Overrides
     "pending writes with `--for`, of all authors": "store.crdt.overrides.TIMERS_MAX",
