@@ -1,7 +1,7 @@
 """Format a plan, as lines for people or as JSON.
 
-In the JSON, `tag` is the state that was compared, and the command adds `written`, the new tag or null. The empty patch of
-returns.py changes no key, so it advances `tag` instead.
+In the JSON, `tag` is the state that was compared, and the command adds `written`, the new tag or null. The empty patch
+of returns.py changes no key, so it advances `tag` instead.
 
 Each entry of `changes` has a `path`, the path's `names`, and an `action`: add, change, remove, keep or conflict. It may
 also have `old` (the cluster's value), `new` (the file's), `base`, `set_by`, `until` and `in_rollout`.
