@@ -36,8 +36,8 @@ def _turn_of(path: Path) -> tuple[int, int]:
     Trial spins the reactor for each test. pytest-twisted starts it for the first test function and leaves it running,
     so no trial test can follow.
 
-    Each worker gets a contiguous part of the list, and helps the slowest at the end. So if all tests of the web UI were
-    adjacent, every worker would finally run a browser at once, and starve the nodes.
+    Each worker gets contiguous parts of the list, and all share the last part. So if all tests of the web UI were
+    adjacent, every worker could run a browser at once, and starve the nodes.
     """
     relative = path.relative_to(TESTS)
     if relative.parts[0] in {"unit", "integration"}:

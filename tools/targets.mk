@@ -7,7 +7,7 @@ ARGS ?=
 WORKERS ?= 3
 SEEDS ?= 200
 
-PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal
+PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist $(SCHEDULER)
 QUICK_DIRECTORIES := tests/unit tests/integration tests/e2e/smoke
 ALL_TEST_TOOLS := $(VENV)/installed-test $(VENV)/installed-workers $(VENV)/installed-lint
 TESTS = tests.quick
@@ -21,6 +21,11 @@ test test-slow test-e2e unit: export PYTHONHASHSEED = 0
 
 # End-to-end tests often wait, but four of them keep two cores busy. More workers make nodes miss their deadlines.
 test-e2e test-extended test-all: WORKERS = 4
+
+# `load` gives each worker its tests in the order of tests/conftest.py, which the tests for trial depend on.
+# `worksteal` does not, but it balances the long end-to-end tests better.
+SCHEDULER := load
+test-e2e test-extended: SCHEDULER := worksteal
 
 .PHONY: shop docs reference promises clean help
 .PHONY: test-all test-slow test-coverage test-e2e test-extended test-alone test-tools test-coverage-tools
