@@ -91,11 +91,12 @@ def _death(cluster: Cluster, count: int) -> Figures:
             curls = [pool.submit(_curl_s, cluster, number * CURL_INTERVAL_S) for number in range(CURL_COUNT)]
         time_until(programs.confirmed, generation, time.monotonic())
         curls_s = [curl.result() for curl in curls]
+        survivor_cpu_s = survivor.cpu_s() - survivor_before_s
         return {
             f"a node with {count:,} programs dies: `flag off`, s": command.result(),
-            "curl at the node that they move to: median, s": statistics.median(curls_s),
-            f"the slowest of those {CURL_COUNT} requests, s": max(curls_s),
-            "that node's CPU until all programs have confirmed the switch, s": survivor.cpu_s() - survivor_before_s,
+            "the CPU of the node that they move to, until all have confirmed the switch, s": survivor_cpu_s,
+            f"curl at that node meanwhile: median of {CURL_COUNT} requests, s": statistics.median(curls_s),
+            "the slowest of them, s": max(curls_s),
             "handshakes per program": (programs.handshakes.value - handshakes_before) / count,
         }
 
