@@ -39,9 +39,11 @@ def repack(sdist: Path, commit_time: int) -> None:
     packed = io.BytesIO()
     with tarfile.open(sdist) as old, tarfile.open(fileobj=packed, mode="w") as new:
         for member in sorted(old, key=lambda member: member.name):
-            plain = member.replace(mtime=commit_time, uid=0, gid=0, uname="", gname="")
-            plain.pax_headers = {}
-            new.addfile(plain, old.extractfile(member))
+            member.mtime = commit_time
+            member.uid = member.gid = 0
+            member.uname = member.gname = ""
+            member.pax_headers = {}
+            new.addfile(member, old.extractfile(member))
     sdist.write_bytes(gzip.compress(packed.getvalue(), mtime=commit_time))
 
 

@@ -10,9 +10,7 @@ import os
 import shutil
 import subprocess
 import sys
-import tarfile
 import tempfile
-from io import BytesIO
 from pathlib import Path
 
 from onevalue.common.version import UNDATED_VERSION
@@ -59,8 +57,10 @@ def unpack_clone(workspace: Path) -> None:
     commit = "HEAD"
     if run("git", "diff", "--name-only", commit):
         commit = run("git", "stash", "create").decode().strip()
-    with tarfile.open(fileobj=BytesIO(run("git", "archive", commit))) as archive:
-        archive.extractall(workspace, filter="data")
+    archive = workspace.with_suffix(".tar")
+    run("git", "archive", "--output", archive, commit)
+    workspace.mkdir()
+    run("tar", "--extract", "--file", archive, "--directory", workspace)
 
 
 def download(source: Path, wheels: Path) -> None:
