@@ -303,7 +303,7 @@ class Client:
     def _send(
         self, endpoints: Endpoints, url: str, request: Request, time_s: float, pool: KeptPool | None = None
     ) -> Deferred[IResponse]:
-        """Send a request. The Deferred fires with the response headers, or fails with ConnectError if unsent."""
+        """Send a request, and fire with the response headers. Fail with ConnectError or DNSLookupError if unsent."""
         headers = {"User-Agent": "onevalue", **self._authorization, **request.headers}
         body = None
         if request.body is not None:
@@ -374,8 +374,10 @@ def _cancellable(sent: Deferred[_T]) -> Deferred[_T]:
 
 
 def _classify_timeout(result: IResponse | Failure, _timeout_s: float) -> IResponse | Failure:
-    """Distinguish a timeout while connecting, when nothing was sent, from a later one."""
+    """Distinguish a timeout while resolving or connecting, when nothing was sent, from a later one."""
     if isinstance(result, Failure):
+        if result.check(DNSLookupError):
+            raise DNSLookupError("timed out")
         if result.check(ConnectingCancelledError):
             raise ConnectError(string="connection timed out")
         raise TimeoutError

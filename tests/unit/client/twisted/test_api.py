@@ -22,10 +22,11 @@ from onevalue.client import (
     UnfitValueError,
     UnreachableError,
 )
+from onevalue.client.node_choice.addresses import LOOKUP_LIFETIME_S
 from onevalue.client.twisted.api import CONNECT_SHARE, TIMEOUT_S
 from onevalue.common.errors import ClientError
 from onevalue.common.protocol.hand_offs import SPREAD_TIME_S
-from tests.support.client.scripted_node import Net, Peer, state_json
+from tests.support.client.scripted_node import Loopback, Net, Peer, state_json
 
 URLS = ["http://10.0.0.1:81", "http://10.0.0.2:82/"]
 TAG = state_json(4, 1)["tag"]
@@ -43,6 +44,19 @@ class ClientTestCase(SynchronousTestCase):
     def failure(self, failing: "Deferred[Any]", kind: type[Exception]) -> Any:
         failure: Failure = self.failureResultOf(failing, kind)
         return failure.value
+
+    def hang_lookups(self, port):
+        """Never resolve the node with this port. Return the list that collects the waiting receivers."""
+        waiting = []
+
+        def resolve(receiver, host, portNumber):
+            if portNumber == port:
+                waiting.append(receiver)
+            else:
+                Loopback().resolveHostName(receiver, host, portNumber)
+
+        self.net.nameResolver.resolveHostName = resolve
+        return waiting
 
 
 class GetTests(ClientTestCase):
@@ -209,6 +223,16 @@ class SetTests(ClientTestCase):
         self.net.advance(0.2)
         self.failure(setting, OutcomeOpenError)
 
+    def test_a_write_whose_lookup_times_out_was_not_sent(self) -> None:
+        lookups = self.hang_lookups(81)
+        setting = self.client.set(1)
+        self.net.advance(TIMEOUT_S)
+        assert str(self.failure(setting, UnreachableError)) == f"{URLS[0]}: DNS lookup failed: timed out."
+
+        Loopback().resolveHostName(lookups[0], "", 81)
+        self.net.advance(0)
+        assert self.net.attempts == []
+
 
 class WriteFailoverTests(ClientTestCase):
     def accept_write(self) -> Peer:
@@ -228,6 +252,25 @@ class WriteFailoverTests(ClientTestCase):
         self.accept_write().respond(503, {"detail": "learning"})
         self.accept_write().respond(200, state_json(6, 2))
         self.successResultOf(setting)
+
+    def test_a_write_fails_over_if_its_lookup_times_out(self) -> None:
+        """The probe used the last lookup, which expired before the write."""
+        getting = self.client.get()
+        self.net.accept().respond(200, state_json(4, 1))
+        self.successResultOf(getting)
+        self.net.advance(LOOKUP_LIFETIME_S - 0.1)
+        self.hang_lookups(81)
+
+        patching = self.client.patch({"checkout": False})
+        probe = self.net.accept()
+        self.net.advance(0.2)
+        probe.respond(200, state_json(4, 1))
+        self.net.advance(TIMEOUT_S + SPREAD_TIME_S)
+        self.assertNoResult(patching)
+
+        self.accept_write().respond(200, state_json(5, {"checkout": False}))
+        assert self.successResultOf(patching).generation == 5
+        assert self.net.attempts[-1] == 82
 
     def test_a_write_that_may_have_arrived_is_not_repeated(self) -> None:
         for end in ["lost", "late"]:
