@@ -36,6 +36,7 @@ class OnceTests(CommandTestCase):
         self.signal_at_begin = 0
         self.directory = Path(self.enterContext(TemporaryDirectory()))
         self.log = self.directory / "log"
+        self.heartbeat_file = self.directory / "heartbeat"
 
     def program(self, name: str, text: str) -> str:
         path = self.directory / name
@@ -52,6 +53,8 @@ class OnceTests(CommandTestCase):
         self.requests.append(json.loads(request.body))
         if self.requests[-1]["do"] == "forget":
             return json_response(200, {"task": None})
+        if self.requests[-1]["do"] == "live":
+            self.heartbeat_file.touch()
         if self.signal_at_begin:
             signal.raise_signal(self.signal_at_begin)
         return json_response(200, {"task": {**ENDED, "run": self.requests[-1]["run"], "status": None}})
@@ -63,8 +66,9 @@ class OnceTests(CommandTestCase):
 
     def test_a_long_command_sends_heartbeats(self) -> None:
         """Otherwise the other hosts would consider this one lost."""
+        await_heartbeat = f"for _ in $(seq 3000); do test -e {self.heartbeat_file} && exit; sleep 0.01; done; exit 1"
         with patch("onevalue.client.task_attempt.LIVE_INTERVAL_S", 0.01):
-            assert self.run_("once", "migrate", "sleep", "0.1")[0] == 0
+            assert self.run_("once", "migrate", "sh", "-c", await_heartbeat)[0] == 0
         assert [each["do"] for each in self.requests[:2]] == ["begin", "live"]
 
     def test_a_signal_is_passed_on_to_the_command(self) -> None:

@@ -24,7 +24,7 @@ from onevalue.client import Client
 from onevalue.client.blocking import http
 from onevalue.client.blocking.trust import SYSTEM_STORE_LIFETIME_S
 from onevalue.client.plans import Lost, NotSent, Request
-from onevalue.client.streams import receipts
+from onevalue.client.streams import receipts, reconnection
 from onevalue.client.twisted.tls import SystemTrust
 from onevalue.common.protocol.keep_open import KEEP_OPEN
 from tests.lab.certificates import Authority
@@ -189,6 +189,7 @@ class BlockingReceiptTests(SynchronousTestCase):
 class TwistedReceiptTests(TestCase):
     def setUp(self):
         self.node = Node(self)
+        self.patch(reconnection, "HEDGE_AFTER_S", PATIENCE_S)  # a second attempt would replace `node.stream`
         self.responses = DeferredQueue()
         self.node.on_response = lambda: reactor.callFromThread(self.responses.put, None)
         policy = BrowserLikePolicyForHTTPS(Certificate.loadPEM(self.node.ca_file.read_bytes()))
