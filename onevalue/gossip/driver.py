@@ -32,7 +32,7 @@ class Driver:
     """Connects a `Serf` to its transport and the clock. After calling the core directly, call `drain`.
 
     Args:
-        on_pass: called in each pass of a drain, before packets are sent. Returns True to request another pass.
+        on_pass: called in each pass of a drain, before packets are sent.
         deadline: returns when `on_pass` has work next, or None.
     """
 
@@ -44,7 +44,7 @@ class Driver:
         transport: Transport,
         log: LimitedLog,
         on_event: Callable[[SerfEvent], None],
-        on_pass: Callable[[], bool],
+        on_pass: Callable[[], None],
         deadline: Callable[[], float | None],
     ) -> None:
         self.is_open = False
@@ -123,7 +123,7 @@ class Driver:
             self._has_left |= isinstance(event, LeaveDone)
             with self.guarded("an event"):
                 self._on_event(event)
-        busy |= self._on_pass()
+        self._on_pass()
         for data, address in self._serf.datagrams_to_send():
             busy = True
             self._transport.send(data, address)
