@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from onevalue.flags.audiences.spellings import text_of
+from onevalue.flags.audiences.spellings import attribute_text
 
 Attributes = Mapping[str, object]
 
@@ -14,7 +14,7 @@ class AttributeIndex:
         self.attribute = attribute
         elements = attribute if isinstance(attribute, list) else [attribute]
         self.numbers = {element for element in elements if isinstance(element, float)}
-        self.strings = {text_of(element) for element in elements if not isinstance(element, float | list)}
+        self.strings = {attribute_text(element) for element in elements if not isinstance(element, float | list)}
 
 
 class Caller:
