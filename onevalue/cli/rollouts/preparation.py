@@ -23,11 +23,6 @@ from onevalue.common.errors import (
     ClientError,
     OneValueError,
 )
-from onevalue.common.membership.members import (
-    TOO_OLD_REMEDY,
-    is_too_old,
-    too_old_text,
-)
 from onevalue.common.monitoring.problems import NAMED_MAX
 from onevalue.common.protocol.limits import STAGE_TIME_MIN_S
 from onevalue.common.text.wording import and_more
@@ -89,7 +84,7 @@ def _warn_of_unmatched(stages: Sequence[str], hosts: Mapping[str, Mapping[str, s
 
 
 def _require_healthy_fleet(nodes: Nodes, present: Sequence[Document], risk: str) -> None:
-    """Raise CommandError unless most hosts are up, and all of those support rollouts."""
+    """Raise CommandError unless most hosts are up."""
     up = [member for member in present if member["status"] != "failed"]
     expected = fleet_of(nodes, QUICK_SETTLE_TIME_S).expected
     if present and 2 * len(up) <= expected:
@@ -97,9 +92,6 @@ def _require_healthy_fleet(nodes: Nodes, present: Sequence[Document], risk: str)
             f"{expected - len(up)} of {expected} nodes are down or unreachable. {risk}."
             " Retry when they are back; `onevalue status` says how to remove a node permanently"
         )
-    for member in up:
-        if is_too_old(member["tags"]):
-            raise CommandError(printable(f"{too_old_text(member['name'])}: {TOO_OLD_REMEDY}"))
 
 
 def tags_of_healthy_fleet(nodes: Nodes, risk: str) -> dict[str, Mapping[str, str]]:

@@ -7,7 +7,7 @@ from twisted.logger import Logger, LogLevel
 
 from onevalue import __version__
 from onevalue.common.errors import AgentError
-from onevalue.common.membership.members import CLUSTER_TAG, HTTP_TAG, MERGES_BY_KEY, UNREACHABLE, VERSION_TAG, Member
+from onevalue.common.membership.members import CLUSTER_TAG, HTTP_TAG, UNREACHABLE, VERSION_TAG, Member
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.client import AgentConnection
 
@@ -33,7 +33,7 @@ class AdvertisedTags:
     def __init__(self, http_tag: Callable[[str], str], seconds: Callable[[], float], log: Logger) -> None:
         self.problem: str | None = None
         self._http_tag = http_tag
-        self._version = dict([(VERSION_TAG, __version__), MERGES_BY_KEY])
+        self._version = {VERSION_TAG: __version__}
         self._seconds = seconds
         self._log = log
         self._set = ""

@@ -7,7 +7,6 @@ from onevalue.common.membership.members import (
     CLUSTER_TAG,
     HAS_LEFT,
     HTTP_TAG,
-    KEYS_TAG,
     VERSION_TAG,
     Member,
     reported_version,
@@ -105,7 +104,7 @@ def _member(context: Context, member: Member, condition: str) -> dict[str, objec
         "tags": {
             name: text
             for name, text in member.tags.items()
-            if name not in {HTTP_TAG, VERSION_TAG, CALLS_TAG, KEYS_TAG, CLUSTER_TAG}
+            if name not in {HTTP_TAG, VERSION_TAG, CALLS_TAG, CLUSTER_TAG}
         },
         "condition": condition,
         "since": None if downtime_s is None else round(context.wall_clock() - downtime_s),

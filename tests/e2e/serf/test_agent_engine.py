@@ -7,7 +7,7 @@ import pytest
 import pytest_twisted
 
 from onevalue import __version__
-from onevalue.common.membership.members import CLUSTER_TAG, KEYS_TAG, VERSION_TAG
+from onevalue.common.membership.members import CLUSTER_TAG, VERSION_TAG
 from tests.lab.agent_sidecar import NodeWithAgent
 from tests.lab.http_client import HTTP_PORT
 from tests.lab.sandbox import Node, Sandbox
@@ -55,8 +55,7 @@ async def test_a_write_spreads_through_agents_without_anti_entropy(sandbox: Sand
         await at_once(*(node.holds(value) for node in nodes))
     seen = await nodes[0].agent.members()
     assert all(
-        member["tags"]
-        == {"kind": "agent", "http": f"http:{HTTP_PORT}", VERSION_TAG: __version__, KEYS_TAG: "1", CLUSTER_TAG: "tests"}
+        member["tags"] == {"kind": "agent", "http": f"http:{HTTP_PORT}", VERSION_TAG: __version__, CLUSTER_TAG: "tests"}
         for member in seen.values()
     )
     text, code = await nodes[0].agent.run("query", "-format=json", "onevalue")

@@ -15,7 +15,7 @@ import pytest_twisted
 from twisted.internet.threads import deferToThread
 
 from onevalue import __version__
-from onevalue.common.membership.members import CALLS_TAG, CLUSTER_TAG, KEYS_TAG, VERSION_TAG
+from onevalue.common.membership.members import CALLS_TAG, CLUSTER_TAG, VERSION_TAG
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.rpc import encode_request
 from tests.lab.http_client import HTTP_PORT
@@ -29,7 +29,7 @@ PATH = {"PATH": os.environ["PATH"]}
 AUTH = "open sesame"
 MONITOR_LINE = re.compile(r"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d \[(?:INFO|WARN|ERR|DEBUG)\] \S+: .+")
 
-OWN = {"http": f"http:{HTTP_PORT}", VERSION_TAG: __version__, CALLS_TAG: "gossip", KEYS_TAG: "1", CLUSTER_TAG: "tests"}
+OWN = {"http": f"http:{HTTP_PORT}", VERSION_TAG: __version__, CALLS_TAG: "gossip", CLUSTER_TAG: "tests"}
 """The tags that a node sets itself."""
 
 

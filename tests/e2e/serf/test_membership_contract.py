@@ -12,7 +12,7 @@ from zope.interface.verify import verifyObject
 from onevalue import __version__
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.membership.interface import IMembership
-from onevalue.common.membership.members import KEYS_TAG, VERSION_TAG, QueryRequest, Status
+from onevalue.common.membership.members import VERSION_TAG, QueryRequest, Status
 from onevalue.common.security.key_text import fingerprint
 from tests.lab.processes import Process
 from tests.lab.sandbox import RPC_PORT, SERF, Sandbox, SerfAgent
@@ -68,7 +68,7 @@ async def test_members_are_listed_by_name_with_address_and_tags(make: Make) -> N
     first, second = ours.engine.members()
     assert (first.name, first.address, first.port, first.status) == ("mine", ours.host, 7946, Status.ALIVE)
     assert (second.name, second.address, second.tags) == ("partner", partner.host, {"role": "db"})
-    assert first.tags == {"http": "http:8080", "role": "web", VERSION_TAG: __version__, KEYS_TAG: "1"}
+    assert first.tags == {"http": "http:8080", "role": "web", VERSION_TAG: __version__}
     assert not first.suspect
     await eventually(lambda: _has_tag(partner), 10, "the partner sees the tag")
     assert list(ours.engine.lost()) == []
@@ -77,7 +77,7 @@ async def test_members_are_listed_by_name_with_address_and_tags(make: Make) -> N
 
 
 async def _has_tag(partner: SerfAgent) -> bool:
-    tags = {"http": "http:8080", "role": "web", VERSION_TAG: __version__, KEYS_TAG: "1"}
+    tags = {"http": "http:8080", "role": "web", VERSION_TAG: __version__}
     return bool((await partner.members())["mine"]["tags"] == tags)
 
 

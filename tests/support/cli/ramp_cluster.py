@@ -5,8 +5,6 @@ import time
 
 from onevalue.client.plans import Lost, NotSent
 from onevalue.client.responses import Response
-from onevalue.common.membership.members import VERSION_TAG
-from onevalue.common.version import RELEASE
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT
 from onevalue.store.journal.storage import MemoryStorage
 from onevalue.web.service import make_site
@@ -41,7 +39,7 @@ class RampTestCase(CommandTestCase):
         self.start_cluster()
 
     def start_cluster(self, seed=1):
-        self.cluster = ProgramCluster(seed=seed, tags=[(VERSION_TAG, RELEASE)])
+        self.cluster = ProgramCluster(seed=seed)
         for host in self.cluster.hosts:
             host.disk.history = MemoryStorage(HISTORY_MAX_DEFAULT)
             self.addCleanup(host.disk.history.close)

@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.endpoints import TCP4ClientEndpoint
 
 from onevalue import __version__
-from onevalue.common.membership.members import EVENT_NAME, KEYS_TAG, VERSION_TAG, MemberEvent, UserEvent
+from onevalue.common.membership.members import EVENT_NAME, VERSION_TAG, MemberEvent, UserEvent
 from onevalue.common.net.addresses import HttpAddress
 from onevalue.gossip.agent.engine import AgentEngine
 from onevalue.gossip.serf.core import Serf
@@ -60,7 +60,7 @@ def gossiping(name: str, host: str, join: Sequence[str], key: bytes | None = Non
         name=name,
         addr=to_bytes(host),
         port=GOSSIP_PORT,
-        tags={"http": HTTP.tag(host), VERSION_TAG: __version__, KEYS_TAG: "1", "role": "web"},
+        tags={"http": HTTP.tag(host), VERSION_TAG: __version__, "role": "web"},
         swim_settings=LAN,
         settings=SerfSettings(),
         rng=random.Random(name),

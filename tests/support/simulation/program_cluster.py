@@ -26,14 +26,12 @@ class Program:
 
 
 class ProgramCluster(Cluster):
-    def __init__(self, size=3, seed=1, tags=()):
+    def __init__(self, size=3, seed=1):
         super().__init__(seed, size, Link(LATENCIES["lan"]), Settings(swim=UNCOMPRESSED))
         self.programs = []
-        self.tags = tags
 
     def _config(self, host, join):
-        config = super()._config(host, join)
-        return replace(config, cluster_size=len(self.hosts), tags=(*config.tags, *self.tags))
+        return replace(super()._config(host, join), cluster_size=len(self.hosts))
 
     def start_all(self):
         for index in range(len(self.hosts)):

@@ -31,7 +31,7 @@ class ClusterTests(CommandTestCase):
     def test_members_are_a_table(self) -> None:
         self.add_responding_members()
         self.node.membership.set_members(
-            make_member("n1", http="http:8080"),
+            make_member("n1", http="http:8080", is_old=True),
             make_member("n2", "10.0.0.2", suspect=True, role="a\x1b[2J", ov="0.2.0.post7"),
             make_member("n3", "10.0.0.3", status=Status.FAILED),
         )
@@ -46,7 +46,7 @@ class ClusterTests(CommandTestCase):
         self.environ["TERM"] = "xterm"
         shown = self.run_("members", out=Terminal())[1].splitlines()
         assert shown[0].split()[-2:] == ["VERSION", "TAGS"]
-        assert "  before 0.2.0  http=" in shown[1]
+        assert "  unknown  http=" in shown[1]
         assert "  0.2.0.post7   role=" in shown[2]
         assert (shown[3][:5], shown[3][-4:]) == ("\x1b[31m", "\x1b[0m")
         self.run_("members", "--rtt-from", "n 2")

@@ -12,7 +12,6 @@ from twisted.internet.defer import Deferred
 
 from onevalue.client.plans import Lost, NotSent, Outcome, Request
 from onevalue.client.responses import Response
-from onevalue.common.membership.members import KEYS_TAG
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.features.rollouts.stages import end_rollout
@@ -62,9 +61,7 @@ class WritesTests(CommandTestCase):
             return refused
         path, _, query = request.path.partition("?")
         if request.path == "/v1/members":
-            return json_response(
-                200, {"members": [{"name": "n1", "status": "alive", "tags": {"http": "1", KEYS_TAG: "1"}}]}
-            )
+            return json_response(200, {"members": [{"name": "n1", "status": "alive", "tags": {"http": "1"}}]})
         if request.path == "/v1/rollout/hosts":
             applied = self.node.applied
             works = None if applied.verdict is None else applied.verdict.ok

@@ -6,7 +6,8 @@ from types import SimpleNamespace
 
 from twisted.logger import capturedLogs, formatEvent
 
-from onevalue.common.membership.members import KEYS_TAG, Status
+from onevalue import __version__
+from onevalue.common.membership.members import VERSION_TAG, Status
 from onevalue.common.security.tokens import parse_tokens
 from onevalue.common.signals import Signal, reraise
 from onevalue.features.tokens import routes
@@ -121,7 +122,7 @@ class CommandTests(TokenTestCase):
 
     def test_hosts_that_are_not_reached_are_named(self):
         self.node.peers["n2"] = n2 = SecuredNode()
-        tags = {"http": "http:8080", KEYS_TAG: "1"}
+        tags = {"http": "http:8080", VERSION_TAG: __version__}
         self.node.set_members(
             *(make_member(n, **tags) for n in ("n1", "n2", "n3")), make_member("n4", status=Status.FAILED, **tags)
         )

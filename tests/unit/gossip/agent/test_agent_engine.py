@@ -17,7 +17,7 @@ from onevalue.gossip.agent.client import PAUSE_MAX_S
 from onevalue.gossip.agent.engine import POLL_S, RENEW_S
 from tests.support.gossip.fake_serf_agent import EngineTestCase, agent_member
 
-OWN = {HTTP_TAG: "http:8080", VERSION_TAG: __version__, "ov-keys": "1"}
+OWN = {HTTP_TAG: "http:8080", VERSION_TAG: __version__}
 """The tags that the node gives its agent."""
 
 
