@@ -9,11 +9,13 @@ from tests.support.features.page_node import JSON, PageNode
 from tests.support.flags.edit_table import DOCUMENT, EDITS
 from tests.support.flags.examples import on_for
 
-WARNINGS_OVER_HTTP = {"replaced_flag", "likely_mistake", "percent_beside_rules"}  # as in 0.8
-
 
 def codes_in(response):
     return {finding["code"] for finding in response["findings"]}
+
+
+def levels_in(response):
+    return {(finding["code"], finding["level"]) for finding in response["findings"]}
 
 
 class ReviewTests(CommandTestCase):
@@ -29,10 +31,8 @@ class ReviewTests(CommandTestCase):
         for edit in EDITS:
             response = self.dry_run(edit)
             assert codes_in(response) == {*edit.codes}, edit
-            for finding in response["findings"]:
-                if finding["code"] not in WARNINGS_OVER_HTTP:
-                    assert finding["level"] in {"effect", "note"}, edit
-                    assert finding["text"] not in response["warnings"], edit
+            preview = self.node.preview("review", ".", json.dumps(edit.result)).json
+            assert levels_in(response) == levels_in(preview), edit
 
     def test_the_page(self):
         for edit in EDITS:
