@@ -29,9 +29,8 @@ class Sample:
 
     Attributes:
         off: the switches that were off at that member.
-        count: the response's `programs`. Release 0.4 has fewer fields.
+        count: the response's `programs`.
         alarms: the problems that concern programs, which fail `status --check`.
-        is_upgraded: False for a member that has yet to be upgraded.
     """
 
     member: str
@@ -40,7 +39,6 @@ class Sample:
     off: tuple
     count: dict
     alarms: tuple
-    is_upgraded: bool
 
     @property
     def total(self):
@@ -62,7 +60,6 @@ class Sample:
 def sample_of(member):
     """Return None if the member does not respond, or its value changes meanwhile."""
     began = time.monotonic()
-    is_upgraded = member.is_upgraded
     paths = ("/v1/value", "/v1/fleet?programs=true&within=1")
     try:
         responses = [member.request("GET", path, timeout_s=SAMPLE_TIME_MAX_S) for path in paths]
@@ -81,7 +78,6 @@ def sample_of(member):
         off=_switches_off(state["value"]),
         count=fleet["programs"],
         alarms=tuple(text for text in problems if _ABOUT_PROGRAMS.search(text)),
-        is_upgraded=is_upgraded,
     )
 
 
@@ -147,6 +143,6 @@ def _is_stale(program, sample):
 
 def _is_exception(program, sample):
     """Return whether the member cannot know what this program reads, and says that its count is incomplete."""
-    if not sample.is_upgraded or "older release" in sample.gaps or "the cluster was rebuilt" in sample.gaps:
+    if "the cluster was rebuilt" in sample.gaps:
         return True
     return program.joined_minority <= sample.ended + DRIVER_DELAY_MAX_S and bool(sample.gaps)

@@ -216,10 +216,10 @@ class StartWriter:
 
 @step
 class UseRolloutToken:
-    """Create a token with the command of release 0.5, and give it to the operator."""
+    """Create a token with the previous release's command, and give it to the operator."""
 
     def run(self, world):
-        environ = tree("0.5") | {"ONEVALUE_URL": world.members["n1"].host, "ONEVALUE_TOKEN": world.token}
+        environ = tree("0.13") | {"ONEVALUE_URL": world.members["n1"].host, "ONEVALUE_TOKEN": world.token}
         command = [*ONEVALUE, "token", "create", "ci-shop", "--rollout", f".{FLAG}"]
         variables = [f"{name}={text}" for name, text in environ.items()]
         output = world.operator.run("env", *variables, *command)

@@ -10,9 +10,7 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.lab.http_client import HTTP_PORT
 from tests.lab.processes import Process, environment
-from tests.lab.releases import code_of, commit_of
 from tests.support.waiting import until
 from tools.bench.day import company
 from tools.bench.latency import WRITE_INTERVAL_S
@@ -21,7 +19,6 @@ from tools.bench.processes import TIMEOUT_S, Server, cluster
 from tools.bench.tables import Ratio, ratio_table, table
 
 PUBLIC_PORT = 8017
-BASELINE = commit_of("0.7")
 CROWD_CONNECTIONS = 500
 
 HEADERS = {
@@ -88,7 +85,7 @@ class Browsers(NamedTuple):
 
 def browsers(directory: Path, *, quick: bool) -> str:
     """Polls and first evaluations at the public port, and a kill switch while that port is saturated."""
-    poll, small_poll, old_poll, first, old_first = _costs_us(directory, quick=quick)
+    poll, small_poll, first = _costs_us(directory, quick=quick)
     quiet_ms, polled_ms, visited_ms = _switches_ms(directory, quick=quick)
     rows = [
         ("an unchanged poll of 50 flags, CPU µs", small_poll),
@@ -99,8 +96,6 @@ def browsers(directory: Path, *, quick: bool) -> str:
         ("a switch while first visitors saturate it: 95th percentile, ms", visited_ms),
     ]
     ratios = [
-        Ratio("CPU µs of an unchanged poll of 250 flags, to `--ofrep` in 0.7", poll, old_poll, 0.25),
-        Ratio("CPU µs of a first evaluation of them, to the same", first, old_first, 0.7),
         Ratio("CPU µs of an unchanged poll of 250 flags, to one of 50", poll, small_poll, 1.2),
         Ratio("a switch's p95 in ms while polls saturate it, to the quiet median", polled_ms, quiet_ms, 4),
         Ratio("a switch's p95 in ms while first visitors saturate it, to the same", visited_ms, quiet_ms, 4),
@@ -128,14 +123,10 @@ def _costs_us(directory: Path, *, quick: bool) -> list[float]:
     with ExitStack() as stack:
         large = stack.enter_context(_public_node(directory, 250))
         small = stack.enter_context(_public_node(directory, 50))
-        [old] = stack.enter_context(cluster(1, directory, "--ofrep", code=Path(code_of(BASELINE))))
-        _store(old, {"flags": _flags(250)})
         loads = (
             Browsers(large, PUBLIC_PORT, is_polling=True),
             Browsers(small, PUBLIC_PORT, is_polling=True),
-            Browsers(old, HTTP_PORT, is_polling=True),
             Browsers(large, PUBLIC_PORT, is_polling=False),
-            Browsers(old, HTTP_PORT, is_polling=False),
         )
         rounds = [[load.cpu_us(directory) for load in loads] for _ in range(1 if quick else 5)]
     return [statistics.median(costs_us) for costs_us in zip(*rounds, strict=True)]

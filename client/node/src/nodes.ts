@@ -147,7 +147,7 @@ export class Nodes {
   }
 }
 
-/** Nodes before 0.10 send no fitness, and a proxy may remove it. Their first flags have the name too. */
+/** A proxy may remove the header with the fitness. The first flags have the name too. */
 async function clusterNameIn(stream: Stream): Promise<string> {
   const { cluster_name: name } = parseFitness(stream.response.headers[FITNESS_HEADER]);
   if (typeof name === "string") return name;

@@ -54,7 +54,7 @@ function next(event) {
 
 const FAILURES = {
   "is silent": () => undefined,
-  "is of an older release": (response) => response.writeHead(404).end(),
+  "is behind a proxy that blocks the route": (response) => response.writeHead(404).end(),
   redirects: (response) => response.writeHead(301, { Location: "http://127.0.0.1:1/" }).end(),
   "limits the rate": (response) => response.writeHead(429).end(),
   "does not know its name": (response) => response.writeHead(421).end('{"detail": "unknown name"}'),
@@ -249,7 +249,7 @@ for (const [name, fitness] of Object.entries(LAST_URLS)) {
 const NO_SUCCESSORS = {
   "is another cluster's survivor": { ...PARTITIONED, founded: 2 },
   "is of another cluster": { ...GOOD, founded: 2 },
-  "is of release 0.9": undefined,
+  "is behind a proxy that removes its fitness": undefined,
 };
 
 for (const [name, fitness] of Object.entries(NO_SUCCESSORS)) {
@@ -267,7 +267,7 @@ for (const [name, fitness] of Object.entries(NO_SUCCESSORS)) {
   });
 }
 
-/** A node of a named cluster, which sends its fitness or, like release 0.9, does not. `stream` is its latest. */
+/** A node of a named cluster, whose fitness a proxy may remove. `stream` is its latest. */
 async function nodeOf(cluster, value, hasFitness = true) {
   const scripted = { cluster };
   scripted.url = await node((response, request) => {

@@ -43,8 +43,6 @@ class Delivery:
                 self._admit(_cluster_name_in(event))
             if event.kind == "cursor":
                 self._awaits_state = False
-        if not self._is_admitted and self._parser.retry_ms is not None:  # an old node omits a state that is known
-            self._admit("")
 
     def ending(self) -> Exception:
         """Return the error for a body that has ended before it was complete."""

@@ -19,7 +19,7 @@ PAUSE_S: Final = 4.0
 LAST_REPORT_TIME_MAX_S: Final = 1.0
 
 REFUSED_PAUSE_S: Final = 3600.0
-"""A node of release 0.7 counts each report as a denied request, which has an alert. Its upgrade starts a new stream."""
+"""A proxy that blocks the route will keep doing so. A new stream, which may go elsewhere, ends this pause."""
 
 _PROGRAM_LENGTH_MAX: Final = 64  # as in a stream's header
 

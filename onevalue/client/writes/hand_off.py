@@ -116,7 +116,7 @@ def _receipts_in(outcomes: Mapping[str, Outcome]) -> dict[str, Document]:
 def _find_replicated(
     written: Document, outcomes: Mapping[str, Outcome], time_s: float, seconds: Callable[[], float]
 ) -> Plan[dict[str, Document]]:
-    """Find the nodes that have refused the hand-off, as release 0.10 does, but have the write from their peers."""
+    """Find the nodes that have the write from their peers, although they or their proxy refused the hand-off."""
     refusing = [url for url, outcome in outcomes.items() if isinstance(outcome, Response) and outcome.status != 200]
     if not refusing or "write_id" not in written:
         return {}

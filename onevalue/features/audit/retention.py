@@ -16,7 +16,7 @@ STEP_SHARE = 1 / 128  # the share of the log that is freed at a time, so that mo
 _OWNER = "CASE {0}.event WHEN 'action' THEN '@' ELSE substr({0}.author, 1, instr({0}.author || '@', '@') - 1) END"
 _ADD = "ON CONFLICT (owner) DO UPDATE SET size = size + excluded.size"
 
-# Triggers keep the sizes right while release 0.3 writes to the log. They cost nothing until it is full.
+# Triggers keep the sizes right. They are created when the log first fills, so they cost nothing until then.
 _SCHEMA = (
     # An owner has no entries up to the position `pruned`, so its next scan starts there.
     "CREATE TABLE audit_owners (owner TEXT PRIMARY KEY, size INTEGER NOT NULL, pruned INTEGER NOT NULL) WITHOUT ROWID",
@@ -59,7 +59,7 @@ def prune(connection: sqlite3.Connection, size_max: int) -> None:
 def pruned_until(connection: sqlite3.Connection) -> float:
     """Return a time at or after that of every pruned entry; 0 if there is none."""
     start, time = connection.execute("SELECT start, time FROM audit ORDER BY position LIMIT 1").fetchone()
-    times = [time if start else 0.0]  # release 0.3 leaves no other trace
+    times = [time if start else 0.0]  # a log that 0.3 has pruned has no other trace of that
     if has_table(connection, "audit_pruned"):
         times += connection.execute("SELECT time FROM audit_pruned").fetchone()
     return float(max(times))

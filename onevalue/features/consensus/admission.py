@@ -24,7 +24,7 @@ from onevalue.store.journal.journal import Journal
 LINEAGE_CALL = b'{"ask":"lineage",'
 """Prefix of a call that asks where a voter's vote comes from.
 
-The rest of the call is an ordinary read (`look`) from epoch 0, so older releases respond too.
+The rest of the call is an ordinary read (`look`) from epoch 0.
 """
 
 RETRY_S = 0.5  # delay between attempts to determine whether the stored vote belongs to this cluster

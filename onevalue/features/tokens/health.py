@@ -62,7 +62,7 @@ class TokenHealth:
         yield from _odd_files(hosts)
 
     def _reported(self) -> DigestsByHost:
-        """Leave out a node that sends no digest, as before release 0.13 in a cluster without scoped tokens."""
+        """Leave out a status without that digest, which is optional on the wire."""
         hosts = {self.name: self.digests()}
         for name, status in self.fleet.recent_statuses().items():
             if TOKEN_FILE in status.digests:

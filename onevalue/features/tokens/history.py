@@ -1,6 +1,6 @@
 """Records of who created and revoked each token. They are entries of the ledger, so they outlive any one host.
 
-A record is stored under its own hash. It is not a grant, so release 0.3 replicates it and otherwise ignores it.
+A record is stored under its own hash. It is not a grant, so it gives no access.
 """
 
 import json

@@ -13,7 +13,7 @@ CALLED_EVERY = 10
 
 
 def ack_digest_of(state: State, digests: Mapping[str, str] | None = None) -> bytes:
-    """Return the digest of a state (just the tag if an earlier release wrote it), followed by those of features."""
+    """Return the digest of a state (just the tag if it has no causal context), followed by those of features."""
     return "".join([state.digest or state.tag, *sorted((digests or {}).values())]).encode()
 
 

@@ -20,7 +20,7 @@ from tools.loopback import reserve_address
 SCRIPT = Path(__file__).parents[2] / "support/client/checking_script.mjs"
 TIME_MAX_S = 90
 CHUNK_SIZE = 65536
-REFUSAL = b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n"  # as from a node of release 0.7
+REFUSAL = b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n"  # as from a proxy that blocks the route
 
 
 def write(node, *, checkout):

@@ -1,4 +1,4 @@
-"""One key of a large document reaches real nodes in a patch event, and nodes of release 0.2 fetch it."""
+"""One key of a large document reaches real nodes in a patch event."""
 
 import pytest
 import pytest_twisted
@@ -25,7 +25,7 @@ async def fetches(node: Node) -> int:
 
 @pytest.mark.without("value-dir")
 @pytest_twisted.ensureDeferred
-async def test_only_old_nodes_fetch_the_document(sandbox: Sandbox) -> None:
+async def test_a_patch_event_needs_no_fetch(sandbox: Sandbox) -> None:
     """With a deep context, also during a rollout, and beside an old node."""
     writer, reader = await sandbox.cluster(2, options=EVENTS_ONLY)
     document = flag_document(20_000)

@@ -47,7 +47,7 @@ class Fault(Flag):
 
 
 class Cluster:
-    """Scripted nodes behind a real HAProxy. A node of 0.9 ignores the checks' parameters, like `Fault.NONE`."""
+    """Scripted nodes behind a real HAProxy."""
 
     def __init__(self, stack, directory, entrance, faults):
         self._stack = stack

@@ -73,7 +73,6 @@ def test_a_recipe_retries_a_failed_reload(
     assert "false" in switches.read_text()
 
 
-# The first example of docs/operations/backup.md in release 0.4, and the test of a token in docs/operations/tokens.md.
 HARMFUL = ["""onevalue set '{"checkout": true}'""", "curl -X PUT -d 43 http://127.0.0.1:8080/v1/value"]
 
 

@@ -1,1 +1,1 @@
-"""Earlier releases: their nodes, clients, data and promised interfaces."""
+"""The previous release: its nodes, clients and data."""

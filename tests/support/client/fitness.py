@@ -28,6 +28,6 @@ def covering_state(generation, value):
 
 
 def fitness_response(fitness, status=200, body=""):
-    """With None, respond as a node of release 0.9."""
+    """With None, respond as a proxy that removes the header."""
     header = "" if fitness is None else f"{FITNESS_HEADER}: {fitness.text}\r\n"
     return f"HTTP/1.1 {status} X\r\n{header}Content-Length: {len(body)}\r\nConnection: close\r\n\r\n{body}".encode()

@@ -22,7 +22,7 @@ class ChoiceTestCase(CommandTestCase):
         self.environ["ONEVALUE_URL"] = ",".join(URLS)
         self.nodes = {}
         self.delays_s = {}
-        self.older = set()
+        self.stripped = set()
         for url in URLS:
             self.start(url)
 
@@ -37,7 +37,7 @@ class ChoiceTestCase(CommandTestCase):
             return Lost(TIMED_OUT)
         self.node = self.nodes[url]
         response = super().exchange(url, request, timeout_s, ca_file)
-        if url in self.older:
+        if url in self.stripped:
             return replace(response, fitness=None)
         return response
 
@@ -99,19 +99,19 @@ class ChoiceTests(ChoiceTestCase):
         self.start(THIRD, generation=0)
         assert self.node_of_switch() == FIRST
 
-    def test_a_node_of_an_earlier_release_is_not_left(self):
+    def test_a_node_whose_proxy_removes_its_fitness_is_not_left(self):
         self.partition(FIRST)
-        self.older = {FIRST}
+        self.stripped = {FIRST}
         assert self.node_of_switch() == FIRST
 
-    def test_a_node_of_an_earlier_release_is_no_proof_of_a_majority(self):
+    def test_a_node_whose_proxy_removes_its_fitness_is_no_proof_of_a_majority(self):
         self.partition(FIRST)
-        self.older = {SECOND, THIRD}
+        self.stripped = {SECOND, THIRD}
         assert self.node_of_switch() == FIRST
 
-    def test_a_node_of_an_earlier_release_is_preferred_to_a_failed_disk(self):
+    def test_a_node_whose_proxy_removes_its_fitness_is_preferred_to_a_failed_disk(self):
         self.break_disk(FIRST)
-        self.older = {SECOND}
+        self.stripped = {SECOND}
         assert self.node_of_switch() == SECOND
 
     def test_a_token_that_one_node_refuses_is_tried_only_at_a_majority(self):

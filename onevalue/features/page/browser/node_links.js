@@ -2,7 +2,7 @@
 
 /**
  * @typedef {{name: string, http: string | null}} Member
- * @typedef {{name: string, members: Member[], links?: Record<string, string>}} Hosts
+ * @typedef {{name: string, members: Member[], links: Record<string, string>}} Hosts
  */
 
 /**
@@ -25,8 +25,7 @@ function ownUrl({ members, name }) {
  */
 export function linkTo(member, hosts) {
   if (ownUrl(hosts)?.origin === location.origin) return member.http;
-  const { links = {} } = hosts; // a node of 0.10 sends none
-  return Object.hasOwn(links, member.name) ? links[member.name] : null;
+  return Object.hasOwn(hosts.links, member.name) ? hosts.links[member.name] : null;
 }
 
 /**

@@ -49,7 +49,7 @@ export async function writeReviewed(change, reviewed, about) {
 
 async function writeConditionally(preview, about) {
   const condition = { "If-Match": `"${preview.if_match}"` };
-  const conditional = { ...about, if_key: preview.if_key ?? "" }; // a node before release 0.6 has only If-Match
+  const conditional = { ...about, if_key: preview.if_key };
   if (!about.for || preview.steps === undefined) return patch(preview.patch, conditional, condition);
   // Only the change itself may expire, and the conversion must stay.
   const [conversion, change] = preview.steps;

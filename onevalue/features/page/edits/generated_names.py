@@ -38,7 +38,7 @@ def is_generated_rule_name(name: str) -> bool:
 def exception_names(setting: str, suffix: str, taken: Collection[str], *, is_rule: bool) -> Iterator[str]:
     """Yield names such as `mb_custom_999_3fa9c2`, counting down. Skip the numbers that are taken, with any suffix."""
     used = {*taken, *(name.rpartition("_")[0] for name in taken)}
-    # "custom" sorts before "exception", and both before the `mb_for_acme` of release 0.7.
+    # "custom" sorts before "exception", and both before names like `mb_for_acme`, which 0.7 stored.
     stem = _as_name(setting) + ("_exception" if is_rule else "_custom")
     for pattern in ("{stem}_{number}", "{number}_{stem}"):  # the second precedes a name such as `big_uploads`
         for number in _NUMBERS:
@@ -48,7 +48,7 @@ def exception_names(setting: str, suffix: str, taken: Collection[str], *, is_rul
 
 
 def is_exception_name(name: str, setting: str) -> bool:
-    """Return whether a flag's name looks generated for this setting. Those of release 0.8 have no suffix."""
+    """Return whether a flag's name looks generated for this setting. Those that 0.8 stored have no suffix."""
     stem = f"{_as_name(setting)}_(custom|exception)"
     return re.fullmatch(rf"({stem}_\d{{3}}|\d{{3}}_{stem})(_{_SUFFIX})?", name) is not None
 

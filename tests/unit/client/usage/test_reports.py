@@ -155,7 +155,7 @@ class ScheduleTests(SynchronousTestCase):
     def test_a_failure_is_retried_with_growing_pauses(self):
         assert self.times_of_reports(120, NotSent("refused")) == [0, 4, 8, 20, 48, 108]
 
-    def test_an_older_node_gets_neither_new_facts_nor_the_last_report(self):
+    def test_a_proxy_that_refuses_reports_gets_neither_new_facts_nor_the_last_report(self):
         refusal = Response(403, None, b"")
         self.times_of_reports(8, refusal)
         self.flags.enabled("shop.ads")
