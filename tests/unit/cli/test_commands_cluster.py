@@ -47,7 +47,7 @@ class ClusterTests(CommandTestCase):
         shown = self.run_("members", out=Terminal())[1].splitlines()
         assert shown[0].split()[-2:] == ["VERSION", "TAGS"]
         assert shown[1].split()[-2] == "unknown"
-        assert "  0.2.0.post7   role=" in shown[2]
+        assert "  0.2.0.post7  role=" in shown[2]
         assert (shown[3][:5], shown[3][-4:]) == ("\x1b[31m", "\x1b[0m")
         self.run_("members", "--rtt-from", "n 2")
         assert self.asked[-1][1].path == "/v1/members?rtt_from=n+2"
