@@ -1,1 +1,1 @@
-"""`onevalue status` and `onevalue dismiss`."""
+"""`onevalue status` and `onevalue dismiss`. Start at command.py."""

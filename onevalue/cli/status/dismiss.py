@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 
 from onevalue.cli.connection_options import add_node_options, nodes_for_change, nodes_of
 from onevalue.cli.output.terminal import write_json
-from onevalue.cli.status.command import conflict_lines
+from onevalue.cli.status.document_lines import conflict_lines
 from onevalue.cli.status.fleet import OTHER_HOSTS, shortfall
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, add_path, cell, printable
 from onevalue.cli.writes.writing import add_message_option, author

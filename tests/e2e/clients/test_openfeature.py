@@ -17,6 +17,7 @@ from tests.lab.npm import WEB_IMPORTS, node_modules, require_package
 from tests.lab.processes import Process
 from tests.lab.sandbox import Node, Sandbox, free_address
 from tests.support.browser.chromium import CHROMEDRIVER, CHROMIUM, Browser
+from tests.support.cli.summaries import without_summary
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import at_once, eventually
 
@@ -191,7 +192,8 @@ async def test_the_suggested_command_switches_a_flag_with_rules_for_every_progra
         status, _, errors = await run(node, sandbox, "set", ".sale=false")
         line = shlex.split(errors.partition("onevalue set ")[2])
         assert (status, bool(line)) == (0, True)
-        assert (await run(node, sandbox, "set", *line))[::2] == (0, "")
+        status, _, err = await run(node, sandbox, "set", *line)
+        assert (status, without_summary(err)) == (0, "")
         await at_once(*(shows(each, "false") for each in programs))
         assert (await run(node, sandbox, "set", with_rules))[0] == 0
         await at_once(*(shows(each, "true") for each in programs))

@@ -176,7 +176,7 @@ async def test_a_partitioned_rollback_says_what_it_knows_and_beats_the_promotion
     await fleet.send(1, "PUT", "/v1/rollout?author=ann", stage)
     await eventually(lambda: fleet.command(3, "get", ".hosts[300]"), 10, "web-3 has the stage")
     await fleet.cut(3)
-    assert (await fleet.command(3, "rollout", "--back")).startswith("Rolled back on 1 of 3 hosts.")
+    assert (await fleet.command(3, "rollout", "--back")).startswith("Rolled back on 1 of 3 nodes.")
     await fleet.send(1, "POST", "/v1/rollout/promote?author=ann", {"id": "r1"})
     await fleet.heal(3)
     await fleet.hold(old)

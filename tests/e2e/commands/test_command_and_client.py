@@ -48,12 +48,12 @@ async def test_any_stored_value_round_trips_through_get_and_set(sandbox: Sandbox
     flags = {f"host{number:05}": {"on": True, "percent": number} for number in range(1500)}
     for value in ({"notice": "Обслуживание " * 2200}, flags):
         for text in (json.dumps(value, indent=4), json.dumps(value, ensure_ascii=False)):
-            assert (await run(node, sandbox, "set", "-", "--yes", stdin=text.encode()))[::2] == (0, "")
+            assert (await run(node, sandbox, "set", "-", "--yes", "--json", stdin=text.encode()))[::2] == (0, "")
             warning = "onevalue: written, and .percent is new\n"
             if value is flags:
                 warning = "onevalue: written, but .percent is new. The similar key .host00000.percent is still 0\n"
-            assert (await run(node, sandbox, "set", ".percent=5"))[::2] == (0, warning)
-            status, _, err = await run(node, sandbox, "set", "5", "--yes")
+            assert (await run(node, sandbox, "set", ".percent=5", "--json"))[::2] == (0, warning)
+            status, _, err = await run(node, sandbox, "set", "5", "--yes", "--json")
             assert status == 0
             assert all(line.startswith("onevalue: note: ") for line in err.splitlines())
             assert ("host00000.on: is removed" in err) == (value is flags)
@@ -116,7 +116,7 @@ async def test_the_keys_command_rotates_keys_without_showing_them_to_ps(sandbox:
         path.write_text(byte * 43 + "=\n")
         path.chmod(0o600)
     node = await sandbox.node("n", options=["--key-file", str(old)]).start()
-    assert (await run(node, sandbox, "keys", "install", "--key-file", str(new)))[:2] == (0, "done by all 1 members\n")
+    assert (await run(node, sandbox, "keys", "install", "--key-file", str(new)))[:2] == (0, "done by all 1 nodes\n")
     assert (await run(node, sandbox, "keys", "use", stdin=new.read_bytes()))[0] == 0
     assert len((await run(node, sandbox, "keys", "list"))[1].splitlines()) == 3
     assert (await run(node, sandbox, "keys", "remove", "--key-file", str(old)))[0] == 0

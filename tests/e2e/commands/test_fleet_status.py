@@ -9,6 +9,7 @@ from tests.lab.command_process import COMMAND_TIME_MAX_S, ROOT, run
 from tests.lab.processes import Process
 from tests.lab.sandbox import Node, Sandbox
 from tests.lab.secured_processes import READ, WRITE, token_file
+from tests.support.cli.summaries import without_summary
 from tests.support.manual.blocks import blocks_of
 from tests.support.waiting import eventually
 
@@ -41,7 +42,7 @@ async def test_each_problem_is_reported_to_people_cron_and_monitoring(sandbox: S
     assert (status, out.startswith("not healthy: n3 "), out.count("\n")) == (6, True, 1)
     assert (await shell(one, sandbox, "exit $(("))[0] == 1
     assert "n3" in (await shell(one, sandbox, "*/5"))[1]
-    assert "\nmend     check whether n3" in (await run(one, sandbox, "status"))[1]
+    assert "\nfix      check whether n3" in (await run(one, sandbox, "status"))[1]
     rows = (await run(one, sandbox, "members"))[1].splitlines()
     assert [row.split()[0] for row in rows] == ["NAME", "n1", "n2", "n3"]
     status, _, err = await run(one, sandbox, "set", '{"a": 7}', "--ack", "3", "--ack-timeout", "0.5")
@@ -69,5 +70,6 @@ async def test_a_read_token_is_sufficient(sandbox: Sandbox) -> None:
     ours.touch(0o600)
     ours.write_text(f"read {READ}\n")
     for words in (["members"], ["status"], ["status", "--check"], ["status", "--json"]):
-        assert (await run(node, sandbox, *words, "--token-file", str(ours)))[::2] == (0, "")
+        status, _, err = await run(node, sandbox, *words, "--token-file", str(ours))
+        assert (status, without_summary(err)) == (0, "")
     assert "refused" not in node.output

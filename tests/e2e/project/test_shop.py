@@ -6,6 +6,7 @@ A copy of the shop with typos in its code runs on one node.
 
 import json
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -158,8 +159,11 @@ class Visitor:
             self.check_tab()
 
 
+NOTE = re.compile(r"onevalue: note: |\S.* check(s|ed)\b")  # a fact, such as "is checked by", has no prefix
+
+
 def notes_in(output):
-    return "\n".join(line for line in output.splitlines() if line.startswith("onevalue: note: "))
+    return "\n".join(line for line in output.splitlines() if NOTE.match(line))
 
 
 def variables(home):

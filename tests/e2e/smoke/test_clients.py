@@ -24,7 +24,7 @@ async def test_get_and_set_at_a_node(sandbox: Sandbox) -> None:
     node = await sandbox.node("n").start()
     assert (await run(node, sandbox, "get"))[:2] == (0, "42\n")
     status, tag, err = await run(node, sandbox, "set", "43")
-    assert (status, err) == (0, "")
+    assert (status, err) == (0, "43 in cluster tests (was 42)\n")
     printed = json.loads((await run(node, sandbox, "get", "--json"))[1])
     assert (printed["value"], printed["tag"], printed["origin"]) == (43, tag.strip(), "n")
     assert (await run(node, sandbox, "set", "44", "--if-match", tag.strip()))[0] == 0

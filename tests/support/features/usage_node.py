@@ -1,6 +1,7 @@
 """An in-memory node with a shop's flags, to which programs report their checks."""
 
 import json
+import re
 import shlex
 
 from onevalue.features.usage.service import UsageService
@@ -20,6 +21,11 @@ SHOP = {
     "limits": {"rps": 10, "strict": True},
 }
 DOCUMENT = {"shop": SHOP, "billing": {"invoices": True}}
+
+_NOTE = re.compile(
+    r"onevalue: note: |\d+ more such|\S.* check(s|ed)\b"
+)  # a fact has no prefix, and a danger has another
+_PREFIX = re.compile(r"^onevalue: (note:|\w+, but) ")
 
 
 def check(*names, wanted="boolean", **facts):
@@ -72,5 +78,4 @@ class UsageTestCase(CommandTestCase):
         """Run a command that succeeds. Return the notes that it prints only because of reports."""
         status, _, err = self.run_(*shlex.split(line))
         assert status == 0, err
-        lines = [line.removeprefix("onevalue: note: ") for line in err.splitlines() if "note: " in line]
-        return [line for line in lines if "so programs that still check it use the default" not in line]
+        return [_PREFIX.sub("", line) for line in err.splitlines() if _NOTE.match(line)]

@@ -38,7 +38,7 @@ class ClusterTests(CommandTestCase):
         text, printed = self.both("members")
         assert [member["name"] for member in printed["members"]] == ["n1", "n2", "n3"]
         head, *lines = text.splitlines()
-        assert head.split() == ["NAME", "ADDRESS", "STATUS", "ROUND", "TRIP", "HTTP", "TAGS"]
+        assert head.split() == ["NAME", "ADDRESS", "STATUS", "ROUND", "TRIP", "HTTP", "VERSION", "TAGS"]
         assert lines[0].split()[:3] == ["n1", "127.0.0.1:7946", "alive"]
         assert "alive (suspect)" in lines[1]
         assert r"role=a\u001b[2J" in lines[1]
@@ -53,14 +53,16 @@ class ClusterTests(CommandTestCase):
         assert self.asked[-1][1].path == "/v1/members?rtt_from=n+2"
 
     def test_problems_follow_the_member_list(self) -> None:
-        """Scripts count the lines that begin with a name, so a pipe gets no more of them."""
+        """Scripts count the rows, so a pipe gets only those."""
         report = Report(self.node.store.here.value_tag, ok=False, reason="no database")
         self.add_responding_members(
             n1b={"trouble": "it is full"}, n2={"applied": report.to_json()}, n3={"tag": State(Generation(3), 1).tag}
         )
         disk = "the disk of n1b is not writable: it is full"
         program = "a program on n2 failed to apply the document: no database"
-        assert self.run_("members")[1].splitlines()[5:] == [disk, program]
+        _, out, err = self.run_("members")
+        assert out.splitlines()[5:] == []
+        assert err.splitlines() == [disk, program, "n3 has an older value"]
         assert self.at_terminal("members")[1].splitlines()[5:] == [disk, program, "n3 has an older value"]
         assert {request.method for _, request, _ in self.asked} == {"GET"}
 
@@ -139,7 +141,7 @@ class KeysTests(CommandTestCase):
     def test_a_key_comes_from_standard_input(self) -> None:
         self.respond_with()
         status, out, _ = self.run_("keys", "install", stdin=encode_key(KEY).encode() + b"\n")
-        assert (status, out) == (0, "done by all 2 members\n")
+        assert (status, out) == (0, "done by all 2 nodes\n")
         assert self.node.membership.key_changes == [("install", KEY, 0)]
 
     def test_a_key_may_come_through_powershell(self) -> None:

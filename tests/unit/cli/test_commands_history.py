@@ -68,10 +68,10 @@ class HistoryTests(CommandTestCase):
         self.serve_history(written(4, "x" * 200, "why"), written(3, 7))
         _, out, _ = self.run_("history")
         head, first, second = out.splitlines()
-        assert head.split() == ["TAG", "WRITTEN", "BY", "CAME", "BY", "VALUE", "AUTHOR", "MESSAGE", "CHANGED"]
-        assert "xxx...  ann@web1  why      7 -> " in first
+        assert head.split() == ["TAG", "WRITTEN", "BY", "CAME", "BY", "AUTHOR", "MESSAGE", "CHANGED"]
+        assert "ann@web1  why      7 -> " in first
         tag = written(3, 7)["tag"]
-        assert second.split() == [tag, "2023-11-14T22:13:20Z", "n1", "set", "7", "ann@web1", "-", "7"]
+        assert second.split() == [tag, "2023-11-14T22:13:20Z", "n1", "set", "ann@web1", "-", "7"]
 
     def test_the_last_entry_also_shows_its_changes(self) -> None:
         self.serve_history(written(4, 2), written(3, 1))

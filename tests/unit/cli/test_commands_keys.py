@@ -10,6 +10,7 @@ from onevalue.document.values import Value
 from onevalue.programs.streams.records import Ending
 from onevalue.store.state import State
 from tests.support.cli.command_in_memory import CommandTestCase, json_response
+from tests.support.cli.summaries import without_summary
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
 from tests.support.web.node import WebNode
@@ -109,15 +110,21 @@ class SummaryTests(KeysTestCase):
 
     def test_a_write_that_reaches_no_peer_warns(self) -> None:
         self.node = WebNode(state=State(Generation(4), 50))
-        warning = "onevalue: written, but the other nodes are unreachable or slow; it will spread when one responds\n"
+        warning = "No other node is reachable: this node is partitioned, or all the others are down\nn2 is down\n"
+        warning += "onevalue: written, but the other nodes are unreachable or slow; it will spread when one responds\n"
         self.node.membership.set_members(make_member("n1", http="1"), make_member("n2", http="1", status=Status.FAILED))
         for silence_s, asked, err in ((0.5, 2, ""), (60.0, 3, warning), (None, 3, warning)):
             self.node.membership.contact_s = silence_s
             self.asked.clear()
             status, out, stderr = self.run_("set", "25")
-            assert (status, out, stderr, len(self.asked)) == (0, f"{self.node.store.current.tag}\n", err, asked)
+            assert (status, out, without_summary(stderr), len(self.asked)) == (
+                0,
+                f"{self.node.store.current.tag}\n",
+                err,
+                asked,
+            )
         self.node.membership.set_members(make_member("n1", http="1"))
-        assert self.run_("set", "26")[2] == ""
+        assert self.run_("set", "26")[2] == "26 (was 25)\n"
 
     def test_a_large_fleet_counts_the_queried_hosts(self) -> None:
         fleet = {"expected": 900, "asked": 31, "have": 30, "health": {"troubles": []}}
@@ -134,10 +141,10 @@ class SummaryTests(KeysTestCase):
         out = self.at_terminal("set", '{"nav": {"enabled": true, "enabled_for": {"percent": 10}}}')[1]
         assert out.startswith("written (was 42)\n")
 
-    def test_a_terminal_shows_the_name_of_the_cluster(self) -> None:
+    def test_the_summary_has_the_name_of_the_cluster(self) -> None:
         fleet = {"cluster": "prod\x1b", "expected": 3, "asked": 3, "have": 3, "health": {"troubles": []}}
         self.script = {"GET /v1/fleet": [json_response(200, fleet)] * 2}
-        assert self.run_("set", ".percent=5")[1:] == (f"{self.node.store.current.tag}\n", "")
+        assert self.run_("set", ".percent=5")[2].startswith("written, on 3 of 3 nodes in cluster prod\\u001b\n")
         assert "25, on 3 of 3 nodes in cluster prod\\u001b (was " in self.at_terminal("set", "25")[1]
 
     def test_after_a_later_write_the_count_of_programs_is_a_lower_bound(self) -> None:
@@ -155,15 +162,18 @@ class SummaryTests(KeysTestCase):
         programs.confirm("stream", programs.version)
         self.run_("set", '{"percent": 1}')
         started_s = self.node.clock.seconds()
-        assert self.run_("set", ".percent=5")[1:] == (f"{self.node.store.current.tag}\n", "")
+        assert self.run_("set", ".percent=5")[1:] == (
+            f"{self.node.store.current.tag}\n",
+            "written\n    .percent: 1 -> 5\n",
+        )
         assert self.node.clock.seconds() - started_s < 0.5
         assert "\nprograms  0 of 1 have the value; api on 10.2.0.7 is " in self.at_terminal("set", ".percent=6")[1]
         assert "\nprograms 0 of 1 have the value; api on 10.2.0.7 is " in self.run_("status")[1]
         self.node.clock.advance(5)
         assert self.run_("status", "--check")[0] == 1
-        assert " api on 10.2.0.7 (member n1): is connected, but has not confirmed" in self.run_("status", "--all")[1]
+        assert " api on 10.2.0.7 (node n1): is connected, but has not confirmed" in self.run_("status", "--all")[1]
         programs.disconnect("stream", Ending.SILENT)
-        assert " api on 10.2.0.7 (member n1): has not been seen since its host went" in self.run_("status", "--all")[1]
+        assert " api on 10.2.0.7 (node n1): has not been seen since its host went" in self.run_("status", "--all")[1]
         assert self.run_("status", "--check")[0] == 0
 
     def test_an_object_shows_its_changed_keys(self) -> None:

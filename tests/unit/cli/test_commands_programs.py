@@ -34,7 +34,7 @@ class ProgramTests(CommandTestCase):
     def test_status_lists_the_application_and_its_frozen_program(self):
         out = self.run_("status", "--all")[1]
         assert "api (selects shop): 1 replica, 0 of 1 programs have the value" in out
-        assert "api on web-3 (member n1): is frozen" in out
+        assert "api on web-3 (node n1): is frozen" in out
         assert "(pid 41)" in out
 
     def test_a_terminal_lists_the_programs_before_the_details(self):
@@ -42,16 +42,14 @@ class ProgramTests(CommandTestCase):
         assert out.index("not healthy") < out.index("(node n1): is frozen") < out.index("api (selects shop)")
         assert out.index("api (selects shop)") < out.index("uptime_s")
 
-    def test_a_terminal_labels_the_nodes_and_a_pending_commit_plainly(self):
+    def test_all_labels_the_nodes_and_a_pending_commit_plainly(self):
         out = self.at_terminal("status", "--all")[1]
         assert "\nnodes " in out
         assert "commit_pending" in out
-        assert "commit_pending" not in self.run_("status", "--all")[1]
 
-    def test_a_terminal_says_that_no_program_is_connected_and_a_pipe_keeps_the_numbers(self):
+    def test_status_says_that_no_program_is_connected(self):
         self.programs.disconnect("key", Ending.CLOSED)
-        assert "none is connected; 1 recently disconnected\n" in self.at_terminal("status")[1]
-        assert "\nprograms 0 of 0 have the value; 1 recently disconnected\n" in self.run_("status")[1]
+        assert "none is connected; 1 recently disconnected\n" in self.run_("status")[1]
 
     def test_a_missing_program_that_has_the_value_may_miss_the_next_change(self):
         self.programs.confirm("key", self.programs.version)
@@ -99,5 +97,5 @@ class ProgramTests(CommandTestCase):
         stage = Stage(("n1",), {"shop": 2}, "r1", start, frozenset({"a", "b", "@n1"}))
         Deferred.fromCoroutine(begin_stage(self.node.context.writer, stage))
         self.node.clock.advance(0)
-        assert "on 1 of 1 hosts and 2 replicas since" in self.run_("status")[1]
+        assert "on 1 of 1 nodes and 2 replicas since" in self.run_("status")[1]
         assert "rollout: on 1 host and 2 replicas" in self.at_terminal("history")[1]

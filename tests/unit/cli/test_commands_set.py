@@ -15,9 +15,23 @@ TAG = "4-0123456789abcdef"
 
 
 class SetTests(CommandTestCase):
+    def test_a_pipe_gets_the_tag_and_standard_error_gets_what_a_terminal_shows(self) -> None:
+        for words, shown in (
+            (("flag", ".checkout", "off"), "written\n    .checkout: true -> false\n"),
+            (("set", ".percent=25"), "written\n    .percent: 10 -> 25\n"),
+            (("set", '{"checkout": true, "percent": 25}'), "written\n    .percent: 10 -> 25\n"),
+        ):
+            self.node.put(b'{"checkout": true, "percent": 10}')
+            assert self.at_terminal(*words) == (0, shown, "")
+            self.node.put(b'{"checkout": true, "percent": 10}')
+            assert self.run_(*words) == (0, f"{self.node.store.current.tag}\n", shown)
+
+    def test_json_has_no_summary(self) -> None:
+        assert self.run_("set", "44", "--json")[2] == ""
+
     def test_set_writes_json_and_prints_the_tag(self) -> None:
         status, out, err = self.run_("set", "-43")
-        assert (status, out, err) == (0, self.node.store.current.tag + "\n", "")
+        assert (status, out, err) == (0, self.node.store.current.tag + "\n", "-43 (was 42)\n")
         assert (self.node.store.current.value, self.node.store.current.generation) == (-43, 5)
         status, out, _ = self.run_("set", "44", "--json")
         assert (status, json.loads(out)["value"], json.loads(out)["tag"]) == (0, 44, self.node.store.current.tag)
@@ -141,7 +155,7 @@ class SetTests(CommandTestCase):
         tag = self.node.store.current.tag
         assert self.run_("set", "1", "--if-match", tag, "--url", f"{URL},{URL}")[0] == 0
         assert self.node.store.current.generation == 5
-        assert [request.method for _, request, _ in self.asked] == ["GET", "PUT", "PUT"]
+        assert [request.method for _, request, _ in self.asked] == ["GET", "PUT", "PUT", "GET"]
 
     def test_a_retried_write_still_needs_acknowledgements(self) -> None:
         found = json_response(412, {"detail": "no", "current": state_json(5, 1)})

@@ -8,6 +8,7 @@ from shutil import get_terminal_size
 from typing import Any
 
 from onevalue.cli.status import command as status_
+from onevalue.cli.status import summary
 from onevalue.cli.subcommand import utc
 from onevalue.client.plans import Lost
 from onevalue.programs.reports.records import Report
@@ -28,7 +29,7 @@ STATUS = {
     "exposure": [],
     "state": STATE,
 }
-LINES = ["health", "value", "changed", "hosts", "node", "open"]
+LINES = ["health", "value", "changed", "nodes", "node", "security"]
 FLEET = {
     "headline": {"level": "good", "text": "All 3 hosts have it.", "more": ""},
     "health": {"level": "good", "troubles": []},
@@ -73,7 +74,7 @@ class StatusTests(CommandTestCase):
         assert "onevalue set '.release=\"v1.5\"'\n" in out
         assert "onevalue set .notice=null\n" in out
         assert "onevalue history .long\n" in out
-        assert ".old" in out.partition("\nhosts")[0]
+        assert ".old" in out.partition("\nnodes")[0]
 
     def test_stale_switches_show_how_to_turn_them_on(self) -> None:
         when = time.time() - 4 * 86400
@@ -88,7 +89,7 @@ class StatusTests(CommandTestCase):
                 "GET /v1/status": [json_response(200, STATUS | {"left_off": switches[:count]})],
                 "GET /v1/fleet": [json_response(200, FLEET)],
             }
-            lines = self.run_("status")[1].partition("\nhosts")[0].partition("\noff ")[2].splitlines()
+            lines = self.run_("status")[1].partition("\nnodes")[0].partition("\noff ")[2].splitlines()
             assert lines[-1].endswith(last)
             assert len(lines) == min(count, 4)
         since = f"since {utc(when)} (4 days ago) by"
@@ -101,20 +102,23 @@ class StatusTests(CommandTestCase):
     def shown(self) -> dict[str, str]:
         status, out, err = self.run_("status")
         assert (status, err) == (0, "")
-        count = len(LINES) + ("\nmend " in out) + ("\nrollout " in out)
-        found = dict(line.split(maxsplit=1) for line in out.splitlines()[:count])
+        found = dict(line.split(maxsplit=1) for line in out.replace(summary.NEXT_LINE, "; ").splitlines())
         assert [name for name in found if name in LINES] == LINES
         return found
 
-    def test_a_pipe_gets_the_details_after_the_summary(self) -> None:
-        """Scripts find a line by its first word, so each of the six is there once. A terminal gets only these."""
-        found = [line.split() for line in self.run_("status")[1].splitlines()]
-        words = [line[0] for line in found]
-        assert words[: len(LINES)] == LINES
-        assert [words.count(name) for name in LINES] == [1] * len(LINES)
-        assert ["ready", "yes"] in found
-        assert {"name", "members", "journal", "exposure"} <= set(words)
-        assert self.at_terminal("status")[1].count("\n") == len(LINES)
+    def test_a_pipe_gets_the_same_lines_as_a_terminal(self) -> None:
+        self.add_responding_members(n2={"trouble": "it is full"})
+        assert self.run_("status") == self.at_terminal("status")
+
+    def test_json_has_every_field_of_the_node(self) -> None:
+        printed = json.loads(self.run_("status", "--json")[1])
+        assert printed.keys() >= self.node.get("/v1/status").json.keys()
+
+    def test_json_has_the_figures_of_the_summary(self) -> None:
+        figures = {"cluster": "prod", "expected": 4, "asked": 3, "have": 2, "programs": {"connected": 7}}
+        self.script = {"GET /v1/fleet": [json_response(200, FLEET | figures)]}
+        printed = json.loads(self.run_("status", "--json")[1])
+        assert {name: printed[name] for name in figures} == figures
 
     def test_the_summary_has_six_lines(self) -> None:
         self.add_responding_members(n2={})
@@ -123,9 +127,9 @@ class StatusTests(CommandTestCase):
         assert found == {
             "health": "healthy",
             "value": "42",
-            "hosts": "2 of 2 have the value",
+            "nodes": "2 of 2 have the value",
             "node": "n1, version 1.2.3, up for 10 s",
-            "open": "gossip on 10.0.0.1:7946 is unencrypted",
+            "security": "gossip on 10.0.0.1:7946 is unencrypted",
         }
 
     def test_problems_are_followed_by_their_remedies(self) -> None:
@@ -136,18 +140,12 @@ class StatusTests(CommandTestCase):
             (
                 [HERE_IS_FULL, N2_IS_DOWN, HERE_IS_FULL],
                 f"not healthy: {HERE_IS_FULL['text']}; n2 is down; {HERE_IS_FULL['text']}",
-                "make room",
+                "make room; start n2 again",
             ),
             ([{**N2_IS_DOWN, "text": "n2\x1b[2J"}], r"not healthy: n2\u001b[2J", "start n2 again"),
         ):
             found = self.lines(*problems)
-            assert (found["health"], found.get("mend")) == (health, remedy)
-
-    def test_the_remedy_is_labelled_fix_on_a_terminal_and_mend_in_a_pipe(self) -> None:
-        fleet = FLEET | {"health": {"level": "bad", "troubles": [N2_IS_DOWN]}}
-        self.script = {"GET /v1/fleet": [json_response(200, fleet)] * 2}
-        assert self.at_terminal("status")[1].splitlines()[1] == "fix      start n2 again"
-        assert self.run_("status")[1].splitlines()[1] == "mend     start n2 again"
+            assert (found["health"], found.get("fix")) == (health, remedy)
 
     def test_any_node_reports_the_unhealthy_host(self) -> None:
         report = Report(self.node.store.here.value_tag, ok=False, reason="no\x1bdatabase")
@@ -174,7 +172,7 @@ class StatusTests(CommandTestCase):
         status, out, err = self.run_("status", "--check")
         assert (status, out, "refused" in err) == (1, "", True)
 
-    def test_the_hosts_line_shows_sync_and_downtime(self) -> None:
+    def test_the_nodes_line_shows_sync_and_downtime(self) -> None:
         since = int(time.time()) - 301
         members: list[dict[str, object]] = [
             {"name": "n1", "condition": "has it"},
@@ -183,18 +181,18 @@ class StatusTests(CommandTestCase):
             {"name": "n4", "condition": "left", "since": since},
         ]
         when = f"since {utc(since)} (5 min ago)"
-        hosts = self.lines(fleet={"have": 1, "members": members})["hosts"]
+        hosts = self.lines(fleet={"have": 1, "members": members})["nodes"]
         assert hosts == f"1 of 3 have the value; n2 is down {when}; n3 is down; n4 left 5 min ago"
         headline = {"text": "All 30 hosts that were asked have it, of 900 hosts.", "more": "n2 is down."}
-        hosts = self.lines(fleet={"expected": 900, "members": members, "headline": headline})["hosts"]
+        hosts = self.lines(fleet={"expected": 900, "members": members, "headline": headline})["nodes"]
         assert hosts == f"{headline['text']} n2 is down."
 
     def test_only_the_latest_departed_hosts_are_named(self) -> None:
         """Autoscaling leaves dozens of them behind."""
-        now, shown = time.time(), status_.DEPARTED_SHOWN_MAX
+        now, shown = time.time(), summary.DEPARTED_SHOWN_MAX
         for condition in ("left", "down"):
             members = [{"name": f"n{n}", "condition": condition, "since": now - 1000 + n} for n in range(40)]
-            _, *named, rest = self.lines(fleet={"members": members})["hosts"].split("; ")
+            _, *named, rest = self.lines(fleet={"members": members})["nodes"].split("; ")
             assert [each.split()[0] for each in named] == [f"n{39 - n}" for n in range(shown)]
             assert rest == f"{40 - shown} more {condition}"
 
@@ -231,21 +229,13 @@ class StatusTests(CommandTestCase):
         changed = {"state": state, "rollout": {"on": ["n1", "n2"]}}
         found = self.lines(fleet={"expected": 12, "have": 11}, **changed)
         assert found["value"] == '{"a": 1}'
-        since = f"on 2 of 12 hosts since {utc(when)} (5 min ago) by ann@n1"
+        since = f"on 2 of 12 nodes since {utc(when)} (5 min ago) by ann@n1"
         assert found["rollout"] == f"{since}. To roll it back: onevalue rollout --back"
-        assert found["hosts"] == "11 of 12 know of the rollout"
+        assert found["nodes"] == "11 of 12 know of the rollout"
 
     def test_a_long_value_is_truncated(self) -> None:
         assert self.lines(state={"value": "x" * 200})["value"].endswith("xxx...")
-        assert self.lines(state={"value_size": 70000})["value"] == "70000 bytes"
-
-    def test_exposure_is_summarized(self) -> None:
-        exposure = ["HTTP on [::]:8080 is open: whoever reaches it can write", "gossip is plain: anybody can join"]
-        assert self.lines()["open"] == "nothing to other hosts without authentication"
-        short = "HTTP on [::]:8080 is open; gossip is plain"
-        assert self.lines(exposure=exposure)["open"] == short
-        exposure[1] += ". `onevalue init` makes the key that closes it"
-        assert self.lines(exposure=exposure)["open"] == f"{short}. To secure it: onevalue init"
+        assert self.lines(state={"value_size": 70000})["value"].startswith("70000 bytes, too long to show")
 
     def terminal_lines(self, *arguments: str, problems: Sequence[object] = (), **changed: object) -> list[str]:
         report = FLEET | {"health": {"level": "", "troubles": problems}}
@@ -256,7 +246,7 @@ class StatusTests(CommandTestCase):
         return re.sub(r"\x1b\[\d+m", "", self.at_terminal("status", *arguments)[1]).splitlines()
 
     def test_a_terminal_shows_each_exposure_with_its_risk(self) -> None:
-        assert self.terminal_lines()[-1] == f"security {status_.NOT_EXPOSED}"
+        assert self.terminal_lines()[-1] == f"security {summary.NOT_EXPOSED}"
         http = "HTTP on [::]:8080 is open: anyone can write"
         gossip = "gossip is plain: anyone can join"
         assert self.terminal_lines(exposure=[http, gossip])[-2:] == [f"security {http}", f"         {gossip}"]
@@ -342,4 +332,4 @@ class StatusTests(CommandTestCase):
             (state_json(4, None), "null, tag 4-"),
         ]:
             self.script = {"GET /v1/status": [json_response(200, {"state": state})]}
-            assert self.run_("status", "--all")[1].split(maxsplit=1)[1].startswith(shown)
+            assert self.run_("status", "--all")[1].partition("\nstate ")[2].lstrip().startswith(shown)

@@ -83,12 +83,12 @@ class SetTests(TtlTestCase):
             (('.x="a"',), "override of .x made permanent\n"),
         ):
             assert notice in self.ok("set", *words)
-        assert (self.ok("set", '.x="a"'), self.after(7200)) == ("", "a")
+        assert (self.ok("set", '.x="a"'), self.after(7200)) == ("written\n    no change\n", "a")
 
     def test_a_shorter_ttl_names_the_override_that_it_replaces(self) -> None:
         self.environ["SUDO_USER"] = "ann"
         self.ok("set", ".x=false", "--for", "1h")
-        deadline = re.search(r"expires at (\S+) \(in 4 h\)$", self.ok("flag", ".x", "off", "--for", "4h"))[1]
+        deadline = re.search(r"expires at (\S+) \(in 4 h\)\n", self.ok("flag", ".x", "off", "--for", "4h"))[1]
         self.environ["SUDO_USER"] = "job"
         assert re.search(f"Warning: ann@.* until {deadline}", self.ok("flag", ".x", "off", "--for", "2s"))
 
@@ -103,7 +103,7 @@ class SetTests(TtlTestCase):
         self.patch(time, "time", lambda: WALL_TIME_S + 4)
         [line] = (each for each in self.at_terminal("status")[1].splitlines() if "reverts to" in each)
         assert ("override" in line, "(in 4 h)" in line) == (True, True)
-        assert "\nfor now  .x " in self.run_("status")[1]
+        assert "\noverride .x " in self.run_("status")[1]
 
     def test_assigning_an_object_names_its_unchanged_keys(self) -> None:
         self.ok("set", ".log.level.app=2", "--for", "10m")

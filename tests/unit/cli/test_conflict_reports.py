@@ -26,7 +26,7 @@ class ConflictReportTests(CommandTestCase):
         self.node = WebNode(state=merge(*(apply_write(first, s, s.origin, Intent(for_s=ttl)) for s, ttl in sides)))
 
     def report(self):
-        return self.run_("status")[1].partition("\nlost ")[2].partition("\nhosts ")[0]
+        return self.run_("status")[1].partition("\nlost ")[2].partition("\nnodes ")[0]
 
     def restore(self):
         status, _, err = self.run_(*shlex.split(self.report().partition(": onevalue ")[2].splitlines()[0]))

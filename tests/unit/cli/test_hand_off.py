@@ -16,6 +16,7 @@ from onevalue.common.protocol.hand_offs import HAND_OFF_HEADER, HAND_OFF_PATH, S
 from onevalue.store.state import context_of
 from tests.support.cli.command_in_memory import json_response
 from tests.support.cli.ramp_cluster import DOCUMENT, RampTestCase
+from tests.support.cli.summaries import without_summary
 
 FIRST, SECOND, THIRD = URLS = [f"http://10.0.0.{number}:8080" for number in (1, 2, 3)]
 ALIAS = "http://second.test:8080"
@@ -62,7 +63,7 @@ class CommandTests(HandOffTestCase):
     def test_a_healthy_cluster_needs_no_hand_off(self):
         self.succeed(*SWITCH)
         assert self.handed_to() == []
-        assert self.err == ""
+        assert without_summary(self.err) == ""
 
     def test_a_switch_in_the_first_moment_of_a_partition_reaches_all_nodes(self):
         self.partition()

@@ -9,6 +9,7 @@ from onevalue.common.types import Generation
 from onevalue.flags.export.exported_document import export
 from onevalue.store.state import EPOCH_SIZE, State
 from tests.support.cli.flag_command import FlagTestCase
+from tests.support.cli.summaries import without_summary
 from tests.support.features.page_node import ON_OFF, RULES, PageNode
 from tests.support.flags.prepared import DOUBLING
 from tests.support.golden import check_wording
@@ -31,13 +32,15 @@ class AudienceTests(FlagTestCase):
         self.node = WebNode()
         assert self.flag(".shop.nav 25%") == (
             f"{self.node.store.current.tag}\n",
-            "onevalue: written, and .shop.nav is new\n",
+            "written (was 42)\n.shop.nav is on for 25% of users\n",
         )
         self.flag(".shop.nav --add users=acme --for 14d")
         assert self.flag(".shop.nav --user acme") == ("true: the user is listed\n", "")
         self.flag(".shop.nav off -m INC-412")
         assert self.node.store.current.message == "INC-412"
-        assert self.flag(".shop.nav") == ("off; when on: 25% of users, or the user acme\n", "")
+        state, notes = self.flag(".shop.nav")
+        assert state == "off; when on: 25% of users, or the user acme\n"
+        assert notes.startswith("onevalue: .shop.nav.enabled_for.users is removed ")
         assert self.flag(".shop.nav --user 7 --with plan=pro")[0].startswith("false: the flag is off")
         assert self.permanent == {**NAV, "enabled": False}
         check_wording(self.at_terminal("flag", ".shop.nav", "on")[1])
@@ -77,7 +80,7 @@ class AudienceTests(FlagTestCase):
             self.flag(f".shop.nav --add 'users={name}'")
             assert self.nav["enabled_for"] == {"users": {name: True}}
             assert json.loads(self.flag(f".shop.nav --user '{name}' --json")[0])["value"] is True
-            assert self.flag(f".shop.nav --remove 'users={name}'")[1] == ""
+            assert without_summary(self.flag(f".shop.nav --remove 'users={name}'")[1]) == ""
         self.flag(".shop.nav --add version=1.10")
         assert [self.flag(f".shop.nav --with version={each}")[0][:4] for each in ("1.10", "1.1")] == ["true", "fals"]
 
@@ -144,7 +147,7 @@ class AudienceTests(FlagTestCase):
     def test_set_warns_that_it_drops_the_audience(self):
         for argument in (".shop.nav=false", '{"shop": {"nav": false}}'):
             self.hold(NAV)
-            [warning] = self.run_("set", argument)[2].splitlines()
+            [warning] = without_summary(self.run_("set", argument)[2]).splitlines()
             assert "drops the audience of .shop.nav, unlike `onevalue flag .shop.nav off`" in warning
 
     def test_a_switch_with_a_token_file_imports_neither_twisted_nor_the_stream_client(self):
@@ -196,7 +199,7 @@ class EntryTests(FlagTestCase):
         self.hold({**NAV, "enabled_for": {"percent": 100}})
         self.flag(".shop.nav --exclude users=acme")
         assert self.flag(".shop.nav --user acme")[0] == "false: excluded: the user is listed\n"
-        assert self.flag(".shop.nav")[0] == "on: 100% of users, except the user acme\n"
+        assert self.flag(".shop.nav")[0] == "on: everyone, except the user acme\n"
         assert "stays excluded" in self.flag(".shop.nav --add users=acme")[1]
         assert not self.value_for("acme")
         assert "now neither" in self.flag(".shop.nav --remove users=acme")[1]
@@ -291,7 +294,8 @@ class ListTests(FlagTestCase):
         self.hold(nav)
         self.flag(".shop.nav 20% -m more")
         [listed] = json.loads(self.flag(".shop --json")[0])["flags"]
-        sentence = self.flag(".shop.nav")[0].strip()
+        sentence, *labels = self.flag(".shop.nav")[0].splitlines()
+        assert labels == ["description: the menu", "owner: ann"]
         shown = json.loads(self.flag(".shop.nav --json")[0])
         assert shown == listed | {"on": True, "description": sentence, "value": self.nav}
         assert shown["last_change"]["message"] == "more"

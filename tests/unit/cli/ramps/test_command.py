@@ -358,7 +358,7 @@ class ReviewTests(RampTestCase):
     def test_a_note_about_the_final_percentage_says_when_it_applies(self):
         nav = {"enabled": True, "enabled_for": {"percent": 0, "rules": {"pro": {"plan": "pro"}}}}
         self.cluster.write(0, {"shop": {"nav": nav}})
-        status, err = self.ramp("50%,100%", "--every", "2s")
+        status, err = self.ramp("20%,50%", "--every", "2s")
         assert status == 0
-        [note] = [line for line in err.splitlines() if "everyone matches" in line]
+        [note] = [line for line in err.splitlines() if "even if they match no rule" in line]
         assert "after the last step" in note

@@ -309,7 +309,7 @@ class WritesTests(CommandTestCase):
     def test_no_outcome_is_claimed_for_hosts_that_have_not_confirmed_it(self) -> None:
         self.fleet_has(2)
         self.start_elsewhere()
-        assert self.run_("rollout", "--back")[1].startswith("Rolled back on 2 of 3 hosts.")
+        assert self.run_("rollout", "--back")[1].startswith("Rolled back on 2 of 3 nodes.")
         for check, outcome in (("false", "Rolled back on 2 of 3 nodes: false"), ("true", "Promoted on 2 of 3 nodes.")):
             err = self.run_("rollout", '.release="v2"', "--every", "0.01s", "--check", check)[2]
             assert (outcome in err, "all nodes" in err.lower()) == (True, False), err
@@ -317,4 +317,4 @@ class WritesTests(CommandTestCase):
     def test_a_rollback_is_not_claimed_for_all_hosts_without_a_health_report(self) -> None:
         self.start_elsewhere()
         self.before("GET /v1/fleet", lambda: Lost("timeout"))
-        assert self.run_("rollout", "--back")[1].startswith("Rolled back on at least 1 host.")
+        assert self.run_("rollout", "--back")[1].startswith("Rolled back on at least 1 node.")

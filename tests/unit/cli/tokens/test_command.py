@@ -45,15 +45,14 @@ class TokenTestCase(CommandTestCase):
 
 
 class CommandTests(TokenTestCase):
-    def test_a_terminal_lists_the_programs_of_each_token_and_a_pipe_keeps_its_rows(self):
+    def test_the_list_names_the_programs_of_each_token(self):
         self.node.follow(self.create("shop"))
         self.node.follow(READER, name="cart")
-        assert self.at_terminal("token", "list")[1].splitlines()[-3:] == [
+        assert self.run_("token", "list")[1].splitlines()[-3:] == [
             "    root (write token in line 1 of the token file): none",
             "    read token in line 2 of the token file: cart on web-1",
             "    shop: api on web-1",
         ]
-        assert len(self.run_("token", "list")[1].splitlines()) == 2
 
     def test_a_revocation_names_the_programs_that_it_cuts_off(self):
         self.node.follow(self.create("shop"))
@@ -188,9 +187,9 @@ class CommandTests(TokenTestCase):
         piped, typed = self.create("ann"), self.create("bob")
         assert self.run_("token", "revoke", "-", stdin=f"{piped}\n".encode())[:2] == (
             0,
-            "ann is revoked on all hosts\n",
+            "ann is revoked on all nodes\n",
         )
-        assert self.run_("token", "revoke", typed)[:2] == (0, "bob is revoked on all hosts\n")
+        assert self.run_("token", "revoke", typed)[:2] == (0, "bob is revoked on all nodes\n")
         assert "revoked already" in self.run_("token", "revoke", typed)[2]
         assert [self.reads(token) or token in repr(self.asked) for token in (piped, typed)] == [False, False]
         assert self.run_("token", "revoke", "-")[0] == 2

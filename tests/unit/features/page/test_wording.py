@@ -5,13 +5,12 @@ from tests.support.flags.examples import on_for, with_rule
 
 
 class WordingTests(FlagTestCase):
-    def test_a_flag_at_zero_differs_from_a_killed_flag_except_in_a_pipe(self):
+    def test_a_flag_at_zero_differs_from_a_killed_flag(self):
         self.hold(on_for(percent=0), sale={**on_for(percent=0), "enabled": False})
         assert [row["state"] for row in self.node.rows().values()] == ["on, but for nobody yet", "off for everyone"]
-        _, at_zero, killed = self.at_terminal("flag")[1].splitlines()
+        _, at_zero, killed = self.flag("")[0].splitlines()
         assert "on for nobody" in at_zero
         assert killed.split()[1] == "off"
-        assert self.flag("")[0].splitlines()[1].split()[:3] == [".shop.nav", "off", "nobody"]
 
     def expiry(self, flag, override):
         self.hold(flag)

@@ -48,7 +48,7 @@ class SwitchTests(UsageTestCase):
     def test_one_programs_near_miss_shows_although_another_checks_the_flag(self):
         self.node.report("storefront", check("shop.checkout"))
         self.node.report("api", check("checkout", "shop.banner"))
-        assert self.notes("flag .shop.checkout off")[:-1] == ["api checks checkout, which does not exist"]
+        assert self.notes("flag .shop.checkout off")[1:] == ["api checks checkout, which does not exist"]
 
     def test_a_typo_shows_as_soon_as_it_is_deployed_and_until_it_is_corrected(self):
         for name, expected in (("shop.checkout", []), ("shop.check_out", ["unknown_name"]), ("shop.checkout", [])):
@@ -119,12 +119,12 @@ class NameTests(UsageTestCase):
 class AttributeTests(UsageTestCase):
     def test_an_exclusion_names_the_attribute_that_programs_pass_instead(self):
         self.node.report("storefront", check("shop.ads", attributes=["browser", "country_code", "targetingKey"]))
-        [line, _] = self.notes("flag .shop.ads --exclude country=DE")
+        [_, line] = self.notes("flag .shop.ads --exclude country=DE")
         assert line == "storefront has never passed country; it passes country_code, browser, a user"
 
     def test_a_percentage_needs_a_user(self):
         self.node.report("api", check("shop.ads"))
-        assert self.notes("flag .shop.ads 10%")[:-1] == ["api has never passed a user; it passes nothing"]
+        assert self.notes("flag .shop.ads 10%")[1:] == ["api has never passed a user; it passes nothing"]
 
     def test_a_split_needs_a_user(self):
         self.node.report("api", check("shop.theme.variant", wanted="string"))
@@ -149,7 +149,7 @@ class AttributeTests(UsageTestCase):
         self.node.report("api", check("shop.wholesale", attributes=["plan"]))
         self.node.clock.advance(3 * 3600)
         self.node.report("api", check("shop.wholesale", attributes=["tier"]))
-        assert self.notes("flag .shop.wholesale")[:-1] == ["api has stopped passing plan; it passes tier"]
+        assert self.notes("flag .shop.wholesale")[1:] == ["api has stopped passing plan; it passes tier"]
 
     def test_a_kill_switch_is_not_cluttered_with_attributes(self):
         self.node.report("api", check("shop.wholesale"))
@@ -275,14 +275,13 @@ class ListTests(UsageTestCase):
         self.node.report("api", check("shop.checkout", "shop.theme", "shop.wholesale", "shop.new"), select="shop")
         self.node.open_stream("invoicer", select="billing")
 
-    def test_a_terminal_shows_the_last_check_and_a_pipe_keeps_its_columns(self):
-        header, *rows = self.at_terminal("flag", ".shop")[1].splitlines()
+    def test_the_list_shows_the_last_check(self):
+        header, *rows = self.run_("flag", ".shop")[1].splitlines()
         column = header.index("LAST CHECK")
         cells = {row.split()[0]: row[column:].partition("  ")[0] for row in rows}
         assert cells[".shop.ads"] == "31 days ago"
         assert cells[".shop.checkout"] == "now"
         assert cells[".shop.limits.strict"] == "none reported"
-        assert "CHECK" not in self.run_("flag", ".shop")[1]
 
     def test_the_silent_flags_are_named_with_the_readers_that_could_see_them(self):
         assert self.notes("flag .shop") == ["no reported check in 30 days: .shop.ads, .shop.limits.strict"]

@@ -40,7 +40,7 @@ class RestartTests(UsageTestCase):
     def test_a_renamed_attribute_is_missing(self):
         self.deploy(check("shop.wholesale", attributes=["plan"]))
         self.deploy(check("shop.wholesale", attributes=["tier"]))
-        assert self.notes("flag .shop.wholesale")[0] == "api has stopped passing plan; it passes tier"
+        assert self.notes("flag .shop.wholesale")[-1] == "api has stopped passing plan; it passes tier"
 
     def test_a_removal_after_the_code_differs_from_one_before_it(self):
         self.deploy(check("shop.checkout", default=True))
