@@ -149,11 +149,6 @@ def check_missing_files(site: Site, host: Host, before: Path, current: Path) -> 
     site.wait_until_healthy(len(FIRST_NODES))
     expect_no_start_without(host, "/etc/onevalue.tokens")
     host.run("apt-get", "install", "--yes", copied_to(host, current))
-
-    host.run("sed", "-i.whole", "/^AssertPathExists=/d", DROP_IN)  # as release 0.12 wrote it
-    with restarted_without(host, "/etc/onevalue.tokens"):
-        site.wait_for("onevalue status --check", "not healthy.*anyone can write at n3")
-        host.run("mv", f"{DROP_IN}.whole", DROP_IN)
     site.wait_until_healthy(len(FIRST_NODES))
 
 

@@ -22,7 +22,7 @@ SIGN_OFF_TIME_MAX_S = 1.0
 
 class _Target(NamedTuple):
     url: str
-    member: str  # "" if the node's release cannot take forwarded heartbeats
+    member: str  # "" if no stream has named it, as with --own-writes. Heartbeats to it cannot be forwarded
 
 
 class Heartbeat:

@@ -170,7 +170,7 @@ async def test_confirmation_history_and_undo(sandbox: Sandbox) -> None:
                 connection.sendall(raw_response(200, state_json(5, 1)))
             case ["GET", path] if path.startswith("/v1/history"):
                 entries = [{**state_json(5, 1), "source": "set"}, {**state_json(4, {"a": 1}), "source": "event"}]
-                connection.sendall(raw_response(200, {"history": entries, "history_max": 100}))
+                connection.sendall(raw_response(200, {"earlier": [], "history": entries, "history_max": 100}))
             case ["PUT", path] if path.startswith("/v1/value?ack=all&timeout=1.0&"):
                 acks = {"needed": 3, "held": 2}
                 connection.sendall(raw_response(504, {"detail": "too few", "acks": acks, "written": written}))

@@ -105,15 +105,6 @@ class ServiceTests(ServiceTestCase):
         unit, _ = self.text(DROP_IN).split("[Service]")
         assert re.findall(r"AssertPathExists=/etc/(.*)", unit) == SECRETS
 
-    def test_a_drop_in_of_release_0_12_is_kept_with_a_hint(self):
-        assert "rm " not in self.init()
-        _, heading, settings = self.text(DROP_IN).partition("[Service]")
-        (self.directory / DROP_IN).write_text(heading + settings)
-        before = self.contents()
-        assert f"rm {self.directory / DROP_IN}" in self.init()
-        assert self.contents() == before
-        assert "differs" in self.refusal("--cluster-name", "other")
-
     def test_the_copy_step_makes_the_secrets_private(self):
         [command] = re.findall(r"chmod 600 (.*)", self.init())
         assert command.split() == [f"/etc/{name}" for name in SECRETS]

@@ -27,7 +27,7 @@ OFF: dict[str, Value] = {"flags": {"checkout": False}, "percent": 10}
 
 class HistoryTests(CommandTestCase):
     def serve_history(self, *entries: dict[str, Any]) -> None:
-        self.script = {"GET /v1/history": [json_response(200, {"history": entries, "history_max": 9})]}
+        self.script = {"GET /v1/history": [json_response(200, {"earlier": [], "history": entries, "history_max": 9})]}
 
     def test_a_terminal_shows_who_changed_what_and_why(self) -> None:
         self.serve_history(written(7, OFF, "INC-412"), written(6, ON, author=""), written(5, {**OFF, "percent": 5}))

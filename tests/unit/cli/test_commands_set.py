@@ -168,7 +168,10 @@ class SetTests(CommandTestCase):
             assert (printed["written"] if status else printed)["tag"] == state_json(5, 1)["tag"]
 
     def test_from_history_restores_a_value(self) -> None:
-        history = {"history": [{**state_json(4, 42), "source": "set"}, {**state_json(2, 7), "source": "event"}]}
+        history = {
+            "earlier": [],
+            "history": [{**state_json(4, 42), "source": "set"}, {**state_json(2, 7), "source": "event"}],
+        }
         past = history["history"][1]["tag"]
         for arguments, condition in [
             ([], f'"{self.node.store.current.tag}"'),
@@ -185,7 +188,7 @@ class SetTests(CommandTestCase):
             assert (put.body, put.headers.get("If-Match")) == (b"7", condition)
 
     def test_a_tag_that_is_not_in_the_history_is_an_error(self) -> None:
-        self.script = {"GET /v1/history": [json_response(200, {"history": []})]}
+        self.script = {"GET /v1/history": [json_response(200, {"earlier": [], "history": []})]}
         status, _, err = self.run_("set", "--from-history", TAG)
         assert (status, TAG in err, self.node.store.current.generation) == (1, True, 4)
 

@@ -114,11 +114,12 @@ class SmallPageTests(HistoryTestCase):
             found = OwnWrites(nodes, cursor, print).find(nodes.whole())
         assert [write.reading.value["counter"] for write in found] == list(range(1, 31))
 
-    def test_the_pages_of_an_older_node_end_as_truncated(self):
-        first_page = json_response(200, self.node.request("GET", "/v1/history").json)
-        self.script = {"GET /v1/history": [first_page] * 2}
+    def test_a_full_page_of_copied_entries_ends_as_truncated(self):
+        page = self.node.request("GET", "/v1/history").json
+        copied = [{**entry, "source": "copy"} for entry in page["history"]]
+        self.script = {"GET /v1/history": [json_response(200, {**page, "history": copied, "earlier": []})] * 2}
         status, out, err = self.run_("history", "--json")
-        assert (status, "older release" in err) == (0, True)
+        assert (status, "onevalue audit" in err) == (0, True)
         assert [entry["generation"] for entry in json.loads(out)["history"]] == [32, 31, 30, 29]
         assert json.loads(out)["truncated"]
 

@@ -125,7 +125,9 @@ class KeyHistoryTests(ShopTestCase):
 
     def test_the_oldest_entry_of_a_truncated_history_is_not_blamed(self):
         history = [state_json(generation, VALUE | {"n": generation}) for generation in (91, 90)]
-        self.script["GET /v1/history"] = [json_response(200, {"history": history, "truncated": True})] * 2
+        self.script["GET /v1/history"] = [
+            json_response(200, {"earlier": [], "history": history, "truncated": True})
+        ] * 2
         status, out, err = self.run_("history", ".shop.checkout")
         assert (status, out, "onevalue audit .shop.checkout" in err) == (1, "", True)
 

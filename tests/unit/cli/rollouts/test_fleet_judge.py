@@ -70,7 +70,7 @@ class CanaryTests(FleetTestCase):
         command.begin(0, named=command.hosts[:1])
         assert canaries(programs) == programs[::3]
 
-    def test_older_clients_follow_their_members(self):
+    def test_clients_without_a_place_follow_their_members(self):
         programs = self.replicas(6, can_be_canary=False)
         self.roll_out()
         assert canaries(programs) == programs[::3]

@@ -75,7 +75,8 @@ class WritesTests(CommandTestCase):
             )
         if request.path.startswith("/v1/history"):  # Wire cannot parse its chunked response
             return json_response(
-                200, {"history": [{**each.to_json(), "tag": each.tag} for each in reversed(self.history)]}
+                200,
+                {"earlier": [], "history": [{**each.to_json(), "tag": each.tag} for each in reversed(self.history)]},
             )
         if self.held == 0:
             self.end_commits()
