@@ -23,7 +23,7 @@ SHOP = {
 DOCUMENT = {"shop": SHOP, "billing": {"invoices": True}}
 
 _NOTE = re.compile(
-    r"onevalue: note: |\d+ more such|\S.* check(s|ed)\b"
+    r"onevalue: note: |.* more such notes|\S.* check(s|ed)\b"
 )  # a fact has no prefix, and a danger has another
 _PREFIX = re.compile(r"^onevalue: (note:|\w+, but) ")
 

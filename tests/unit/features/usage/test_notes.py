@@ -208,7 +208,7 @@ class RemovalTests(UsageTestCase):
     def test_many_programs_are_counted(self):
         for number in range(notes.NOTES_PER_CODE_MAX + 2):
             self.node.report(f"app{number}", check("shop.checkout"))
-        assert "2 more such notes, about .shop.checkout" in self.dry_run_without("checkout")
+        assert self.dry_run_without("checkout")[-1] == "2 more such notes, about .shop.checkout"
 
     def test_a_key_that_is_read_with_its_group_says_so(self):
         self.node.report("api", check("shop.limits", wanted="any"))
