@@ -6,6 +6,7 @@ import pytest
 import pytest_twisted
 from selenium.webdriver.common.keys import Keys
 
+from tests.lab.releases import PREVIOUS, code_of
 from tests.lab.sandbox import Node, Sandbox
 from tests.support.browser.actions import NEEDS_BROWSER, RECENTLY, hosts_are, replace, violations, write
 from tests.support.browser.chromium import JSON_VIEW, Browser
@@ -16,14 +17,18 @@ OLD, NEXT = {"release": "v1.2", "percent": 10}, {"release": "v1.3", "percent": 1
 
 
 async def begin(sandbox: Sandbox, *hosts: str) -> Node:
-    node = await sandbox.node("n1").start()
+    """Start a rollout without an id in the previous release, and upgrade its node."""
+    node = await sandbox.node("n1", environ={"PYTHONPATH": code_of(PREVIOUS)}).start()
     await node.call("PUT", "/v1/value", json=OLD)
     await stage(node, *hosts)
-    return node
+    await node.stop()
+    node.environ = {}
+    return await node.start()
 
 
 async def stage(node: Node, *hosts: str) -> None:
-    await node.call("PUT", "/v1/rollout?author=ann&message=INC-412", json={"on": hosts, "next": NEXT})
+    response = await node.call("PUT", "/v1/rollout?author=ann&message=INC-412", json={"on": hosts, "next": NEXT})
+    assert response.status == 200
 
 
 @pytest.mark.extended
@@ -72,11 +77,12 @@ async def test_a_write_that_would_end_a_rollout_warns_first(sandbox: Sandbox, br
 async def test_a_rollout_may_advance_while_the_rollback_dialog_is_open(sandbox: Sandbox, browser: Browser) -> None:
     """The rollback covers the next stage too, and is disabled once the rollout has ended."""
     node = await begin(sandbox, "n1")
+    old_node = await sandbox.node("n2", join=[node], environ={"PYTHONPATH": code_of(PREVIOUS)}).start()
     browser.open(node.url + JSON_VIEW)
     await browser.wait_for_text("value", "v1.2")
     browser.press("u")
     await browser.wait_for_text("diff", "v1.3")
-    await stage(node, "n1", "n2")
+    await stage(old_node, "n1", "n2")
     await browser.wait_for_text("writing-news", "changed by ann in the meantime")
     assert browser.text("writing-go") == "Roll back"
     await node.call("PUT", "/v1/value?author=ann", json=NEXT)
@@ -92,7 +98,7 @@ async def test_a_large_value_is_shown_without_its_rollout(sandbox: Sandbox, brow
     node = await sandbox.node("n1").start()
     flags = {f"f{number:04}": {"on": False} for number in range(1500)}
     await node.call("PUT", "/v1/value", json={"flags": flags, "release": "v1.2"})
-    await node.call("PUT", "/v1/rollout", json={"on": ["n1"], "next": {"release": "v1.3"}})
+    await node.call("PUT", "/v1/rollout", json={"id": "r1", "on": ["n1"], "next": {"release": "v1.3"}})
     browser.open(node.url + JSON_VIEW)
     await browser.wait_for_text("value", '"release": "v1.2"')
     assert "$rollout" not in browser.text("value")

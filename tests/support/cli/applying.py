@@ -43,8 +43,8 @@ class ApplyTestCase(CommandTestCase):
     def by_hand(self, *words):
         assert self.run_("set", *words, "-m", "INC-412")[0] == 0
 
-    def roll_out(self, patch, rollout_id="r1"):
-        body = {"on": ["n1"], "next": patched(self.value, patch)} | ({"id": rollout_id} if rollout_id else {})
+    def roll_out(self, patch):
+        body = {"id": "r1", "on": ["n1"], "next": patched(self.value, patch)}
         assert self.node.request("PUT", "/v1/rollout", json.dumps(body).encode()).status == 200
 
     def before_each_write(self, *patches):

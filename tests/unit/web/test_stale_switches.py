@@ -79,7 +79,7 @@ class StaleSwitchTests(SynchronousTestCase):
         assert self.paths() == [".b", ".c"]
         self.write({"a": True, "b": False})
         assert self.paths() == [".b"]
-        body = json.dumps({"on": ["n1"], "next": on}).encode()
+        body = json.dumps({"id": "r1", "on": ["n1"], "next": on}).encode()
         assert self.node.request("PUT", "/v1/rollout", body).status == 200
         assert self.paths() == []
 

@@ -2,6 +2,7 @@
 
 import json
 from typing import Any
+from unittest.mock import ANY
 
 from twisted.logger import capturedLogs, formatEvent
 
@@ -24,7 +25,8 @@ class StageTests(RolloutTestCase):
     def test_a_stage_is_stored_in_the_value(self) -> None:
         written = self.begin("n1", "n7")
         assert (written.status, written.json["generation"]) == (200, 6)
-        assert self.value == {**OLD, ROLLOUT: {"on": ["n1", "n7"], "next": NEXT, "from": tag_of(canonical(dict(OLD)))}}
+        stage = {"id": "r5", "start": ANY, "on": ["n1", "n7"], "next": NEXT, "from": tag_of(canonical(dict(OLD)))}
+        assert self.value == {**OLD, ROLLOUT: stage}
         assert self.node.get("/v1/value").json["value"] == self.value
 
     def test_programs_on_a_host_of_the_stage_read_the_new_value(self) -> None:
@@ -50,6 +52,7 @@ class StageTests(RolloutTestCase):
             before = self.value
             assert self.begin(*hosts).status == status, hosts
             assert (self.value == before) == (status == 409)
+            self.send("DELETE", "/v1/rollout")
 
     def test_an_unready_node_rejects_a_stage(self) -> None:
         """It may not know the members yet, and clients retry only after 503."""
@@ -58,7 +61,7 @@ class StageTests(RolloutTestCase):
 
     def test_the_next_stage_keeps_the_old_value(self) -> None:
         self.begin("n1")
-        self.begin("n1", "n2")
+        self.add_hosts("n1", "n2")
         assert self.value[ROLLOUT]["on"] == ["n1", "n2"]
         assert self.value["release"] == "v1.2"
 
@@ -71,30 +74,48 @@ class StageTests(RolloutTestCase):
     def test_conditions_hold_for_stages_too(self) -> None:
         tag = self.node.store.current.tag
         assert self.begin("n1", If_Match=f'"{tag}"').status == 200
-        assert self.begin("n1", "n2", If_Match=f'"{tag}"').status == 412
+        assert self.add_hosts("n1", "n2", If_Match=f'"{tag}"').status == 412
         assert self.send("DELETE", "/v1/rollout", If_Match=f'"{tag}"').status == 412
 
     def test_an_invalid_stage_is_rejected(self) -> None:
         stages: list[dict[str, Any]] = [{"on": ["n1"]}, {"on": [], "next": {}}, {"on": ["n1"], "next": 7}]
         for document in stages:
-            assert self.send("PUT", "/v1/rollout", document).status == 400, document
-        assert self.send("PUT", "/v1/rollout", {"on": ["n1"], "next": {"a": "x" * VALUE_SIZE_DEFAULT}}).status == 413
+            assert self.send("PUT", "/v1/rollout", {"id": "r1", **document}).status == 400, document
+        too_large = {"id": "r1", "on": ["n1"], "next": {"a": "x" * VALUE_SIZE_DEFAULT}}
+        assert self.send("PUT", "/v1/rollout", too_large).status == 413
         self.node.put(b"43")
         refused = self.begin("n1")
         assert (refused.status, refused.json["current"]["value"]) == (409, 43)
 
 
-class OtherWriteTests(RolloutTestCase):
-    """Every other write ends the rollout, and applies to all hosts at once."""
+class WithoutIdTests(RolloutTestCase):
+    """Only 0.13 starts a rollout without an id. Every other write ends it, and applies to all hosts at once."""
+
+    def test_a_new_one_is_refused(self) -> None:
+        for path in ("/v1/rollout", "/v1/rollout/dry-run"):
+            refused = self.send("PUT", path, {"on": ["n1"], "next": NEXT})
+            assert refused.status == 400
+            assert "`id`" in refused.json["detail"]
+        assert self.node.store.current.generation == 5
+
+    def test_writing_its_new_value_completes_it(self) -> None:
+        self.begin_without_id("n1")
+        assert self.node.put(json.dumps(NEXT).encode()).status == 200
+        assert self.value == NEXT
+
+    def test_delete_rolls_it_back(self) -> None:
+        self.begin_without_id("n1")
+        assert self.send("DELETE", "/v1/rollout").status == 200
+        assert self.value == OLD
 
     def test_a_patch_changes_the_old_value(self) -> None:
-        self.begin("n1")
+        self.begin_without_id("n1")
         changed = self.send("PATCH", "/v1/value", {"checkout": False})
         assert changed.json["value"] == self.value == {**OLD, "checkout": False}
 
     def test_nobody_can_write_a_stage_as_a_value(self) -> None:
         """An old editor sends back the whole value that it read."""
-        self.begin("n1")
+        self.begin_without_id("n1")
         whole = self.value
         self.node.put(json.dumps({**whole, "checkout": False}).encode())
         assert self.value == {**OLD, "checkout": False}
@@ -111,12 +132,12 @@ class OtherWriteTests(RolloutTestCase):
         assert self.send("PUT", "/v1/value?force=true", {"a": 1, ROLLOUT: 7}).json["value"] == {"a": 1}
 
     def test_a_program_cannot_give_the_new_value_to_all_hosts(self) -> None:
-        self.begin("n1")
+        self.begin_without_id("n1")
         assert self.node.put(b"{}", If_Match=f'"{self.node.store.here.tag}"').status == 412
 
     def test_an_undo_rolls_back_the_whole_rollout(self) -> None:
-        self.begin("n1")
-        self.begin("n1", "n2")
+        self.begin_without_id("n1")
+        self.begin_without_id("n1", "n2")
         found = self.node.get("/v1/undo").json
         assert (found["value"], found["undoes"]["tag"]) == (OLD, self.node.store.current.tag)
 
@@ -127,7 +148,7 @@ class OtherWriteTests(RolloutTestCase):
         assert b'"value": {"a":1,"b":1}}' in found
 
     def test_an_undo_never_restores_a_stage(self) -> None:
-        self.begin("n1")
+        self.begin_without_id("n1")
         self.node.put(json.dumps(NEXT).encode())
         assert self.node.get("/v1/undo").json["value"] == OLD
 
@@ -154,7 +175,7 @@ class ReportTests(RolloutTestCase):
         assert self.report(NEXT, ok=False).status == 200
         self.node.clock.advance(RETRY_S)
         assert ROLLOUT in self.value
-        self.begin("n1", "n2")
+        self.add_hosts("n1", "n2")
         self.node.clock.advance(RETRY_S)
         assert ROLLOUT in self.value
 
@@ -186,8 +207,8 @@ class ReportTests(RolloutTestCase):
             self.node.clock.advance(0)
             assert ROLLOUT in self.value
 
-    def test_a_concurrent_stage_is_rolled_back_too(self) -> None:
-        self.begin("n1")
+    def test_a_concurrent_stage_without_an_id_is_rolled_back_too(self) -> None:
+        self.begin_without_id("n1")
         self.report(NEXT, ok=False)
         self.node.clock.advance(0)
         stage = staged(dict(OLD), Stage(("n1", "n2"), NEXT))

@@ -51,7 +51,7 @@ class DraftTests(SynchronousTestCase):
 
 class OversizedWriteTests(WriterRig):
     def test_each_is_refused_and_changes_nothing(self) -> None:
-        stage = Stage(("web-1",), {"a": ABOVE})
+        stage = Stage(("web-1",), {"a": ABOVE}, "r1")
         ways: list[Callable[[], Any]] = [
             lambda: self.writer.write(ABOVE),
             lambda: self.writer.write(state(0, ABOVE)),

@@ -258,7 +258,7 @@ class WriterTests(SynchronousTestCase):
 
     def test_in_a_rollout_the_new_value_counts(self) -> None:
         node = node_with({"flags": {}})
-        stage = {"on": ["n1"], "next": {"flags": {"sale": {**ON, "state": "on"}}}}
+        stage = {"id": "r1", "on": ["n1"], "next": {"flags": {"sale": {**ON, "state": "on"}}}}
         headers = {"If-Match": f'"{node.store.current.tag}"'}
         response = node.request("PUT", "/v1/rollout", json.dumps(stage).encode(), headers)
         assert response.status == 200, response
