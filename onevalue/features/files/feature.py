@@ -18,8 +18,6 @@ def feature(config: NodeConfig, runtime: Runtime, parts: Parts) -> Feature:
         for name, (kind, path) in kinds.items()
         if path is not None
     }
-    parts.health.checks += [copy.problems for copy in copies.values()]
-    parts.readers.add(FILE_READERS)
     return Feature(
         copies=[*copies.values()],
         status=lambda: {name: copy.status() for name, copy in copies.items()},
@@ -30,4 +28,6 @@ def feature(config: NodeConfig, runtime: Runtime, parts: Parts) -> Feature:
             f"onevalue_{name}_healthy": (HEALTHY_HELP, copy.problem is None) for name, copy in copies.items()
         },
         written=lambda: gatherResults([copy.written() for copy in copies.values()], consumeErrors=True),
+        checks=[copy.problems for copy in copies.values()],
+        readers=[FILE_READERS],
     )

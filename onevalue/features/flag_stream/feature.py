@@ -25,8 +25,9 @@ from onevalue.web.watch.watchers import Watchers
 
 def feature(_config: NodeConfig, _runtime: Runtime, parts: Parts) -> Feature:
     streams = FlagStreams(parts)
-    parts.health.checks.append(streams.problems)
-    return Feature(routes=lambda _, http: [FlagStreamRoutes(streams, http.watchers, http.cursors)])
+    return Feature(
+        routes=lambda _, http: [FlagStreamRoutes(streams, http.watchers, http.cursors)], checks=[streams.problems]
+    )
 
 
 class FlagStreams:

@@ -28,12 +28,12 @@ def feature(config: NodeConfig, runtime: Runtime, parts: Parts) -> Feature:
     )
     service = RedisService(runtime.reactor, config.redis, database, runtime.connections_max)
     runtime.access.changed.connect(service.tokens_changed)
-    parts.readers.add(UnlistedReader("Redis clients"))
-    parts.health.exposure_checks.append(partial(exposure, config.redis, runtime.access))
     return Feature(
         services=[service],
         connections_max=service.connections_max,
         clients=service.figures,
+        exposure_checks=[partial(exposure, config.redis, runtime.access)],
+        readers=[UnlistedReader("Redis clients")],
     )
 
 

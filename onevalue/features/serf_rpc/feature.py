@@ -31,12 +31,12 @@ def feature(config: NodeConfig, runtime: Runtime, parts: Parts) -> Feature:
         leave=partial(stop, runtime.reactor),
         key="" if file is None else file.read(),
     )
-    parts.health.exposure_checks.append(partial(exposure, config.rpc, has_key=file is not None))
     return Feature(
         services=[service],
         clients=service.figures,
         reload=lambda: None if file is None else service.change_key(file.read()),
         kept="keeping the previous agent RPC key",
+        exposure_checks=[partial(exposure, config.rpc, has_key=file is not None)],
     )
 
 

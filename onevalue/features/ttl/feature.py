@@ -12,7 +12,7 @@ from onevalue.replication.sync_messages import SyncMessage
 
 
 def feature(config: NodeConfig, runtime: Runtime, parts: Parts) -> Feature:  # noqa: ARG001  # it has no option
-    """Hook into sync messages and health checks, and return the services that expire overrides and save timers."""
+    """Hook into sync messages, and return the services that expire overrides and save timers."""
     reactor = runtime.reactor
     countdown = parts.countdown
     skew = ClockSkew(
@@ -29,8 +29,7 @@ def feature(config: NodeConfig, runtime: Runtime, parts: Parts) -> Feature:  # n
 
     parts.replicator.annotate = annotate
     parts.replicator.sync_messages.connect(receive)
-    parts.health.checks.append(skew.problems)
     expirer = Expirer(
         reactor=reactor, countdown=countdown, store=parts.store, writer=parts.writer, membership=parts.membership
     )
-    return Feature(services=[expirer, CountdownSaver(reactor, countdown, parts.journal)])
+    return Feature(services=[expirer, CountdownSaver(reactor, countdown, parts.journal)], checks=[skew.problems])

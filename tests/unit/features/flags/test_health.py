@@ -43,9 +43,7 @@ class ProblemTests(SynchronousTestCase):
 
     def test_requested_names_are_bounded(self):
         names = [f"k{n}" for n in range(2 * HIDDEN_MAX)]
-        health = FlagHealth(
-            node_with({"flags": {}, **dict.fromkeys(names, 1)}).context, has_ofrep=True, has_flagd=False
-        )
+        health = FlagHealth(node_with({"flags": {}, **dict.fromkeys(names, 1)}).context, has_flagd=False)
         for name in names:
             health.requested(name)
         assert [*health._hidden] == names[HIDDEN_MAX:]
