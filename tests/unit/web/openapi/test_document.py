@@ -98,7 +98,7 @@ class DocumentTests(SynchronousTestCase):
             assert named == re.findall(r"\{([^}]*)\}", path)
 
     def test_bounds_are_imported(self) -> None:
-        paths = [*WEB.glob("openapi/*.py"), *WEB.parent.glob("features/*/api.py")]
+        paths = [*WEB.glob("openapi/**/*.py"), *WEB.parent.glob("features/*/api.py")]
         sources = [path.read_text(encoding="utf-8") for path in paths]
         assert sources
         numbers = [line for source in sources for line in re.findall(r"^[A-Z_]+ = [0-9].*", source, re.MULTILINE)]
