@@ -18,6 +18,7 @@ from twisted.internet.defer import Deferred, execute, succeed
 from twisted.internet.threads import deferToThreadPool
 
 from onevalue.common.files.disk_threads import daemon_thread_pool
+from onevalue.common.monitoring.log_text import reason
 from onevalue.common.types import Reactor
 from onevalue.store.journal.records import Damage, Transaction
 from onevalue.store.journal.sqlite import database as sqlite_file
@@ -203,3 +204,14 @@ class OpenFiles:
         except OSError as error:
             raise sqlite3.OperationalError(f"{path.name}: {error.strerror}") from error
         return status.st_dev, status.st_ino
+
+
+def describe_failure(error: Exception) -> str:
+    """Say why a transaction failed, and what the operator should do."""
+    if sqlite_file.is_busy(error):
+        remedy = f"{sqlite_file.OTHER_PROGRAM}; the node keeps retrying"
+    elif isinstance(error, GoneError):
+        remedy = RESTART
+    else:
+        remedy = "Free space, make the file writable or repair the disk; the node keeps retrying"
+    return f"{reason(error)}. {remedy}"
