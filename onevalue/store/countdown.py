@@ -27,8 +27,8 @@ class Countdown:
     """Tracks the deadline of each TTL timer in the store's current state.
 
     Args:
-        saved: the remaining times that were saved before the restart (see `encoded`); "" if the journal is new or from
-            an earlier release.
+        saved: the remaining times that were saved before the restart (see `encoded`); "" if the journal is new, or
+            was last written by 0.2 or earlier.
 
     Attributes:
         on_change: called when `due` may have changed. It must not write.
@@ -49,7 +49,7 @@ class Countdown:
         store.observe(lambda _: self._track())
         store.observe_explanations(lambda _: self._track())  # a merge of equal values changes only the context
         if not saved:
-            # An earlier release saved no remainders. It would have resumed by the wall clock, so do that once.
+            # A journal of 0.2 has TTLs without remainders, so only the wall clock can tell how much time is left.
             self.shorten({timer_id(timer): max(0.0, timer.until - wall_clock()) for timer in self._due})
 
     @property

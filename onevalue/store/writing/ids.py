@@ -4,7 +4,7 @@ Generations are not a causal order: a node that takes writes of its own passes a
 So an id also names the writer, and the reader looks that up in its version vector. A strict cluster has no vectors, but
 its voters order all writes of an epoch.
 
-Clients treat the text of an id as opaque. Nodes of different releases exchange it through them, so its format is fixed.
+Clients treat the text of an id as opaque. They may pass it to any node, also during an upgrade, so its format is fixed.
 """
 
 import re

@@ -1,7 +1,7 @@
 """Put a checksum into a stored JSON object, because SQLite does not notice a flipped bit within a row.
 
-The checksum is the object's first field, so it costs no further page. An earlier release can read such an object. What
-that release writes has no checksum, and counts as unchecked. If a flip hits the field's name, the rest is still intact.
+The checksum is the object's first field, so it costs no further page. Rows stored before 0.10 have no checksum,
+and count as unchecked. If a flip hits the field's name, the rest is still intact.
 
 The causal context, the stamps, the countdown, the vote and each token record have a checksum. These have none: the
 authors and overrides in the history, the audit trail, the peers, the Lamport clocks, and the author, time and message
@@ -11,7 +11,7 @@ of a strict cluster's state.
 import re
 from zlib import crc32
 
-# Release 0.9 takes the field in a countdown for a timer, and saves it again. It adds a space, so that does not match.
+# A countdown that 0.9 saved after a rollback can hold a stale checksum. That has a space, so it must not match.
 _FIELD = re.compile(r'\{"crc32":([0-9]+),')
 
 

@@ -1,8 +1,8 @@
 """Store the rows of features, such as the ledger of tokens, with a checksum for each.
 
-Earlier releases replicate a row's text as it is, and fail on a further column, so the checksums have their own table.
-Triggers keep that table complete after a rollback: they give each row that an earlier release writes the checksum NULL,
-which means unchecked. A flipped bit fires no trigger, so a row without any entry has a damaged key.
+The checksums have their own table, because journals from before 0.10 have the rows without such a column. Triggers give
+each row an entry there, whose checksum is NULL until it is known. A flipped bit fires no trigger, so a row without any
+entry has a damaged key. After a rollback, 0.13 relies on the triggers too.
 """
 
 import re
