@@ -166,17 +166,15 @@ class Pipeline:
         document: dict[str, dict[str, object]] = {team: {} for team in TEAMS}
         for team, name, flag in company_flags(FLAG_COUNT):
             document[team][name] = flag
-        text = json.dumps({**document, "segments": {"staff": STAFF}, self._KEY: self._PLACEHOLDER}, indent=2)
-        self._texts = {"json": text, "yaml": yaml_of(json.loads(text))}
+        self._text = yaml_of({**document, "segments": {"staff": STAFF}, self._KEY: self._PLACEHOLDER})
         company.request(2, "PATCH /v1/value", {self._KEY: self._version})
 
-    def apply(self, extension: str) -> float:
+    def apply(self) -> float:
         """Return the CPU seconds of the command."""
-        base = self._save(f"base.{extension}")
+        base = self._save("base.yaml")
         self._version = new_version()
-        return self._company.command(2, ADMIN, "apply", self._save(f"new.{extension}"), "--base", base)
+        return self._company.command(2, ADMIN, "apply", self._save("new.yaml"), "--base", base)
 
     def _save(self, name: str) -> str:
-        text = self._texts[name.rpartition(".")[2]]
-        (self._company.directory / name).write_text(text.replace(self._PLACEHOLDER, self._version))
+        (self._company.directory / name).write_text(self._text.replace(self._PLACEHOLDER, self._version))
         return name

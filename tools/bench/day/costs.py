@@ -55,12 +55,6 @@ def _merges(company: Company, rounds: int) -> Ratio:
     )
 
 
-def _apply(company: Company, rounds: int) -> Ratio:
-    pipeline = actors.Pipeline(company)
-    costs_ms = _in_turns_ms(lambda: pipeline.apply("yaml"), lambda: pipeline.apply("json"), rounds)
-    return Ratio("`apply` from YAML, to JSON, CPU ms", *costs_ms, 1.5)
-
-
 def _commands(company: Company, rounds: int) -> Ratio:
     with ExitStack() as stack:
         small = Company(stack, company.directory / "small")
@@ -88,5 +82,5 @@ def _in_turns_ms(one: Callable[[], float], other: Callable[[], float], rounds: i
     return 1000 * median(ones_s), 1000 * median(others_s)
 
 
-COSTS = {"merges": _merges, "page": _page, "apply": _apply, "commands": _commands, "worker": _worker}
+COSTS = {"merges": _merges, "page": _page, "commands": _commands, "worker": _worker}
 """By the name of their scene."""

@@ -102,7 +102,7 @@ def _ramp(company: Company) -> Playing:
 
 
 def _apply(company: Company) -> Playing:
-    return repeating(partial(actors.Pipeline(company).apply, "yaml"), 1)
+    return repeating(actors.Pipeline(company).apply, 1)
 
 
 def _commands(company: Company) -> Playing:
