@@ -20,7 +20,7 @@ from onevalue.common.errors import ConfigError
 from onevalue.common.files.atomic import creating, replacing
 from onevalue.common.security.secret_files import named
 from onevalue.common.security.tokens import parse_tokens
-from onevalue.common.text.decoding import text_of
+from onevalue.common.text.decoding import decode_text
 
 TOKENS = "onevalue.tokens"  # the one credential that every node re-reads at SIGHUP
 PLACEHOLDER = b"none"  # the credential that the unit supplies when its source file does not exist
@@ -97,7 +97,7 @@ def check(unit: str, directory: Path, unit_text: str, *, is_refreshed: bool, use
         try:
             with named(str(outdated[TOKENS])):
                 tokens = outdated[TOKENS].read_bytes()
-                parse_tokens(text_of(tokens, "replace"))
+                parse_tokens(decode_text(tokens, "replace"))
         except ConfigError as error:
             return f"nothing was reloaded, and the old tokens are still valid: {error}"
         if _content(directory / TOKENS) != PLACEHOLDER:  # a node that started without tokens never reads any

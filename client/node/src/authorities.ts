@@ -1,21 +1,34 @@
-// Read a CA file in the formats of onevalue/common/text/decoding.py.
+// Read a CA file as onevalue/common/security/pem_text.py does.
 import { X509Certificate } from "node:crypto";
 import { readFileSync, statSync } from "node:fs";
 
 const FILE_SIZE_MAX = 16 * 1024 * 1024;
-const DER_START = "\x30\x82";
-const CERTIFICATE = /-----BEGIN (?:\w+ )?CERTIFICATE-----[^-]*-----END (?:\w+ )?CERTIFICATE-----/g;
+const NO_PEM_CERTIFICATE =
+  "contains no PEM certificate, or a damaged one." +
+  " Convert DER with `openssl storeutl -certs FILE > new.pem`," +
+  " a .pfx or .p12 with `openssl pkcs12 -nodes -in FILE -out new.pem`," +
+  " and a .p7b with `openssl pkcs7 -print_certs -in FILE -out new.pem` (add `-inform DER` if it is binary)";
 
-/** Returns a file's certificates as PEM. Throws if it has none, because Node.js would then trust its own CAs. */
+/** The last file that was valid. Each request reads the file, and parsing a system's whole bundle is slow. */
+let last: { text: string; certificates: string[] } | undefined;
+
+/** Returns a file's certificates as PEM. Throws if it has none, or a damaged one, which TLS would silently skip. */
 export function trustedIn(path: string): string[] {
   if (statSync(path).size > FILE_SIZE_MAX) throw new Error(`the CA file ${path} exceeds ${FILE_SIZE_MAX} bytes`);
-  const data = readFileSync(path);
-  const text = data.toString("latin1");
-  if (text.startsWith(DER_START)) return [new X509Certificate(data).toString()];
-  // PEM is ASCII, to which UTF-16 and UTF-32 only add zeros.
-  const lines = text.replaceAll("\0", "").split(/\r\n?|\n/);
-  const unindented = lines.map((line) => line.trim()).join("\n");
-  const certificates = unindented.match(CERTIFICATE);
-  if (!certificates) throw new Error(`${path} contains no certificate`);
-  return certificates;
+  const text = readFileSync(path, "latin1").replace(/[^\n\r -~]/g, ""); // UTF-16 only adds zeros to ASCII
+  if (last?.text !== text) {
+    try {
+      last = { text, certificates: certificatesIn(text) };
+    } catch (cause) {
+      throw new Error(`${path} ${NO_PEM_CERTIFICATE}`, { cause });
+    }
+  }
+  return last.certificates;
+}
+
+function certificatesIn(text: string): string[] {
+  const unindented = text.replace(/[\r\n]\s*/g, "\n");
+  const blocks = unindented.split(/(?=-----BEGIN)/).filter((block) => block.includes("CERTIFICATE-----"));
+  if (blocks.length === 0) throw new Error("no certificate");
+  return blocks.map((block) => new X509Certificate(block).toString()); // it parses only one at a time
 }

@@ -29,7 +29,7 @@ export interface OneValueOptions {
   select?: string | undefined;
   /** Where to save the flags, for a start during an outage. Default: `ONEVALUE_CACHE_DIR`, or nowhere. */
   cacheDir?: string | undefined;
-  /** The certificates to trust, as a PEM or DER file. Default: `ONEVALUE_CA_FILE`, or those of Node.js. */
+  /** The certificates to trust, as a PEM file. Default: `ONEVALUE_CA_FILE`, or those of Node.js. */
   caFile?: string | undefined;
 }
 

@@ -8,7 +8,7 @@ from typing import Any, TextIO
 from onevalue.cli.output.progress import activity, without_progress
 from onevalue.cli.subcommand import path_in
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, TooLargeError
-from onevalue.common.text.decoding import text_of
+from onevalue.common.text.decoding import decode_text
 from onevalue.document.formats.conversion import Typing, json_of
 from onevalue.document.paths import ABSENT
 from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
@@ -55,7 +55,7 @@ def value_from(
         value = parse_value(text, size_max)
     except NoJsonError as error:
         raise RemoteProtocolError(error.in_file(name)) from None
-    warn_about_lost_digits(text_of(text), name, err)
+    warn_about_lost_digits(decode_text(text), name, err)
     return value
 
 

@@ -15,10 +15,11 @@ from OpenSSL import SSL
 
 from onevalue.common.errors import ConfigError
 from onevalue.common.security.certificate_chains import Chain, certification_path
+from onevalue.common.security.pem_files import certificate_of, decode_certificates, decode_private_key, read_pem
+from onevalue.common.security.pem_text import DER_KEY_COMMAND, NO_PEM_CERTIFICATE
 from onevalue.common.security.secret_files import named
 from onevalue.common.security.self_signed import hosts_missing_from, new_certificate
 from onevalue.node.tls.client_acceptance import why_rejected
-from onevalue.node.tls.pem_files import PEM_SIZE_MAX, certificate_of, decode_certificates, decode_keys, read_pem
 from onevalue.node.tls.served_certificates import use_pair
 
 
@@ -70,14 +71,16 @@ class Identity:
 
 def _parts_of(path: Path) -> tuple[list[PrivateKeyTypes], Chain]:
     """Return the private keys and the certificates in a file."""
-    data = read_pem(path)
-    if len(data) > PEM_SIZE_MAX:
-        raise ValueError(f"is larger than {PEM_SIZE_MAX} bytes. It should hold only certificates and a key")
-    keys = decode_keys(data)
-    certificates = decode_certificates(data)
-    if not keys and not certificates:
-        raise ValueError("contains no certificate or private key in PEM")
-    return keys, certificates
+    pem = read_pem(path)
+    key_count = pem.count("PRIVATE KEY-----") // 2
+    if key_count > 1:
+        raise ValueError(f"has {key_count} private keys. Give only the key of the nodes' certificate")
+    if "PRIVATE KEY-----" in pem:
+        certificates = decode_certificates(pem) if "CERTIFICATE-----" in pem else ()
+        return [decode_private_key(pem)], certificates
+    if "CERTIFICATE-----" in pem:
+        return [], decode_certificates(pem)
+    raise ValueError(f"{NO_PEM_CERTIFICATE}. Convert a key in DER with `{DER_KEY_COMMAND}`")
 
 
 def _as_pkcs8(key: PrivateKeyTypes) -> str:
@@ -88,7 +91,7 @@ def _server_with(key: PrivateKeyTypes, chain: Chain) -> SSL.Context:
     server = SSL.Context(SSL.TLS_SERVER_METHOD)
     try:
         use_pair(server, key, chain)
-    except (SSL.Error, TypeError) as error:
+    except SSL.Error as error:
         raise ValueError(f"is refused by OpenSSL: {error}. Reissue it") from None
     return server
 

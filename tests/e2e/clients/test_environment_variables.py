@@ -1,6 +1,5 @@
 """One table of environment variables, which must work for both Python and Node.js."""
 
-import ssl
 from contextlib import ExitStack, closing
 
 import pytest
@@ -18,7 +17,7 @@ WRITE = "write-token-of-tests"
 FLAGS = ("shop.checkout", "billing.invoices")
 VARIABLES = ("ONEVALUE_URL", "ONEVALUE_CA_FILE", "ONEVALUE_TOKEN", "ONEVALUE_SELECT")
 ROWS = (
-    ("HTTPS://NODE", "der", f"Bearer {READ}", "shop billing"),
+    ("HTTPS://NODE", "ascii", f"Bearer {READ}", "shop billing"),
     ("https://NODE/v1/value.json", "utf-16", f"read {READ} shop", "shop;billing"),
     ("https://NODE/v1/watch?files=true", "utf-16-be", f'" {READ} "', "flagSetId=shop, .billing"),
     ("\u201chttps://NODE//\u201d", "utf-32", f"\ufeff{READ}\u200b", "`shop,billing`"),
@@ -32,8 +31,7 @@ def node(tmp_path_factory):
     directory = tmp_path_factory.mktemp("node")
     authority = Authority.new(directory)
     pem = authority.file.read_text("ascii")
-    (directory / "der").write_bytes(ssl.PEM_cert_to_DER_cert(pem))
-    for encoding in ("utf-16", "utf-16-be", "utf-32", "utf-8-sig"):
+    for encoding in ("ascii", "utf-16", "utf-16-be", "utf-32", "utf-8-sig"):
         (directory / encoding).write_text(pem, encoding, newline="\r\n")
     tokens = directory / "tokens"
     tokens.touch(0o600)

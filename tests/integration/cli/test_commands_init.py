@@ -134,7 +134,7 @@ class InitTests(CommandTestCase):
         (self.directory / "onevalue.crt").touch()
         assert "without onevalue.tls-key" in self.usage(*command)
         (self.directory / "onevalue.tls-key").touch()
-        assert "not a PEM certificate" in self.usage(*command)
+        assert "no PEM certificate" in self.usage(*command)
         assert not self.key.exists()
 
     def test_existing_files_are_kept(self) -> None:

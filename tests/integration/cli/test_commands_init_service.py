@@ -9,15 +9,13 @@ from tempfile import TemporaryDirectory
 from textwrap import indent
 from unittest.mock import patch
 
-from cryptography import x509
 from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.serialization import pkcs7
 
 from onevalue.cli.init import service
+from onevalue.common.security.pem_files import PEM_SIZE_MAX
 from onevalue.common.security.self_signed import hosts_missing_from
 from onevalue.common.security.tokens import Right, token_file
 from onevalue.node.options.config import HOST_NAMES_MAX
-from onevalue.node.tls.pem_files import PEM_SIZE_MAX
 from tests.lab.certificates import Authority
 from tests.support.cli.command_in_memory import CommandTestCase
 from tests.support.manual.blocks import block
@@ -193,14 +191,6 @@ class OwnCertificateTests(ServiceTestCase):
         assert "onevalue.ca.pem" not in self.init("--tls", self.pair.certificate, self.pair.key)
         assert self.text("onevalue.crt") == self.pair.certificate.read_text()
 
-    def test_a_p7b_file_gets_the_command_that_converts_it(self):
-        chain = x509.load_pem_x509_certificates(self.pair.certificate.read_bytes())
-        pem = pkcs7.serialize_certificates(chain, serialization.Encoding.PEM)
-        der = pkcs7.serialize_certificates(chain, serialization.Encoding.DER)
-        for data, form in ((pem, "PEM"), (pem.replace(b"PKCS7", b"CERTIFICATE"), "PEM"), (der, "DER")):
-            self.pair.certificate.write_bytes(data)
-            assert f"openssl pkcs7 -print_certs -inform {form}" in self.refusal("--tls", *self.files)
-
     def test_a_certificate_without_alternative_names_gets_the_remedy(self):
         self.issuer.pair("nodes")
         assert "Reissue it with" in self.refusal("--tls", *self.files)
@@ -223,6 +213,8 @@ class OwnCertificateTests(ServiceTestCase):
         assert "matches the key" in self.refusal("--tls", self.pair.certificate, other.key)
         assert "0 private keys" in self.refusal("--tls", self.pair.certificate)
         assert "2 private keys" in self.refusal("--tls", *self.files, other.key)
+        self.pair.key.write_text(self.pair.key.read_text() + other.key.read_text())
+        assert "2 private keys" in self.refusal("--tls", *self.files)
 
     def test_a_certificate_that_clients_reject_is_refused(self):
         for flaw, error in (({"days": -1}, "expired"), ({"only_for_clients": True}, "purpose")):
@@ -236,7 +228,7 @@ class OwnCertificateTests(ServiceTestCase):
         )
         for error, data in {
             "has a passphrase": encrypted,
-            "is damaged": pem[:40] + pem[60:],
+            "contains no private key in PEM, or a damaged one": pem[:40] + pem[60:],
             "contains no": b"",
             "is larger": b" " * (PEM_SIZE_MAX + 1),
         }.items():

@@ -1,4 +1,4 @@
-"""The blocking client trusts the system's bundle and its directory, but parses the bundle only if it adds a CA."""
+"""The blocking client trusts the system's bundle and its directory."""
 
 import os
 import shutil
@@ -10,7 +10,7 @@ from unittest import mock, skipIf
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.client.blocking import http, trust
+from onevalue.client.blocking import http
 from onevalue.client.plans import NotSent, Request
 from tests.lab.certificates import Authority
 from tests.support.client.blocking_client import PATIENCE_S
@@ -40,9 +40,8 @@ class SystemStoreTests(SynchronousTestCase):
     def read(self):
         return http.exchange(self.node.url, Request("GET", "/v1/value"), PATIENCE_S)
 
-    def test_only_the_needed_ca_of_a_complete_directory_is_loaded(self):
-        self.install([self.other, self.ours], [self.other, self.ours])
-        assert trust.new_context(None).get_ca_certs() == []
+    def test_a_ca_that_is_only_in_the_directory_is_trusted(self):
+        self.install([self.other, self.ours], [self.other])
         assert self.read().status == 200
 
     def test_a_ca_that_was_only_appended_to_the_bundle_is_trusted(self):

@@ -318,6 +318,15 @@ class CertificateMonitorTests(TestCase):
         self.assert_warns("cannot read")
         await self.connect(self.authority.file)
 
+    async def test_half_a_file_leaves_the_old_pair(self) -> None:
+        await self.start()
+        self.install(self.authority.pair("new", HOST))
+        with self.files.certificate.open("ab") as file:
+            file.write(self.authority.file.read_bytes()[:200])
+        self.monitor.reload()
+        self.assert_warns("is truncated")
+        assert self.served.pair.chain == self.old
+
     async def test_an_expired_certificate_starts_and_fails_the_check_until_it_is_renewed(self) -> None:
         await self.start(self.authority.pair("old", HOST, days=-1))
         [problem] = self.monitor.problems()

@@ -1,6 +1,5 @@
 """A node reads the same certificate files as `init`, at its start and at a reload."""
 
-import ssl
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from textwrap import indent
@@ -49,6 +48,8 @@ class TlsFilesTests(SynchronousTestCase):
             "a BOM in each part": self.chain.replace("-----BEGIN", "\ufeff-----BEGIN").encode(),
             "UTF-16": self.chain.encode("utf-16"),
             "ASCII appended to UTF-16": self.leaf.encode("utf-16") + (self.intermediate + self.root).encode(),
+            "UTF-16 appended to ASCII": self.leaf.encode() + (self.intermediate + self.root).encode("utf-16"),
+            "blank lines": self.chain.replace("\n", "\r\r\n").encode(),
             "indented": indent(self.chain, "    ").encode(),
             "indented issuers": (self.leaf + indent(self.intermediate + self.root, "\t")).encode(),
         }.items():
@@ -69,21 +70,18 @@ class TlsFilesTests(SynchronousTestCase):
         self.issuer.file.write_text(self.intermediate, "utf-16", newline="\r\n")
         self.assert_clients_accept(self.start(f":extraCertChain={self.issuer.file}"))
 
-    def test_it_starts_with_a_file_that_only_openssl_parses(self):
-        self.pair.certificate.write_text(self.leaf.replace("CERTIFICATE", "TRUSTED CERTIFICATE") + self.intermediate)
-        self.assert_clients_accept(self.start())
+    def test_an_intermediate_that_the_library_skips_is_not_left_out_silently(self):
+        self.pair.certificate.write_text(self.leaf + self.intermediate.replace("CERTIFICATE", "TRUSTED CERTIFICATE"))
+        assert "openssl storeutl" in self.refusal()
 
     def test_it_starts_with_a_certificate_that_init_refuses(self):
         self.issuer.pair("node", days=-1)
         assert len(self.start().chain) == 2
 
-    def test_a_der_certificate_is_read(self):
-        self.pair.certificate.write_bytes(ssl.PEM_cert_to_DER_cert(self.leaf))
-        assert self.start().chain == load_pem_x509_certificates(self.leaf.encode())
-
     def test_a_truncated_chain_is_not_served_without_its_intermediate(self):
-        self.pair.certificate.write_text(self.leaf + self.intermediate[:200])
-        assert f"{self.pair.certificate} is truncated" in self.refusal()
+        for length in (1, 8, 20, 200):
+            self.pair.certificate.write_text(self.leaf + self.intermediate[:length])
+            assert f"{self.pair.certificate} is truncated" in self.refusal()
 
     def test_a_key_with_a_passphrase_is_refused_without_a_prompt(self):
         key = serialization.load_pem_private_key(self.pair.key.read_bytes(), None)

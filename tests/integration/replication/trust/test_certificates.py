@@ -15,6 +15,7 @@ from twisted.web.resource import Resource
 from twisted.web.server import Request, Site
 
 from onevalue.common.errors import ConfigError, RemoteProtocolError, UndecipherableError
+from onevalue.common.security.pem_files import PEM_SIZE_MAX
 from onevalue.common.types import Generation
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.node.options.http_endpoint import endpoint_of
@@ -22,7 +23,7 @@ from onevalue.replication.anti_entropy.http_exchange import exchange_states
 from onevalue.replication.http_transport import quiet_client
 from onevalue.replication.peers import Contact
 from onevalue.replication.sync_messages import Exchange, SyncMessage, encode_sync_message
-from onevalue.replication.trust.certificates import CA_FILE_SIZE_MAX, Authorities, CaFile, read_authorities
+from onevalue.replication.trust.certificates import Authorities, CaFile, read_authorities
 from onevalue.replication.trust.signing import Signer
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -147,7 +148,7 @@ class FileTests(SynchronousTestCase):
     def test_an_invalid_ca_file_is_refused(self) -> None:
         pair = Authority.new(self.directory).pair("a", HOST)
         broken = pair.certificate.read_text().replace("\n", "\nAAAA", 2)
-        for content in ("", pair.key.read_text(), broken, "#" * (CA_FILE_SIZE_MAX + 1), None):
+        for content in ("", pair.key.read_text(), broken, "#" * (PEM_SIZE_MAX + 1), None):
             self.path.unlink(missing_ok=True)
             if content is not None:
                 self.path.write_text(content)

@@ -7,8 +7,7 @@ from pathlib import Path
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.client.blocking.trust import CA_BUNDLE_SIZE_MAX, trusted_in
-from onevalue.common.text.decoding import certificates_in
+from onevalue.client.blocking.trust import CA_BUNDLE_SIZE_MAX, context_for
 from tests.lab.certificates import Authority
 
 
@@ -27,20 +26,21 @@ class CertificateTests(SynchronousTestCase):
             "windows": text.replace("\n", "\r\n").encode("cp1252"),
             "indented": text.replace("\n", "\n  ").encode(),
             "no last line end": text.rstrip().encode(),
+            "joined without line ends": (self.one.rstrip() + self.other).encode(),
+            "appended by powershell": self.one.encode() + self.other.encode("utf-16"),
         }
         for how, data in saved.items():
-            assert certificates_in(data) == self.one + self.other, how
-
-    def test_a_der_certificate_exported_by_windows_is_accepted(self) -> None:
-        assert certificates_in(ssl.PEM_cert_to_DER_cert(self.one)) == self.one
+            self.path.write_bytes(data)
+            trusted = context_for(str(self.path)).get_ca_certs(binary_form=True)
+            assert set(trusted) == {ssl.PEM_cert_to_DER_cert(pem) for pem in (self.one, self.other)}, how
 
     def test_a_file_without_a_certificate_is_an_error(self) -> None:
         """Python would trust all authorities of the system."""
         for content in (b"", b"no certificate", b"-----BEGIN PRIVATE KEY-----\n-----END PRIVATE KEY-----\n"):
             self.path.write_bytes(content)
-            with pytest.raises(ssl.SSLError, match="no certificate"):
-                trusted_in(str(self.path))
+            with pytest.raises(ssl.SSLError, match="no PEM certificate"):
+                context_for(str(self.path))
 
     def test_an_endless_file_is_refused(self) -> None:
         with pytest.raises(OSError, match=f"larger than {CA_BUNDLE_SIZE_MAX}"):
-            trusted_in("/dev/zero")
+            context_for("/dev/zero")
