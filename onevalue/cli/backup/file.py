@@ -6,13 +6,12 @@ SHA-256 of all those lines. The checksum ignores blank lines and line endings, s
 
 import json
 import re
-from codecs import BOM_UTF8
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from hashlib import sha256
+from io import BufferedReader, TextIOWrapper
 from itertools import chain
 from pathlib import Path
-from typing import BinaryIO
 
 from onevalue.cli.subcommand import CommandError
 from onevalue.client.responses import RESPONSE_SIZE_MAX, Document
@@ -89,13 +88,15 @@ def reporting_malformed(path: Path) -> Iterator[None]:
         raise CommandError(f"{path} was not written by `onevalue backup`: {why}. Use another copy") from None
 
 
-def _lines_of(file: BinaryIO) -> Iterator[bytes]:
-    lines = iter(lambda: file.readline(LINE_SIZE_MAX), b"")
-    return filter(None, (line.strip() for line in lines))
+def _lines_of(file: BufferedReader) -> Iterator[bytes]:
+    """Return the lines that are not blank. In PowerShell 5, `onevalue backup - > FILE` writes UTF-16."""
+    text = TextIOWrapper(file, json.detect_encoding(file.peek()), "replace")
+    lines = iter(lambda: text.readline(LINE_SIZE_MAX), "")
+    return filter(None, (line.strip().encode() for line in lines))
 
 
 def _first_line(path: Path, lines: Iterator[bytes]) -> bytes:
-    first = next(lines, b"").removeprefix(BOM_UTF8)
+    first = next(lines, b"")
     start = _START.match(first)
     if start is None:
         raise CommandError(f"{path} is not a file of `onevalue backup`, or was compressed or converted since")
