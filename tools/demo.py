@@ -74,7 +74,7 @@ def write_example() -> None:
     with urlopen(f"{url}/get", timeout=5) as response:
         if response.read(1) == b"{":
             return
-    write = [ONEVALUE, "set", f"@{SETTINGS}", "--url", url, "-m", "the example settings"]
+    write = [ONEVALUE, "set", f"@{SETTINGS}", "--url", url, "--json", "-m", "the example settings"]
     subprocess.run(write, stdout=subprocess.DEVNULL, check=True)
 
 

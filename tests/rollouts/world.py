@@ -18,7 +18,7 @@ from tests.rollouts.layouts import PROXY_CONFIGURATIONS, Layout
 
 OPERATOR = "10.0.0.10"
 ADMIN_TOKEN = "the-token-of-the-rollout-suite"
-STAGE_LINE = re.compile(r"\d+ of \d+ (nodes|hosts) read the new value|\S+ is (on trial )?at \S+%, step")
+STAGE_LINE = re.compile(r"\d+ of \d+ nodes read the new value|\S+ is (on trial )?at \S+%, step")
 MEMBER_OPTIONS = ("--key-file=key", "--token-file=tokens", "--http=0.0.0.0:8080")
 
 

@@ -148,7 +148,7 @@ def _command_ms(cluster: Cluster, trust: Mapping[str, str], state: str) -> float
     time.sleep(SETTLE_S)
     start_s = time.monotonic()
     command = [*ONEVALUE, "flag", ".shop.feature_20", state]
-    subprocess.run(command, env=environ, cwd=cluster.directory, check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(command, env=environ, cwd=cluster.directory, check=True, capture_output=True)
     return 1000 * (time.monotonic() - start_s)
 
 

@@ -10,6 +10,7 @@ from tests.drills.scenes.clock import clock_skip_reason, faked_clock
 from tests.lab.command_process import printed, run
 from tests.lab.releases import code_of, commit_of
 from tests.lab.sandbox import Node, Sandbox
+from tests.support.cli.summaries import without_summary
 from tests.support.waiting import at_once, eventually
 
 
@@ -44,9 +45,9 @@ async def test_overrides_behave_like_timers_on_keys(sandbox: Sandbox) -> None:
     assert 3500 < (await remaining_s(two))[".checkout"] < 3602
 
     await write(one, "set", '.log.level.app="debug"', '.flags.sale.state="DISABLED"', "--for", "10m")
-    assert await write(two, "set", '.log.level.db="warn"') == ""
+    assert without_summary(await write(two, "set", '.log.level.db="warn"')) == ""
     await write(three, "undo", "--yes")
-    assert await write(two, "set", '.flags.sale.description="new"') == ""
+    assert without_summary(await write(two, "set", '.flags.sale.description="new"')) == ""
     await is_pending(".checkout", ".search", ".log.level.app", ".flags.sale.state")
     assert '.log.level.app reverts to "info" at 20' in await printed(two, sandbox, "status")
 
