@@ -2,7 +2,7 @@
 
 import shlex
 
-from onevalue.cli.subcommand import printable
+from onevalue.common.text.escaping import escape_controls
 from onevalue.document.paths import ABSENT, Path, find, path_text
 from onevalue.document.values import Value, canonical
 from onevalue.flags.browser_flags import browser_list_path, is_listed
@@ -35,7 +35,7 @@ def left_behind_note(file_name: str, file: Value, result: Value, at: Path) -> st
     if not lines:
         return ""
     heading = f"onevalue: note: {path_text(at)} has more in the file, which this cluster lacks. To add it:"
-    return "\n  ".join(map(printable, [heading, *lines])) + "\n"
+    return "\n  ".join(map(escape_controls, [heading, *lines])) + "\n"
 
 
 def _listings(document: Value, keys: list[Path]) -> list[str]:

@@ -7,9 +7,10 @@ from urllib.parse import urlencode
 
 from onevalue.cli.connection_options import add_node_options, nodes_of
 from onevalue.cli.output.terminal import write_json
-from onevalue.cli.subcommand import CommandError, Exit, Subcommand, add_path, printable, seconds, within
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, add_path, seconds, within
 from onevalue.client.responses import reading
 from onevalue.common.protocol.limits import STALE_MAX_S, WAIT_MAX_S
+from onevalue.common.text.escaping import escape_controls
 from onevalue.common.types import GENERATION_MAX
 from onevalue.document.paths import Path, PathError, path_text, similar_path, value_at_path
 from onevalue.document.values import Value
@@ -67,7 +68,7 @@ def get(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         write_json({**found.document, "value": selected}, out)
     elif options.raw and isinstance(selected, str):
         lines = selected.split("\n")  # escape control characters on a terminal
-        out.write("\n".join(map(printable, lines) if out.isatty() else lines) + "\n")
+        out.write("\n".join(map(escape_controls, lines) if out.isatty() else lines) + "\n")
     else:
         write_json(selected, out)
     return Exit.DONE
@@ -93,7 +94,7 @@ def key_in(value: Value, path: Path) -> Value:
     except PathError as error:
         similar = similar_path(value, path)
         hint = "" if similar is None else f". A similar key is {shlex.quote(path_text(similar))}"
-        raise CommandError(printable(f"{error}{hint}")) from None
+        raise CommandError(escape_controls(f"{error}{hint}")) from None
 
 
 GET = Subcommand(add_get_options, get)

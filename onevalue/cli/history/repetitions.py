@@ -9,12 +9,13 @@ from typing import TextIO
 
 from onevalue.cli.audit.repeated_values import repeated_since
 from onevalue.cli.history.proposals import Proposal
-from onevalue.cli.subcommand import printable, utc
+from onevalue.cli.subcommand import utc
 from onevalue.cli.writes.ttl import pending_overrides
 from onevalue.client.blocking.nodes import Nodes
 from onevalue.client.responses import Document, Reading, reading_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.monitoring.problems import NAMED_MAX
+from onevalue.common.text.escaping import escape_controls
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import Path, path_of
 from onevalue.store.crdt.rebasing import overlaps
@@ -59,7 +60,7 @@ class Repetitions:
     def _write_once(self, subject: str, line: str) -> None:
         if subject not in self._reported and len(self._reported) < NAMED_MAX:
             self._reported.add(subject)
-            self._err.write(f"{printable(line)}\n")
+            self._err.write(f"{escape_controls(line)}\n")
 
 
 def _credit(entry: Document) -> str:

@@ -15,9 +15,10 @@ import re
 from typing import TextIO
 
 from onevalue.cli.inputs.sources import value_from, warn_about_lost_digits
-from onevalue.cli.subcommand import UsageError, printable
+from onevalue.cli.subcommand import UsageError
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, TooLargeError
 from onevalue.common.protocol.tags import TAG
+from onevalue.common.text.escaping import escape_controls
 from onevalue.document.formats.conversion import TOML_EXTENSIONS, YAML_EXTENSIONS
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, parse_value, type_name
@@ -31,7 +32,7 @@ _FORMS = {"a boolean": "true or false", "a number": "a number such as 25 or 0.5"
 
 
 def key_name(path: Path) -> str:
-    return printable(path_text(path)) if path else "the value"
+    return escape_controls(path_text(path)) if path else "the value"
 
 
 def require_text(text: str, path: Path = ()) -> None:
@@ -97,7 +98,7 @@ def _value_in(source: str, stored: object, err: TextIO | None) -> Value:
         return value_from(source, err=err, stored=lambda: stored)
     except OSError as error:
         what = f"{source} cannot be read: {error.strerror}" if source else "@ must be followed by a file name"
-        raise UsageError(f"{printable(what)}. A string that starts with @ needs JSON's double quotes") from None
+        raise UsageError(f"{escape_controls(what)}. A string that starts with @ needs JSON's double quotes") from None
 
 
 def _string(text: str, stored: object, path: Path, error: NoJsonError) -> str:

@@ -5,9 +5,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, TextIO
 
 from onevalue.cli.output.terminal import Style, indented, styled
-from onevalue.cli.subcommand import CELL_SHOWN_MAX, json_text, printable, utc
+from onevalue.cli.subcommand import CELL_SHOWN_MAX, json_text, utc
 from onevalue.client.responses import Reading
-from onevalue.common.text.escaping import ellipsized
+from onevalue.common.text.escaping import ellipsized, escape_controls
 from onevalue.common.text.wording import abridged, counted
 from onevalue.document.diffs import Difference, writer_at
 from onevalue.document.paths import ABSENT, Path, path_of, path_text
@@ -42,7 +42,7 @@ def change_lines(
             values += " (removed)"
         if who := writer_at(path, others or {}):
             values += f"  {who}"
-        lines.append(f"{printable(path_text(path))}: {values}" if path else values)
+        lines.append(f"{escape_controls(path_text(path))}: {values}" if path else values)
     if len(lines) == CHANGES_SHOWN_MAX + 1:  # a count would save no line
         return lines
     return abridged(lines, CHANGES_SHOWN_MAX)
@@ -73,16 +73,16 @@ def others_in(reading: Reading) -> dict[Path, str]:
     """Return who changed each key of a history entry, for the keys that the entry's own author did not change."""
     found = {}
     for change in reading.document.get("changes") or ():
-        origin = printable(str(change.get("origin") or "an unknown node"))
-        author = printable(str(change.get("author") or "someone"))
+        origin = escape_controls(str(change.get("origin") or "an unknown node"))
+        author = escape_controls(str(change.get("author") or "someone"))
         found[path_of(change["path"])] = f"by {author}" + ("" if author.endswith(f"@{origin}") else f" on {origin}")
     return found
 
 
 def credit(state: State) -> str:
     """Format a write's author and message: `ann@web1: INC-412`. The node's name stands in for an unknown author."""
-    author = printable(state.author or state.origin) or "unknown"
-    return f"{author}: {printable(state.message)}" if state.message else author
+    author = escape_controls(state.author or state.origin) or "unknown"
+    return f"{author}: {escape_controls(state.message)}" if state.message else author
 
 
 def entry(reading: Reading, lines: Sequence[str]) -> str:

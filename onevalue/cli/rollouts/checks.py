@@ -9,8 +9,9 @@ from contextlib import suppress
 
 from onevalue.cli.processes.exec_errors import why_failed, why_missing, why_not_started
 from onevalue.cli.processes.program_runner import inherited
-from onevalue.cli.subcommand import UsageError, printable
+from onevalue.cli.subcommand import UsageError
 from onevalue.common.text.durations import span
+from onevalue.common.text.escaping import escape_controls
 
 
 class Checks:
@@ -88,4 +89,4 @@ class Checks:
         # terminal gets them.
         self.failure = why
         if len(self._command) > 1 and sys.stderr.isatty():
-            sys.stderr.write(f"This check failed: {printable(shlex.join(self._command))}\n")
+            sys.stderr.write(f"This check failed: {escape_controls(shlex.join(self._command))}\n")

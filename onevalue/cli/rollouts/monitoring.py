@@ -6,9 +6,10 @@ from typing import Final, Protocol
 
 from onevalue.cli.rollouts.fleet_judge import FleetJudge, Objection
 from onevalue.cli.rollouts.hosts import QUERIES_MAX, fetch_streams, query_updates
-from onevalue.cli.subcommand import CommandError, UsageError, printable
+from onevalue.cli.subcommand import CommandError, UsageError
 from onevalue.client.blocking.nodes import Nodes
 from onevalue.common.errors import ClientError, RefusedError, RemoteProtocolError
+from onevalue.common.text.escaping import escape_controls
 from onevalue.features.rollouts.selections import Selection
 from onevalue.features.rollouts.stream_updates import UpdateQuery, query_during_stage
 from onevalue.features.rollouts.wording import ignore_option, stage_text
@@ -64,7 +65,9 @@ class ProgramMonitor:
         """Take the first look. No stage waits for a node that sends no streams now. Raise as `_fetch_all` does."""
         if unreported := self._fetch_all():
             self._hosts.difference_update(unreported)
-            self._say(printable(f"Not judged: the programs of {' '.join(unreported)}, which sent no list of them"))
+            self._say(
+                escape_controls(f"Not judged: the programs of {' '.join(unreported)}, which sent no list of them")
+            )
 
     def _fetch_all(self) -> list[str]:
         """Fetch all streams, and return the hosts that have not sent theirs.
@@ -110,7 +113,9 @@ class ProgramMonitor:
             return
         for name in sorted(self._hosts):
             if self._judge.would_be_tried(Selection((name,))):  # a load balancer can leave a node without programs
-                raise UsageError(printable(f"{_UNNOTICED}. Or begin --stages with {name}, which has such a program"))
+                raise UsageError(
+                    escape_controls(f"{_UNNOTICED}. Or begin --stages with {name}, which has such a program")
+                )
         raise UsageError(_UNNOTICED)
 
     def start(self) -> None:
@@ -118,7 +123,7 @@ class ProgramMonitor:
         judge = self._judge
         names = {application.name for application in judge.verdicts}
         for name in sorted(set(judge.ignored) - names):
-            self._say(f"onevalue: warning: --ignore: no program named {printable(name)} receives the change")
+            self._say(f"onevalue: warning: --ignore: no program named {escape_controls(name)} receives the change")
         if judge.verdicts:
             time.sleep(BASELINE_S)
             self._fetch_all()

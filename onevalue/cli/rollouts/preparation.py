@@ -16,7 +16,7 @@ from onevalue.cli.rollouts.options import RunOptions, add_check_options
 from onevalue.cli.rollouts.runner import RunningRollout, say
 from onevalue.cli.rollouts.writes import RolloutWrites
 from onevalue.cli.status.fleet import QUICK_SETTLE_TIME_S, fleet_of
-from onevalue.cli.subcommand import CommandError, UsageError, printable
+from onevalue.cli.subcommand import CommandError, UsageError
 from onevalue.client.blocking.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of
 from onevalue.common.errors import (
@@ -25,6 +25,7 @@ from onevalue.common.errors import (
 )
 from onevalue.common.monitoring.problems import NAMED_MAX
 from onevalue.common.protocol.limits import STAGE_TIME_MIN_S
+from onevalue.common.text.escaping import escape_controls
 from onevalue.common.text.wording import and_more
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import path_text
@@ -71,7 +72,7 @@ def require_no_rollout(state: State) -> None:
     keys = ", ".join(path_text(difference.path) for difference in state.pending[:NAMED_MAX])
     keys += and_more(len(state.pending) - NAMED_MAX, " and {} more keys")
     raise CommandError(
-        printable(f"a rollout is in progress: {author or 'someone'} has given {keys} to {stage.extent} so far")
+        escape_controls(f"a rollout is in progress: {author or 'someone'} has given {keys} to {stage.extent} so far")
         + ". Only one runs at a time, so wait for it to end; `onevalue status` shows it"
     )
 

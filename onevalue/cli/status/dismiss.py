@@ -9,9 +9,10 @@ from onevalue.cli.connection_options import add_node_options, nodes_for_change, 
 from onevalue.cli.output.terminal import write_json
 from onevalue.cli.status.document_lines import conflict_lines
 from onevalue.cli.status.fleet import OTHER_HOSTS, shortfall
-from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, add_path, cell, printable
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, add_path, cell
 from onevalue.cli.writes.writing import add_message_option, author
 from onevalue.client.responses import document_of
+from onevalue.common.text.escaping import escape_controls
 from onevalue.document.paths import path_text
 
 
@@ -47,7 +48,7 @@ def dismiss(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     lines = conflict_lines(document.get("lost") or [], time.time())
     lines += [f"the warning about the merge with {cell(tag)}" for tag in document.get("possibly_lost") or ()]
     if options.path and not lines:
-        raise CommandError(f"{printable(path_text(options.path))} has no conflict; `onevalue status` lists them")
+        raise CommandError(f"{escape_controls(path_text(options.path))} has no conflict; `onevalue status` lists them")
     if options.json:
         write_json(document, out)
     elif lines:
@@ -63,7 +64,7 @@ def dismiss(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 def _dismiss_program(options: argparse.Namespace, route: str, out: TextIO) -> int:
     if options.path or not options.program:
         raise UsageError("--program takes the name of a program, and no PATH")
-    name = printable(options.program)
+    name = escape_controls(options.program)
     nodes = nodes_of(options, writes=True)
     document = document_of(nodes.post(route, {"program": options.program}, "the alarms were dismissed"))
     if options.json:

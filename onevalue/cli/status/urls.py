@@ -5,12 +5,13 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from onevalue.cli.status.fleet import FleetReport
-from onevalue.cli.subcommand import cell, printable
+from onevalue.cli.subcommand import cell
 from onevalue.client.node_choice.policy import is_serving
 from onevalue.client.plans import Outcome
 from onevalue.client.responses import Response
 from onevalue.client.writes.failover import reasons
 from onevalue.common.monitoring.problems import Problem
+from onevalue.common.text.escaping import escape_controls
 
 _REMEDY = "correct the URL or its DNS name, here and wherever programs get it"
 
@@ -39,7 +40,7 @@ def _minority_view(url: str, outcomes: Mapping[str, Outcome]) -> list[dict[str, 
         if fitness is not None and own.should_yield_to(fitness):
             text = f"this report is from {url}, which is partitioned from a working majority"
             remedy = f"for the majority's report: onevalue status --url {shlex.quote(other)}"
-            return [{"text": printable(text), "mend": printable(remedy)}]
+            return [{"text": escape_controls(text), "mend": escape_controls(remedy)}]
     return []
 
 
@@ -48,7 +49,7 @@ def _failed_urls(outcomes: Mapping[str, Outcome]) -> list[dict[str, str]]:
     for url, outcome in outcomes.items():
         if is_serving(outcome):
             continue
-        text = printable(f"cannot use {reasons([(url, outcome)])}")
+        text = escape_controls(f"cannot use {reasons([(url, outcome)])}")
         warnings.append({"text": text, "mend": f"if its node is healthy, {_REMEDY}"})
     return warnings
 

@@ -1,4 +1,4 @@
-"""Format durations. The spellings differ, because scripts read some of them, and the history stores others."""
+"""Format durations. The spellings differ, because they serve tables, sentences, options and stored messages."""
 
 from onevalue.common.text.option_values import SECONDS
 from onevalue.common.text.wording import counted
@@ -33,12 +33,6 @@ def coarse_duration(seconds: float | None) -> str:
         if seconds // SECONDS[unit] == 1:
             return f"1 {unit}"
     return span(seconds - seconds % 10)
-
-
-def skew_text(seconds: float) -> str:
-    """Format the difference between two clocks, without its sign: "5 min", "1.5 h"."""
-    minutes = round(abs(seconds) / 60)
-    return f"{minutes} min" if minutes < 60 else f"{round(minutes / 60, 1):g} h"
 
 
 def exact_duration(seconds: float) -> str:

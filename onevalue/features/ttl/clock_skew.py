@@ -8,7 +8,7 @@ hosts, both report the difference.
 from collections.abc import Callable, Collection, Iterator
 
 from onevalue.common.monitoring.problems import Problem
-from onevalue.common.text.durations import skew_text
+from onevalue.common.text.durations import time_left
 
 SKEW_MAX_S = 300.0  # the largest difference between wall clocks that is not reported
 SAMPLES_MAX = 5  # maximum number of peers whose last clock reading is kept
@@ -46,7 +46,7 @@ class ClockSkew:
         peers = sorted(skews.keys() & others, key=lambda peer: (skews[peer], peer))
         if 2 * len(peers) > min(len(others), SAMPLES_MAX):
             median = peers[len(peers) // 2]
-            amount = skew_text(skews[median])
+            amount = time_left(abs(skews[median]))  # which rounds, so that a wrong time zone gives whole hours
             direction = "ahead of" if skews[median] > 0 else "behind"
             reference = f"that of {median}" if len(others) == 1 else "the other nodes"
             remedy = "synchronize the clocks (NTP): they decide which of two concurrent writes wins"

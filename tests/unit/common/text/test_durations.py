@@ -25,9 +25,6 @@ class DurationTests(SynchronousTestCase):
     def test_a_coarse_duration_changes_rarely(self):
         check(durations.coarse_duration, {None: "", 9.9: "", 59: "50 s", 119: "1 min", 7199: "1 h", 172799: "47 h"})
 
-    def test_a_skew_has_no_sign(self):
-        check(durations.skew_text, {-300: "5 min", 3599: "1 h", 5400: "1.5 h"})
-
     def test_an_exact_duration_loses_nothing(self):
         check(durations.exact_duration, {0.5: "0.5 s", 5400: "90 min", 86400: "1 d", 2678399: "2678399 s"})
 

@@ -33,4 +33,4 @@ class ClockSkewTests(SynchronousTestCase):
     def test_two_hosts_name_each_other(self):
         self.hosts = ["a", "b"]
         assert self.problems(c=0.0, d=0.0) == []
-        assert self.problems(b=15_400.0) == ["the clock of a is 1.5 h behind that of b"]
+        assert self.problems(b=15_400.0) == ["the clock of a is 90 min behind that of b"]
