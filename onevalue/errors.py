@@ -4,6 +4,7 @@
 
 from onevalue.common.errors import AgentError as AgentError
 from onevalue.common.errors import AwayError as AwayError
+from onevalue.common.errors import BlindWriteError as BlindWriteError
 from onevalue.common.errors import BusyError as BusyError
 from onevalue.common.errors import ClientError as ClientError
 from onevalue.common.errors import ConditionFailedError as ConditionFailedError

@@ -21,6 +21,8 @@ from urllib.request import Request, urlopen
 
 from PIL import Image
 
+from tests.support.web.whole_writes import on_purpose
+
 sys.path.insert(0, str(Path(__file__).parents[1]))
 from onevalue.cli.inputs.sources import value_from
 from onevalue.document.paths import patch_at, path_of
@@ -97,6 +99,7 @@ class Cluster:
         about = urlencode({"author": author, "message": message})
         headers = {"Authorization": f"Bearer {WRITE}", "Content-Type": "application/json"}
         url = f"{self.url(number)}{path}{'&' if '?' in path else '?'}{about}"
+        headers = on_purpose(method, url, headers)
         with urlopen(Request(url, json.dumps(body).encode(), headers, method=method), timeout=10) as response:
             return response.read()
 

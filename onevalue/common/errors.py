@@ -132,6 +132,14 @@ class SchemaError(WriteRefusedError):
         self.reason = reason
 
 
+class BlindWriteError(WriteRefusedError):
+    """A whole document without a condition would remove keys, or turn a flag on. `reason` says which."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"{reason}. To replace it on purpose, send `If-Match: *`, or run `onevalue set VALUE --yes`")
+        self.reason = reason
+
+
 class NotDurableError(WriteRefusedError):
     """The journal could not store the write. No reader and no other node has seen it."""
 

@@ -54,6 +54,7 @@ class Learning:
         self._started_empty = False
         self._holders: set[str] = set()
         self._transferred: Counter[str] = Counter()  # the bytes of the running exchange with each member
+        self._has_timed_out = False
         self.is_overtime = False
         self.ended_because: str = "there is no other node to learn from"
 
@@ -61,6 +62,11 @@ class Learning:
     def active(self) -> bool:
         """Whether the node is still in its initial sync ("learning"), and so rejects writes."""
         return self._until is not None
+
+    @property
+    def is_joining(self) -> bool:
+        """Whether the cluster may have a document that this node has never seen. That can outlast the timeout."""
+        return self.active or self._has_timed_out
 
     @property
     def deadline(self) -> float | None:
@@ -124,6 +130,7 @@ class Learning:
         """Record that a member responded with its state. `learning` means that it is still starting up too."""
         self._silent.pop(contact.name, None)
         if not self.active:
+            self._has_timed_out = False
             return
         self._holders.discard(contact.name)
         del self._transferred[contact.name]
@@ -152,6 +159,7 @@ class Learning:
         if self._holders:
             self.is_overtime = now >= self._until
             if now >= self._until + OVERTIME_MAX_S:
+                self._has_timed_out = True
                 self._end(f"the document of {self.holder} did not arrive in time, so this node starts without it")
             return
         reachable = [c for c in contacts if self._silent.get(c.name, 0) < ROUNDS]
@@ -159,6 +167,7 @@ class Learning:
         if self._addresses_tried and all_learning and not others:
             self._end("all reachable members are starting too")
         elif now >= self._until:
+            self._has_timed_out = True
             self._end("no member that knows the value responded in time, so this node starts its own cluster")
 
     @property

@@ -20,6 +20,7 @@ from twisted.web.iweb import IRequest
 from werkzeug.exceptions import MethodNotAllowed, NotFound
 
 from onevalue.common.errors import (
+    BlindWriteError,
     ConflictError,
     ExhaustedError,
     ForbiddenError,
@@ -132,6 +133,7 @@ _STATUS: dict[type, int] = {
     NoJsonError: 400,
     ForbiddenError: 403,
     TooLargeError: 413,
+    BlindWriteError: 428,
     ExhaustedError: 409,
     NotDurableError: 503,
     InDoubtError: 504,  # not 503: clients would write the value again elsewhere

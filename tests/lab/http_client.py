@@ -9,6 +9,7 @@ from typing import Any
 from twisted.web.http_headers import Headers
 
 from tests.lab.namespaces import LOCAL, Namespace
+from tests.support.web.whole_writes import on_purpose
 
 HTTP_PORT = 8080
 RESPONSE_TIME_MAX_S = 5.0
@@ -51,7 +52,7 @@ def request_on(
     headers: Mapping[str, str] | None = None,
 ) -> Response:
     """Return the response to one request. Raise OSError or HTTPException if there is none."""
-    connection.request(method, path, body, headers or {})
+    connection.request(method, path, body, on_purpose(method, path, headers))
     response = connection.getresponse()
     received = Headers()
     for name, value in response.getheaders():

@@ -25,6 +25,7 @@ from tests.lab.namespaces import LOCAL, PATH, Namespace
 from tests.lab.nodes import GOSSIP_PORT, TWISTD_ONEVALUE, NodeProcess
 from tests.lab.processes import OUTPUT_SHOWN, Forked, Process, end_spawned, environment, forker
 from tests.support.waiting import PATIENCE, eventually, reactor
+from tests.support.web.whole_writes import on_purpose
 from tools.loopback import has_many_addresses, reserve_address, reserve_port
 
 RPC_PORT = 7373
@@ -45,6 +46,7 @@ def free_address() -> str:
 async def request(method: str, url: str, *, timeout_s: float = 5.0, **keywords: Any) -> Response:
     """Make one HTTP request on a new connection. `timeout_s` is sized for an idle machine."""
     timeout_s *= PATIENCE
+    keywords["headers"] = on_purpose(method, url, keywords.get("headers"))
     agent = Agent(reactor, pool=HTTPConnectionPool(reactor, persistent=False), connectTimeout=timeout_s)
     response = await treq.request(method, url, agent=agent, timeout=timeout_s, allow_redirects=False, **keywords)
     return Response(response.code, await treq.content(response), response.headers)

@@ -1,4 +1,4 @@
-"""No example in the documentation or in `--help` replaces the whole value without a warning.
+"""No example in the documentation or in `--help` removes the keys of other teams without a warning.
 
 tests/e2e/project/test_doc_examples.py checks the effect of the blocks that it runs. These tests read the text, so they
 also cover the other blocks, and commands within a sentence.
@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.cli.main import HELP, RUN, SUBCOMMANDS
 from tests.support.manual.blocks import PAGES, ROOT, blocks_of, code_of, prose_of
-from tests.support.manual.writes import warns, whole_writes
+from tests.support.manual.writes import harmful_writes, warns, whole_writes
 
 WHOLE_WRITES = """\
 onevalue set 43
@@ -58,6 +58,9 @@ class RecognitionTests(SynchronousTestCase):
     def test_each_way_to_replace_the_value_is_recognized(self):
         assert whole_writes(WHOLE_WRITES) == WHOLE_WRITES.splitlines()
 
+    def test_only_a_write_that_insists_is_harmful(self):
+        assert harmful_writes("onevalue set 43\nonevalue set 44 --yes") == ["onevalue set 44 --yes"]
+
     def test_writes_of_keys_are_not(self):
         assert whole_writes(OTHER_COMMANDS) == []
 
@@ -72,7 +75,7 @@ class RecognitionTests(SynchronousTestCase):
 
 class ExampleTests(SynchronousTestCase):
     def test_a_block_that_replaces_the_value_is_in_a_section_that_warns_first(self):
-        blocks = [(page, block) for page in PAGES for block in code_of(text_of(page)) if whole_writes(block.code)]
+        blocks = [(page, block) for page in PAGES for block in code_of(text_of(page)) if harmful_writes(block.code)]
         assert blocks
         assert [(page, block.code) for page, block in blocks if not warns(block.introduction)] == []
 
@@ -88,7 +91,7 @@ class ExampleTests(SynchronousTestCase):
                 text = " ".join(paragraph.split())
                 commands = "\n".join(re.findall(r"`(onevalue[ .][^`]+|curl [^`]+)`", text))
                 if "whole document" not in text:
-                    silent += [(page, command) for command in whole_writes(commands)]
+                    silent += [(page, command) for command in harmful_writes(commands)]
         assert silent == []
 
     def test_help_says_whole_document_in_or_just_before_such_an_example(self):
@@ -98,5 +101,5 @@ class ExampleTests(SynchronousTestCase):
             for before, examples in zip(["", *paragraphs], paragraphs, strict=False):
                 if "replaces the whole document" not in before and examples.startswith(" "):
                     commands = [line for line in examples.splitlines() if "whole document" not in line]
-                    silent += whole_writes("\n".join(line.strip().partition("   ")[0] for line in commands))
+                    silent += harmful_writes("\n".join(line.strip().partition("   ")[0] for line in commands))
         assert silent == []

@@ -14,7 +14,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from onevalue.common.errors import ForbiddenError, NotReadyError, OneValueError, RemoteProtocolError
+from onevalue.common.errors import BlindWriteError, ForbiddenError, NotReadyError, OneValueError, RemoteProtocolError
 from onevalue.common.net.services import ClientConnection, ClientsService, share_of
 from onevalue.common.scheduling.scheduler import FanOut, RequestTime, cancel
 from onevalue.common.security.tokens import Right, agree
@@ -320,6 +320,8 @@ def error_text(error: OneValueError) -> str:
     """Format an error as a Redis error message. Clients that recognize the prefix LOADING will retry."""
     if isinstance(error, RefusalError):
         return str(error)
+    if isinstance(error, BlindWriteError):
+        return f"ERR {error.reason}. To replace it on purpose, add IFEQ and the value that you have read"
     prefix = "ERR"
     if isinstance(error, NotReadyError):
         prefix = "LOADING"

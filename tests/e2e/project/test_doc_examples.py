@@ -73,7 +73,10 @@ def test_a_recipe_retries_a_failed_reload(
     assert "false" in switches.read_text()
 
 
-HARMFUL = ["""onevalue set '{"checkout": true}'""", "curl -X PUT -d 43 http://127.0.0.1:8080/v1/value"]
+HARMFUL = [
+    """onevalue set '{"checkout": true}' --yes""",
+    "curl -X PUT -H 'If-Match: *' -d 43 http://127.0.0.1:8080/v1/value",
+]
 
 
 @pytest.mark.parametrize("command", HARMFUL)

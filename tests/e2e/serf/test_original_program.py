@@ -108,6 +108,22 @@ async def test_an_original_program_is_sent_nothing_while_the_value_is_not_an_int
 
 @pytest.mark.extended
 @pytest_twisted.ensureDeferred
+async def test_a_stray_key_stays_until_someone_replaces_it_on_purpose(
+    sandbox: Sandbox, original: Callable[[str], Original]
+) -> None:
+    only, nodes = await beside_one(sandbox, original)
+    assert (await nodes[0].call("PUT", "/v1/value?ack=2", json={"checkout": False})).status == 200
+    for number in (7, 8, 9):
+        await request("GET", f"http://{only.agent.host}:{HTTP_PORT}/set/{number}")
+    await logged("the document has keys", *nodes)
+    for node in nodes:
+        assert (await node.value())["value"] == {"checkout": False}
+    assert (await nodes[0].call("GET", "/set/9", headers={"If-Match": "*"})).status == 200
+    await all_hold(9, 4, nodes, (only,))
+
+
+@pytest.mark.extended
+@pytest_twisted.ensureDeferred
 async def test_a_tie_that_our_nodes_win_is_resolved_by_raising_the_generation(
     sandbox: Sandbox, original: Callable[[str], Original]
 ) -> None:

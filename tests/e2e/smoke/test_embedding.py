@@ -39,7 +39,7 @@ async def shop():
     url = f"http://{os.environ['ONEVALUE_HTTP']}/v1/value"
     [node] = IServiceCollection(application)
     await node.get()
-    await (await treq.put(url, json={"open": True})).content()
+    await (await treq.put(url, json={"open": True}, headers={"If-Match": "*"})).content()
     value = await (await treq.get(f"{url}.json")).json()
     with open("result.json", "w") as file:
         json.dump({"value": value, "names": [*node.namedServices], "before": before, "after": process()}, file)

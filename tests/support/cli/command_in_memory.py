@@ -26,6 +26,7 @@ from onevalue.store.state import State
 from tests.support.environment.isolation import use_virtual_time
 from tests.support.fakes import make_member
 from tests.support.web.node import WebNode, unchunked
+from tests.support.web.whole_writes import BLIND
 
 URL = "http://127.0.0.1:8080"
 
@@ -77,7 +78,7 @@ class CommandTestCase(SynchronousTestCase):
         scripted = self.script.get(f"{request.method} {request.path.partition('?')[0]}")
         if scripted:
             return scripted.pop(0)
-        headers = {"User-Agent": "onevalue", **request.headers}
+        headers = {"User-Agent": "onevalue", **BLIND, **request.headers}
         wire_ = self.node.start_request(request.method, request.path, request.body or b"", headers)
         until = self.node.clock.seconds() + RESPONSE_TIME_MAX_S
         while not (responses := wire_.take_responses()) and self.node.clock.seconds() < until:

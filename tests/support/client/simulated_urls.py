@@ -16,6 +16,7 @@ from onevalue.client.responses import Response
 from onevalue.common.protocol.fitness import FITNESS_HEADER, parse_fitness
 from tests.support.client.scripted_node import Net
 from tests.support.web.node import Wire
+from tests.support.web.whole_writes import BLIND
 
 STEP_S = 0.01
 TIME_MAX_S = 60.0
@@ -55,7 +56,7 @@ class Node(Server):
         self._index = index
 
     def start(self, request):
-        headers = {"User-Agent": "onevalue", **request.headers}
+        headers = {"User-Agent": "onevalue", **BLIND, **request.headers}
         return self._cluster.start_request(self._index, request.method, request.path, request.body or b"", headers)
 
 

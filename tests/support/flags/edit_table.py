@@ -39,6 +39,8 @@ class TableEdit(NamedTuple):
             "set": ["set", f".shop.{self.key}={json.dumps(self.value)}"],
             "apply": ["apply", f"{directory}/prod.json", "--base", f"{directory}/base.json", "--prune"],
         }
+        if "replaced_flag" in self.codes:  # an assignment would set the flag's switch
+            commands["set"] = ["set", json.dumps(self.result), "--if-match", "*"]
         if self.flag:
             commands["flag"] = ["flag", f".shop.{self.key.partition('.')[0]}", *self.flag.split()]
         return commands

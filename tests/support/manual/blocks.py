@@ -33,8 +33,8 @@ after the block, lists words of the output that may differ, such as the author a
 The README of an example runs among copies of the files beside it.
 
 A page's node has the keys of other teams (teams.py), and each block must leave them alone. A block that replaces
-the whole value on purpose is followed by the line `replaces the whole value`. The first paragraph of its section must
-then warn the reader in bold (tests/unit/test_harmless_examples.py).
+the whole value on purpose is followed by the line `replaces the whole value`. If it insists, as with `--yes`, the first
+paragraph of its section must warn the reader in bold (tests/unit/test_harmless_examples.py).
 """
 
 import re

@@ -17,14 +17,20 @@ _WHOLE_WRITE = re.compile(
         ]
     )
 )
+_ON_PURPOSE = re.compile(r"--yes|--overwrite|--if-match|if_match|If-Match")
 _ANY_WRITE = re.compile(r"onevalue (set|flag|apply|undo|restore|rollout|dismiss)\b|-X PATCH|\.patch\(")
 _WARNING = re.compile(r"\*\*[^*]*\bwhole\s+document\b[^*]*\*\*")
 
 
 def whole_writes(code: str) -> list[str]:
-    """Return the lines that replace the whole value, and so remove or revert the keys of other teams."""
+    """Return the lines that replace the whole value."""
     lines = code.replace("\\\n", " ").splitlines()
     return [line.strip() for line in lines if _WHOLE_WRITE.search(line)]
+
+
+def harmful_writes(code: str) -> list[str]:
+    """Return the whole writes that a node accepts even if they remove or revert the keys of other teams."""
+    return [line for line in whole_writes(code) if _ON_PURPOSE.search(line)]
 
 
 def writes(code: str) -> bool:

@@ -8,6 +8,7 @@ from onevalue.simulation.network import LATENCIES, Link
 from onevalue.web.service import make_site
 from tests.support.simulation.settings import UNCOMPRESSED
 from tests.support.web.node import Wire
+from tests.support.web.whole_writes import on_purpose
 
 KEY = b"k" * 32
 STEP_S = 0.005
@@ -58,7 +59,7 @@ class ServedCluster(Cluster):
 
     def start_request(self, index, method, path, body=b"", headers=None):
         clock = self.hosts[index].node.clock
-        lines = {"Host": "10.0.0.1:8080", "Content-Length": len(body), **(headers or {})}
+        lines = {"Host": "10.0.0.1:8080", "Content-Length": len(body), **on_purpose(method, path, headers)}
         head = f"{method} {path} HTTP/1.1\r\n" + "".join(f"{name}: {value}\r\n" for name, value in lines.items())
         wire = Wire(clock, "10.9.0.1")
         wire.channel = self._sites[index].buildProtocol(wire.peer)

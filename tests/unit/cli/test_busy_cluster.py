@@ -6,6 +6,7 @@ from onevalue.client.plans import Request
 from onevalue.document.key_tags import KeyTag
 from tests.support.cli.command_in_memory import URL, CommandTestCase
 from tests.support.cli.prompts import PromptTestCase
+from tests.support.web.whole_writes import on_purpose
 
 RULES = {
     "state": "ENABLED",
@@ -26,7 +27,8 @@ class BusyTests(PromptTestCase):
         self.is_busy = True
 
     def send(self, method, body, query=""):
-        request = Request(method, f"/v1/value{query}", json.dumps(body).encode(), {"Content-Type": "application/json"})
+        headers = on_purpose(method, "/v1/value", {"Content-Type": "application/json"})
+        request = Request(method, f"/v1/value{query}", json.dumps(body).encode(), headers)
         return CommandTestCase.exchange(self, URL, request, 1, None)
 
     def exchange(self, url, request, *rest):

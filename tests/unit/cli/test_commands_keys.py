@@ -95,7 +95,7 @@ class SetTests(KeysTestCase):
         current = self.node.store.current
         assert (current.author.partition("@")[0], current.message) == ("ann", "INC-4 ✓")
         self.environ["SUDO_USER"] = "ü\n" * 50
-        self.run_("set", "1")
+        self.run_("set", "1", "--yes")
         assert self.node.store.current.author == (r"ü\n" * 50).encode()[:64].decode(errors="ignore")
 
 
@@ -129,7 +129,7 @@ class SummaryTests(KeysTestCase):
     def test_a_large_fleet_counts_the_queried_hosts(self) -> None:
         fleet = {"expected": 900, "asked": 31, "have": 30, "health": {"troubles": []}}
         self.script = {"GET /v1/fleet": [json_response(200, fleet)]}
-        assert "25, on 30 of the 31 nodes queried (was " in self.at_terminal("set", "25")[1]
+        assert "25, on 30 of the 31 nodes queried (was " in self.at_terminal("set", "25", "--yes")[1]
 
     def test_a_terminal_names_a_new_flag_instead_of_truncating_its_json(self) -> None:
         self.run_("set", '{"percent": 1}')
@@ -145,7 +145,7 @@ class SummaryTests(KeysTestCase):
         fleet = {"cluster": "prod\x1b", "expected": 3, "asked": 3, "have": 3, "health": {"troubles": []}}
         self.script = {"GET /v1/fleet": [json_response(200, fleet)] * 2}
         assert self.run_("set", ".percent=5")[2].startswith("written, on 3 of 3 nodes in cluster prod\\u001b\n")
-        assert "25, on 3 of 3 nodes in cluster prod\\u001b (was " in self.at_terminal("set", "25")[1]
+        assert "25, on 3 of 3 nodes in cluster prod\\u001b (was " in self.at_terminal("set", "25", "--yes")[1]
 
     def test_after_a_later_write_the_count_of_programs_is_a_lower_bound(self) -> None:
         programs = {"connected": 7, "have": 2, "text": "2 of 7 have the value"}
@@ -160,7 +160,7 @@ class SummaryTests(KeysTestCase):
         programs = self.node.context.programs
         programs.connect("stream", "api", "10.2.0.7")
         programs.confirm("stream", programs.version)
-        self.run_("set", '{"percent": 1}')
+        self.run_("set", ".percent=1")
         started_s = self.node.clock.seconds()
         assert self.run_("set", ".percent=5")[1:] == (
             f"{self.node.store.current.tag}\n",
@@ -186,7 +186,7 @@ class SummaryTests(KeysTestCase):
 
     def test_programs_get_the_tag_or_the_whole_state(self) -> None:
         self.node.membership.contact_s = 0.5
-        status, out, _ = self.run_("set", "25")
+        status, out, _ = self.run_("set", "25", "--yes")
         assert (status, out) == (0, self.node.store.current.tag + "\n")
         assert [request.path.partition("?")[0] for _, request, _ in self.asked] == [
             "/v1/value",

@@ -62,7 +62,6 @@ class SetTests(CommandTestCase):
         self.usage("set", "1", "--ack-timeout", "1")
 
     def test_the_value_is_sent_as_canonical_json(self) -> None:
-        """Nodes of earlier versions count the bytes that are sent."""
         inputs = {
             '{"b":1,\n "a":1.0}': '{"a":1.0,"b":1}',
             "1E2": "100.0",
@@ -73,7 +72,7 @@ class SetTests(CommandTestCase):
         for text, sent in inputs.items():
             for arguments, stdin in [([text], b""), (["-"], text.encode())]:
                 self.asked.clear()
-                assert self.run_("set", *arguments, stdin=stdin)[0] == 0
+                assert self.run_("set", *arguments, "--yes", stdin=stdin)[0] == 0
                 assert self.asked[1][1].body == sent.encode()
         self.asked.clear()
         check_wording(self.usage("set", "--stdin", stdin=b'{"a":1,"a":2}'))
@@ -175,7 +174,7 @@ class SetTests(CommandTestCase):
         past = history["history"][1]["tag"]
         for arguments, condition in [
             ([], f'"{self.node.store.current.tag}"'),
-            (["--force"], None),
+            (["--force"], "*"),
             (["--if-match", "*"], "*"),
         ]:
             self.asked.clear()
@@ -200,10 +199,10 @@ class WarningsAsErrorsTests(CommandTestCase):
 
     def test_a_warning_stops_the_write(self) -> None:
         for words in (
-            ["-"],
+            ["-", "--if-match", "*"],
             [".chekout=false"],
             ['.limit="5"'],
-            [".nav=true"],
+            [".nav=1"],
             ['.sale={"enabled": true, "percent": 5}'],
         ):
             status, out, err = self.run_("set", *words, "--warnings-as-errors", stdin=b"{}")

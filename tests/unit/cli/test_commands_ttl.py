@@ -112,7 +112,7 @@ class SetTests(TtlTestCase):
         assert (self.after(3599, ".log.level.app"), self.after(2, ".log.level.app")) == ("2", "1")
 
     def test_a_scalar_document_can_be_overridden(self) -> None:
-        self.ok("set", "42")
+        self.ok("set", "42", "--yes")
         self.ok("set", "43", "--for", "10m")
         assert "TTL extended" in self.ok("set", "43", "--for", "1h")
         assert "made permanent" in self.ok("set", "43")

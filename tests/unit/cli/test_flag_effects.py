@@ -94,5 +94,5 @@ class EffectTests(CommandTestCase):
         self.messages("set", ".segments=null", "--force")
         [problem] = self.node.context.health.here().problems
         assert "shop.nav" in problem.text
-        self.messages("undo", "--yes")
+        self.messages("undo", ".segments", "--yes")
         assert not self.node.context.health.here().problems

@@ -255,7 +255,7 @@ class LibraryTests(HandOffTestCase):
     def test_one_frozen_node_slows_no_program(self):
         self.freeze(2)
         began_s = self.cluster.clock.now
-        self.nodes.set({"rps": 2})
+        self.nodes.set({"rps": 2}, if_match="*")
         assert self.handed_to() == []
         assert self.cluster.clock.now - began_s < 0.25
 

@@ -29,7 +29,12 @@ class LargeDocumentTests(CommandTestCase):
         return response
 
     def test_commands_export_only_their_flag_and_its_group(self):
-        for command in ("flag .shop.feature_0 off", "flag .shop.new 5%", "set .shop.feature_20=false", "undo --yes"):
+        for command in (
+            "flag .shop.feature_0 off",
+            "flag .shop.new 5%",
+            "set .shop.feature_20=false",
+            "undo .shop.feature_20 --yes",
+        ):
             status, _, err = self.at_terminal(*command.split())
             assert status == 0, err
             assert max(self.export_sizes) == 2, command

@@ -16,7 +16,7 @@ class ShopTestCase(CommandTestCase):
     def setUp(self):
         super().setUp()
         self.node = WebNode(state=State(Generation(0), 42)).start_features()
-        self.set(json.dumps(VALUE))
+        self.set(json.dumps(VALUE), "--yes")
         self.asked.clear()
 
     @property
@@ -70,7 +70,7 @@ class SimilarKeyTests(ShopTestCase):
     def test_a_script_is_warned_that_the_switch_is_still_on(self):
         for typed in self.TYPED:
             assert ".shop.checkout is still true" in self.set(f"{typed}=false"), typed
-            self.set(json.dumps(VALUE))
+            self.set(json.dumps(VALUE), "--yes")
 
     def test_no_prompt_for_unrelated_keys_a_rename_or_yes(self):
         for words in (".shop.banner=1", ".search.caches=1 .search.cache=null", ".checkout=false --yes"):
@@ -115,8 +115,8 @@ class TypeTests(ShopTestCase):
 
     def test_a_float_that_becomes_an_integer(self):
         for word in (".shop.rate=0", '.shop={"rate": 0}', '{"shop": {"rate": 0}}'):
-            assert "write 0.0" in self.set(word)
-            assert "is not a whole number" in self.set(json.dumps(VALUE))
+            assert "write 0.0" in self.set(word, "--yes")
+            assert "is not a whole number" in self.set(json.dumps(VALUE), "--yes")
 
 
 class KeyHistoryTests(ShopTestCase):

@@ -63,6 +63,9 @@ class ReviewTests(CommandTestCase):
             assert status == ("set" in edit.fails), edit
             if status:
                 err = self.run_(*command)[2]
+            if "mass_removal" in edit.codes:
+                assert self.node.value == DOCUMENT
+                err += self.run_(*command, "--yes")[2]
             assert self.node.value == edit.result
             for remark in remarks:
                 assert err.count(remark) == 1, edit

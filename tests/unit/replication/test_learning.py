@@ -116,10 +116,26 @@ class EndTests(SynchronousTestCase):
         node.respond("b", state(9, 90))
         assert node.store.current == state(9, 90)
 
+    def test_a_number_is_refused_until_a_member_responds_however_long_that_takes(self) -> None:
+        """Its generation would beat the keys that the cluster may have."""
+        node = Node()
+        node.start()
+        assert node.replicator.receive_original(state(1000, 1), node.now).may_remove_keys
+        node.run(TIMEOUT_S + 1)
+        assert not node.replicator.learning
+        assert node.replicator.receive_original(state(1000, 1), node.now).may_remove_keys
+        assert node.store.current.generation == 0
+        node.set_peers(member("b"))
+        node.replicator.round(node.now)
+        node.turn()
+        node.respond("b", state(3, 30))
+        assert node.replicator.receive_original(state(1000, 1), node.now).changed
+
     def test_a_push_does_not_end_it(self) -> None:
         """The sender may be behind the rest of the cluster."""
         node = Node()
         node.start()
+        node.set_peers(member("original", None))
         assert node.replicator.receive_original(state(4, 44), node.now).changed
         assert node.replicator.learning
 
@@ -354,6 +370,7 @@ class QueryTests(SynchronousTestCase):
     def test_a_due_tie_does_not_spin_while_learning(self) -> None:
         node = Node(initial=state(3, 30), settings=ReplicationSettings(join_timeout_s=10.0, tie_patience_s=1.0))
         node.start()
+        node.set_peers(member("original", None))
         node.replicator.receive_original(state(3, 29), node.now)
         node.run(9.0)
         assert node.raised == []
@@ -363,6 +380,7 @@ class QueryTests(SynchronousTestCase):
     def test_a_tie_is_resolved_when_learning_ends_early(self) -> None:
         node = Node(initial=state(3, 30))
         node.start()
+        node.set_peers(member("original", None))
         node.replicator.receive_original(state(3, 29), node.now)
         node.turn()
         node.replicator.addresses_tried(node.now, no_peers=True)

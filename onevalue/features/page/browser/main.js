@@ -89,8 +89,10 @@ const undoListed = ifWritable((listed, lines) => {
   if (whyNoUndo(page.access, listed.paths) === "") writing.open(Undo).start(listed, lines);
 });
 const undoNewest = ifWritable(() => {
-  if (route.key === "") return writing.open(Undo).start();
-  return writing.open(Undo).startOnceFound(newestChangeOf(route.key, page.state.rollout !== undefined));
+  const proposal = writing.open(Undo);
+  proposal.isShortcut = true;
+  if (route.key === "") return proposal.start();
+  return proposal.startOnceFound(newestChangeOf(route.key, page.state.rollout !== undefined));
 });
 const onWritten = (path, written) => board.onWritten(path, written);
 const change = new Change(page, onWritten, () => board.overrides);

@@ -21,6 +21,8 @@ export class Undo extends Proposal {
   heading = "Undo this change?";
   label = "Undo";
   locked = ""; // why the token may not write what is shown
+  isShortcut = false; // if so, the user has not chosen the change, which may be a colleague's kill switch
+  revives = []; // the flags that the undo may turn on
   timers; // the effect on TTLs, if there is any
   byNode; // if the node computes the undo: the request's body, and whether other keys may change meanwhile
 
@@ -49,11 +51,12 @@ export class Undo extends Proposal {
     const target = this.tag;
     const response = await this.fetch(`v1/undo${target && `?tag=${target}`}`);
     if (response === null) return;
-    const { before, current, undoes, timers } = JSON.parse(response);
+    const { before, current, undoes, timers, revives = [] } = JSON.parse(response);
     // A value alone cannot recreate a TTL, and it conflicts with every other write, so the node makes such undos.
     // The current tag may be that of a merge, for which the node picks another write later, so it stays conditional.
     const isFixed = target !== "" && target !== current.tag;
     this.timers = timers;
+    this.revives = revives;
     this.byNode = undefined;
     if (timers || isFixed) this.byNode = { isFixed, body: JSON.stringify(target ? { tag: target } : {}) };
     const tree = parsed(response);
@@ -106,10 +109,15 @@ export class Undo extends Proposal {
     const { paths } = this.change;
     const keys = [...changedKeys(this.base.text, this.wanted), ...(this.timers ?? []).map(({ names }) => names)];
     const warning = paths === undefined ? "" : otherKeysWarning(keys, paths) || keptKeysWarning(keys, paths);
-    this.locked = scopeProblem(access, keys, false);
+    this.locked = scopeProblem(access, keys, false) || this.revivalProblem();
     setText("undo-note", this.locked || warning);
     const wordsSuffice = paths !== undefined && warning === "" && this.timerNotes().length === 0 && !this.isSame;
     foldDiff(wordsSuffice && state.has_keys);
+  }
+
+  revivalProblem() {
+    if (!this.isShortcut || this.revives.length === 0) return "";
+    return `This would turn on ${this.revives.join(", ")}. To do that, press Undo beside the change in History.`;
   }
 
   timerNotes() {

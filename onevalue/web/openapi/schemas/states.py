@@ -74,7 +74,10 @@ def state_schemas(value_size_max: int) -> Part:
                 "before": {"$ref": "#/components/schemas/State", "description": "the state before that write"},
                 "value": {"$ref": "#/components/schemas/Value", "description": "what to write now"},
             },
-            {"timers": ref("TimerChanges")},
+            {
+                "timers": ref("TimerChanges"),
+                "revives": listed(TEXT, description="the flags that the undo may turn on, or give to more users"),
+            },
         ),
         "TimerChanges": listed(
             record(

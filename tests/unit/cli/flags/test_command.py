@@ -144,11 +144,10 @@ class AudienceTests(FlagTestCase):
         assert status == 1
         assert "onevalue edit" in err
 
-    def test_set_warns_that_it_drops_the_audience(self):
-        for argument in (".shop.nav=false", '{"shop": {"nav": false}}'):
-            self.hold(NAV)
-            [warning] = without_summary(self.run_("set", argument)[2]).splitlines()
-            assert "drops the audience of .shop.nav, unlike `onevalue flag .shop.nav off`" in warning
+    def test_a_whole_document_warns_that_it_drops_the_audience(self):
+        self.hold(NAV)
+        [warning] = without_summary(self.run_("set", '{"shop": {"nav": false}}')[2]).splitlines()
+        assert "drops the audience of .shop.nav, unlike `onevalue flag .shop.nav off`" in warning
 
     def test_a_switch_with_a_token_file_imports_neither_twisted_nor_the_stream_client(self):
         program = "import sys, onevalue.cli.flags.command, onevalue.common.security.tokens; print(*sys.modules)"
@@ -357,7 +356,7 @@ class BooleanTests(FlagTestCase):
         self.flag(".shop.nav on --for 1h")
         assert "override" in self.refused(".shop.nav 25% --yes")
         self.hold(NAV)
-        self.run_("set", ".shop.nav=false", "--for", "1h")
+        self.run_("set", '{"shop": {"nav": false}}', "--for", "1h")
         assert "override" in self.refused(".shop.nav on")
 
 

@@ -1,35 +1,30 @@
 """One table of the rules for turning a flag on and off, for the command, each library and the web UI."""
 
-import io
 import json
 import os
-from contextlib import redirect_stderr, redirect_stdout
 from unittest.mock import patch
 from urllib.parse import urlencode
 
 import pytest
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs
-from twisted.trial.unittest import SynchronousTestCase
 
 import onevalue
 from onevalue import ClientError, FixedFlags, Nodes, RefusedError, aio
-from onevalue.cli import main as cli
 from onevalue.client.environment import program_name
 from onevalue.client.writes import findings_log
 from onevalue.client.writes.findings_log import FindingsLog
 from onevalue.common.protocol.limits import WRITE_ATTEMPTS_MAX
 from onevalue.common.types import Generation
-from onevalue.node.embedding import EmbeddedValue
+from onevalue.document.key_tags import KeyTag
 from onevalue.store.state import State
 from tests.support.client.awkward_messages import RECORDED_MESSAGES
-from tests.support.client.simulated_urls import Node, Other, SimulatedUrls
-from tests.support.environment.isolation import use_virtual_time
+from tests.support.client.one_node import URL, FailureError, OneNodeTestCase
+from tests.support.client.simulated_urls import Other
 from tests.support.golden import check_wording
 from tests.support.web.node import WebNode
-from tests.support.web.secured_node import ADMIN, SecuredNode
+from tests.support.web.secured_node import ADMIN
 
-URL = "http://10.0.0.1:8080"
 NAV = {"enabled": True, "enabled_for": {"percent": 10}, "disabled_for": {"users": {"initech": True}}}
 RULES = {"in": [{"var": "plan"}, ["pro"]]}
 MENU = {"state": "ENABLED", "variants": {"true": True, "false": False}, "defaultVariant": "false", "targeting": RULES}
@@ -37,51 +32,25 @@ THEME = {"state": "ENABLED", "variants": {"dark": "dark"}, "defaultVariant": "da
 VALUE = {"shop": {"checkout": True, "nav": NAV, "menu": MENU, "theme": THEME, "banner": "false"}}
 
 
-class FailureError(Exception):
-    """The caller has reported a failure, in whichever way it does that."""
-
-
-class SwitchTestCase(SynchronousTestCase):
-    """Also stands in for the cluster of `SimulatedUrls`."""
-
-    def setUp(self):
-        use_virtual_time(self)
-        self.node = SecuredNode(state=State(Generation(1), VALUE))
-        self.token = ADMIN
-        self.before_patch = lambda: None
-        self.servers = {URL: Node(self, 0)}
-        self.urls = SimulatedUrls([self], self.servers)
-        self.urls.patch_into(self)
+class SwitchTestCase(OneNodeTestCase):
+    initial_value = VALUE
 
     def use_node_without_tokens(self):
         self.node = WebNode(state=State(Generation(1), VALUE))
         self.token = None
-
-    def run_for(self, seconds):
-        self.node.clock.advance(seconds)
-
-    def start_request(self, _index, method, path, body, headers):
-        if method == "PATCH":
-            self.before_patch()
-        return self.node.start_request(method, path, body, headers)
-
-    @property
-    def value(self):
-        return self.node.store.current.value
 
     def write(self, changes, query=""):
         response = self.node.call(ADMIN, f"PATCH /v1/value{query}", changes)
         assert response.status == 200, response.body
         return response.json
 
+    @property
+    def tag_of_nav(self):
+        """With this condition, a patch replaces the flag instead of setting its switch."""
+        return KeyTag.of(self.value, ("shop", "nav")).text
+
     def programs_get(self, name):
         return FixedFlags(self.value).enabled(name, default=None)
-
-    def embedded(self):
-        embedded = EmbeddedValue(self.node.context)
-        embedded.startService()
-        self.addCleanup(embedded.stopService)
-        return embedded
 
 
 class Rules:
@@ -159,7 +128,7 @@ class UnattendedRules:
             assert self.node.store.current.message == recorded
 
     def test_a_switch_does_not_drop_the_flag_that_its_override_hides(self):
-        self.write({"shop": {"nav": False}}, "?for=600")
+        self.write({"shop": {"nav": False}}, f"?for=600&if_key={self.tag_of_nav}")
         with pytest.raises(FailureError, match="override"):
             self.switch("shop.nav", enabled=True)
         self.run_for(700)
@@ -213,7 +182,7 @@ class LibraryRules:
 
     def authors(self, **options):
         """Return the authors that each kind of write records."""
-        writes = (("set_enabled", "shop.checkout", False), ("patch", {"a": 1}), ("set", VALUE))
+        writes = (("set_enabled", "shop.checkout", True), ("patch", {"a": 1}), ("set", {**VALUE, "a": 2}))
         return {self.call(*write, **options).state.author for write in writes}
 
     def test_the_default_author_is_the_program(self):
@@ -260,7 +229,7 @@ class LibraryRules:
     def test_a_patch_that_is_a_trap_is_written_and_logged_once(self):
         def fall_into_traps():
             for _ in range(2):
-                for changes in ({"shop": {"nav": False}}, {"shop.menu": True}, {"shop": {"checkout": "false"}}):
+                for changes in ({"shop": {"nav": 0}}, {"shop.menu": True}, {"shop": {"checkout": "false"}}):
                     self.call("patch", changes)
                 self.node.call(ADMIN, "PUT /v1/value", VALUE)
 
@@ -271,11 +240,7 @@ class LibraryRules:
 
 class CommandTests(HttpRules, SwitchTestCase):
     def switch(self, name, *, enabled, message=""):
-        err = io.StringIO()
-        environ = {"ONEVALUE_URL": URL, "ONEVALUE_TOKEN": self.token}
-        with redirect_stdout(io.StringIO()), redirect_stderr(err), patch.dict(os.environ, environ):
-            if cli.main(["flag", f".{name}", "on" if enabled else "off", "-m", message]):
-                raise FailureError(err.getvalue())
+        self.command("flag", f".{name}", "on" if enabled else "off", "-m", message)
 
 
 class BlockingTests(LibraryRules, HttpRules, SwitchTestCase):
@@ -359,7 +324,8 @@ class FindingsTests(SwitchTestCase):
         return [(finding["code"], finding["path"]) for finding in written.get("findings", ())]
 
     def test_a_node_reports_a_dropped_audience(self):
-        assert self.codes_of({"shop": {"nav": False}}) == [("replaced_flag", ".shop.nav")]
+        written = self.write({"shop": {"nav": False}}, f"?if_key={self.tag_of_nav}")
+        assert [(found["code"], found["path"]) for found in written["findings"]] == [("replaced_flag", ".shop.nav")]
 
     def test_a_node_reports_each_way_to_hide_a_flag(self):
         assert self.codes_of({"shop.checkout": True}) == [("hidden_flag", ".shop.checkout")]

@@ -23,6 +23,7 @@ from onevalue.web.server.connection import REQUEST_TIME_MAX_S
 from tests.support.fakes import make_member
 from tests.support.web.cases import Cluster
 from tests.support.web.node import Response, WebNode, logged_errors
+from tests.support.web.whole_writes import BLIND, on_purpose
 
 WEB = Path(web.__path__[0])
 DOCUMENT = WebNode(value_size_max=65536).get("/v1/openapi.json").json
@@ -60,7 +61,7 @@ def refs(part: object) -> Iterator[str]:
 def send_request(
     node: WebNode, method: str, url: str, body: bytes = b"", headers: dict[str, str] | None = None
 ) -> Response:
-    lines = {**HERE, **({"Content-Length": str(len(body))} if body else {}), **(headers or {})}
+    lines = {**HERE, **({"Content-Length": str(len(body))} if body else {}), **on_purpose(method, url, headers)}
     head = f"{method} {url} HTTP/1.1\r\n" + "".join(f"{name}: {value}\r\n" for name, value in lines.items())
     [response] = node.dial(head.encode() + b"\r\n" + body, "127.0.0.1").take_responses()
     return response
@@ -120,7 +121,8 @@ class RouteTests(SynchronousTestCase):
     def test_every_write_operation_lists_all_write_errors(self) -> None:
         for method, path in [("PUT", "/v1/value"), ("PATCH", "/v1/value"), ("GET", "/set/{newVal}")]:
             declared = operation(method, path)["responses"]
-            assert [status for status in [*_STATUS.values(), 403] if str(status) not in declared] == [], path
+            missing = [status for status in [*_STATUS.values(), 403] if str(status) not in declared]
+            assert missing == ([428] if method == "PATCH" else []), path  # a patch names all that it removes
         assert "412" in operation("PUT", "/v1/value")["responses"]
 
 
@@ -206,6 +208,7 @@ class ResponseTests(SynchronousTestCase):
         learner.replicator.start(learner.clock.seconds(), has_peers=True)
         for status, asked, url, body, headers in [
             (200, node, "", b'{"b": 1}', {}),
+            (428, node, "", b"1", BLIND),
             (200, node, "?ack=1&timeout=2", b"1.5", {"If-Match": "*"}),
             (400, node, "", b"{", {}),
             (403, node, "", b"1", ELSEWHERE),
@@ -230,7 +233,8 @@ class ResponseTests(SynchronousTestCase):
         for status, asked, url in [(200, node, ""), (404, node, "?tag=x"), (409, last, "")]:
             self.described(status, "GET", "/v1/undo", send_request(asked, "GET", "/v1/undo" + url))
         for status, asked, value, headers in [
-            (200, node, "-7", {}),
+            (428, node, "-7", {}),
+            (200, node, "-7", {"If-Match": "*"}),
             (400, node, "x", {}),
             (403, node, "7", ELSEWHERE),
             (404, node, "7%2f8", {}),
