@@ -39,6 +39,9 @@ class LastChecks:
             return "none reported" if self._usage.is_shared else "-"
         return "now" if age_s <= RECENT_S else ago(age_s)
 
+    def is_revived_by_default(self, path: Path) -> bool:
+        return bool(self._usage.reviving_checks(self._flags[path], self._names))
+
     def fields(self, path: Path, now: float) -> dict[str, object]:
         age_s = self._ages_s[path]
         return {"last_check": None if age_s is None else round(now - age_s), "unchecked": self._usage.is_silent(age_s)}

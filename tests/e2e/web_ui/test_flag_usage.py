@@ -279,3 +279,21 @@ async def test_a_flag_that_was_just_created_is_not_called_unchecked(sandbox, bro
     await page.confirm("shop.wallet")
     await page.shows("#key-notes", "orders checks shop.check_out")
     assert "no program has reported" not in page.get("#key-notes", "textContent")
+
+
+@pytest_twisted.ensureDeferred
+async def test_removing_a_killed_flag_whose_default_is_true_says_that_it_turns_on(sandbox, browser, page):
+    node = await checked_shop(sandbox)
+    await patch(node, {"shop": {"nav": False}})
+    browser.open(f"{node.url}/?key=.shop.nav")
+    await page.press("#key-remove")
+    await page.shows("#change-diff .news", "removing it turns it on")
+    await page.shows("#change-go", "Remove anyway")
+    await page.press("#change-cancel")
+    await page.press("#crumbs a")
+    await page.press("#edit")
+    await page.until("document.getElementById('writing-text').value !== ''")
+    replace(browser, '"nav"', '"menu"')
+    await page.shows("#writing-effects .news", "removing it turns it on")
+    await page.shows("#writing-go", "Save anyway")
+    assert browser.console_errors() == []

@@ -11,7 +11,7 @@ import { includesWrite } from "./hosts.js";
 import { JsonForm } from "./json_form.js";
 import { rememberTitles } from "./generated_names.js";
 import { KeyList } from "./key_list.js";
-import { ListTools, headingOf, isByName, isPlainSwitch, isRemovable, matcher, sorted } from "./listing.js";
+import { ListTools, headingOf, isByName, isPlainSwitch, matcher, sorted } from "./listing.js";
 import { NewFlagForm } from "./new_flag.js";
 import { totalsOf } from "./programs.js";
 import { isWithin, linkTo, navigate, overlap, route } from "./route.js";
@@ -365,7 +365,7 @@ export class Board {
     });
     const settings = visible.filter((data) => sectionOf(data) === "settings");
     setText("switches-count", this.keys.has_more ? "loading…" : flagCounts(visible));
-    const removable = visible.filter((data) => isRemovable(data, page.now()));
+    const removable = visible.filter((data) => this.checks.isRemovable(data, page.now()));
     const isOffered = removable.length > 0 && route.filter === "" && route.key === "" && route.q === "";
     setText("removable", isOffered ? removableCounts(removable) : "");
     setText("settings-count", String(settings.length));

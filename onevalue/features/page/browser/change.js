@@ -1,7 +1,7 @@
 // The confirmation for a change of one key: before and after, a reason and a duration. The node turns the change into
 // a merge patch of that key, so the write never touches another.
 
-import { notesOf, showNotes } from "./check_notes.js";
+import { notesOf, revivesByDefault, showNotes } from "./check_notes.js";
 import { button, byId, element, enable, enabled, setText } from "./dom.js";
 import { DurationField, FOR_MAX_S } from "./durations.js";
 import { fittedAuthor, fittedMessage, limitAttribution } from "./fields.js";
@@ -239,7 +239,7 @@ export class Change {
     enable(byId("change-go"), hasEffect && waited && allowed && canSend && !this.isOutdated);
     let label = preview?.label ?? labelsOf(this.override)[request.action] ?? WORDS[request.action][1];
     const surprises = preview?.findings?.filter(({ level }) => level === "surprise") ?? [];
-    if ((forces && allowed) || !surprises.every(isLaunch)) label += " anyway";
+    if ((forces && allowed) || !surprises.every(isLaunch) || revivesByDefault(preview)) label += " anyway";
     else if (surprises.length > 0) label = "Include them all";
     setText("change-go", busy ? "Saving" : label);
     setText("change-end", this.ending());

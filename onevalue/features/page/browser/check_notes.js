@@ -9,6 +9,12 @@ export function notesOf(review) {
   return review?.findings?.filter(({ text }) => review.notes?.includes(text));
 }
 
+/**
+ * Whether a change removes a flag that is off, while a program's default is true.
+ * @param {{findings?: Finding[]} | null} review
+ */
+export const revivesByDefault = (review) => review?.findings?.some(({ code }) => code === "revived_by_default");
+
 /** @param {Finding} finding */
 function itemFor({ code, text }) {
   if (code === "checked") return element("li", { class: "muted", text });

@@ -10,6 +10,7 @@ import { ago } from "./words.js";
  * @typedef {object} Overview
  * @property {boolean} has_reports
  * @property {Record<string, number>} last_checks ages in seconds, by path
+ * @property {string[]} revived_by_default the flags that are off, and whose default in some program is true
  * @property {number} silent_after_s
  * @property {string} silence the label of silent flags; "" if the node cannot tell which those are
  * @property {string} not_reporting
@@ -103,6 +104,15 @@ export class Checks {
     const { overview } = this;
     if (control !== "switch" || !overview?.silence) return false;
     return (overview.last_checks[path] ?? Infinity) > overview.silent_after_s;
+  }
+
+  /**
+   * Whether a row is a flag that is ready to remove.
+   * @param {{path: string, removable_at?: number}} row
+   * @param {number} now
+   */
+  isRemovable({ path, removable_at: removableAt = Infinity }, now) {
+    return removableAt <= now && !this.overview?.revived_by_default?.includes(path);
   }
 
   /**

@@ -55,8 +55,6 @@ export function headingOf(row) {
   return ["Plain switches, perhaps kill switches", heading].filter(Boolean).join(" · ");
 }
 
-export const isRemovable = (data, now) => data.removable_at <= now;
-
 /** Whether these texts have all words of the search. */
 export function matchesSearch(texts) {
   if (route.q === "") return true;
@@ -73,7 +71,7 @@ export function matcher({ access }, now, overrideOf, checks) {
     overridden: (data) => overrideOf(data) !== undefined,
     today: ({ by }) => by?.time >= midnight,
     mine: ({ names, owner, by }) => touchesScope(access, names) || (me && [owner, by?.author].includes(me)),
-    unchanged: (data) => isRemovable(data, now),
+    unchanged: (data) => checks.isRemovable(data, now),
     silent: (data) => checks.isSilent(data),
   };
   const tests = [chosen(filters, route.filter), chosen(STATES, route.state)].filter(Boolean);

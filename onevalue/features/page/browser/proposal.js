@@ -1,6 +1,6 @@
 // One use of the dialog in writing.js: what would be written, compared with which state, and how to send it.
 
-import { notesOf, showNotes } from "./check_notes.js";
+import { notesOf, revivesByDefault, showNotes } from "./check_notes.js";
 import { diffLines } from "./diff.js";
 import { byId, element, setText } from "./dom.js";
 import { indented, member, parsed, plain } from "./json.js";
@@ -18,6 +18,7 @@ export class Proposal {
   wanted = null; // the JSON to write
   isSame = false;
   isEditable = false;
+  revives = false; // whether a program's default would turn on a flag that is removed
   mayEndRollout = true;
 
   constructor(dialog) {
@@ -79,6 +80,7 @@ export class Proposal {
     const { base, wanted } = this;
     byId("writing-effects").replaceChildren();
     showNotes("writing-notes");
+    this.revives = false;
     const review = await previewOf({ path: ".", action: "review", text: wanted }).catch((error) => ({
       warnings: [`the effects on flags are unknown: ${error.message}`],
     }));
@@ -86,6 +88,8 @@ export class Proposal {
     const warnings = review.warnings.map((text) => element("p", { class: "news", text: sentence(text) }));
     byId("writing-effects").replaceChildren(...effectLines(review), ...warnings);
     showNotes("writing-notes", notesOf(review));
+    this.revives = revivesByDefault(review);
+    if (this.revives) this.dialog.delayConfirm(this.dialog.forced);
   }
 
   timerNotes() {
