@@ -9,6 +9,7 @@ from onevalue.document.diffs import Difference, changed_leaves
 from onevalue.document.paths import ABSENT, Path, path_of, path_text
 from onevalue.document.values import canonical
 from onevalue.features.audit.records import Query
+from onevalue.store.transition import Transition
 
 FROM_HISTORY = "history"  # the `event` of these entries
 
@@ -16,14 +17,20 @@ FROM_HISTORY = "history"  # the `event` of these entries
 def entries_from_history(nodes: Nodes, hosts: Collection[str] | None, query: Query) -> Iterator[Document]:
     """Yield the changes that these hosts made, newest first. None means all hosts."""
     for reading, transition in History(nodes).transitions():
-        writers = {path_of(change["path"]): change for change in reading.document.get("changes") or ()}
-        is_wanted = hosts is None or reading.state.origin in hosts or writers
-        if transition.old is None or not is_wanted:
-            continue
-        for difference in reversed(changed_leaves(transition.differences)):
-            entry = _entry(reading, difference, _writer_of(difference.path, writers) or reading.document)
-            if (hosts is None or entry["host"] in hosts) and query.selects(entry):
-                yield entry
+        yield from entries_of_transition(reading, transition, hosts, query)
+
+
+def entries_of_transition(
+    reading: Reading, transition: Transition, hosts: Collection[str] | None, query: Query
+) -> Iterator[Document]:
+    writers = {path_of(change["path"]): change for change in reading.document.get("changes") or ()}
+    is_wanted = hosts is None or reading.state.origin in hosts or writers
+    if transition.old is None or not is_wanted:
+        return
+    for difference in reversed(changed_leaves(transition.differences)):
+        entry = _entry(reading, difference, _writer_of(difference.path, writers) or reading.document)
+        if (hosts is None or entry["host"] in hosts) and query.selects(entry):
+            yield entry
 
 
 def _writer_of(path: Path, writers: dict[Path, Document]) -> Document | None:

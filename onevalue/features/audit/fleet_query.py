@@ -12,12 +12,13 @@ from onevalue.common.membership.members import HAS_LEFT, HTTP_TAG, Member, Statu
 from onevalue.common.monitoring.log_text import reason
 from onevalue.common.security.tokens import Right
 from onevalue.features.audit.changes import change_of
-from onevalue.features.audit.coverage import Gap, KnownWrite, Reason, gaps_of, known_writes, unlogged
+from onevalue.features.audit.coverage import Gap, KnownWrite, Reason, gaps_of, known_writes, last_write, unlogged
 from onevalue.features.audit.local_log import LocalLog, Search
 from onevalue.features.audit.messages import PATH, decode_page, decode_query, encode_page, encode_query
 from onevalue.features.audit.records import POSITIONS_PER_S, Entry, Event, Page, Query
 from onevalue.node.assembly import Parts
 from onevalue.node.runtime import Runtime
+from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.journal.records import Action
 from onevalue.store.journal.sqlite.rows import from_blob
 
@@ -34,6 +35,7 @@ class Audit(NamedTuple):
 
     Attributes:
         logs: an id of the log of each such host that responded. Positions are comparable only within one log.
+        last_write: if there are gaps, the newest stamp of the queried subtree. A strict cluster has no stamps.
     """
 
     entries: list[Entry]
@@ -41,6 +43,7 @@ class Audit(NamedTuple):
     gaps: list[Gap]
     newest: dict[str, int]
     logs: dict[str, str]
+    last_write: Stamp | None
 
 
 class FleetQuery:
@@ -74,7 +77,7 @@ class FleetQuery:
         parts = self._parts
         reactor = self._runtime.reactor
         name = parts.store.host
-        context = parts.store.current.context
+        state = parts.store.current
         history = []
         merged = _Merge(query)
         silent = self._missing_hosts()
@@ -83,7 +86,7 @@ class FleetQuery:
             merged.add(name, await self._read(query))
         except JournalError as error:
             silent.append(Gap(name, Reason.UNREACHABLE, error=str(error)))
-        known = known_writes(context, history, self._runtime.wall_clock())
+        known = known_writes(state.context, history, self._runtime.wall_clock())
         actions = _known_actions(query, self._runtime.access.history)
         body = encode_query(query, self._runtime.new_id())
         deadline = reactor.seconds() + AUDIT_TIME_MAX_S
@@ -105,7 +108,8 @@ class FleetQuery:
             merged.add_entries([entry for entry in lost if query.before is None or entry.order < query.before])
         gaps = gaps_of(query, merged.pages, silent, [*known, *actions])
         logs = {host: page.runs[0].writer for host, page in merged.pages.items() if page.runs}
-        return Audit(merged.entries, merged.more, gaps, merged.newest, logs)
+        stamp = last_write(state.view, query.path) if gaps and state.context is not None else None
+        return Audit(merged.entries, merged.more, gaps, merged.newest, logs, stamp)
 
     def _callees(self, query: Query) -> Sequence[Member]:
         """Return the other nodes to call. All may have entries, as actions and strict writes leave no other trace."""

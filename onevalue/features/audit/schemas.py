@@ -67,7 +67,13 @@ PAGE = record(
         "gaps": listed(ref("AuditGap")),
         "newest": listed(TEXT, description="the id of each node's last entry, whatever the filters"),
         "logs": {**OBJECT, "description": "an id of each node's log. If it changes, read that node from the start"},
-    }
+    },
+    {
+        "last_write": record(
+            {"time": SECONDS, "generation": COUNT},
+            description="if there are gaps, the last permanent write at or below `path`, even if no entry shows it",
+        )
+    },
 )
 
 

@@ -1,14 +1,17 @@
-"""`apply` after a feature was launched, by hand or by a cancelled job, and then killed."""
+"""`apply` after people have taken back a change that was made by hand or by a cancelled job."""
 
 import json
 import shlex
+from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
 from onevalue.cli.apply import stale_base
 from onevalue.cli.audit import past_writes, trail
-from onevalue.document.paths import patched
+from onevalue.document.paths import patched, path_of
+from onevalue.features.audit.coverage import last_write
 from onevalue.store.rollout_stage import Stage
+from onevalue.store.state import generation_of
 from tests.support.cli.applying import BASE, FASTER, FLAG, ApplyTestCase
 from tests.support.cli.command_in_memory import json_response
 from tests.support.golden import check_wording
@@ -106,11 +109,11 @@ class KeptTests(LaunchTestCase):
         self.people("flag .wallet on", "flag .wallet off")
         assert self.job(WALLET | FASTER, "--yes")[0] == 1
 
-    def test_without_warnings_as_errors_the_other_keys_are_written(self):
+    def test_without_warnings_as_errors_the_job_writes_the_other_keys_and_fails(self):
         self.people("flag .wallet on", "flag .wallet off")
         files = (self.file(patched(OFF, WALLET | FASTER)), "--base", self.file(OFF, "base.json"))
         status, _, err = self.run_("apply", *files)
-        assert status == 0
+        assert status == 1
         assert ".wallet is skipped" in err
         assert self.value == patched(OFF, FASTER)
 
@@ -335,6 +338,89 @@ class LongPastTests(LaunchTestCase):
 
 
 @pytest.mark.slow
+class GapTests(LaunchTestCase):
+    """The audit trail lacks the writes that `lost` has the generations of, and n1's history lacks the older states."""
+
+    lost = ()
+    gap_end_s = None
+    first_generation = 0
+    has_stamps = True
+
+    def exchange(self, url, request, *arguments, **keywords):
+        response = super().exchange(url, request, *arguments, **keywords)
+        if request.path.startswith("/v1/audit") and self.lost:
+            return json_response(200, self._with_gap(json.loads(response.body), request))
+        if request.path.startswith("/v1/history") and "n2" not in url:
+            page = json.loads(response.body)
+            for name in ("history", "earlier"):
+                page[name] = [state for state in page[name] if state["generation"] >= self.first_generation]
+            return json_response(200, page)
+        return response
+
+    def _with_gap(self, page, request):
+        page["entries"] = [entry for entry in page["entries"] if generation_of(entry["tag"]) not in self.lost]
+        page["gaps"] = [{"host": "n1", "reason": "missing", "until": self.gap_end_s, "text": "n1 lost its disk"}]
+        if self.has_stamps:
+            [path] = parse_qs(urlsplit(request.path).query).get("path", ["."])
+            stamp = last_write(self.node.store.current.view, path_of(path))
+            page["last_write"] = {"time": stamp.wall_time, "generation": stamp.generation}
+        return page
+
+    def lose_last_write(self):
+        self.lost = [self.node.store.current.generation]
+        self.gap_end_s = self.node.store.current.time
+
+    def begin_history(self):
+        self.first_generation = self.node.store.current.generation
+
+    def launch_kill_and_replace_disk(self):
+        self.cancelled_job(WALLET)
+        self.lose_last_write()
+        self.people("flag .wallet off")
+        self.begin_history()
+
+    def test_a_retry_at_a_node_with_a_new_disk_fails_and_prints_the_overwrite(self):
+        self.launch_kill_and_replace_disk()
+        for self.has_stamps in (True, False):
+            status, _, err = self.job(WALLET)
+            assert status == 1
+            assert self.value == OFF
+        self.check_written(WALLET, *shlex.split(err.rpartition(", add ")[2]))
+
+    def test_another_node_knows_the_cancelled_job(self):
+        self.launch_kill_and_replace_disk()
+        assert ".wallet is skipped" in self.job(WALLET, "--url", "n1,n2")[2]
+
+    def test_another_node_knows_that_nothing_was_taken_back(self):
+        self.has_stamps = False
+        self.people("set .release=v2")
+        self.lose_last_write()
+        self.begin_history()
+        assert self.job(WALLET)[0] == 1
+        assert self.job(WALLET, "--url", "n1,n2")[0] == 0
+
+    def test_a_key_that_nobody_has_written_since_is_not_affected(self):
+        self.launch_kill_and_replace_disk()
+        assert self.job(FASTER)[0] == 0
+
+    def test_a_gap_before_the_bases_job_does_not_count(self):
+        self.has_stamps = False
+        self.people("set .limits.rps=25")
+        self.lose_last_write()
+        self.people("set .limits.rps=10")
+        self.check_written({"checkout": False})
+        self.people("set .other=1")
+        self.begin_history()
+        assert self.job(WALLET)[0] == 0
+
+    def test_a_repeated_off_that_only_its_stamp_shows(self):
+        self.people("flag .wallet off")
+        self.lose_last_write()
+        assert self.job(WALLET)[0] == 1
+        assert self.value == OFF
+
+
+@pytest.mark.slow
 class MessageTests(LaunchTestCase):
     """The text of -m is never taken for a mark."""
 
@@ -367,6 +453,48 @@ class MessageTests(LaunchTestCase):
 
 @pytest.mark.slow
 class OtherLaunchesTests(LaunchTestCase):
+    def test_a_release_that_was_rolled_back(self):
+        self.people("set .release=v2", "set .release=v1")
+        self.check_kept({"release": "v2"})
+
+    def test_a_release_of_a_cancelled_job_that_was_rolled_back(self):
+        self.cancelled_job({"release": "v2"})
+        self.people("set .release=v1")
+        self.check_kept({"release": "v2"})
+
+    def test_a_repeated_off_before_a_field_came_and_went(self):
+        self.people("flag .flags.sale off", "set .flags.sale.metadata.owner=bob", "set .flags.sale.metadata=null")
+        self.check_kept({"flags": {"sale": FLAG}})
+
+    def test_a_number(self):
+        self.people("set .limits.rps=25", "set .limits.rps=10")
+        self.check_kept(FASTER)
+
+    def test_a_launch_after_a_repeated_off(self):
+        self.people("flag .wallet off")
+        self.check_kept(WALLET)
+
+    def test_a_repeated_off_counts_although_a_later_trial_has_expired(self):
+        self.people("flag .wallet off", "flag .wallet on --for 5s")
+        self.node.clock.pump([1] * 10)
+        self.check_kept(WALLET)
+
+    def test_a_flag_is_not_enabled_without_its_lower_percentage(self):
+        self.check_written({"nav": {"enabled": False, "enabled_for": {"percent": 100}}})
+        self.people("flag .nav 5%", "flag .nav 100%")
+        launch = {"nav": {"enabled": True, "enabled_for": {"percent": 5}}}
+        status, _, err = self.job({**launch, "checkout": False})
+        assert status == 1
+        assert self.value["checkout"] is False
+        assert self.value["nav"]["enabled"] is False
+        self.check_written({**launch, "checkout": False}, *shlex.split(err.partition(", add ")[2].partition(",")[0]))
+
+    def test_a_long_list_whose_change_has_left_the_history(self):
+        users = ["eve", *(f"user{number}" for number in range(500))]
+        self.people(f"set '.segments.staff.users={json.dumps(users)}'", "undo --yes")
+        self.script["GET /v1/history"] = [json_response(200, {"earlier": [], "history": []})] * 10
+        assert "is skipped" in self.job({"segments": {"staff": {"users": users}}})[2]
+
     def test_a_percentage(self):
         self.people("flag .nav 25%", "flag .nav 75%", "flag .nav 0%")
         self.check_kept(HALF)
@@ -433,9 +561,27 @@ class OtherLaunchesTests(LaunchTestCase):
 
 @pytest.mark.slow
 class WrittenTests(LaunchTestCase):
-    def test_a_first_launch_even_after_a_needless_kill(self):
-        self.people("flag .wallet off")
+    def test_a_change_after_git_has_recorded_one_by_hand(self):
+        self.people("set .limits.rps=5")
+        self.check_written({"limits": {"rps": 5}})
+        self.check_written(FASTER)
+
+    def test_a_setting_after_trials_have_expired(self):
+        self.people("set .limits.rps=25 --for 5s", "set .limits.rps=25 --for 5s", "set .limits.rps=5 --for 5s")
+        self.node.clock.pump([1] * 10)
+        self.check_written(FASTER)
+
+    def test_a_launch_after_a_trial_that_only_the_history_has(self):
+        self.people("flag .wallet on --for 5s")
+        self.node.clock.pump([1] * 10)
+        self.lose_audit_trail()
         self.check_written(WALLET)
+
+    def test_an_exclusion_beside_a_skipped_percentage(self):
+        self.people("flag .nav 50%", "flag .nav 0%", "flag .nav --remove users=ann", "flag .nav --add users=ann")
+        assert self.job({"nav": {"enabled_for": {"percent": "50%", "users": []}}})[0] == 1
+        assert self.value["nav"]["enabled_for"]["percent"] == 0
+        assert "ann" not in self.value["nav"]["enabled_for"]["users"]
 
     def test_a_first_launch_after_a_trial_has_expired(self):
         self.people("flag .wallet on --for 5s")
@@ -460,14 +606,6 @@ class WrittenTests(LaunchTestCase):
         self.people(f"apply {self.file(self.base)}", "flag .ads.video off", "flag .checkout off")
         self.check_written({"ads": {"video": False}, "checkout": False})
         self.check_written({"ads": {"video": True}, "checkout": True})
-
-    def test_a_setting(self):
-        self.people("set .limits.rps=25", "set .limits.rps=10")
-        self.check_written(FASTER)
-
-    def test_a_launch_for_other_users(self):
-        self.people("""set '.segments.staff.users=["eve","bob"]'""", "undo --yes")
-        self.check_written({"segments": {"staff": {"users": ["eve", "cy"]}}})
 
     def test_a_launch_whose_past_is_unreadable_only_with_overwrite(self):
         self.people("flag .wallet on", "flag .wallet off")
