@@ -1,14 +1,21 @@
-"""The check behind the parameter `max_stale` of a read."""
+"""The check behind the parameter `max_stale` of a read or a stream."""
 
 from dataclasses import dataclass
 
 from twisted.internet.interfaces import IReactorTime
+from twisted.web.iweb import IRequest
 
 from onevalue.common.membership.interface import IMembership
 from onevalue.common.membership.members import Status
+from onevalue.common.protocol.limits import STALE_MAX_S
 from onevalue.health.report import HealthReport
 from onevalue.replication import Replicator
+from onevalue.web.requests import seconds
 from onevalue.web.responses import ProblemError
+
+
+def stale_max_s_of(request: IRequest) -> float | None:
+    return seconds(request.args, "max_stale", 0.0, STALE_MAX_S)
 
 
 @dataclass(frozen=True, kw_only=True)

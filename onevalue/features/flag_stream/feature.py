@@ -75,6 +75,7 @@ class FlagStreamRoutes:
         "Internal: stream a program's flags and their changes, for the Node.js provider",
         success=response("the events `flags`, and those of a program's receipts", TEXT, "text/event-stream"),
         failures=(400, 503),
+        parameters=("max_stale",),
     )
     def follow(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
         return self._watchers.follow(request, partial(self._streams.open, self._cursors, request))

@@ -57,8 +57,8 @@ class WatchRoutes:
             " states, and there is no replay. `x-events` describes each kind of event. Programs should add"
             " `local=true`, because a rollout otherwise appears as the key `$rollout`.\n\n"
             f"The node sends a comment every {HEARTBEAT_INTERVAL_S:g} s. If nothing arrives for longer, the node"
-            " may be frozen, so connect to another node. A partitioned node keeps sending comments, and this route"
-            " ignores `max_stale`, so also poll /readyz?majority=true.\n\n"
+            " may be frozen, so connect to another node. A partitioned node keeps sending comments, so add"
+            " `max_stale`, or poll /readyz?majority=true.\n\n"
             "After a reconnection, the node may lack writes that you have seen. Ignore a state with a lower"
             " generation, unless `founded` or the event `rebuilt` shows that the cluster was rebuilt. But take every"
             " switch that is off in such a state, because a lagging node can accept a new kill switch.\n\n"
@@ -72,7 +72,7 @@ class WatchRoutes:
             "events: `id` is the tag, `data` the state", {**TEXT, "x-events": _EVENTS}, "text/event-stream"
         ),
         failures=(503,),
-        parameters=("Last-Event-ID", "OneValue-Held", "files", "local", *_PROGRAM_HEADERS),
+        parameters=("Last-Event-ID", "OneValue-Held", "files", "local", "max_stale", *_PROGRAM_HEADERS),
     )
     def watch(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
         return self._watchers.watch(request)
@@ -84,6 +84,7 @@ class WatchRoutes:
         "Internal: the same stream, for a client whose cursor is too long for a header",
         success=response("the events of GET", TEXT, "text/event-stream"),
         failures=(503,),
+        parameters=("max_stale",),
     )
     def watch_from_cursor(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
         return self._watchers.watch(request)

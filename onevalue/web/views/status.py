@@ -62,7 +62,7 @@ class StatusView:
             "left_off": stale_switches,
             "value_size_max": context.value_size_max,
             "schema": None if context.writer.schema is None else context.writer.schema.facts,
-            "cluster_size": context.cluster_size,
+            "cluster_size": context.fleet.cluster_size,
             "last_contact_s": self._contact.last_contact_s(),
             "journal": dict(context.journal.status()),
             "reactor": dict(context.lag().status),

@@ -19,6 +19,7 @@ from onevalue.features.flags.ofrep.routes import FLAGS_PATH, RETRY_AFTER_S
 from onevalue.health.fleet import Fleet
 from onevalue.web.requests import is_true, tags_of
 from onevalue.web.responses import ProblemError, respond_json_bytes
+from onevalue.web.safety_parameters import FRESHNESS
 from onevalue.web.server.request import LimitedRequest
 
 PREFLIGHT_CACHED_S = 7200  # Chromium's maximum
@@ -69,6 +70,8 @@ class PublicRoutes(Resource):
         elif request.method != b"POST":
             request.setHeader(b"Allow", b"OPTIONS, POST")
             self._send(Reply(405), request)
+        elif request.args and any(name.encode() in request.args for name in FRESHNESS):
+            self._send(Reply(400), request)
         elif not self._freshness.is_fresh or self._flags.may_be_lost:
             self._refuse(request, 503, "withheld")
         elif request.path in _BULK_PATHS:

@@ -2,11 +2,13 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.common.membership.members import Status
 from onevalue.common.types import Generation
 from onevalue.replication.acknowledgements import CONFIRMATIONS_MAX
 from onevalue.replication.sync_messages import SyncMessage, decode_sync_message, encode_sync_message
 from onevalue.store.state import State
 from onevalue.store.store import Source
+from tests.support.fakes import make_member
 from tests.support.store.journals import MemoryJournal, SlowJournal
 from tests.support.web.cases import Cluster
 from tests.support.web.node import Response, WebNode, Wire
@@ -36,7 +38,7 @@ class AckTests(SynchronousTestCase):
         assert response.json["acks"]["held"] >= 2
         assert (response.json["value"], "superseded_by" in response.json) == (7, False)
 
-    def test_all_counts_members_and_majority_needs_the_cluster_size(self) -> None:
+    def test_all_counts_members_and_majority_counts_the_cluster_size(self) -> None:
         cluster = Cluster("n2", "n3")
         wire = cluster.put("?ack=all")
         cluster.respond()
@@ -45,8 +47,14 @@ class AckTests(SynchronousTestCase):
         wire = cluster.put("?ack=majority")
         cluster.respond()
         assert only(wire).json["acks"]["needed"] == 3
-        response = only(Cluster("n2").put("?ack=majority"))
-        assert (response.status, "--cluster-size" in response.json["detail"]) == (400, True)
+
+    def test_without_a_cluster_size_majority_counts_the_known_nodes(self) -> None:
+        cluster = Cluster("n2", "n3")
+        alive = [make_member(name, http="http:1") for name in ("n1", "n2", "n3")]
+        cluster.node.membership.set_members(*alive, make_member("n4", status=Status.FAILED, http="http:1"))
+        wire = cluster.put("?ack=majority")
+        cluster.respond()
+        assert only(wire).json["acks"]["needed"] == 3
 
     def test_too_few_acks_is_504_and_the_write_is_committed(self) -> None:
         cluster = Cluster("n2")
