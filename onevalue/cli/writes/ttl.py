@@ -26,7 +26,7 @@ def add_for_option(parser: argparse.ArgumentParser) -> None:
         dest="for_s",
         type=within(seconds, FOR_MIN_S, FOR_MAX_S),
         metavar="TIME",
-        help="revert the change after this time (90s, 10m, 1h, 3d); repeat the command to set a new deadline",
+        help="revert the change after this time (90s, 10m, 1h, 3d); repeat your command to set a new deadline",
     )
 
 
@@ -41,8 +41,19 @@ def override_lines(temporary: Sequence[Document], now: float) -> list[str]:
         if isinstance(until, int | float):
             outcome = f"reverts to {cell(json_text(override['back']))}" if "back" in override else "is removed"
             when = f"at {utc(until)} (in {time_left(until - now)})" if until > now else "now"
-            lines.append(f"{cell(override.get('path'))} {outcome} {when}, set by {cell(author or origin)}")
+            line = f"{cell(override.get('path'))} {outcome} {when}, set by {cell(author or origin)}"
+            lines.append(line + _what_is_beneath(override))
     return lines
+
+
+def _what_is_beneath(override: Document) -> str:
+    beneath = override.get("beneath")
+    if not beneath:
+        return ""
+    author, until = cell(beneath["author"]), utc(beneath["until"])
+    if beneath["until"] > override["until"]:
+        return f". Then the override of {author} holds until {until}"
+    return f". It covers the override of {author}, which expires at {until}"
 
 
 def timer_lines(timers: Sequence[Document]) -> list[str]:
@@ -51,10 +62,9 @@ def timer_lines(timers: Sequence[Document]) -> list[str]:
     for timer in timers:
         deadline = ""
         if "until" in timer:
-            deadline = f": expires at {utc(timer['until'])} (in {span(timer.get('for_s'))})"
+            deadline = f": expires at {utc(timer['until'])} (in {span(timer.get('for_s'))}){_what_is_beneath(timer)}"
         if replaced := timer.get("replaces"):
-            earlier = f"{cell(replaced['author'])} had set it until {utc(replaced['until'])}"
-            deadline += f". Warning: {earlier}, and that override does not return"
+            deadline += f". That drops the deadline {utc(replaced['until'])}, set by {cell(replaced['author'])}"
         template = _CHANGES.get(str(timer.get("change")), "TTL changed for {}")
         outcomes.setdefault((template, deadline), []).append(cell(timer.get("path")))
     lines = []

@@ -2,6 +2,7 @@
 
 import json
 import time
+from urllib.parse import quote
 
 import pytest
 import pytest_twisted
@@ -57,7 +58,8 @@ async def test_overrides_behave_like_timers_on_keys(sandbox: Sandbox) -> None:
         "log": {"level": {"app": "debug"}},
         "flags": {"sale": {"state": "DISABLED"}},
     }
-    response = await three.call("PATCH", "/v1/value?for=1", json=patch)
+    author = (await one.call("GET", "/v1/status")).json()["temporary"][0]["author"]
+    response = await three.call("PATCH", f"/v1/value?for=1&author={quote(author)}", json=patch)
     assert [each["change"] for each in response.json()["timers"]] == ["shortened"] * 4
     flag["description"] = "new"
     await at_once(*(node.holds(json.dumps(start, sort_keys=True, separators=(",", ":"))) for node in nodes))

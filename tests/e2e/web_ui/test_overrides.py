@@ -1,5 +1,6 @@
 """The page lists temporary overrides: when each expires, and the value that it reverts to."""
 
+import json
 import re
 
 import pytest
@@ -7,7 +8,7 @@ import pytest_twisted
 from selenium.webdriver.common.keys import Keys
 
 from tests.lab.sandbox import Sandbox
-from tests.support.browser.actions import NEEDS_BROWSER, enter_value, violations, write
+from tests.support.browser.actions import NEEDS_BROWSER, confirm, enter_value, violations, write
 from tests.support.browser.chromium import JSON_VIEW, Browser
 
 pytestmark = NEEDS_BROWSER
@@ -39,8 +40,46 @@ async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> N
     await browser.wait_for_text("diff", "The override of debug will end.")
     assert "log.level" not in browser.text("diff")
     browser.press(Keys.ESCAPE)
+    await node.call("PATCH", "/v1/value", json={"debug": False, "log": {"level": 1}})
     await node.call("PATCH", "/v1/value?for=2", json={"debug": None, "log": {"level": 3}})
+    await browser.wait_for_text("temporary", "log.level reverts to 1")
     await browser.wait_for_text("value", '"level": 1')
     assert '"debug": false' in browser.text("value")
     assert not browser.shown("temporary")
+    assert browser.console_errors() == []
+
+
+@pytest.mark.slow
+@pytest_twisted.ensureDeferred
+async def test_end_uncovers_a_colleagues_kill(sandbox: Sandbox, browser: Browser) -> None:
+    node = await sandbox.node("n1").start()
+    nav = {"enabled": True, "enabled_for": {"percent": 10}}
+    rules = {"fractional": [["on", 25], ["off", 75]]}
+    geo = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off", "targeting": rules}
+    flags = {"checkout": True, "nav": nav, "geo": geo}
+    await node.call("PUT", "/v1/value", json=flags)
+    browser.open(node.url)
+
+    async def switch(name: str, word: str, author: str, for_s: int) -> None:
+        preview = await node.call("POST", "/v1/page/preview", json={"path": f".{name}", "action": word})
+        await node.call("PATCH", f"/v1/value?author={author}&for={for_s}", json=json.loads(preview.json()["patch"]))
+
+    async def end(label: str) -> None:
+        browser.driver.find_element("css selector", f"#temporary button[aria-label^='{label}']").click()
+        await browser.wait_for_text("change-diff", "flag")
+        browser.driver.save_screenshot(f"/tmp/c_dialog_{label[:3]}.png")
+        await confirm(browser)
+
+    for name in flags:
+        await switch(name, "off", "bob", 4 * 3600)
+        await switch(name, "on", "ann", 600)
+        await browser.wait_for_text("temporary", "(set by ann). Next comes the temporary change by bob, which ends ")
+        assert browser.text("temporary").count("left") == 1
+        assert violations(browser) == []
+        browser.driver.save_screenshot(f"/tmp/c_{name}.png")
+        await end("End:")
+        await browser.wait_for_text("temporary", "turns on again")
+        assert "(set by bob)" in browser.text("temporary")
+        await end("Turn on now:")
+        await node.holds(json.dumps(flags, sort_keys=True, separators=(",", ":")))
     assert browser.console_errors() == []

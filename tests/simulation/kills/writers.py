@@ -74,6 +74,10 @@ class Writers(RampTestCase):
 
     def confirm(self, author, preview, for_s=None):
         """Write a preview as the web UI's dialog does, and return the new tag or None."""
+        if "ends" in preview:
+            body = json.dumps({"path": preview["path"], "timer": preview["ends"]})
+            written = self.request("POST", f"/v1/page/end?author={author}", body)
+            return written and written["tag"]
         query = {"author": author, "if_key": preview.get("if_key", ()), "for": for_s or ()}
         headers = {}
         if "if_match" in preview:

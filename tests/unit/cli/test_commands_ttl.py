@@ -78,19 +78,19 @@ class SetTests(TtlTestCase):
             (('.x="a"', "--for", "10m"), "TTL set for .x: expires at 20"),
             (('.x="a"', "--for", "1h"), "TTL extended for .x: expires at 20"),
             (('.x="a"', "--for", "5m"), "TTL shortened for .x: expires at 20"),
-            (('.x="b"',), "override of .x ended\n"),
+            (('.x="b"',), "override of .x ended. That drops the deadline 20"),
             (('.x="a"', "--for", "5m"), "Z (in 5 min)\n"),
-            (('.x="a"',), "override of .x made permanent\n"),
+            (('.x="a"',), "override of .x made permanent. That drops the deadline 20"),
         ):
             assert notice in self.ok("set", *words)
         assert (self.ok("set", '.x="a"'), self.after(7200)) == ("written\n    no change\n", "a")
 
-    def test_a_shorter_ttl_names_the_override_that_it_replaces(self) -> None:
+    def test_a_shorter_ttl_names_the_override_that_comes_next(self) -> None:
         self.environ["SUDO_USER"] = "ann"
         self.ok("set", ".x=false", "--for", "1h")
         deadline = re.search(r"expires at (\S+) \(in 4 h\)\n", self.ok("flag", ".x", "off", "--for", "4h"))[1]
         self.environ["SUDO_USER"] = "job"
-        assert re.search(f"Warning: ann@.* until {deadline}", self.ok("flag", ".x", "off", "--for", "2s"))
+        assert re.search(f"Then the override of ann@.* until {deadline}", self.ok("flag", ".x", "off", "--for", "2s"))
 
     def test_a_new_deadline_is_not_called_no_change(self) -> None:
         self.ok("set", '.x="a"', "--for", "1h")

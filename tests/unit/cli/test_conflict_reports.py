@@ -6,6 +6,7 @@ from onevalue.common.types import Generation
 from onevalue.document.paths import patched
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.crdt.merging import merge
+from onevalue.store.crdt.overrides import Layers
 from onevalue.store.state import State, context_of, with_context
 from tests.support.cli.command_in_memory import CommandTestCase
 from tests.support.golden import check_wording
@@ -99,7 +100,8 @@ class ConflictReportTests(CommandTestCase):
             self.conflict({"a": []}, {"a": HOSTS}, {"a": [2]}, for_s, 3600.0)
             assert self.node.get("/v1/status").json["lost"][0].get("hidden_until") == until
             assert self.restore() == {"a": HOSTS}
-            assert [each.for_s for each in context_of(self.node.store.current).overrides] == [for_s]
+            layers = Layers.of(self.node.store.current)
+            assert [each.for_s for each in layers.overrides - layers.covered] == [for_s]
 
     def test_an_unknown_id_writes_nothing(self):
         self.conflict({"a": 0}, {"a": 1}, {"a": 2})

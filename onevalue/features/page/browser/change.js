@@ -88,6 +88,7 @@ export class Change {
     for (const id of ["change-path", "change-text", "change-fields", "new-flag"]) {
       byId(id).addEventListener("input", () => this.typed());
     }
+    byId("change-author").addEventListener("input", () => this.ready());
     limitAttribution("change-reason", "change-author");
     this.duration = new DurationField(() => this.ready(), () => page.now());
   }
@@ -271,7 +272,7 @@ export class Change {
     if (!(forS > 0)) return "";
     let position;
     if (override === undefined && preview?.differences_count > 0) position = { on: "off", off: "on" }[request.action];
-    if (override !== undefined && request.action === "extend") position = positionAfter(override);
+    if (override !== undefined && request.action === "extend" && !override.beneath) position = positionAfter(override);
     const what = position === undefined ? "This change ends" : `The flag turns ${position} again`;
     return `${what} ${endTime(page.now() + forS, page.now())}, your local time.`;
   }
@@ -279,11 +280,24 @@ export class Change {
   effectOnOverride() {
     const { forS, override, page, request } = this;
     if (Number.isNaN(forS)) return this.duration.remedy;
-    if (override === undefined || ["keep", "end", "add", "paste"].includes(request.action)) return "";
-    if (forS === 0) return "This replaces a temporary change. Without a duration, yours is permanent.";
-    const before = endTime(override.until, page.now());
-    if (page.now() + forS >= override.until) return `That is instead of ${before}.`;
-    return `This shortens the change that ${override.author || override.origin} made until ${before}.`;
+    if (override === undefined || ["end", "add", "paste"].includes(request.action)) return "";
+    const author = override.author || override.origin;
+    const ends = ({ until }) => endTime(until, page.now());
+    if (forS === 0) {
+      const { beneath } = override;
+      const also = beneath === undefined ? "" : `, and one by ${beneath.author} that would end ${ends(beneath)}`;
+      const replaced = `This replaces a temporary change by ${author} that would end ${ends(override)}${also}.`;
+      return request.action === "keep" ? replaced : `${replaced} Without a duration, yours is permanent.`;
+    }
+    if (page.now() + forS >= override.until) return `That is instead of ${ends(override)}.`;
+    if (this.repeatsOwn(override)) return `This shortens your change, which would end ${ends(override)}.`;
+    return `Next comes the temporary change by ${author}, which ends ${ends(override)}.`;
+  }
+
+  /** Only an author who repeats their own value replaces its deadline. */
+  repeatsOwn(override) {
+    const author = this.page.access.author || fittedAuthor(byId("change-author").value);
+    return author !== "" && author === override.author && this.preview?.differences_count === 0;
   }
 
   /** Keep the preview up to date while the dialog is open. */

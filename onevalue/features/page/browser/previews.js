@@ -33,6 +33,9 @@ export function isSamePreview(one, other) {
  * It is sent again only while its preview stays the same.
  */
 export async function writeReviewed(change, reviewed, about) {
+  if (reviewed.ends !== undefined) {
+    return send("POST", "v1/page/end", JSON.stringify({ path: reviewed.path, timer: reviewed.ends }), about);
+  }
   if (about.for && reviewed.temporary_patch !== undefined) return patch(reviewed.temporary_patch, about);
   if (reviewed.if_match === undefined) return patch(reviewed.patch, about);
   let preview = reviewed;
@@ -57,9 +60,13 @@ async function writeConditionally(preview, about) {
   return patch(change, { ...about, if_key: preview.rules ?? "" });
 }
 
-async function patch(body, about, condition = {}) {
+function patch(body, about, condition = {}) {
+  return send("PATCH", "v1/value", body, about, condition);
+}
+
+async function send(method, route, body, about, condition = {}) {
   const pairs = Object.entries(about).flatMap(([name, given]) => [given].flat().map((text) => [name, text]));
   const query = new URLSearchParams(pairs.filter(([, text]) => text !== ""));
-  const options = { method: "PATCH", headers: { ...JSON_BODY, ...condition }, body };
-  return JSON.parse(await fetchBody(`v1/value?${query}`, options));
+  const options = { method, headers: { ...JSON_BODY, ...condition }, body };
+  return JSON.parse(await fetchBody(`${route}?${query}`, options));
 }

@@ -54,11 +54,14 @@ def _are_strings(value: object) -> bool:
 def _serialize_timers(transition: Transition) -> dict[str, object]:
     timers = transition.timers
     fields = []
-    for path, old, new, *_ in timers[:DIFFERENCES_LISTED_MAX]:
+    for change in timers[:DIFFERENCES_LISTED_MAX]:
+        path, old, new, *_ = change
         if old is not None and new is not None:
             note = "override extended" if new.until >= old.until else "override shortened"
+        elif new is not None:
+            note = "override"
         else:
-            note = "override ended, value kept" if new is None else "override"
+            note = "one of its overrides ended" if change.stays_overridden else "override ended, value kept"
         value = find(transition.new.value, path)
         fields.append({**_serialize_difference(Difference(path, value, value)), "note": note})
     return {"differences": fields, "differences_count": len(timers)}

@@ -23,6 +23,7 @@ from onevalue.web.openapi.builders import (
 )
 from onevalue.web.openapi.schemas.findings import finding_schema
 
+_BENEATH = "an override that this one covers. It shows again if its deadline is later, or if this one is ended"
 _SOURCES = (
     "where the state came from. set: a client of this node; event: gossip; notify: a sync that another node"
     " started; anti-entropy: a sync that this node started; vote: the voters of a strict cluster; join: the"
@@ -89,10 +90,8 @@ def state_schemas(value_size_max: int) -> Part:
                 {
                     "until": {**SECONDS, "description": "the new deadline, in seconds since 1970"},
                     "for_s": SECONDS,
-                    "replaces": record(
-                        {"author": TEXT, "until": SECONDS},
-                        description="the override that had the same value for longer",
-                    ),
+                    "replaces": _deadline("the override that the write ends before its deadline"),
+                    "beneath": _deadline(_BENEATH),
                 },
             ),
             description="the keys whose TTL the write changes",
@@ -184,6 +183,10 @@ def lost(value: Part) -> Part:
     )
 
 
+def _deadline(description: str) -> Part:
+    return record({"author": TEXT, "until": SECONDS}, description=description)
+
+
 def temporary(value: Part) -> Part:
     return listed(
         record(
@@ -198,6 +201,9 @@ def temporary(value: Part) -> Part:
             {
                 "back": {**value, "description": "the value after expiry; missing if the key will be removed"},
                 "ramp_percent": {"type": "number", "description": "the current step of a ramp"},
+                "timer": {**TEXT, "description": "identifies the write's TTL"},
+                "beneath": _deadline(_BENEATH),
+                "covered": {"type": "boolean", "description": "a newer override hides it, and expires first"},
                 "routine": {"type": "boolean", "description": "it only adds a name to an audience or a segment"},
             },
         ),

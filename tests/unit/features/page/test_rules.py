@@ -210,4 +210,4 @@ class WholeRuleTests(SynchronousTestCase):
         node.override({"nav": with_rule(country="FR")})
         previews = [node.preview(action, f"{RULE}.country").json for action in ("keep", "end")]
         node.write("PATCH", REMOVAL)
-        assert [node.write_reviewed(preview) for preview in previews] == [412, 412]
+        assert [node.write_reviewed(preview) for preview in previews] == [412, 409]

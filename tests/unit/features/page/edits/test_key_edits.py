@@ -192,14 +192,17 @@ class OverrideTests(SynchronousTestCase):
             node.change("end", path)
             assert node.value == {**self.VALUE, "other": 2}, path
 
-    def test_ending_stacked_overrides_ends_all_of_them(self):
+    def test_ending_stacked_overrides_ends_one_write_at_a_time(self):
         node = PageNode(self.VALUE)
         node.override({"shop": {"log": {"level": 2}}}, 600)
         node.override({"shop": {"log": {"level": 3, "new": 1}}}, 60)
+        node.change("end", ".shop.log")
+        assert node.value["shop"]["log"] == self.VALUE["shop"]["log"] | {"level": 2}
         node.change("end", ".shop.log")
         assert (node.value, node.overrides()) == (self.VALUE, [])
 
     def test_ending_an_override_does_not_remove_a_null(self):
         node = PageNode({"a": None})
         node.override({"a": 1})
-        assert node.preview("end", ".a").status == 400
+        node.change("end", ".a")
+        assert node.value == {"a": None}

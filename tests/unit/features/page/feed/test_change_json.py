@@ -224,8 +224,9 @@ class UnchangedValueTests(SynchronousTestCase):
         return serialize_change(Transition(before, self.node.store.current))["differences"]
 
     def test_a_change_of_a_ttl(self):
-        self.node.override({"on": False})
-        found = [self.differences("PATCH", {"on": False}, **query) for query in ({"for": 600}, {"for": 9}, {})]
+        self.node.write("PATCH", {"on": False}, author="ann", **{"for": 60})
+        queries = ({"for": 600}, {"for": 9}, {})
+        found = [self.differences("PATCH", {"on": False}, author="ann", **query) for query in queries]
         notes = ("override extended", "override shortened", "override ended, value kept")
         assert found == [[{"path": ".on", "old": "false", "new": "false", "note": note}] for note in notes]
 
