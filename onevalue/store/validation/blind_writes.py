@@ -13,7 +13,7 @@ from onevalue.store.writing.options import ClientWrite
 
 def check_blind_write(write: ClientWrite, base: State, draft: State) -> None:
     """Raise BlindWriteError for a whole document, or SchemaError for a patch, which `force` can override."""
-    if not write.options.is_blind:
+    if not write.options.is_blind or write.intent.ends:  # to end an override, its author has to name it
         return
     if write.is_whole_value:
         check_replacement(base.value, draft.value)

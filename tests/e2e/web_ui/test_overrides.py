@@ -8,8 +8,9 @@ import pytest_twisted
 from selenium.webdriver.common.keys import Keys
 
 from tests.lab.sandbox import Sandbox
-from tests.support.browser.actions import NEEDS_BROWSER, confirm, enter_value, violations, write
+from tests.support.browser.actions import NEEDS_BROWSER, enter_value, violations, write
 from tests.support.browser.chromium import JSON_VIEW, Browser
+from tests.support.browser.switchboard import Switchboard
 
 pytestmark = NEEDS_BROWSER
 
@@ -59,16 +60,17 @@ async def test_end_uncovers_a_colleagues_kill(sandbox: Sandbox, browser: Browser
     flags = {"checkout": True, "nav": nav, "geo": geo}
     await node.call("PUT", "/v1/value", json=flags)
     browser.open(node.url)
+    board = Switchboard(browser)
 
     async def switch(name: str, word: str, author: str, for_s: int) -> None:
         preview = await node.call("POST", "/v1/page/preview", json={"path": f".{name}", "action": word})
         await node.call("PATCH", f"/v1/value?author={author}&for={for_s}", json=json.loads(preview.json()["patch"]))
 
-    async def end(label: str) -> None:
-        browser.driver.find_element("css selector", f"#temporary button[aria-label^='{label}']").click()
-        await browser.wait_for_text("change-diff", "flag")
+    async def end(label: str, outcome: str) -> None:
+        await board.click(f"#temporary button[aria-label^='{label}']")
+        await board.shows("#change-diff", outcome)
         browser.driver.save_screenshot(f"/tmp/c_dialog_{label[:3]}.png")
-        await confirm(browser)
+        await board.confirm()
 
     for name in flags:
         await switch(name, "off", "bob", 4 * 3600)
@@ -77,9 +79,9 @@ async def test_end_uncovers_a_colleagues_kill(sandbox: Sandbox, browser: Browser
         assert browser.text("temporary").count("left") == 1
         assert violations(browser) == []
         browser.driver.save_screenshot(f"/tmp/c_{name}.png")
-        await end("End:")
+        await end("End:", "The temporary change by bob stays.")
         await browser.wait_for_text("temporary", "turns on again")
         assert "(set by bob)" in browser.text("temporary")
-        await end("Turn on now:")
+        await end("Turn on now:", "")
         await node.holds(json.dumps(flags, sort_keys=True, separators=(",", ":")))
     assert browser.console_errors() == []
