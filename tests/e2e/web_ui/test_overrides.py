@@ -76,7 +76,7 @@ async def test_end_uncovers_a_colleagues_kill(sandbox: Sandbox, browser: Browser
         await switch(name, "off", "bob", 4 * 3600)
         await switch(name, "on", "ann", 600)
         await browser.wait_for_text("temporary", "(set by ann). Next comes the temporary change by bob, which ends ")
-        assert browser.text("temporary").count("left") == 1
+        assert "(set by bob)" not in browser.text("temporary")
         assert violations(browser) == []
         browser.driver.save_screenshot(f"/tmp/c_{name}.png")
         await end("End:", "The temporary change by bob stays.")

@@ -28,5 +28,7 @@ export function withExpiries(pending, rows) {
 /** A row's words describe the return to the permanent value, but another override may come first. */
 function wordsOf(override, expiry) {
   if (!uncovers(override)) return expiry;
-  return { ...expiry, outcome: `${expiry.subject} ends`, turns: undefined };
+  const isSwitch = override.path === `${expiry.flag}.enabled` && override.back !== undefined;
+  const outcome = isSwitch ? `will be ${override.back === "true" ? "on" : "off"}` : `${expiry.subject} ends`;
+  return { ...expiry, outcome, turns: undefined };
 }

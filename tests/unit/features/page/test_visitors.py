@@ -39,7 +39,7 @@ class Operator:
         path, form = request
         response = self.node.preview(action, path, form if isinstance(form, str) else json.dumps(form))
         assert response.status < 500
-        if response.status != 200 or response.json["patch"] == "{}":
+        if response.status != 200 or response.json.get("patch") == "{}":
             return False
         is_trial = action in {"include", "keep_out", "exception"} and self.random.random() < 0.5
         return self.node.write_reviewed(response.json, 20 if is_trial else None) == 200
