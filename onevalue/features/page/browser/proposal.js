@@ -18,7 +18,7 @@ export class Proposal {
   wanted = null; // the JSON to write
   isSame = false;
   isEditable = false;
-  revives = false; // whether a program's default would turn on a flag that is removed
+  isRevivedByDefault = false; // whether a program's default would turn on a flag that is removed
   mayEndRollout = true;
 
   constructor(dialog) {
@@ -80,7 +80,7 @@ export class Proposal {
     const { base, wanted } = this;
     byId("writing-effects").replaceChildren();
     showNotes("writing-notes");
-    this.revives = false;
+    this.isRevivedByDefault = false;
     const review = await previewOf({ path: ".", action: "review", text: wanted }).catch((error) => ({
       warnings: [`the effects on flags are unknown: ${error.message}`],
     }));
@@ -88,8 +88,8 @@ export class Proposal {
     const warnings = review.warnings.map((text) => element("p", { class: "news", text: sentence(text) }));
     byId("writing-effects").replaceChildren(...effectLines(review), ...warnings);
     showNotes("writing-notes", notesOf(review));
-    this.revives = revivesByDefault(review);
-    if (this.revives) this.dialog.delayConfirm(this.dialog.forced);
+    this.isRevivedByDefault = revivesByDefault(review);
+    if (this.isRevivedByDefault) this.dialog.delayConfirm(this.dialog.forced);
   }
 
   timerNotes() {
