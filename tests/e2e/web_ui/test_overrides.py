@@ -69,7 +69,6 @@ async def test_end_uncovers_a_colleagues_kill(sandbox: Sandbox, browser: Browser
     async def end(label: str, outcome: str) -> None:
         await board.click(f"#temporary button[aria-label^='{label}']")
         await board.shows("#change-diff", outcome)
-        browser.driver.save_screenshot(f"/tmp/c_dialog_{label[:3]}.png")
         await board.confirm()
 
     for name in flags:
@@ -78,7 +77,6 @@ async def test_end_uncovers_a_colleagues_kill(sandbox: Sandbox, browser: Browser
         await browser.wait_for_text("temporary", "(set by ann). Next comes the temporary change by bob, which ends ")
         assert "(set by bob)" not in browser.text("temporary")
         assert violations(browser) == []
-        browser.driver.save_screenshot(f"/tmp/c_{name}.png")
         await end("End:", "The temporary change by bob stays.")
         await browser.wait_for_text("temporary", "turns on again")
         assert "(set by bob)" in browser.text("temporary")

@@ -37,7 +37,12 @@ def layer_at(state: State, path: Path, timer: str) -> list[Override]:
     if not candidates:
         raise _has_ended(path)
     chosen = max(candidates, key=precedence).timer
-    return [override for override in _overrides_at(state, rule_at(path) or path) if override.timer == chosen]
+    overrides = _overrides_at(state, rule_at(path) or path)
+    state_key = (*path[:-1], "state")
+    if path[-1] in {"targeting", "defaultVariant"} and value_at(state.view.permanent, state_key) == "ENABLED":
+        # Turning a flag in flagd's format on also names its `state`. Alone, that override would pass for a switch.
+        overrides += (override for override in _overrides_at(state, state_key) if override.text == b'"ENABLED"')
+    return [override for override in overrides if override.timer == chosen]
 
 
 def repeating_override(state: State, path: Path) -> Value:
