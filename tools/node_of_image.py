@@ -31,7 +31,7 @@ def check_options() -> None:
     subprocess.run(["onevalue", "set", '{"sale": true}'], check=True)
     with build_opener(ProxyHandler({})).open(FLAG, data=b"{}", timeout=5) as response:
         assert json.load(response)["value"] is True, "OFREP does not know the flag"
-    refused = subprocess.run(["onevalue", "set", "13"], capture_output=True, check=False)
+    refused = subprocess.run(["onevalue", "set", "13", "--yes"], capture_output=True, check=False)
     assert refused.returncode, "the schema is not enforced"
     assert list(Path("/data").glob("*.sqlite")), "the value is not in the volume"
 

@@ -24,7 +24,7 @@ KNOWN = {
     "does not journal what it learns": 8,
     "suspicions never end": 8,
     "joins once, and never reconnects": 8,
-    "no anti-entropy": 2,
+    "no anti-entropy": 6,
     "forgets that packets are sealed": 10,
     "a leave and a join intent of one time": 19,
     "lives by the wall clock": 1851,

@@ -104,7 +104,7 @@ async def test_programs_in_two_languages_query_their_local_nodes(sandbox: Sandbo
         await at_once(*(shows(each, "false") for each in programs))
         assert two.process is not None
         await two.process.kill()
-        assert (await run(one, sandbox, "undo", "--yes"))[0] == 0
+        assert (await run(one, sandbox, "undo", ".sale", "--yes"))[0] == 0
         await at_once(*(shows(each, "true") for each in programs))
     finally:
         await at_once(*(each.kill() for each in programs))
@@ -195,7 +195,7 @@ async def test_the_suggested_command_switches_a_flag_with_rules_for_every_progra
         status, _, err = await run(node, sandbox, "set", *line)
         assert (status, without_summary(err)) == (0, "")
         await at_once(*(shows(each, "false") for each in programs))
-        assert (await run(node, sandbox, "set", with_rules))[0] == 0
+        assert (await run(node, sandbox, "set", with_rules, "--yes"))[0] == 0
         await at_once(*(shows(each, "true") for each in programs))
         assert (await run(node, sandbox, "flag", ".flags.sale", "off"))[0] == 0
         await at_once(*(shows(each, "false") for each in programs))

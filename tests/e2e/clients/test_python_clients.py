@@ -55,7 +55,7 @@ if not child:
 assert os.waitpid(child, 0)[1] == 0
 
 async def main():
-    assert (await onevalue.aio.set([3])).value == [3]
+    assert (await onevalue.aio.set([3], if_match="*")).value == [3]
     flags = await onevalue.aio.watch()
     async for reading in flags:
         if reading.value == [4]:

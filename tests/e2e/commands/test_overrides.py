@@ -42,7 +42,7 @@ async def test_overrides_behave_like_timers_on_keys(sandbox: Sandbox) -> None:
     assert (await remaining_s(three))[".checkout"] > 3500
     assert "override of .checkout made permanent" in await write(three, "set", ".checkout=false")
     await is_pending(".search")
-    assert "TTL set for .checkout" in await write(one, "undo", "--yes")
+    assert "TTL set for .checkout" in await write(one, "undo", (await one.value())["tag"], "--yes")
     assert 3500 < (await remaining_s(two))[".checkout"] < 3602
 
     await write(one, "set", '.log.level.app="debug"', '.flags.sale.state="DISABLED"', "--for", "10m")

@@ -40,6 +40,19 @@ async def test_the_history_undoes_one_write_of_another_host(sandbox: Sandbox, br
 
 
 @pytest_twisted.ensureDeferred
+async def test_the_shortcut_does_not_undo_a_colleagues_kill(sandbox: Sandbox, browser: Browser) -> None:
+    [node] = await shop(sandbox)
+    page = Switchboard(browser)
+    await patch(node, {"shop": {"checkout": False}})
+    browser.open(node.url)
+    await page.shows("#history", "checkout")
+    browser.press("u")
+    await page.shows("#undo-note", "This would turn on .shop.checkout.")
+    await page.until("performance.now() > arguments[0] + 1000", browser.script("return performance.now()"))
+    assert page.is_locked("#writing-go")  # also after the delay that guards against a double click
+
+
+@pytest_twisted.ensureDeferred
 async def test_an_undo_leaves_a_second_kill_alone(sandbox: Sandbox, browser: Browser) -> None:
     [node] = await shop(sandbox)
     page = Switchboard(browser)

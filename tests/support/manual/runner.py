@@ -100,7 +100,7 @@ class Reader:
 
     def _do_beside_other_teams(self, block: Block) -> None:
         if block.replaces_value:
-            self._teams.forget()
+            self._teams.remove()
             self._do(block)
             return
         if self._running:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.manual.blocks import PageError
+from tests.support.web.whole_writes import on_purpose
 
 TEAMS: dict[str, dict[str, Any]] = {
     "ads": {f"switch_{number}": number % 2 == 0 for number in range(150)},
@@ -63,8 +64,14 @@ class OtherTeams:
                 " Write keys instead. If the example is about whole values, mark it: see tests/support/manual/blocks.py"
             )
 
+    def remove(self) -> None:
+        """Leave a value without keys, for an example that is meant for such a cluster."""
+        if self.are_present:
+            _request("PUT", "/v1/value?force=true&author=other-teams", 42)
+        self.forget()
+
     def forget(self) -> None:
-        """Stop checking, because the node has ended or its value was replaced on purpose."""
+        """Stop checking, because the node has ended."""
         self.are_present = False
 
 
@@ -97,7 +104,7 @@ def _request(method: str, path: str, body: Any = None) -> Any:
 def _send(method: str, path: str, body: Any, headers: dict[str, str]) -> tuple[int, str]:
     connection = _connection()
     try:
-        connection.request(method, path, None if body is None else json.dumps(body), headers)
+        connection.request(method, path, None if body is None else json.dumps(body), on_purpose(method, path, headers))
         response = connection.getresponse()
         return response.status, response.read().decode()
     finally:

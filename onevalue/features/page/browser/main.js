@@ -90,7 +90,7 @@ const undoListed = ifWritable((listed, lines) => {
 });
 const undoNewest = ifWritable(() => {
   const proposal = writing.open(Undo);
-  proposal.isShortcut = true;
+  proposal.mayRevive = (path) => path === route.key;
   if (route.key === "") return proposal.start();
   return proposal.startOnceFound(newestChangeOf(route.key, page.state.rollout !== undefined));
 });

@@ -21,7 +21,7 @@ export class Undo extends Proposal {
   heading = "Undo this change?";
   label = "Undo";
   locked = ""; // why the token may not write what is shown
-  isShortcut = false; // if so, the user has not chosen the change, which may be a colleague's kill switch
+  mayRevive = () => true; // whether the user has chosen this flag. The newest change may be a colleague's kill switch
   revives = []; // the flags that the undo may turn on
   timers; // the effect on TTLs, if there is any
   byNode; // if the node computes the undo: the request's body, and whether other keys may change meanwhile
@@ -116,8 +116,9 @@ export class Undo extends Proposal {
   }
 
   revivalProblem() {
-    if (!this.isShortcut || this.revives.length === 0) return "";
-    return `This would turn on ${this.revives.join(", ")}. To do that, press Undo beside the change in History.`;
+    const unchosen = this.revives.filter((path) => !this.mayRevive(path));
+    if (unchosen.length === 0) return "";
+    return `This would turn on ${unchosen.join(", ")}. To do that, press Undo beside the change in History.`;
   }
 
   timerNotes() {
