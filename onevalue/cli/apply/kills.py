@@ -1,15 +1,18 @@
-"""Find the kills of a plan: the steps that only turn off, lower or exclude. Nothing unrelated may hold them up."""
+"""Find the kills of a plan: the steps that only turn off, lower or exclude. Protect the cluster's kills too."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
 
-from onevalue.cli.apply.plan import Step, result_of
-from onevalue.document.paths import ABSENT, Path, with_keys
+from onevalue.cli.apply.cluster import Live
+from onevalue.cli.apply.plan import Action, Step, result_of, writing
+from onevalue.document.paths import ABSENT, Path, with_key, with_keys
 from onevalue.document.values import Value, is_same
 from onevalue.flags.controls import flag_around
 from onevalue.flags.export.partial_documents import around_changes
-from onevalue.flags.kills import gives_feature, only_takes_away
+from onevalue.flags.kills import gives_feature, only_takes_away, revived_flags
 from onevalue.flags.shapes import segment_around
-from onevalue.store.crdt.registers import value_at
+from onevalue.store.crdt.rebasing import overlaps
+from onevalue.store.crdt.registers import is_within, value_at
 
 
 def by_flag(live: Value, steps: Iterable[Step]) -> dict[Path, list[Step]]:
@@ -40,6 +43,40 @@ def _takes_away(live: Value, steps: Sequence[Step]) -> bool:
 
 def _with_file(live: Value, steps: Iterable[Step]) -> Value:
     return with_keys(live, [(step.path, step.file) for step in steps])
+
+
+def with_permanent_kills(live: Live, steps: Sequence[Step]) -> list[Step]:
+    """Resolve the conflicts in which the file and an override agree on a kill, which would otherwise expire."""
+    conflicts = [step for step in steps if step.action is Action.CONFLICT]
+    return writing(steps, {step.path for step in conflicts if is_temporary_kill(live, step)})
+
+
+def is_temporary_kill(live: Live, step: Step) -> bool:
+    """Return whether a key has the file's value only through overrides that turn off, lower or exclude."""
+    if not is_same(step.live, step.file) or overlaps([*live.ramping, *live.rolling_out], [step.path]):
+        return False
+    held = [path for path in live.reverts if overlaps([path], [step.path])]
+    if not held or not all(is_within(path, [step.path]) for path in held):
+        return False
+    value = live.reading.value
+    if step.base is not ABSENT and gives_feature(with_key(value, step.path, step.base), value):
+        return False
+    expired = with_keys(value, [(path, live.reverts[path]) for path in held])
+    return only_takes_away(expired, value, restated=held if is_same(expired, value) else ())
+
+
+def without_revivals(live: Live, steps: Sequence[Step], overwrite: Collection[Path]) -> list[Step]:
+    """Turn the changes that may undo a kill into conflicts, unless `overwrite` names them. New keys are still added."""
+    value = live.reading.value
+    changes = [step for step in steps if step.writes and not is_within(step.path, overwrite)]
+    conflicts: set[Path] = set()
+    for flag_steps in by_flag(value, changes).values():
+        paths = {step.path for step in flag_steps if step.action is not Action.ADD}
+        # A trial may hide a kill, and the file would make that trial permanent.
+        olds = (value, live.permanent) if overlaps(live.overrides, paths) else (value,)
+        if paths and any(revived_flags(old, _with_file(old, flag_steps)) for old in olds):
+            conflicts |= paths
+    return [replace(step, action=Action.CONFLICT) if step.path in conflicts else step for step in steps]
 
 
 def takes_feature(live: Value, steps: Iterable[Step]) -> bool:
