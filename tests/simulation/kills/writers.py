@@ -69,6 +69,11 @@ class Writers(RampTestCase):
         assert response.status < 500, response.body
         return json.loads(response.body) if response.status == 200 else None
 
+    def report_default(self, name):
+        """Report that a program evaluates a flag, with the default true."""
+        report = {"program": "api", "checks": [{"names": [name], "type": "boolean", "default": True}]}
+        assert self.request("POST", "/v1/usage", json.dumps(report), {"Content-Type": "application/json"}) is not None
+
     def preview(self, path, action, **fields):
         return self.request("POST", "/v1/page/preview", json.dumps({"path": path, "action": action, **fields}))
 
