@@ -6,6 +6,7 @@ SHA-256 of all those lines. The checksum ignores blank lines and line endings, s
 
 import json
 import re
+import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from hashlib import sha256
@@ -13,7 +14,8 @@ from io import BufferedReader, TextIOWrapper
 from itertools import chain
 from pathlib import Path
 
-from onevalue.cli.subcommand import CommandError
+from onevalue.cli.inputs.sources import STANDARD_INPUT
+from onevalue.cli.subcommand import CommandError, UsageError
 from onevalue.client.responses import RESPONSE_SIZE_MAX, Document
 from onevalue.common.files.atomic import creating, replacing, unique_temporary
 
@@ -53,7 +55,7 @@ def write_backup(path: Path, export: Document, records: Iterable[Document]) -> N
 
 def read_backup(path: Path, receive: Callable[[bytes], object] = len) -> tuple[Document, list[Document]]:
     """Return the export and the gaps of an intact backup. `receive` gets each later line before that is verified."""
-    with path.open("rb") as file:
+    with _opened(path) as file:
         lines = _lines_of(file)
         first = last = _first_line(path, lines)
         checksum = sha256(first)
@@ -64,7 +66,20 @@ def read_backup(path: Path, receive: Callable[[bytes], object] = len) -> tuple[D
             checksum.update(line)
             last = line
             receive(line + b"\n")
-    raise CommandError(f"{path} is truncated or was edited: its checksum is missing or wrong. Use another copy")
+    why = "is truncated or was edited: its checksum is missing or wrong"
+    raise CommandError(f"{_name_of(path)} {why}. Use another copy")
+
+
+def _opened(path: Path) -> BufferedReader:
+    if path != Path(STANDARD_INPUT):
+        return path.open("rb")
+    if sys.stdin.isatty():
+        raise UsageError("a backup is not read from a terminal. Specify a file, or pipe it into the command")
+    return open(sys.stdin.fileno(), "rb", closefd=False)  # the caller closes it
+
+
+def _name_of(path: Path) -> str:
+    return "standard input" if path == Path(STANDARD_INPUT) else str(path)
 
 
 def earlier_export(path: Path) -> Document | None:
@@ -85,7 +100,7 @@ def reporting_malformed(path: Path) -> Iterator[None]:
         yield
     except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError) as error:
         why = f"the field {error} is missing" if isinstance(error, KeyError) else "a record is malformed"
-        raise CommandError(f"{path} was not written by `onevalue backup`: {why}. Use another copy") from None
+        raise CommandError(f"{_name_of(path)} was not written by `onevalue backup`: {why}. Use another copy") from None
 
 
 def _lines_of(file: BufferedReader) -> Iterator[bytes]:
@@ -99,9 +114,9 @@ def _first_line(path: Path, lines: Iterator[bytes]) -> bytes:
     first = next(lines, b"")
     start = _START.match(first)
     if start is None:
-        raise CommandError(f"{path} is not a file of `onevalue backup`, or was compressed or converted since")
+        raise CommandError(f"{_name_of(path)} is not a file of `onevalue backup`, or was compressed or converted since")
     if int(start[1]) > VERSION:
-        raise CommandError(f"{path} has format {int(start[1])}, which needs a newer release of OneValue")
+        raise CommandError(f"{_name_of(path)} has format {int(start[1])}, which needs a newer release of OneValue")
     return first
 
 

@@ -2,8 +2,10 @@
 
 What an argument means depends on the value that is stored at its key:
 
-- Valid JSON is JSON. But where a string is stored, a number that would lose its spelling, such as `1.10`, stays a
-  string.
+- Valid JSON is JSON. But where a key holds a string, a number stays the string that was typed, since a commit hash may
+  have only digits. For the whole value, that holds only if the number would lose its spelling, as `1.10` does.
+- A number that would lose digits, such as `2.10` or `3.000`, is refused for a key, unless that holds a fraction.
+- The percentages and bounds of a flag are always numbers, although `"10%"` may be stored.
 - Anything else is a string where a string is stored.
 - It is also a string where the key is new or null, unless it looks like broken JSON or is a word such as `off`.
 - Where any other type is stored, it is refused.
@@ -20,13 +22,18 @@ from onevalue.common.errors import NoJsonError, RemoteProtocolError, TooLargeErr
 from onevalue.common.protocol.tags import TAG
 from onevalue.common.text.escaping import escape_controls
 from onevalue.document.formats.conversion import TOML_EXTENSIONS, YAML_EXTENSIONS
-from onevalue.document.paths import ABSENT, Path, path_text
+from onevalue.document.formats.literals import InexactError, float_of
+from onevalue.document.paths import ABSENT, Path, assignments_for, path_text
 from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, parse_value, type_name
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, SPLIT, is_inside_segment
 
 FILE_MARK = "@"  # Prefix of a file name, as in curl. JSON never starts with it.
 _MEANT_AS_JSON = re.compile(r"""'?[\[{"\u201c]|-?[0-9]+\Z""")  # an integer gets here only if it is too large
 _KEYWORD = re.compile("true|false|yes|no|on|off|null|none|nil|undefined|nan", re.IGNORECASE)
 """Booleans and nulls of other languages. As strings, most programs would read all of them as true."""
+
+_THOUSANDS = re.compile(r"-?[1-9][0-9]{0,2}\.[0-9]{3}")
+_NUMBERS_OF_AUDIENCE = {"percent", "at_least", "below"}
 
 _FORMS = {"a boolean": "true or false", "a number": "a number such as 25 or 0.5"}
 
@@ -61,6 +68,8 @@ def typed_value(text: str, stored: object = ABSENT, path: Path = (), err: TextIO
         raise
     except RemoteProtocolError as error:
         raise UsageError(error) from None
+    if path and type_name(value) == "a number":
+        return _number_at(path, text.strip(), value, stored)
     if isinstance(stored, str) and _loses_spelling(text, value):
         return text.strip()
     if _loses_spelling(text, value) and err is not None and "." in text and type_name(stored) != "a number":
@@ -68,6 +77,35 @@ def typed_value(text: str, stored: object = ABSENT, path: Path = (), err: TextIO
     if isinstance(value, dict | list):
         warn_about_lost_digits(text, key_name(path), err)
     return unwrapped(value, err, path)
+
+
+def _number_at(path: Path, word: str, number: Value, stored: object) -> Value:
+    """Return what a JSON number denotes at a key. Raise UsageError if it may be a version, or 3.000 for 3000."""
+    if _is_number_of_flag(path):
+        return number
+    if isinstance(stored, str):
+        return word
+    is_power_of_ten = type(stored) is int and "." not in word  # as in 1e6
+    if isinstance(number, float) and not (isinstance(stored, float) or is_power_of_ten):
+        try:
+            float_of(word)
+        except InexactError:
+            raise UsageError(_both_ways(path, word, number)) from None
+    return number
+
+
+def _is_number_of_flag(path: Path) -> bool:
+    is_in_audience = is_inside_segment(path) or not {ENABLED_FOR, DISABLED_FOR}.isdisjoint(path)
+    return path[-2:-1] == (SPLIT,) or (is_in_audience and path[-1] in _NUMBERS_OF_AUDIENCE)
+
+
+def _both_ways(path: Path, word: str, number: float) -> str:
+    stored_as = canonical(number).decode()
+    ways = {"For that number": stored_as, "For the string": f'"{word}"'}
+    if _THOUSANDS.fullmatch(word):
+        ways["For thousands"] = word.replace(".", "")
+    lines = [f"  {label}: {escape_controls(assignments_for({path: text}))}" for label, text in ways.items()]
+    return "\n".join([f"{word} would be stored as {stored_as} in {key_name(path)}. Nothing was written.", *lines])
 
 
 def depends_on_stored_type(text: str) -> bool:

@@ -51,4 +51,5 @@ class TranscriptTests(UsageTestCase):
     def test_the_checkers_are_followed_by_the_readers_that_do_not_report(self):
         self.node.report("storefront", check("shop.ads", attributes=["targetingKey"]))
         self.node.open_stream("pricing")
-        assert "\n.shop.ads is checked by storefront. Not reporting: pricing\n" in self.typed("flag .shop.ads 25%")
+        assert "\n.shop.ads is checked by storefront. Not reporting: pricing\n" in self.typed("flag .shop.ads")
+        assert "Not reporting" not in self.typed("flag .shop.ads 25%")

@@ -27,6 +27,7 @@ class FlagTests(SynchronousTestCase):
         for action, text, patch in (
             ("percent", "0.5%", {"percent": 0.5}),
             ("include", "users=x.y, z", {"users": {"x.y, z": True}}),
+            ("include", "\nusers=c\r\n \rusers=d\n", {"users": {"c": True, "d": True}}),
             ("exclude", "users=a", {"users": {"a": None}}),
         ):
             assert self.node.change(action, ".nav", text) == {"nav": {"enabled_for": patch}}

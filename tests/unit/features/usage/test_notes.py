@@ -13,10 +13,12 @@ from tests.support.features.usage_node import DAY_S, DOCUMENT, SHOP, UsageNode, 
 
 
 class SwitchTests(UsageTestCase):
-    def test_a_checked_switch_gets_one_line(self):
+    def test_a_checked_switch_gets_a_line_only_when_it_is_inspected(self):
         self.node.report("orders", check("shop.checkout"))
         self.node.report("storefront", check("shop.checkout"))
-        assert self.notes("flag .shop.checkout off") == [".shop.checkout is checked by orders, storefront"]
+        assert self.notes("flag .shop.checkout") == [".shop.checkout is checked by orders, storefront"]
+        assert self.node.preview("off", ".shop.checkout").json["notes"] == []
+        assert self.notes("flag .shop.checkout off") == []
 
     def test_a_misspelt_switch_shows_the_name_that_programs_check(self):
         self.node.report("api", check("shop.banner", "shop.check_out"))
@@ -48,7 +50,7 @@ class SwitchTests(UsageTestCase):
     def test_one_programs_near_miss_shows_although_another_checks_the_flag(self):
         self.node.report("storefront", check("shop.checkout"))
         self.node.report("api", check("checkout", "shop.banner"))
-        assert self.notes("flag .shop.checkout off")[1:] == ["api checks checkout, which does not exist"]
+        assert self.notes("flag .shop.checkout off") == ["api checks checkout, which does not exist"]
 
     def test_a_typo_shows_as_soon_as_it_is_deployed_and_until_it_is_corrected(self):
         for name, expected in (("shop.checkout", []), ("shop.check_out", ["unknown_name"]), ("shop.checkout", [])):
@@ -79,9 +81,11 @@ class SwitchTests(UsageTestCase):
             "api reads other names in shop.limits that do not exist"
         ]
 
-    def test_all_correct_flags_of_a_write_share_one_line(self):
+    def test_all_correct_flags_of_a_write_share_one_finding(self):
         self.node.report("api", check("shop.checkout", "shop.limits.strict", "billing.invoices"))
-        [line] = self.notes("set .shop.checkout=false .shop.limits.strict=false .billing.invoices=false")
+        patch = {"shop": {"checkout": False, "limits": {"strict": False}}, "billing": {"invoices": False}}
+        findings = self.node.request("PATCH", "/v1/value/dry-run", json.dumps(patch).encode(), JSON).json["findings"]
+        [line] = [finding["text"] for finding in findings if finding["code"] == "checked"]
         assert line == ".billing.invoices, .shop.checkout, .shop.limits.strict are checked by api"
 
     def test_a_large_change_says_how_many_keys_it_has_skipped(self):
@@ -119,12 +123,12 @@ class NameTests(UsageTestCase):
 class AttributeTests(UsageTestCase):
     def test_an_exclusion_names_the_attribute_that_programs_pass_instead(self):
         self.node.report("storefront", check("shop.ads", attributes=["browser", "country_code", "targetingKey"]))
-        [_, line] = self.notes("flag .shop.ads --exclude country=DE")
+        [line] = self.notes("flag .shop.ads --exclude country=DE")
         assert line == "storefront has never passed country; it passes country_code, browser, a user"
 
     def test_a_percentage_needs_a_user(self):
         self.node.report("api", check("shop.ads"))
-        assert self.notes("flag .shop.ads 10%")[1:] == ["api has never passed a user; it passes nothing"]
+        assert self.notes("flag .shop.ads 10%") == ["api has never passed a user; it passes nothing"]
 
     def test_a_split_needs_a_user(self):
         self.node.report("api", check("shop.theme.variant", wanted="string"))
@@ -139,7 +143,7 @@ class AttributeTests(UsageTestCase):
 
     def test_a_nested_attribute_needs_its_first_step(self):
         self.node.report("api", check("shop.ads", attributes=["org"]))
-        assert len(self.notes("flag .shop.ads --exclude org.id=7")) == 1
+        assert self.notes("flag .shop.ads --exclude org.id=7") == []
 
     def test_nothing_is_called_missing_if_the_report_has_left_attributes_out(self):
         self.node.report("api", check("shop.wholesale", attributes=["*"]))
@@ -153,7 +157,7 @@ class AttributeTests(UsageTestCase):
 
     def test_a_kill_switch_is_not_cluttered_with_attributes(self):
         self.node.report("api", check("shop.wholesale"))
-        assert len(self.notes("flag .shop.wholesale off")) == 1
+        assert self.notes("flag .shop.wholesale off") == []
 
     def test_the_page_suggests_a_flags_attributes_or_else_all(self):
         self.node.report("api", check("shop.ads", attributes=["plan", "targetingKey"]), check("x", attributes=["os"]))
@@ -227,7 +231,7 @@ class LevelTests(UsageTestCase):
         self.node.report("api", check("shop.ads", wanted="string"), check("shop.check_out"))
 
     def test_no_note_fails_warnings_as_errors(self):
-        assert len(self.notes("flag .shop.ads --exclude country=DE --warnings-as-errors")) == 3
+        assert len(self.notes("flag .shop.ads --exclude country=DE --warnings-as-errors")) == 2
 
     def test_a_dry_run_has_them_as_findings(self):
         out = self.run_("flag", ".shop.checkout", "off", "--dry-run", "--json")[1]

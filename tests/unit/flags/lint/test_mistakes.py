@@ -38,6 +38,16 @@ class MistakeTests(SynchronousTestCase):
         self.check(Level.WARNING, with_fields(NAV, **dict.fromkeys(names, NAV["enabled_for"])))
         self.check(Level.WARNING, with_fields(SALE, disabled_for={"users": "acme"}))
 
+    def test_a_schedule_or_a_prerequisite_gets_a_warning(self):
+        fields = {"starts_at": "2030-01-31", "until": "2030-01-31", "requires": "menu", "depends_on": ["menu"]}
+        self.check(Level.WARNING, with_fields(NAV, parent="menu", **fields) + with_fields(SALE, startsAt=1900000000))
+        self.check(Level.WARNING, with_entries(after="2030-01-31", until="31.1.2030", starts_at=1900000000))
+
+    def test_an_exclusion_that_keeps_nobody_out_gets_a_warning(self):
+        entries = [{"os_version": [17.0]}, {"coun\u200btry": ["DE"]}, {"rules": {"old": {"os_version": 17.0}}}]
+        documents = [{"nav": {**NAV, "disabled_for": entry}} for entry in entries]
+        self.check(Level.WARNING, documents + excluding(["rene\u0301e"], ["ac\u200bme"]))
+
     def test_a_field_that_contradicts_the_switch_gets_a_warning(self):
         self.check(Level.WARNING, with_fields(NAV, disabled=True, on=False, state="DISABLED", enabeld=False))
         self.check(Level.WARNING, with_fields(SALE, enabled=False))
@@ -51,7 +61,7 @@ class MistakeTests(SynchronousTestCase):
         self.check(Level.NOTE, excluding("%@initech.com", "^test-", r"/initech\.com$/", "100+", "25%", "DE/AT"))
 
     def test_another_word_for_a_built_in_entry_gets_a_note(self):
-        self.check(Level.NOTE, with_entries(pct=25, members=["ann"], targeting_key="ann", until="2030-01-31"))
+        self.check(Level.NOTE, with_entries(pct=25, members=["ann"], targeting_key="ann", since="2030-01-31"))
 
     def test_a_list_item_without_its_space_gets_a_note(self):
         self.check(Level.NOTE, excluding("-initech"))
@@ -99,6 +109,10 @@ class MistakeTests(SynchronousTestCase):
 
     def test_real_names_and_attributes_are_not_reported(self):
         documents = excluding("@carl:matrix.org", "[::1]", "auth0|7", "o\u2019brien", "-1001", ["-abc"], "/api/", "N/A")
+        documents += excluding(
+            ["ren\xe9e"], ["ren\xe9e", "rene\u0301e"], ["\u0639\u0644\u06cc\u200c\u0631\u0636\u0627"]
+        )
+        documents += with_fields(NAV, expires="2030-01-31")
         documents += with_entries(targetingKey="ann", after="signup", host="web$")
         documents += with_entries(org={"acme": True}, country="New Zealand", parent=5, ratio=0.5, beta="True")
         for document in documents:
