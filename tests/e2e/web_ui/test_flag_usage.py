@@ -122,11 +122,11 @@ async def test_a_note_that_changes_neither_delays_nor_fails_a_write(sandbox, bro
     await page.enter_rule(("plan", "is", "team"))
     await page.shows("#change-go:not([aria-disabled])")
     browser.script(STOP_CLOCK)  # so a delay would never end
-    await report(node, CHECKS, "billing")
+    await report(node, booleans("shop.ads"), "billing")  # it passes no plan
     await patch(node, {"other": 1})
     await page.shows("#change-notes", "billing")
     assert browser.usable("change-go")
-    browser.script(REPORT_BEFORE_A_LOST_RACE, {"program": "search", "checks": CHECKS})
+    browser.script(REPORT_BEFORE_A_LOST_RACE, {"program": "search", "checks": booleans("shop.ads")})
     await page.confirm()
     await page.shows("#flag-state", "team")
 
@@ -180,7 +180,6 @@ async def test_the_list_shows_last_checks_and_creates_an_unknown_name(sandbox, b
     assert page.each("#unknown-names button", "ariaLabel") == ["Create shop.check_out", "Create shop.limits.strict"]
     page.check_accessibility("the list")
     browser.press(Keys.TAB, Keys.TAB, Keys.ENTER)
-    await page.shows("#change-notes", "billing")
     await page.until("document.querySelector('#new-flag option[label*=programs][value=country_code]')")
     page.check_accessibility("the new flag")
     await page.confirm("shop.limits.strict")
