@@ -4,7 +4,9 @@ tests/e2e/project/test_doc_examples.py runs the pipeline of docs/guides/git.md.
 """
 
 import json
+import shutil
 
+import pytest
 import pytest_twisted
 from twisted.internet.defer import Deferred
 
@@ -117,3 +119,61 @@ async def test_a_killed_rollout_fails_its_retry_and_its_revert_until_it_is_rolle
     await printed(n1, sandbox, "apply", "prod.json", *options, "--every", "0.1s")
     _, _, errors = await run(n2, sandbox, "apply", "base.json", "--base", "base.json")
     assert "the base is stale" in errors
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_previous", [False, True])
+@pytest_twisted.ensureDeferred
+async def test_a_retry_at_a_node_with_a_new_disk_leaves_a_killed_flag_off(sandbox, is_previous):
+    n1, n2 = await sandbox.cluster(2, environ={"PYTHONPATH": code_of(PREVIOUS)} if is_previous else {})
+    for name, is_on, rps in (("off.json", False, 1), ("on.json", True, 1), ("faster.json", False, 2)):
+        (sandbox.directory / name).write_text(json.dumps({"ads": {"video": is_on, "rps": rps}}))
+    job = ("apply", "on.json", "--base", "off.json")
+    await printed(n1, sandbox, "apply", "off.json")
+    await printed(n1, sandbox, *job)
+    await printed(n2, sandbox, "flag", ".ads.video", "off", "--ack", "all")
+    await n1.kill()
+    shutil.rmtree(n1.data_dir)
+    await n1.start()
+    await n1.sees({"n1": "alive", "n2": "alive"})
+    await n2.sees({"n1": "alive", "n2": "alive"})
+
+    status, _, errors = await run(n1, sandbox, *job)
+    assert status == 1
+    assert errors.endswith("add --overwrite .ads.video\n"), errors
+    status, _, errors = await run(n1, sandbox, *job, "--url", f"{n1.url},{n2.url}")
+    assert status == 1
+    assert ".ads.video is skipped" in errors
+    await printed(n1, sandbox, "apply", "faster.json", "--base", "off.json", "--url", f"{n1.url},{n2.url}")
+    assert json.loads(await n2.get()) == {"ads": {"video": False, "rps": 2}}
+    await printed(n1, sandbox, *job, "--overwrite", ".ads.video", "--overwrite", ".ads.rps")
+
+
+@pytest.mark.slow
+@pytest_twisted.ensureDeferred
+async def test_a_repeated_off_at_a_node_that_is_down_stops_a_launch(sandbox):
+    n1, n2, _ = await sandbox.cluster(3)
+    for name, is_on in (("off.json", False), ("on.json", True)):
+        (sandbox.directory / name).write_text(json.dumps({"video": is_on, "audio": is_on}))
+    await printed(n1, sandbox, "apply", "off.json")
+    await printed(n2, sandbox, "flag", ".video", "off", "--ack", "all")
+    await n2.kill()
+    status, _, errors = await run(n1, sandbox, "apply", "on.json", "--base", "off.json")
+    assert status == 1, errors
+    assert json.loads(await n1.get()) == {"video": False, "audio": True}
+
+
+@pytest.mark.slow
+@pytest_twisted.ensureDeferred
+async def test_stages_make_a_temporary_kill_permanent_and_roll_out_the_rest(sandbox):
+    n1, n2 = await sandbox.cluster(2)
+    write_files(sandbox)
+    await printed(n1, sandbox, "apply", "base.json")
+    await printed(n1, sandbox, "flag", ".payments.on", "off", "--for", "1h")
+    assert "override" in await printed(n1, sandbox, "status")
+    wanted = patched(settings(shop=25), {"payments": {"on": False}})
+    (sandbox.directory / "prod.json").write_text(json.dumps(wanted))
+    stages = ("--stages", "n2", "--every", "0.1s", "--check", "true")
+    await printed(n1, sandbox, "apply", "prod.json", "--base", "base.json", *stages)
+    assert json.loads(await n2.get()) == wanted
+    assert "override" not in await printed(n1, sandbox, "status")
