@@ -57,7 +57,8 @@ def _deliberate_kills(report: ReviewedReport, live: Value, *, yes: bool) -> list
         # If `users` is misspelt, or the file is truncated, the removal of the users would pass for a kill.
         is_suspect = any(_concerns(objection, flag) for objection in objections)
         found = kills_among(live, [step for step in flag_steps if not (is_suspect and step.action is Action.REMOVE)])
-        if found and not _objections(Review(live, result_of(live, found), reduces=True), yes=yes):
+        is_plain_off = all(step.file is False for step in found)  # that needs no review, which is slow
+        if is_plain_off or not _objections(Review(live, result_of(live, found), reduces=True), yes=yes):
             kills += found
     return kills
 

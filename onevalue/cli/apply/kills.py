@@ -8,7 +8,7 @@ from onevalue.cli.apply.plan import Action, Step, result_of, writing
 from onevalue.document.paths import ABSENT, Path, with_key, with_keys
 from onevalue.document.values import Value, is_same
 from onevalue.flags.controls import flag_around
-from onevalue.flags.export.partial_documents import around_changes
+from onevalue.flags.export.partial_documents import around_changes, flag_alone
 from onevalue.flags.kills import gives_feature, only_takes_away, revived_flags
 from onevalue.flags.shapes import segment_around
 from onevalue.store.crdt.rebasing import overlaps
@@ -30,15 +30,16 @@ def kills_among(live: Value, steps: Iterable[Step]) -> list[Step]:
     """Return the steps of each flag that they only take away, and of other flags the single steps that do."""
     kills = []
     for flag, flag_steps in by_flag(live, steps).items():
-        if _takes_away(live, flag_steps):
+        old = flag_alone(live, flag)
+        if _takes_away(old, flag_steps):
             kills += flag_steps
         elif len(flag_steps) > 1 and value_at(live, flag) is not ABSENT:  # half of a new flag is not a flag
-            kills += [step for step in flag_steps if _takes_away(live, [step])]
+            kills += [step for step in flag_steps if _takes_away(old, [step])]
     return kills
 
 
-def _takes_away(live: Value, steps: Sequence[Step]) -> bool:
-    return only_takes_away(*around_changes(live, _with_file(live, steps)))
+def _takes_away(old: Value, steps: Sequence[Step]) -> bool:
+    return only_takes_away(*around_changes(old, _with_file(old, steps)))
 
 
 def _with_file(live: Value, steps: Iterable[Step]) -> Value:
@@ -70,10 +71,12 @@ def without_revivals(live: Live, steps: Sequence[Step], overwrite: Collection[Pa
     value = live.reading.value
     changes = [step for step in steps if step.writes and not is_within(step.path, overwrite)]
     conflicts: set[Path] = set()
-    for flag_steps in by_flag(value, changes).values():
+    permanent = live.permanent
+    for flag, flag_steps in by_flag(value, changes).items():
         paths = {step.path for step in flag_steps if step.action is not Action.ADD}
         # A trial may hide a kill, and the file would make that trial permanent.
-        olds = (value, live.permanent) if overlaps(live.overrides, paths) else (value,)
+        documents = (value, permanent) if overlaps(live.overrides, paths) else (value,)
+        olds = (flag_alone(document, flag) for document in documents)
         if paths and any(revived_flags(old, _with_file(old, flag_steps)) for old in olds):
             conflicts |= paths
     return [replace(step, action=Action.CONFLICT) if step.path in conflicts else step for step in steps]
