@@ -11,5 +11,5 @@ def addressed_id(token: str, member: str) -> str:
 
 
 def member_of(identifier: str) -> str:
-    """Return the member that an id names; "" if it names none, as in release 0.4."""
+    """Return the member that an id names; "" if it names none."""
     return identifier.partition(_SEPARATOR)[2]
