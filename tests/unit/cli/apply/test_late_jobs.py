@@ -489,6 +489,13 @@ class OtherLaunchesTests(LaunchTestCase):
         assert self.value["nav"]["enabled"] is False
         self.check_written({**launch, "checkout": False}, *shlex.split(err.partition(", add ")[2].partition(",")[0]))
 
+    def test_an_exclusion_does_not_wait_for_a_skipped_key(self):
+        self.check_written({"wallet": {"enabled": False, "enabled_for": {"percent": 100}}}, "--yes")
+        self.people("flag .wallet 5%", "flag .wallet 100%")
+        nav = {"enabled_for": {"percent": "50%"}, "disabled_for": {"users": ["ann"]}}
+        assert self.job({"wallet": {"enabled": True, "enabled_for": {"percent": 5}}, "nav": nav})[0] == 1
+        assert self.value["nav"]["disabled_for"] == {"users": ["ann"]}
+
     def test_a_long_list_whose_change_has_left_the_history(self):
         users = ["eve", *(f"user{number}" for number in range(500))]
         self.people(f"set '.segments.staff.users={json.dumps(users)}'", "undo --yes")
