@@ -192,7 +192,7 @@ async def test_overrides_and_rollouts_are_badges(sandbox: Sandbox, browser: Brow
     await page.shows("#temporary", "4 h 14 min left")  # added to the time that was left
     await page.click(switch(".shop.checkout"))
     page.choose("#change-for", "15 minutes")
-    await page.shows("#change-override", "This shortens the change that")
+    await page.shows("#change-override", "Next comes the temporary change by")
     await page.click("#change-cancel")
     await page.click("[aria-label='Keep off: shop.checkout']")
     await page.confirm()
