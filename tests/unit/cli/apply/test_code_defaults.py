@@ -46,3 +46,7 @@ class RemovalTests(UsageTestCase):
 
     def test_a_dry_run_fails_too(self):
         assert self.job({"shop": {"refunds": None}}, "--dry-run")[0] == 1
+
+    def test_json_has_the_finding(self):
+        findings = json.loads(self.job({"shop": {"refunds": None}}, "--json")[1])["findings"]
+        assert [each["path"] for each in findings if each["code"] == "revived_by_default"] == [".shop.refunds"]
