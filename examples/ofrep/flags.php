@@ -7,6 +7,7 @@ function enabled(string $name, string $user, bool $default, array $attributes = 
     curl_setopt_array($request, [
         CURLOPT_POSTFIELDS => json_encode(['context' => ['targetingKey' => $user] + $attributes]),
         CURLOPT_HTTPHEADER => ['Authorization: Bearer ' . getenv('ONEVALUE_TOKEN'), 'Content-Type: application/json'],
+        CURLOPT_PROXY => '', // http_proxy would get the token
         CURLOPT_RETURNTRANSFER => true,
         CURLOPT_TIMEOUT => 1,
     ]);

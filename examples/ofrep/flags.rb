@@ -7,7 +7,8 @@ def enabled?(name, user:, default:, **attributes)
   headers = { "Authorization" => "Bearer #{ENV.fetch("ONEVALUE_TOKEN")}", "Content-Type" => "application/json" }
   body = JSON.generate(context: { targetingKey: user.to_s, **attributes })
   options = { use_ssl: uri.scheme == "https", ca_file: ENV["ONEVALUE_CA_FILE"], open_timeout: 1, read_timeout: 1 }
-  response = Net::HTTP.start(uri.host, uri.port, **options) { |http| http.post(uri.path, body, headers) }
+  proxy = nil # http_proxy would get the token
+  response = Net::HTTP.start(uri.host, uri.port, proxy, **options) { |http| http.post(uri.path, body, headers) }
   value = JSON.parse(response.body)["value"] if response.is_a?(Net::HTTPOK)
   raise "status #{response.code}: #{response.body}" unless [true, false].include?(value)
 

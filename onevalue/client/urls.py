@@ -1,7 +1,7 @@
 """The ways in which users name nodes: HOST, HOST:PORT or a URL, alone or in a list."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from urllib.parse import urlsplit
 
 from onevalue.common.text.option_values import items, without_secrets
@@ -22,11 +22,21 @@ def split(text: str) -> list[str]:
     return [text] if re.search("://[^/]*@", text) else items(text)  # keep a password whole, for `url_of` to hide
 
 
-def url_of(node: str) -> str:
+def has_https(nodes: Iterable[str]) -> bool:
+    return any(node.lower().startswith("https:") for node in nodes)
+
+
+def urls_of(nodes: Sequence[str]) -> list[str]:
+    """Apply `url_of` to a list. In `https://a:8080,b:8080`, b takes the scheme too, which protects the token."""
+    scheme = "https" if has_https(nodes) else "http"
+    return [url_of(node, scheme) for node in nodes]
+
+
+def url_of(node: str, scheme: str = "http") -> str:
     """Normalize a URL, HOST or HOST:PORT to a node's URL. Raise ValueError if it is invalid."""
     base = _ROUTE.sub("", node)
     base = base if "://" in base else base.removesuffix("/")
-    url = base if "/" in base else _http(base)
+    url = base if "/" in base else f"{scheme}://{_with_port(base)}"
     try:
         parts = urlsplit(url)
         good = parts.scheme in PORTS and parts.hostname and parts.port != 0
@@ -38,9 +48,9 @@ def url_of(node: str) -> str:
     return url
 
 
-def _http(node: str) -> str:
+def _with_port(node: str) -> str:
     host = f"[{node}]" if node.count(":") > 1 and not node.startswith("[") else node  # a bare IPv6 address
-    return f"http://{host}" if re.search(r":[^]:]*$", host) else f"http://{host}:{DEFAULT_PORT}"
+    return host if re.search(r":[^]:]*$", host) else f"{host}:{DEFAULT_PORT}"
 
 
 def port_note(url: str) -> str:
@@ -49,11 +59,3 @@ def port_note(url: str) -> str:
     if parts.port or parts.scheme not in PORTS:
         return ""
     return f" (port {PORTS[parts.scheme]})"
-
-
-def missing_scheme_warning(nodes: Sequence[str]) -> str | None:
-    """Warn of a list such as `https://a:8080,b:8080`, whose author probably meant the scheme for all nodes."""
-    bare = [node for node in nodes if "://" not in node]
-    if not bare or not any(node.lower().startswith("https://") for node in nodes):
-        return None
-    return f"requests to {', '.join(bare)} use no TLS, which exposes any token. Write https:// before each node"

@@ -2,7 +2,6 @@
 import { isIPv6 } from "node:net";
 import { homedir } from "node:os";
 import { basename, resolve } from "node:path";
-import { firstFew, warn } from "./log";
 
 const DEFAULT_PORT = 8080;
 const DEFAULT_URL = `http://127.0.0.1:${DEFAULT_PORT}`;
@@ -106,23 +105,17 @@ function urlsIn(text: string): string[] {
   if (nodes.some((node) => /[@?#]/.test(node))) {
     throw new TypeError("a node's URL cannot have a password or a query. Set ONEVALUE_TOKEN");
   }
-  const urls = nodes.map(urlOf);
-  warnOfMissingTls(nodes, urls);
+  // In `https://a:8080,b:8080`, b takes the scheme too, which protects the token.
+  const scheme = nodes.some((node) => /^https:/i.test(node)) ? "https" : "http";
+  const urls = nodes.map((node) => urlOf(node, scheme));
   return urls.length ? urls : [DEFAULT_URL];
 }
 
-/** In `https://a:8080,b:8080`, the scheme seems to apply to both nodes, but b gets plain HTTP. */
-function warnOfMissingTls(nodes: string[], urls: string[]): void {
-  const bare = nodes.filter((node) => !node.includes("://"));
-  if (!bare.length || !urls.some((url) => url.startsWith("https:"))) return;
-  warn(`requests to ${firstFew(bare)} use no TLS, which exposes any token. Write https:// before each node`);
-}
-
-function urlOf(node: string): string {
+function urlOf(node: string, schemeOfList: string): string {
   let url = node.replace(/(?<![:/])\/+$/, "").replace(/^https?:\/\//i, (scheme) => scheme.toLowerCase());
   if (!url.includes("/")) {
     const host = isIPv6(url) ? `[${url}]` : url;
-    url = /:[^\]:]*$/.test(host) ? `http://${host}` : `http://${host}:${DEFAULT_PORT}`;
+    url = /:[^\]:]*$/.test(host) ? `${schemeOfList}://${host}` : `${schemeOfList}://${host}:${DEFAULT_PORT}`;
   }
   if (!/^https?:\/\//.test(url) || !URL.canParse(url)) {
     throw new TypeError(`"${node}" is not a valid node address. Use HOST, HOST:PORT or a URL such as ${DEFAULT_URL}`);

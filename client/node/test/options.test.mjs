@@ -2,20 +2,17 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { settingsOf } from "../dist/options.js";
 
-test("nodes are written as for the Python client", (context) => {
-  context.mock.method(console, "warn", () => undefined);
-  const { urls } = settingsOf({}, { ONEVALUE_URL: '"n1, n2:81;::1 https://flags.example/a/v1/value http://v1/"' });
-  const expected = ["http://n1:8080", "http://n2:81", "http://[::1]:8080", "https://flags.example/a", "http://v1"];
+test("nodes are written as for the Python client", () => {
+  const { urls } = settingsOf({}, { ONEVALUE_URL: '"n1, n2:81;::1 http://flags.example/a/v1/value http://v1/"' });
+  const expected = ["http://n1:8080", "http://n2:81", "http://[::1]:8080", "http://flags.example/a", "http://v1"];
   assert.deepEqual(urls, expected);
 });
 
-test("hosts without a scheme beside an HTTPS URL get one warning", (context) => {
-  const { mock } = context.mock.method(console, "warn", () => undefined);
-  for (const url of ["https://a:8080,http://b:8080", "a,b", "https://a,https://b"]) settingsOf({ url }, {});
-  assert.equal(mock.callCount(), 0);
-  settingsOf({ url: "https://a:8080,b:8080,c" }, {});
-  assert.equal(mock.callCount(), 1);
-  assert.match(mock.calls[0].arguments[0], /b:8080, c use no TLS/);
+test("a bare host takes the https of its list", () => {
+  const urlsOf = (url) => settingsOf({ url }, {}).urls;
+  assert.deepEqual(urlsOf("a,HTTPS://b:8080,c:1"), ["https://a:8080", "https://b:8080", "https://c:1"]);
+  assert.deepEqual(urlsOf("https://a:8080,http://b:8080"), ["https://a:8080", "http://b:8080"]);
+  assert.deepEqual(urlsOf("http://a:8080,b"), ["http://a:8080", "http://b:8080"]);
 });
 
 test("an option overrides its variable, unless it is undefined", () => {

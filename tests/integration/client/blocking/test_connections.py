@@ -40,11 +40,9 @@ class LookupTests(SynchronousTestCase):
 
 
 class SchemeTests(SynchronousTestCase):
-    def test_a_bare_name_beside_https_gets_one_warning(self):
-        with self.assertLogs("onevalue") as logs:
-            Nodes(["https://a:8080", "b:8080", "c"])
-        [line] = logs.output
-        assert "b:8080, c use no TLS" in line
+    def test_a_bare_name_takes_the_https_of_its_list(self):
+        urls = Nodes(["https://a:8080", "b:8080", "c", "http://d:8080"]).urls
+        assert urls == ["https://a:8080", "https://b:8080", "https://c:8080", "http://d:8080"]
 
     def test_explicit_schemes_get_none(self):
         with self.assertNoLogs("onevalue"):

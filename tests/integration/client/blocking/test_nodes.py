@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import onevalue
 from onevalue.client.blocking import nodes
+from onevalue.client.urls import url_of
 from tests.lab.command_process import NOBODY
 from tests.support.client.scripted_node import raw_response, scripted_node, state_json
 
@@ -56,10 +57,10 @@ class RequestTests(SynchronousTestCase):
             onevalue.Nodes([node.url]).set(1)
 
     def test_addresses_are_parsed_as_in_the_cli(self) -> None:
-        urls = onevalue.Nodes(["n1", "n2:81", "::1", "https://n3"]).urls
-        assert urls == ["http://n1:8080", "http://n2:81", "http://[::1]:8080", "https://n3"]
-        urls = onevalue.Nodes(["n1:81/", "n2/v1/value", "http://n3:8080/v1/value", "https://n4/onevalue/v1"]).urls
-        assert urls == ["http://n1:81", "http://n2:8080", "http://n3:8080", "https://n4/onevalue"]
+        urls = onevalue.Nodes(["n1", "n2:81", "::1", "http://n3"]).urls
+        assert urls == ["http://n1:8080", "http://n2:81", "http://[::1]:8080", "http://n3"]
+        urls = onevalue.Nodes(["n1:81/", "n2/v1/value", "http://n3:8080/v1/value", "http://n4/onevalue/v1"]).urls
+        assert urls == ["http://n1:81", "http://n2:8080", "http://n3:8080", "http://n4/onevalue"]
         for text in ("abc", "abc\n", "write abc", "Bearer abc", "read abc # ann"):
             assert onevalue.Nodes(["n1"], token=text).token == "abc"
         for wrong in ([], "n1", ["ftp://n1"], ["n 1"], ["http://a:b@n1"]):
@@ -110,4 +111,4 @@ class PackageTests(SynchronousTestCase):
 class PrefixTests(SynchronousTestCase):
     def test_only_a_route_of_the_api_is_removed_from_a_url(self):
         for base in ("http://h/api/v1/onevalue", "http://h/v1/settings", "http://v1"):
-            assert nodes.url_of(base) == nodes.url_of(f"{base}/v1/value") == base
+            assert url_of(base) == url_of(f"{base}/v1/value") == base

@@ -3,6 +3,7 @@
 import json
 import shlex
 from itertools import combinations, product
+from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -10,6 +11,7 @@ from onevalue.cli.apply.browser_lists import with_merged_lists
 from onevalue.cli.apply.plan import Action, Policy, plan, result_of
 from onevalue.flags.browser_flags import is_listed
 from tests.support.cli.applying import ApplyTestCase
+from tests.support.cli.command_in_memory import json_response
 from tests.support.golden import check_wording
 
 SUBSETS = [list(names) for count in range(4) for names in combinations("abc", count)]
@@ -139,23 +141,54 @@ class LeftBehindTests(ApplyTestCase):
         assert [command[-1] for command in self.commands(".shop")] == [".segments.staff"]
 
 
-class PlainHttpTests(ApplyTestCase):
-    def diff(self, url, against):
-        self.urls = []
-        exchange = self.exchange
-        self.exchange = lambda url, *rest: self.urls.append(url) or exchange(url, *rest)
-        return self.run_("diff", "--url", url, "--against", against)
+class OtherClusterTests(ApplyTestCase):
+    def setUp(self):
+        super().setUp()
+        self.environ["ONEVALUE_TOKEN"] = "production-token"
+        self.staging_token = self.directory / "staging.token"
+        self.staging_token.touch(0o600)
+        self.staging_token.write_text("staging-token")
 
-    def test_a_bare_name_gets_no_token_if_the_cluster_has_https(self):
-        self.environ["ONEVALUE_TOKEN"] = "s" * 32
+    def diff(self, url, against, *options):
+        self.tokens = {}
+        exchange = self.exchange
+
+        def recording(url, request, *rest):
+            self.tokens.setdefault(url, set()).add(request.headers.get("Authorization"))
+            return exchange(url, request, *rest)
+
+        with patch.object(self, "exchange", recording):
+            return self.run_("diff", "--url", url, "--against", against, *options)
+
+    def test_it_never_gets_the_token_of_this_cluster(self):
+        for options in ((), ("--token-file", str(self.staging_token))):
+            assert self.diff("production", "staging", *options)[0] == 0
+            assert self.tokens["http://staging:8080"] == {None}
+
+    def test_each_cluster_gets_its_own_token(self):
+        assert self.diff("production", "staging", "--against-token-file", str(self.staging_token))[0] == 0
+        assert self.tokens["http://production:8080"] == {"Bearer production-token"}
+        assert self.tokens["http://staging:8080"] == {"Bearer staging-token"}
+
+    def test_its_refusal_names_the_option_for_its_token(self):
+        self.script["GET /v1/value"] = [json_response(401, {"detail": "a token is required"})] * 3
+        status, _, err = self.diff("production", "staging")
+        assert status == 1
+        assert "--against-token-file" in err
+        assert "ONEVALUE_TOKEN" not in err
+
+    def test_a_bare_name_gets_no_token_if_this_cluster_has_https(self):
         for url in ("https://production:8080", "HTTPS://production:8080"):
-            status, _, err = self.diff(url, "https://staging-1:8080,staging-2")
+            status, _, err = self.diff(url, "staging-2", "--against-token-file", str(self.staging_token))
             assert status == 2
-            assert self.urls == []
+            assert self.tokens == {}
         check_wording(err)
 
-    def test_http_works_if_it_is_requested_or_exposes_no_more(self):
+    def test_http_works_if_it_is_requested_or_exposes_no_token(self):
+        with_token = ("--against-token-file", str(self.staging_token))
         assert self.diff("https://production:8080", "staging-1")[0] == 0
-        self.environ["ONEVALUE_TOKEN"] = "s" * 32
-        assert self.diff("https://production:8080", "http://staging-1:8080")[0] == 0
-        assert self.diff("production", "staging-1")[0] == 0
+        assert self.diff("https://production:8080", "http://staging-1:8080", *with_token)[0] == 0
+
+    def test_a_bare_name_takes_the_https_of_its_list(self):
+        self.diff("production-1,https://production-2:8080", "staging-1:8443,https://staging-2")
+        assert self.tokens.keys() == {"https://production-1:8080", "https://staging-1:8443"}
