@@ -32,6 +32,7 @@ _MEANT_AS_JSON = re.compile(r"""'?[\[{"\u201c]|-?[0-9]+\Z""")  # an integer gets
 _KEYWORD = re.compile("true|false|yes|no|on|off|null|none|nil|undefined|nan", re.IGNORECASE)
 """Booleans and nulls of other languages. As strings, most programs would read all of them as true."""
 
+_LEADING_ZERO = re.compile("-?0[0-9]+")
 _THOUSANDS = re.compile(r"-?[1-9][0-9]{0,2}\.[0-9]{3}")
 _NUMBERS_OF_AUDIENCE = {"percent", "at_least", "below"}
 
@@ -104,8 +105,12 @@ def _both_ways(path: Path, word: str, number: float) -> str:
     ways = {"For that number": stored_as, "For the string": f'"{word}"'}
     if _THOUSANDS.fullmatch(word):
         ways["For thousands"] = word.replace(".", "")
+    return _choice(f"{word} would be stored as {stored_as} in {key_name(path)}", path, ways)
+
+
+def _choice(problem: str, path: Path, ways: dict[str, str]) -> str:
     lines = [f"  {label}: {escape_controls(assignments_for({path: text}))}" for label, text in ways.items()]
-    return "\n".join([f"{word} would be stored as {stored_as} in {key_name(path)}. Nothing was written.", *lines])
+    return "\n".join([f"{problem}. Nothing was written.", *lines])
 
 
 def depends_on_stored_type(text: str) -> bool:
@@ -146,6 +151,9 @@ def _string(text: str, stored: object, path: Path, error: NoJsonError) -> str:
     name = key_name(path)
     kind = type_name(stored)
     word = text.strip()
+    if path and _LEADING_ZERO.fullmatch(word):
+        ways = {"For the number": re.sub("^(-?)0+(?=.)", r"\1", word), "For the string": f'"{word}"'}
+        raise UsageError(_choice(f"{word} is not a JSON number, because of its leading zero", path, ways))
     if _MEANT_AS_JSON.match(word):
         lost_quotes = ""
         if word[0] in "[{" and '"' not in word:

@@ -27,7 +27,6 @@ UNKNOWN_FLAGS_SHOWN_MAX = 5
 DEPARTED_SHOWN_MAX = 5
 
 LABEL_WIDTH = 9
-NEXT_LINE = "\n" + " " * LABEL_WIDTH  # continues the text of a label
 
 NOT_EXPOSED = "no port of this node is open to other hosts without a key or token"
 HIDDEN_FROM_OFREP = "OFREP omits these keys, because they look like misplaced audiences. To serve one, rename it"
@@ -40,8 +39,10 @@ PUBLIC_REFUSALS = {
 
 
 def write_summary(document: Document, fleet: FleetReport, out: TextIO) -> None:
-    lines = _lines_by_label(document, fleet, out)
-    out.writelines(f"{styled(name.ljust(LABEL_WIDTH), Style.FAINT, out)}{text}\n" for name, text in lines.items())
+    """Each line has its label, so that `status | grep override` finds all overrides."""
+    for name, text in _lines_by_label(document, fleet, out).items():
+        label = styled(name.ljust(LABEL_WIDTH), Style.FAINT, out)
+        out.writelines(f"{label}{line}\n" for line in text.split("\n"))
 
 
 def _lines_by_label(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, str]:
@@ -49,7 +50,7 @@ def _lines_by_label(document: Document, fleet: FleetReport, out: TextIO) -> dict
     overrides, ramps = _overrides_and_ramps(document, fleet)
     exposure = [cell(sentence) for sentence in document.get("exposure") or []]
 
-    lines = {"health": health_text(fleet, out, NEXT_LINE)}
+    lines = {"health": health_text(fleet, out, "\n")}
     lines |= _labelled("fix", _all_remedies(fleet))
     lines |= _labelled("warning", _warnings(document))
     lines["value"] = value_text(state, get_terminal_size().columns - LABEL_WIDTH)
@@ -80,7 +81,7 @@ def _lines_by_label(document: Document, fleet: FleetReport, out: TextIO) -> dict
 
 
 def _labelled(name: str, lines: Sequence[str]) -> dict[str, str]:
-    return {name: NEXT_LINE.join(lines)} if lines else {}
+    return {name: "\n".join(lines)} if lines else {}
 
 
 def _state_of(document: Document) -> Document:
@@ -95,8 +96,10 @@ def health_text(fleet: FleetReport, out: TextIO, separator: str = "; ") -> str:
         return styled("healthy", Style.GOOD, out)
     why = separator.join(problem.text for problem in fleet.problems)
     if all(problem.waits for problem in fleet.problems):
-        return styled(f"not yet healthy: {why}", Style.WARNING, out)
-    return styled(f"not healthy: {why}", Style.BAD, out)
+        text, style = f"not yet healthy: {why}", Style.WARNING
+    else:
+        text, style = f"not healthy: {why}", Style.BAD
+    return "\n".join(styled(line, style, out) for line in text.split("\n"))
 
 
 def _remedies(fleet: FleetReport) -> list[str]:
@@ -182,7 +185,7 @@ def _public_port(figures: Document) -> str:
     text = f"{clients} at {cell(figures.get('address'))}"
     refusals = [f"{cell(figures[event])} {why}" for event, why in PUBLIC_REFUSALS.items() if figures.get(event)]
     if refusals:
-        text += f"{NEXT_LINE}refused since this node started: {', '.join(refusals)}"
+        text += f"\nrefused since this node started: {', '.join(refusals)}"
     return text
 
 

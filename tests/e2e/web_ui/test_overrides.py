@@ -83,3 +83,23 @@ async def test_end_uncovers_a_colleagues_kill(sandbox: Sandbox, browser: Browser
         await end("Turn on now:", "")
         await node.holds(json.dumps(flags, sort_keys=True, separators=(",", ":")))
     assert browser.console_errors() == []
+
+
+@pytest.mark.slow
+@pytest_twisted.ensureDeferred
+async def test_keeping_a_user_out_leaves_a_temporary_on_its_deadline(sandbox: Sandbox, browser: Browser) -> None:
+    node = await sandbox.node("n1").start()
+    await node.call("PUT", "/v1/value", json={"sale": False})
+    await node.call("PATCH", "/v1/value?author=ann&for=3600", json={"sale": True})
+    browser.open(f"{node.url}/?key=.sale")
+    board = Switchboard(browser)
+    await board.click("#flag-more")
+    board.unfold("#kept-out")
+    board.fill("#kept-out-name", "acme" + Keys.ENTER)
+    await board.shows("#change-override", "still turns off at its deadline")
+    await board.confirm()
+    await node.holds('{"sale":{"disabled_for":{"users":{"acme":true}},"enabled":true,"enabled_for":{"percent":100}}}')
+    [override] = (await node.call("GET", "/v1/status")).json()["temporary"]
+    assert override["path"] == ".sale.enabled"
+    assert override["back"] is False
+    assert 3500 < override["for_s"] <= 3600

@@ -95,14 +95,17 @@ class StatusTests(CommandTestCase):
         since = f"since {utc(when)} (4 days ago) by"
         assert lines[:3] == [
             f"     .checkout {since} ann@n1: INC-412\\u001b. To turn it on: onevalue set .checkout=true",
-            f"""         .flags."a.b c" {since} someone on n2. To turn it on: onevalue set '.flags."a.b c"=true'""",
-            f"         . {since} bob on n2. To turn it on: onevalue set true",
+            f"""off      .flags."a.b c" {since} someone on n2. To turn it on: onevalue set '.flags."a.b c"=true'""",
+            f"off      . {since} bob on n2. To turn it on: onevalue set true",
         ]
 
     def shown(self) -> dict[str, str]:
         status, out, err = self.run_("status")
         assert (status, err) == (0, "")
-        found = dict(line.split(maxsplit=1) for line in out.replace(summary.NEXT_LINE, "; ").splitlines())
+        found: dict[str, str] = {}
+        for line in out.splitlines():
+            name, text = line.split(maxsplit=1)
+            found[name] = f"{found[name]}; {text}" if name in found else text
         assert [name for name in found if name in LINES] == LINES
         return found
 
@@ -249,7 +252,7 @@ class StatusTests(CommandTestCase):
         assert self.terminal_lines()[-1] == f"security {summary.NOT_EXPOSED}"
         http = "HTTP on [::]:8080 is open: anyone can write"
         gossip = "gossip is plain: anyone can join"
-        assert self.terminal_lines(exposure=[http, gossip])[-2:] == [f"security {http}", f"         {gossip}"]
+        assert self.terminal_lines(exposure=[http, gossip])[-2:] == [f"security {http}", f"security {gossip}"]
 
     def test_a_terminal_names_the_keys_that_ofrep_hides(self) -> None:
         assert "hidden   .nav.enabled_fro" in self.terminal_lines(hidden_from_ofrep=[".nav.enabled_fro"])
@@ -258,20 +261,20 @@ class StatusTests(CommandTestCase):
         figures = {"address": "0.0.0.0:8017", "clients": 3, "clients_max": 20, "clients_refused": 7, "withheld": 0}
         lines = self.terminal_lines(ofrep_public=figures)
         assert "browsers 3 of 20 connections at 0.0.0.0:8017" in lines
-        assert "         refused since this node started: 7 with the port full" in lines
+        assert "browsers refused since this node started: 7 with the port full" in lines
 
     def test_a_terminal_has_a_line_for_each_problem_and_remedy(self) -> None:
         n3_is_down = N2_IS_DOWN | {"text": "n3 is down", "mend": "start n3 again"}
         assert self.terminal_lines(problems=[N2_IS_DOWN, n3_is_down])[:4] == [
             "health   not healthy: n2 is down",
-            "         n3 is down",
+            "health   n3 is down",
             "fix      start n2 again",
-            "         start n3 again",
+            "fix      start n3 again",
         ]
 
     def test_a_local_problem_hides_no_remedy_on_a_terminal(self) -> None:
         lines = self.terminal_lines(problems=[HERE_IS_FULL, N2_IS_DOWN])
-        assert lines[2:4] == ["fix      make room", "         start n2 again"]
+        assert lines[2:4] == ["fix      make room", "fix      start n2 again"]
 
     def test_a_node_that_may_be_partitioned_shows_only_its_own_remedies(self) -> None:
         fleet = FLEET | {"have": 1, "health": {"level": "bad", "troubles": [HERE_IS_FULL, N2_IS_DOWN]}}

@@ -280,6 +280,7 @@ export class Change {
   effectOnOverride() {
     const { forS, override, page, request } = this;
     if (Number.isNaN(forS)) return this.duration.remedy;
+    if (this.preview?.override_note !== undefined) return sentence(this.preview.override_note);
     if (override === undefined || ["end", "add", "paste"].includes(request.action)) return "";
     const author = override.author || override.origin;
     const ends = ({ until }) => endTime(until, page.now());
@@ -331,7 +332,7 @@ export class Change {
       const written = await writeReviewed(this.current, preview, about);
       const isStillOpen = request === this.request && this.dialog.open;
       if (isStillOpen) this.leave(preview.path);
-      this.onWritten(preview.path, { ...written, unfinished: preview.unfinished, isNew: preview.is_new });
+      this.onWritten(preview.path, { unfinished: preview.unfinished, ...written, isNew: preview.is_new });
       if (isStillOpen) request.done?.(preview.path);
     } catch (error) {
       const isCertain = error instanceof Refusal && error.status !== 504;

@@ -22,7 +22,8 @@ export function effectLines({ effects = [] }) {
 export function isSamePreview(one, other) {
   const shown = (preview) => {
     const findings = preview?.findings?.filter(({ level }) => level !== "note");
-    return JSON.stringify({ ...preview, findings, notes: undefined, if_match: undefined, if_key: undefined });
+    const conditions = { if_match: undefined, if_key: undefined, resumption: undefined };
+    return JSON.stringify({ ...preview, findings, notes: undefined, ...conditions });
   };
   return shown(one) === shown(other);
 }
@@ -41,7 +42,9 @@ export async function writeReviewed(change, reviewed, about) {
   let preview = reviewed;
   for (let attempt = 1; ; attempt += 1) {
     try {
-      return await writeConditionally(preview, about);
+      const { resumption } = preview;
+      const written = await writeConditionally({ ...preview, ...resumption?.off }, about);
+      return resumption === undefined ? written : await resume(resumption, written, about);
     } catch (error) {
       if (error.status !== 412) throw error;
     }
@@ -58,6 +61,15 @@ async function writeConditionally(preview, about) {
   const [conversion, change] = preview.steps;
   await patch(conversion, { ...conditional, for: "" }, condition);
   return patch(change, { ...about, if_key: preview.rules ?? "" });
+}
+
+/** A switch that was on temporarily has become an object that is off. Turn it on for the time that it had left. */
+async function resume({ on, if_key, until }, written, about) {
+  try {
+    return await patch(on, { ...about, if_key, for: Math.max(1, Math.floor(until - written.time)) });
+  } catch (error) {
+    return { ...written, unfinished: `the flag may be off, because turning it on again failed: ${error.message}` };
+  }
 }
 
 function patch(body, about, condition = {}) {

@@ -1,6 +1,7 @@
 """`onevalue flag`, against a node in memory."""
 
 import json
+import shlex
 import subprocess
 import sys
 
@@ -230,7 +231,10 @@ class EntryTests(FlagTestCase):
     def test_converting_a_list_does_not_make_its_override_permanent(self):
         self.hold(NAV)
         self.run_("set", '.shop.nav.enabled_for.users=["ann"]', "--for", "1h")
-        assert "End it first" in self.refused(".shop.nav --add users=acme")
+        offered = self.refused(".shop.nav --add users=acme").partition("make it permanent: onevalue ")[2]
+        assert self.run_(*shlex.split(offered))[0] == 0
+        self.flag(".shop.nav --add users=acme")
+        assert self.permanent["enabled_for"]["users"] == {"ann": True, "acme": True}
 
     def test_a_result_that_other_languages_may_not_share_has_a_note(self):
         for flag, user, has_note in (
@@ -354,7 +358,10 @@ class BooleanTests(FlagTestCase):
     def test_an_override_is_not_made_permanent(self):
         self.hold(False)
         self.flag(".shop.nav on --for 1h")
-        assert "override" in self.refused(".shop.nav 25% --yes")
+        assert "override" in self.refused(".shop.nav --owner shop --yes")
+        self.flag(".shop.nav 25% --yes")
+        assert self.nav == {"enabled": True, "enabled_for": {"percent": 25}}
+        assert self.permanent["enabled"] is False
         self.hold(NAV)
         self.run_("set", '{"shop": {"nav": false}}', "--for", "1h")
         assert "override" in self.refused(".shop.nav on")

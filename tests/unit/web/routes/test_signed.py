@@ -148,6 +148,14 @@ class SyncMessageTests(SynchronousTestCase):
 
 
 class OriginalTests(SynchronousTestCase):
+    def test_a_document_with_keys_gets_a_remedy_that_it_accepts(self) -> None:
+        node = WebNode(envelope=envelope(OLD))
+        assert b"/set/VALUE" in node.request("GET", "/notify/7/3").body
+        node.request("PUT", "/v1/value", b'{"a": 1}', {"Content-Type": "application/json"})
+        refusal = node.request("GET", "/notify/7/3").body
+        assert b"/set/VALUE" not in refusal
+        assert b"PATCH /v1/value" in refusal
+
     def test_a_key_excludes_original_peers(self) -> None:
         node = WebNode(envelope=envelope(OLD))
         for method in ("GET", "POST", "PUT"):
