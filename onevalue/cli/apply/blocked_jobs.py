@@ -6,11 +6,11 @@ neither, so a person decides.
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from onevalue.cli.apply.audiences import respelled
 from onevalue.cli.apply.kills import by_flag, is_temporary_kill, kills_among
-from onevalue.cli.apply.plan import Action, Step, result_of
+from onevalue.cli.apply.plan import Action, Policy, Step, plan, result_of
 from onevalue.cli.apply.report import ReviewedReport
 from onevalue.cli.writes.reviews import accepted
 from onevalue.document.paths import Path, with_keys
@@ -49,6 +49,21 @@ def kills_to_write(report: ReviewedReport, versions: Sequence[Value], *, yes: bo
     return result
 
 
+def other_kills(report: ReviewedReport, handled: Sequence[Step]) -> list[Step]:
+    """Return the kills that the file asks for, including conflicts and skipped keys, apart from the `handled` steps."""
+    live = report.live
+    paths = {step.path for step in handled}
+    wanted = {step.path for step in report.steps if step.action is not Action.KEEP} | report.skips.paths
+    steps = [step for step in report.steps if step.path in wanted and step.path not in paths]
+    changes = [step for step in steps if not is_same(step.live, step.file)]
+    return [step for step in steps if is_temporary_kill(live, step)] + kills_among(live.value_for({}), changes)
+
+
+def committed_kills(file: Value, base: Value, policy: Policy) -> list[Step]:
+    """Return the kills of a commit, as far as they can be known without the cluster."""
+    return kills_among(base, [step for step in plan(base, file, base, policy) if step.writes])
+
+
 def _deliberate_kills(report: ReviewedReport, live: Value, *, yes: bool) -> list[Step]:
     objections = _objections(report.review, yes=yes)
     steps = [step for step in report.steps if step.writes]
@@ -74,9 +89,15 @@ def _concerns(finding: Finding, flag: Path) -> bool:
 def _commit_of(path: Path, versions: Sequence[Value]) -> int:
     """Return the index of the version that last changed a key, or 0 if none has."""
     for index in range(len(versions) - 1):
-        if not is_same(value_at(versions[index], path), value_at(versions[index + 1], path)):
+        if not is_same(_value_for(versions[index], path), _value_for(versions[index + 1], path)):
             return index
     return 0
+
+
+def _value_for(version: Value, path: Path) -> Any:
+    """A file's plain switch stands for the field `enabled` of the cluster's flag."""
+    parent = value_at(version, path[:-1])
+    return parent if isinstance(parent, bool) else value_at(version, path)
 
 
 def _with_version(document: Value, paths: Sequence[Path], version: Value) -> Value:

@@ -1,16 +1,17 @@
 """Find the kills of a plan: the steps that only turn off, lower or exclude. Protect the cluster's kills too."""
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from onevalue.cli.apply.cluster import Live
-from onevalue.cli.apply.plan import Action, Step, result_of, writing
+from onevalue.cli.apply.plan import Action, Step, replaces_group, result_of, writing
 from onevalue.document.paths import ABSENT, Path, with_key, with_keys
 from onevalue.document.values import Value, is_same
 from onevalue.flags.controls import flag_around
 from onevalue.flags.export.partial_documents import around_changes, flag_alone
 from onevalue.flags.kills import gives_feature, only_takes_away, revived_flags
-from onevalue.flags.shapes import segment_around
+from onevalue.flags.review.change_review import Review
+from onevalue.flags.shapes import is_audience_flag, segment_around
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within, value_at
 
@@ -46,10 +47,80 @@ def _with_file(live: Value, steps: Iterable[Step]) -> Value:
     return with_keys(live, [(step.path, step.file) for step in steps])
 
 
-def with_permanent_kills(live: Live, steps: Sequence[Step]) -> list[Step]:
-    """Resolve the conflicts in which the file and an override agree on a kill, which would otherwise expire."""
-    conflicts = [step for step in steps if step.action is Action.CONFLICT]
-    return writing(steps, {step.path for step in conflicts if is_temporary_kill(live, step)})
+def with_winning_kills(live: Live, steps: Sequence[Step]) -> list[Step]:
+    """Resolve the conflicts in which the file only turns off, lowers or excludes."""
+    resolved = []
+    for step in steps:
+        if step.action is Action.CONFLICT:
+            resolved.append(_resolved(live, step))
+        else:
+            resolved.append(step)
+    return resolved
+
+
+def _resolved(live: Live, conflict: Step) -> Step:
+    if overlaps(live.rolling_out, [conflict.path]):
+        return conflict
+    step = conflict
+    if step.file is False and is_audience_flag(step.live):
+        # An audience that was added by hand stays, unless it will expire.
+        if not is_within(step.path, live.overrides):
+            step = _at_switch(step)
+        if step.live is False and not overlaps(live.overrides, [step.path]):
+            return replace(conflict, action=Action.KEEP)
+    elif replaces_group(step.path, step.live, step.file):
+        return conflict
+    if is_temporary_kill(live, step) or _is_lasting_kill(live, step):
+        [step] = writing([step], [step.path])
+        return step
+    return conflict
+
+
+def _at_switch(step: Step) -> Step:
+    """Turn a step that replaces a flag with `false` into one that sets its field `enabled`."""
+    base = step.base
+    if isinstance(base, dict):
+        base = base.get("enabled", ABSENT)
+    return Step(step.action, (*step.path, "enabled"), step.live.get("enabled", ABSENT), False, base)
+
+
+def _is_lasting_kill(live: Live, step: Step) -> bool:
+    """Return whether a step changes a value to take a flag away, and gives nobody anything as overrides expire.
+
+    If a trial of 80% lies on top of 10%, then 30% lowers the flag now, but raises it afterwards.
+    """
+    if is_same(step.live, step.file):
+        return False
+    if any(is_within(step.path, [path]) and path != step.path for path in live.overrides):
+        return False  # that override's expiry might take the kill with it
+    [flag] = by_flag(live.reading.value, [step])
+    is_switch = step.path == (*flag, "enabled") and step.file is False  # it counts even at 0%
+    takes_away = False
+    for document in _now_and_later(live, flag):
+        old = flag_alone(document, flag)
+        old, new = around_changes(old, _with_file(old, [step]))
+        if only_takes_away(old, new):
+            takes_away = True
+        elif Review(old, new).may_give:
+            return False
+    return takes_away or is_switch
+
+
+def _now_and_later(live: Live, flag: Path) -> Iterator[Value]:
+    """Yield the live document, and the document after each expiry that may concern a flag or a segment."""
+    document = live.reading.value
+    yield document
+    for expiry in live.expiries:
+        if overlaps([expiry.path], [flag]) or segment_around(expiry.path) or segment_around(flag):
+            document = with_key(document, expiry.path, expiry.back)
+            yield document
+
+
+def is_kill_of_overridden_key(live: Live, step: Step) -> bool:
+    """Return whether a step is a kill that ends an override, whichever value that override has."""
+    if not overlaps(live.overrides, [step.path]):
+        return False
+    return is_temporary_kill(live, step) or _is_lasting_kill(live, step)
 
 
 def is_temporary_kill(live: Live, step: Step) -> bool:
