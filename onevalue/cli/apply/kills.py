@@ -49,13 +49,31 @@ def _with_file(live: Value, steps: Iterable[Step]) -> Value:
 
 def with_winning_kills(live: Live, steps: Sequence[Step]) -> list[Step]:
     """Resolve the conflicts in which the file only turns off, lowers or excludes."""
+    replaced = _replaced_by_launches(live.reading.value, steps)
     resolved = []
     for step in steps:
-        if step.action is Action.CONFLICT:
+        if step.action is Action.CONFLICT and step.path not in replaced:
             resolved.append(_resolved(live, step))
         else:
             resolved.append(step)
     return resolved
+
+
+def _replaced_by_launches(live: Value, steps: Sequence[Step]) -> set[Path]:
+    """Return the conflicts that remove a part of a flag, whose users another step may include again.
+
+    Someone lowers a rule by hand, and the file replaces that rule with 100%. Its removal is then not a kill.
+    """
+    replaced = set()
+    changes = [step for step in steps if step.writes or step.action is Action.CONFLICT]
+    for flag, flag_steps in by_flag(live, changes).items():
+        removals = [step.path for step in flag_steps if step.action is Action.CONFLICT and step.file is ABSENT]
+        if not removals:
+            continue
+        old = flag_alone(live, flag)
+        if Review(*around_changes(old, _with_file(old, flag_steps))).may_give:
+            replaced.update(removals)
+    return replaced
 
 
 def _resolved(live: Live, conflict: Step) -> Step:
