@@ -133,10 +133,10 @@ class SchemaError(WriteRefusedError):
 
 
 class BlindWriteError(WriteRefusedError):
-    """A whole document without a condition would remove keys, or turn a flag on. `reason` says which."""
+    """A write without a condition would remove keys that it does not name, or turn a flag on. `reason` says which."""
 
     def __init__(self, reason: str) -> None:
-        super().__init__(f"{reason}. To replace it on purpose, send `If-Match: *`, or run `onevalue set VALUE --yes`")
+        super().__init__(f"{reason}. To replace it on purpose, send `If-Match: *`, or add --yes to `onevalue set`")
         self.reason = reason
 
 

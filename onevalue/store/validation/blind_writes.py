@@ -5,18 +5,20 @@ A write is blind if it has no condition on what it replaces. flags/blind_writes.
 
 from onevalue.common.errors import BlindWriteError, SchemaError
 from onevalue.document.values import Value
-from onevalue.flags.blind_writes import launch_by_twin, replacement_refusal, unnamed_launch
+from onevalue.flags.blind_writes import group_refusal, launch_by_twin, replacement_refusal, unnamed_launch
 from onevalue.store.state import State
 from onevalue.store.validation.flag_guards import served_values
 from onevalue.store.writing.options import ClientWrite
 
 
 def check_blind_write(write: ClientWrite, base: State, draft: State) -> None:
-    """Raise BlindWriteError for a whole document, or SchemaError for a patch, which `force` can override."""
+    """Raise BlindWriteError for what a write replaces, or SchemaError for a launch, which `force` can override."""
     if not write.options.is_blind or write.intent.ends:  # to end an override, its author has to name it
         return
     if write.is_whole_value:
         check_replacement(base.value, draft.value)
+    elif refusal := group_refusal(base.value, draft.value):
+        raise BlindWriteError(refusal)
     elif not write.options.force and (refusal := unnamed_launch(base.value, draft.value, write.intent.named)):
         raise SchemaError(refusal, may_force=False)
 

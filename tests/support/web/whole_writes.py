@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from urllib.parse import urlsplit
 
 BLIND = {"If-Match": ""}
+ON_PURPOSE = {"If-Match": "*"}
 
 
 def on_purpose(method: str, url: str, headers: Mapping[str, str] | None = None) -> dict[str, str]:

@@ -63,7 +63,7 @@ class ReviewTests(CommandTestCase):
             assert status == ("set" in edit.fails), edit
             if status:
                 err = self.run_(*command)[2]
-            if "mass_removal" in edit.codes:
+            if "mass_removal" in edit.codes or (edit.key, edit.value) == ("checkout", "off"):
                 assert self.node.value == DOCUMENT
                 err += self.run_(*command, "--yes")[2]
             assert self.node.value == edit.result
@@ -71,6 +71,7 @@ class ReviewTests(CommandTestCase):
                 assert err.count(remark) == 1, edit
 
     def test_only_a_typed_command_asks_before_a_switch_becomes_a_string(self):
+        self.node.write("PATCH", {"shop": {"checkout": True}})
         assert self.at_terminal("set", '.shop.checkout="off"', types="n\n")[0] == 1
         self.is_in_script = True
         assert self.at_terminal("set", '.shop.checkout="off"', types="n\n")[0] == 0

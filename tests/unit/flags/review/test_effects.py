@@ -13,6 +13,7 @@ from onevalue.flags.review.expiries import Expiry, by_deadline, expired, expirie
 from onevalue.flags.review.segment_references import DEADLINES_CHECKED_MAX, may_move_references, reference_warnings
 from tests.support.features.page_node import ON_OFF, PageNode
 from tests.support.golden import check_wording
+from tests.support.web.whole_writes import ON_PURPOSE
 
 NAV = {"enabled": True, "enabled_for": {"percent": 100}, "disabled_for": {"segments": {"blocked": True}}}
 SHOP = {"shop": {"nav": NAV}, "segments": {"blocked": {"users": {"initech": True}}}}
@@ -144,14 +145,14 @@ class PropertyTests(SynchronousTestCase):
         patch = random_patch(random)
         planned = patched(node.value, patch)
         duration = random.choice([{}, {"for": 100}, {"for": 1000}])
-        node.write("PATCH", patch, force="true", **duration)
+        node.write("PATCH", patch, headers=ON_PURPOSE, force="true", **duration)
         return planned
 
     def undo(self, node, _random):
         planned = node.get("/v1/undo").json.get("value")
         if not isinstance(planned, dict):
             return node.value
-        node.write("POST", {}, "/v1/undo")
+        node.write("POST", {}, "/v1/undo", headers=ON_PURPOSE)
         return planned
 
     def expire(self, node, _random):

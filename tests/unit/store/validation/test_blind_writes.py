@@ -118,6 +118,14 @@ class WholeRules:
             self.replace(value)
             assert self.value == value
 
+    def test_it_may_not_raise_a_flag_from_zero_that_still_lists_users(self):
+        self.hold(changed((".shop.nav.enabled_for.percent", 0)))
+        assert "would turn on .shop.nav" in self.refusal(self.replace, VALUE)
+
+    def test_its_refusal_suggests_no_command_that_reverts_other_writes(self):
+        message = self.refusal(self.replace, changed((".shop.checkout", True), (".pay.rps", 3)))
+        assert "onevalue set .KEY=VALUE" in message
+
     def test_the_refusal_of_a_runbooks_kill_gives_the_command_for_it(self):
         self.run_suggestion(self.refusal(self.replace, {"shop": {"coupons": False}}))
         assert self.value == changed((".shop.coupons", False))
@@ -152,6 +160,9 @@ class PatchRules:
     def test_a_twin_may_be_off_and_its_removal_may_not_uncover_a_flag_that_is_on(self):
         self.change({"shop.coupons": False})
         assert "is off" in self.refusal(self.change, {"shop.coupons": None})
+
+    def test_a_plain_value_does_not_replace_a_group(self):
+        assert "would remove .pay.rps, .pay.segments" in self.refusal(self.change, {"pay": False})
 
     def test_a_repeated_off_passes(self):
         self.change({"shop": {"checkout": False, "sale": False}})
@@ -235,6 +246,28 @@ class CommandTests(WholeRules, PatchRules, BlindTestCase):
             self.command("set", ".rates={}", "--yes")
             assert self.value["rates"] == {}
 
+    def test_yes_replaces_a_group_by_a_plain_value(self):
+        self.command("set", ".pay=false", "--yes")
+        assert self.value == changed((".pay", False))
+
+    def test_a_stale_copy_of_a_group_needs_yes_to_turn_a_flag_on(self):
+        stale = f".shop={json.dumps(VALUE['shop'])}"
+        self.change({"shop": {"coupons": False}})
+        for command in ("set", "rollout"):
+            assert "would turn on .shop.coupons" in self.refusal(self.command, command, stale)
+        self.command("set", stale, "--yes")
+        assert self.value == VALUE
+
+    def test_a_switch_that_is_off_needs_yes_to_become_a_number(self):
+        assert "their default, which may be on" in self.refusal(self.command, "set", ".shop.checkout=0")
+        self.command("set", ".shop.checkout=0", "--yes")
+
+    def test_the_undo_of_a_group_turns_none_of_its_flags_on(self):
+        for group in (".shop", "."):
+            self.change({"shop": {"coupons": False}})
+            self.run_suggestion(self.refusal(self.command, "undo", group, "--yes"))
+            assert self.value == VALUE
+
     def test_a_script_may_empty_an_audience(self):
         self.hold({"nav": {"enabled": True, "enabled_for": {"users": {f"u{n}": True for n in range(20)}}}})
         self.command("set", ".nav.enabled_for.users={}")
@@ -308,6 +341,10 @@ class WebUiTests(BlindTestCase):
     def test_an_edit_replaces_a_flag(self):
         self.confirm("set", ".shop.nav", "false")
         assert self.value == changed((".shop.nav", False))
+
+    def test_an_edit_replaces_a_group(self):
+        self.confirm("set", ".pay", "5")
+        assert self.value == changed((".pay", 5))
 
     def test_an_edit_gives_a_killed_flag_new_rules(self):
         self.confirm("set", ".shop.sale.targeting", json.dumps(PRO))

@@ -121,8 +121,7 @@ class RouteTests(SynchronousTestCase):
     def test_every_write_operation_lists_all_write_errors(self) -> None:
         for method, path in [("PUT", "/v1/value"), ("PATCH", "/v1/value"), ("GET", "/set/{newVal}")]:
             declared = operation(method, path)["responses"]
-            missing = [status for status in [*_STATUS.values(), 403] if str(status) not in declared]
-            assert missing == ([428] if method == "PATCH" else []), path  # a patch names all that it removes
+            assert [status for status in [*_STATUS.values(), 403] if str(status) not in declared] == [], path
         assert "412" in operation("PUT", "/v1/value")["responses"]
 
 

@@ -7,6 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.page.key_routes import DIFFERENCES_SHOWN_MAX
 from tests.support.features.page_node import ON_OFF, RULES, PageNode
+from tests.support.web.whole_writes import ON_PURPOSE
 
 
 class PreviewTests(SynchronousTestCase):
@@ -169,7 +170,7 @@ class OverrideTests(SynchronousTestCase):
         """Yield a node for each case. Each has an unrelated override too."""
         for path, patch in self.CASES:
             node = PageNode(self.VALUE)
-            node.override({"shop": patch, "other": 2})
+            node.write("PATCH", {"shop": patch, "other": 2}, headers=ON_PURPOSE, **{"for": 60})
             yield path, node
 
     def test_ending_restores_the_permanent_value(self):

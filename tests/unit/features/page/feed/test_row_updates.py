@@ -10,6 +10,7 @@ from onevalue.features.page.feed import row_updates
 from onevalue.features.page.feed.row_updates import BATCH_LENGTH_MAX
 from onevalue.features.page.rows import key_rows as rows
 from tests.support.features.page_node import ON_OFF, PageNode
+from tests.support.web.whole_writes import ON_PURPOSE
 
 NAMES = ("a", "b", "a.b", "segments", "enabled", "enabled_for")
 VALUES = (
@@ -71,7 +72,7 @@ class RowUpdateTests(SynchronousTestCase):
                 patch = rng.choice(VALUES)
                 for _ in range(rng.randint(1, 3)):
                     patch = {rng.choice(NAMES): patch}
-                node.write("PATCH", patch, force="true", **rng.choice([{}, {}, {"for": 3}]))
+                node.write("PATCH", patch, headers=ON_PURPOSE, force="true", **rng.choice([{}, {}, {"for": 3}]))
                 if rng.random() < 0.3:
                     page.load_batch()
                 else:
