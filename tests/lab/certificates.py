@@ -6,7 +6,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, Self
 
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509 import (
@@ -77,6 +77,14 @@ class Authority:
         pair.certificate.write_bytes(signed.public_bytes(Encoding.PEM) + self.chain)
         pair.key.write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
         return pair
+
+
+def old_root(key_size: int = 2048) -> bytes:
+    """Return a root such as CA bundles still have: with an RSA key, and the serial number 0."""
+    key = rsa.generate_private_key(65537, key_size)
+    subject, now = Name([NameAttribute(NameOID.COMMON_NAME, "old root")]), datetime.now(UTC)
+    builder = CertificateBuilder(subject, subject, key.public_key(), 0, now, now + timedelta(days=1))
+    return builder.sign(key, SHA256()).public_bytes(Encoding.PEM)
 
 
 def _sign(

@@ -4,6 +4,7 @@ Nothing here judges a certificate, because a node starts with many that `init` r
 that the caller prefixes with the file's path.
 """
 
+import warnings
 from pathlib import Path
 
 from cryptography import x509
@@ -20,6 +21,9 @@ UNUSABLE_KEY = (
     "has a kind of key that a node cannot use, such as RSA-PSS."
     " Reissue the certificate for a key from `openssl genpkey -algorithm RSA -out new.key`"
 )
+
+# Several public roots have the serial number 0, and an operator can do nothing about that.
+warnings.filterwarnings("ignore", "Parsed a serial number which wasn't positive", module=r"onevalue\.")
 
 
 def read_pem(path: Path) -> str:

@@ -15,10 +15,8 @@ from OpenSSL import SSL
 
 from onevalue.client.blocking.trust import new_context
 from onevalue.common.security.certificate_chains import Chain, certification_path, up_to_root
+from onevalue.node.tls.handshakes import why_handshake_fails
 from onevalue.node.tls.served_certificates import KeyPair
-
-ROUND_TRIPS_MAX = 4  # of a handshake
-RECORD_SIZE_MAX = 1 << 16
 
 
 def why_clients_may_reject(old: KeyPair, new: KeyPair, authorities: Chain) -> str | None:
@@ -27,7 +25,8 @@ def why_clients_may_reject(old: KeyPair, new: KeyPair, authorities: Chain) -> st
     Args:
         authorities: those of `--ca-file`, unless that is only the node's own chain.
     """
-    stores = [store for store in _trust_stores(old.chain, authorities) if _rejection(old.spare_context, store) is None]
+    candidates = _trust_stores(old.chain, authorities)
+    stores = [store for store in candidates if why_handshake_fails(old.spare_context, store) is None]
     if not stores:
         old_path = certification_path(old.chain)
         if len(old_path) <= 1:
@@ -36,14 +35,14 @@ def why_clients_may_reject(old: KeyPair, new: KeyPair, authorities: Chain) -> st
             return "its CA or its chain may be new to clients"
         stores = [_trusting(old_path[-1:])]
     for store in stores:
-        if (rejection := _rejection(new.spare_context, store)) is not None:
+        if (rejection := why_handshake_fails(new.spare_context, store)) is not None:
             return f"clients that accept the old one would reject it: {rejection}"
     return None
 
 
 def why_rejected(server: SSL.Context, authorities: Chain | None) -> str | None:
     """Return None if a client that trusts these CAs, or else the platform's, accepts the server's chain."""
-    return _rejection(server, _trusting(authorities))
+    return why_handshake_fails(server, _trusting(authorities))
 
 
 def path_that_clients_check(path: Chain, authorities: Chain) -> Chain:
@@ -89,28 +88,3 @@ def _trusting(authorities: Chain | None) -> ssl.SSLContext:
     context = new_context(pem)
     context.check_hostname = False
     return context
-
-
-def _rejection(context: SSL.Context, store: ssl.SSLContext) -> str | None:
-    """Return why a client with this trust store cannot connect to a server with this context."""
-    to_client = ssl.MemoryBIO()
-    to_server = ssl.MemoryBIO()
-    client = store.wrap_bio(to_client, to_server)
-    server = SSL.Connection(context, None)
-    server.set_accept_state()
-    try:
-        for _ in range(ROUND_TRIPS_MAX):
-            with suppress(ssl.SSLWantReadError):
-                client.do_handshake()
-                return None
-            server.bio_write(to_server.read())
-            with suppress(SSL.WantReadError):
-                server.do_handshake()
-            with suppress(SSL.WantReadError):
-                while True:
-                    to_client.write(server.bio_read(RECORD_SIZE_MAX))
-    except ssl.SSLCertVerificationError as error:
-        return error.verify_message
-    except (ssl.SSLError, SSL.Error) as error:
-        return f"the handshake fails: {error}"
-    return "the handshake does not end"

@@ -27,7 +27,7 @@ from onevalue.common.security.self_signed import new_certificate
 from onevalue.node.options.http_endpoint import endpoint_of
 from onevalue.node.tls.certificate_reloader import SLOW_CLOCK_MAX_S, CertificateReloader
 from onevalue.replication.trust.certificates import Authorities, CaFile
-from tests.lab.certificates import Authority, Pair
+from tests.lab.certificates import Authority, Pair, old_root
 from tests.lab.secured_processes import new_key
 from tests.support.node.setup import parse
 from tests.support.node.whole_node import WholeNodeTestCase, build_node
@@ -302,6 +302,18 @@ class CertificateMonitorTests(TestCase):
         self.install(self.authority.pair("new", HOST, days=-1))
         self.monitor.reload()
         self.assert_warns("expired")
+
+    async def test_an_appended_bundle_with_which_no_handshake_succeeds_leaves_the_old_pair(self) -> None:
+        await self.start()
+        working = self.files.certificate.read_bytes()
+        many = b"".join(self.authority.cross_signed_by(self.namesake) for _ in range(300))
+        for bundle, words in ((old_root(key_size=1024), "key too small"), (many, "excessive message size")):
+            self.files.certificate.write_bytes(working + bundle)
+            await self.monitor.poll()
+            self.assert_warns(words)
+            self.monitor.reload()
+            self.assert_warns("Keep only the node's certificate")
+            await self.connect(self.authority.file)
 
     async def test_an_unusable_key_leaves_the_old_pair(self) -> None:
         await self.start()

@@ -1,5 +1,7 @@
 """A node reads the same certificate files as `init`, at its start and at a reload."""
 
+import subprocess
+import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from textwrap import indent
@@ -12,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.node.options.http_endpoint import read_http, tls_files_of
 from onevalue.node.tls.client_acceptance import why_rejected
 from onevalue.node.tls.identity import Identity
-from tests.lab.certificates import Authority
+from tests.lab.certificates import Authority, old_root
 
 HOST = "127.0.0.1"
 
@@ -73,6 +75,18 @@ class TlsFilesTests(SynchronousTestCase):
     def test_an_intermediate_that_the_library_skips_is_not_left_out_silently(self):
         self.pair.certificate.write_text(self.leaf + self.intermediate.replace("CERTIFICATE", "TRUSTED CERTIFICATE"))
         assert "openssl storeutl" in self.refusal()
+
+    def test_it_does_not_start_with_a_chain_that_fails_every_handshake(self):
+        self.pair.certificate.write_bytes(self.chain.encode() + old_root(key_size=1024))
+        assert "no client could connect" in self.refusal()
+
+    @pytest.mark.slow
+    def test_a_root_with_the_serial_number_zero_gets_no_warning(self):
+        """It needs a process of its own, because test runners replace the filters of warnings."""
+        self.pair.certificate.write_bytes(self.chain.encode() + old_root())
+        program = "import sys, onevalue.node.options.http_endpoint as module; module.read_http(sys.argv[1])"
+        command = [sys.executable, "-c", program, self.pair.endpoint(HOST, 0)]
+        assert subprocess.run(command, capture_output=True, check=True, text=True).stderr == ""
 
     def test_it_starts_with_a_certificate_that_init_refuses(self):
         self.issuer.pair("node", days=-1)
