@@ -14,9 +14,11 @@ from tests.lab.processes import Process
 from tests.lab.sandbox import SEEN_WITHIN_S, START_WITHIN_S, Node, free_address
 from tests.support.project.manifests import (
     DAEMON_SET,
+    GUIDE,
     STATEFUL_SET,
     command_of,
     container_of,
+    documented_overlay,
     environment_of,
     object_in,
 )
@@ -130,6 +132,37 @@ async def test_daemon_set_pods_find_each_other_and_keep_the_value(sandbox):
     publish()
     await at_once(*(pod.start() for pod in pods))
     await at_once(*(pod.sees(all_members) for pod in pods), *(pod.holds(7) for pod in pods))
+
+
+GUIDES_OPTIONS = {
+    "StatefulSet": {"ONEVALUE_FLAGD_ANONYMOUS": "yes", "ONEVALUE_OFREP": "yes", "ONEVALUE_CLUSTER_SIZE": "5"},
+    "DaemonSet": {
+        "ONEVALUE_VALUE_DIR": "/var/lib/onevalue/values",
+        "ONEVALUE_OFREP_PUBLIC": "0.0.0.0:8017",
+        "ONEVALUE_OFREP": "yes",
+    },
+}
+
+
+@pytest.mark.parametrize(("manifest", "kind"), [(STATEFUL_SET, "StatefulSet"), (DAEMON_SET, "DaemonSet")])
+@pytest.mark.parametrize("has_options", [False, pytest.param(True, marks=pytest.mark.extended)])
+@pytest_twisted.ensureDeferred
+async def test_a_pod_starts_with_the_guides_patch(sandbox, network, manifest, kind, has_options):
+    await create_secret(sandbox)
+    container = container_of(object_in(manifest, kind))
+    _, patch = documented_overlay()
+    container["env"] += container_of(patch)["env"]
+    if has_options:
+        for name, value in GUIDES_OPTIONS[kind].items():
+            assert name in GUIDE
+            container["env"].append({"name": name, "value": value})
+    pod = Pod("onevalue-0", "", sandbox.directory)
+    sandbox.nodes.append(pod)
+    pod.machine = network.host()
+    pod.schedule(container, pod.machine.address, NameServer(sandbox.directory).prefix)
+    pod.spawn()
+    await pod.fails_to_resolve()
+    assert (await pod.call("GET", "/healthz")).status == 200
 
 
 class Member(Pod):

@@ -10,6 +10,7 @@ import yaml
 
 DEPLOY = Path(__file__).parents[3] / "deploy"
 DOCKERFILE = (DEPLOY / "Dockerfile").read_text("utf-8")
+GUIDE = (DEPLOY.parent / "docs/operations/kubernetes.md").read_text("utf-8")
 DAEMON_SET, STATEFUL_SET = DEPLOY / "kubernetes.yaml", DEPLOY / "kubernetes-statefulset.yaml"
 
 
@@ -22,6 +23,13 @@ def object_in(manifest, kind, name="onevalue"):
     objects = _objects_in(manifest.read_text("utf-8"))
     [found] = [each for each in objects if (each["kind"], each["metadata"]["name"]) == (kind, name)]
     return deepcopy(found)
+
+
+def documented_overlay():
+    """Return the guide's kustomization.yaml, and the patch in it."""
+    [text] = re.findall(r"```yaml\n(resources:.*?)```", GUIDE, re.DOTALL)
+    overlay = yaml.safe_load(text)
+    return overlay, yaml.safe_load(overlay["patches"][0]["patch"])
 
 
 def container_of(workload):
