@@ -243,9 +243,10 @@ groups:
           description: "It is in its initial sync, or is shutting down. /readyz says why."
           remedy: >-
             The node rejects writes, and `/readyz` says why. The initial sync ends after `--join-timeout` (5 s), or up
-            to 60 s later on an empty node. So a lasting alert means a crash loop or a hung shutdown. A node that has
-            never joined also stays unready if a node in `--join` has another key or label: correct the key or label,
-            and restart.
+            to 60 s later on an empty node. So a lasting alert means a crash loop or a hung shutdown. But a pod of the
+            StatefulSet that reaches no other pod waits for five minutes: check the other pods, DNS and the network
+            policy. A node that has never joined also stays unready if a node in `--join` has another key or label:
+            correct the key or label, and restart.
 
       - alert: OneValueAllDown
         # If service discovery drops all targets, `up` is absent instead of 0.
@@ -407,7 +408,8 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} is nearly out of connections"
-          description: "Raise the open file limit, or spread clients over more nodes. Check for leaked Redis or agent RPC connections."
+          description: "Add nodes, and spread the clients over them. Check for leaked Redis or agent RPC connections."
           remedy: >-
-            90% of the HTTP, watcher, Redis, flagd or public OFREP connections are in use. Raise `LimitNOFILE=`, or
-            spread the clients. The agent RPC always allows 32 clients; look for forgotten `serf monitor` commands.
+            90% of the HTTP, watcher, Redis, flagd or public OFREP connections are in use. Add nodes, and spread the
+            clients over them. A `LimitNOFILE=` above that of our systemd unit admits no more clients. The agent RPC
+            always allows 32 clients; look for forgotten `serf monitor` commands.
