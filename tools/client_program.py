@@ -25,7 +25,7 @@ def import_everything(may_be_missing: tuple[str, ...]) -> None:
 
 
 def use_blocking_client() -> None:
-    tag = onevalue.set(FLAGS).tag
+    tag = onevalue.set(FLAGS, if_match="*").tag
     assert onevalue.get().value == FLAGS
 
     flags = onevalue.watch()
@@ -62,7 +62,7 @@ async def use_asyncio_client() -> None:
 
 async def use_twisted_client(reactor: object) -> None:
     client = import_module("onevalue.client").Client(reactor, [os.environ["ONEVALUE_URL"]])
-    await client.set(FLAGS)
+    await client.set(FLAGS, if_match="*")
     watched = client.watch()
     await watched.ready()
     assert watched.enabled("checkout")
@@ -70,7 +70,7 @@ async def use_twisted_client(reactor: object) -> None:
 
 
 def use_provider() -> None:
-    onevalue.set(FLAGS)
+    onevalue.set(FLAGS, if_match="*")
     api = import_module("openfeature.api")
     api.set_provider_and_wait(import_module("onevalue.openfeature").Provider())
     assert api.get_client().get_boolean_value("checkout", default_value=False)
