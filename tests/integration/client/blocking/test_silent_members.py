@@ -147,7 +147,7 @@ class FallbackLogTests(BlockingClientTestCase):
         wait_until(lambda: watched.value == "second")
         outage, recovery = self.take_log()
         assert "continuing with the default" in outage
-        assert recovery == f"reconnected to {member.url}"
+        assert recovery == f"connected to {member.url}"
 
     def test_a_refused_token_is_logged_once_with_each_url(self):
         refusing = self.member(raw_response(401, {"detail": "unknown token"}))
