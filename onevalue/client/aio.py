@@ -9,11 +9,11 @@ A cancelled write may still be applied.
 
 import asyncio
 import concurrent.futures.thread  # noqa: F401  # its fork hook takes a lock that `to_thread` needs
-import os
 from collections.abc import Callable, Coroutine
 from functools import wraps
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
+from onevalue.client.blocking.cache_location import CacheDir
 from onevalue.client.blocking.fork_safety import wait_for_slow_calls_first
 from onevalue.client.blocking.nodes import Nodes, here
 from onevalue.client.blocking.watched_value import Watched
@@ -44,14 +44,14 @@ async def watch(
     default: Any = None,
     *,
     name: str | None = None,
-    cache_dir: str | os.PathLike[str] | None = None,
+    cache_dir: CacheDir = None,
     select: str | None = None,
 ) -> Watched:
     """Like `Nodes.watch`, but wait for the first state without blocking the event loop.
 
     Raises:
-        UnreachableError: no node has responded, and there is neither a cache file nor a default. A service passes
-            `default={}`, so that it can start during an outage.
+        UnreachableError: no node has responded, and there is neither a file in `cache_dir` nor a default. A service
+            passes `default={}`, so that it can start during an outage.
     """
     watched = here().watch(default, name=name, cache_dir=cache_dir, select=select)
     try:

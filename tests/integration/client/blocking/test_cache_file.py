@@ -9,7 +9,7 @@ from pathlib import Path
 from unittest import mock
 
 import onevalue
-from onevalue.client.blocking import updater, watched_value
+from onevalue.client.blocking import cache_saver, updater
 from onevalue.client.blocking.cache_file import ABANDONED_AFTER_S, CURRENT_FOR_S, CacheFile
 from onevalue.client.responses import reading_of
 from onevalue.client.streams.held_state import Held
@@ -40,7 +40,7 @@ class CacheTests(BlockingClientTestCase):
 
     def watch(self, url):
         watched = super().watch(url, cache_dir=self.directory)
-        self.addCleanup(watched._flush)  # before the directory is removed
+        self.addCleanup(cache_saver._flush_all)  # before the directory is removed
         return watched
 
     def test_the_first_state_is_saved_privately_before_the_first_read_returns(self):
@@ -142,7 +142,7 @@ class CacheTests(BlockingClientTestCase):
         assert self.take_log() == []
 
     def test_an_exiting_process_saves_its_last_state(self):
-        self.patch(updater, "FLUSH_TIME_MAX_S", PATIENCE_S)
+        self.patch(cache_saver, "FLUSH_TIME_MAX_S", PATIENCE_S)
         member = self.member(stream_of(4, "first"))
         watched = self.watch(member.url)
         assert watched.value == "first"
@@ -150,7 +150,7 @@ class CacheTests(BlockingClientTestCase):
         wait_until(lambda: watched.value == "last")
         member.send(event(6, "last"))  # once this is read, the save of generation 5 is queued
         wait_until(lambda: watched.reading.generation == 6)
-        watched_value._flush_cache_files()
+        cache_saver._flush_all()
         assert self.file(member.url).load().held.reading.value == "last"
 
     def test_a_file_that_no_process_keeps_current_is_replaced(self):

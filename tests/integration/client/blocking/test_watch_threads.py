@@ -59,6 +59,7 @@ class LifetimeTests(ThreadTestCase):
     def test_an_observer_does_not_restart_a_stopped_watch(self):
         watched = self.watch(self.member(stream_of(1, 1)).url)
         watched.stop()
+        wait_until(lambda: not self.has_threads())
         watched.observe(print)
         assert not self.has_threads()
         assert watched not in watched_value._OBSERVED

@@ -1,0 +1,42 @@
+"""The flags of a cache file, which only turn flags off while a program has no document."""
+
+from collections.abc import Callable
+from typing import Any
+
+from onevalue.client.flags.lookup import UnusableFlagError
+from onevalue.client.flags.reader import FlagReader
+from onevalue.common.caching import cached_property
+from onevalue.document.paths import Path, find
+from onevalue.document.values import Value
+
+
+class LastKnownFlags(FlagReader):
+    """Evaluate a flag with the default True: only False means something.
+
+    Args:
+        load: returns the saved document, or None. A program that reaches a node never calls it.
+    """
+
+    def __init__(self, load: Callable[[], Value]) -> None:
+        super().__init__()
+        self._load = load
+
+    @cached_property
+    def value(self) -> Any:
+        return self._load()
+
+    def _document(self) -> Value:
+        document: Value = self.value
+        return document
+
+    def _warn_of_default(self, name: str, error: UnusableFlagError) -> None:
+        """The watch has warned already."""
+
+    def turning_off(self, default: Any, path: Path = ()) -> Any:
+        """Return a program's default document, with False for each True that was last known to be off."""
+        if isinstance(default, dict):
+            changed = {name: self.turning_off(item, (*path, name)) for name, item in default.items()}
+            return default if changed == default else changed
+        if default is not True or not path:
+            return default
+        return find(self.value, path) is not False and self.enabled(".".join(map(str, path)), default=True)

@@ -1,0 +1,260 @@
+"""Without any option, a program that restarts in an outage keeps its kills, and nothing else."""
+
+import os
+import stat
+import tempfile
+import time
+from pathlib import Path
+from queue import Queue
+from unittest import mock
+
+import pytest
+from openfeature.evaluation_context import EvaluationContext
+from openfeature.exception import ProviderNotReadyError
+
+import onevalue
+from onevalue.client import Client
+from onevalue.client.blocking import cache_file, cache_location, cache_saver, updater
+from onevalue.client.blocking.cache_location import cache_file_for
+from onevalue.client.responses import reading_of
+from onevalue.client.streams.held_state import Held
+from onevalue.client.twisted.watch_runner import CLOSE_TIME_MAX_S
+from onevalue.openfeature import Provider
+from tests.lab.command_process import NOBODY
+from tests.support.client.blocking_client import PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
+from tests.support.client.scripted_node import Net, event, state_json
+
+EVERYONE = {"enabled": True, "enabled_for": {"percent": 100}}
+SAVED = {
+    "shop": {
+        "checkout": False,
+        "sale": True,
+        "rps": 5,
+        "nav": {**EVERYONE, "enabled": False},
+        "cart": {**EVERYONE, "disabled_for": {"users": ["bob"]}},
+        "chat": {"enabled": True, "enabled_for": {"percent": 0}},
+    }
+}
+
+RESULTS = [
+    # the flag, the user, the program's default, and the result in an outage
+    ("shop.checkout", "ann", True, False),
+    ("shop.nav", "ann", True, False),
+    ("shop.chat", "ann", True, False),
+    ("shop.cart", "bob", True, False),
+    ("shop.cart", "ann", True, True),
+    ("shop.cart", "ann", False, False),
+    ("shop.sale", "ann", True, True),
+    ("shop.sale", "ann", False, False),  # someone may have killed it since
+    ("shop.rps", "ann", True, True),
+    ("shop.missing", "ann", True, True),
+]
+
+
+class HomeTestCase(BlockingClientTestCase):
+    def setUp(self):
+        super().setUp()
+        self.home = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.directory = self.home / ".cache" / "onevalue"
+        self.enterContext(mock.patch.dict(os.environ, HOME=str(self.home), ONEVALUE_USAGE="no"))
+        for name in ("ONEVALUE_CACHE_DIR", "XDG_CACHE_HOME", "CACHE_DIRECTORY"):
+            os.environ.pop(name, None)
+        self.addCleanup(cache_saver._flush_all)  # before the home is removed
+
+    def file(self, url=NOBODY, token=None, cache_dir=None):
+        return cache_file_for(cache_dir, onevalue.Nodes([url]).urls, token)
+
+    def save(self, url=NOBODY, **options):
+        file = self.file(url, **options)
+        file.save(Held(reading_of(state_json(4, SAVED))))
+        return file
+
+    def check_results(self, enabled):
+        for name, user, default, expected in RESULTS:
+            assert enabled(name, user, default=default) is expected, (name, user, default)
+
+
+class OutageTests(HomeTestCase):
+    def test_a_watch(self):
+        self.save()
+        for default in (None, {}):
+            watched = self.watch(NOBODY, default=default)
+            self.check_results(watched.enabled)
+            assert watched.get("shop.checkout", default=True) is False
+            assert watched.get("shop.rps", default=100) == 100
+
+    def test_the_provider(self):
+        self.save()
+        provider = Provider(self.watch(NOBODY))
+
+        def enabled(name, user, default):
+            try:
+                return provider.resolve_boolean_details(name, default, EvaluationContext(user)).value
+            except ProviderNotReadyError:
+                return default
+
+        self.check_results(enabled)
+
+    def test_a_default_document(self):
+        self.save()
+        watched = self.watch(NOBODY, default={"shop": {"checkout": True, "sale": False, "rps": 1, "nav": EVERYONE}})
+        assert not watched.enabled("shop.checkout")
+        assert not watched.enabled("shop.nav", "ann")
+        assert watched.value["shop"] == {"checkout": False, "sale": False, "rps": 1, "nav": SAVED["shop"]["nav"]}
+
+    def test_the_file_is_no_value(self):
+        self.save()
+        with pytest.raises(onevalue.UnreachableError):
+            self.watch(NOBODY).value  # noqa: B018  # the property raises
+
+    def test_a_blank_node_neither_ends_the_kills_nor_erases_them(self):
+        blank = self.member(stream_of(0, 42))
+        file = self.save(blank.url)
+        self.check_results(self.watch(blank.url).enabled)
+        cache_saver._flush_all()
+        assert file.load_document() == SAVED
+
+    def test_any_written_document_ends_them_and_is_saved(self):
+        member = self.member(stream_of(1, {"shop": {"checkout": True}}))
+        file = self.save(member.url)
+        watched = self.watch(member.url)
+        assert watched.enabled("shop.checkout")
+        assert watched.enabled("shop.nav", default=True)
+        member.send(event(5, {"shop": {"sale": False}}))
+        wait_until(lambda: file.load_document() == {"shop": {"sale": False}})
+        assert stat.S_IMODE(self.directory.stat().st_mode) == 0o700
+
+    def test_the_file_of_another_token_is_not_read(self):
+        self.save(token="staging")
+        assert self.watch(NOBODY).enabled("shop.checkout", default=True)
+
+
+class TwistedTests(HomeTestCase):
+    URL = "http://n1:81"
+
+    def start(self, **options):
+        self.net = Net()
+        client = Client(self.net, [self.URL])
+        self.addCleanup(self.net.advance, CLOSE_TIME_MAX_S)
+        self.addCleanup(client.stop)
+        return client.watch(**options)
+
+    def test_the_default_file_only_turns_flags_off(self):
+        self.save(self.URL)
+        watched = self.start()
+        self.net.advance(cache_file.CACHED_WAIT_MAX_S)
+        self.check_results(watched.enabled)
+        assert watched.reading is None
+
+    def test_a_named_directory_gives_all_values_once_the_wait_is_over(self):
+        self.save(self.URL, cache_dir=self.home)
+        watched = self.start(cache_dir=self.home)
+        ready = watched.ready()
+        self.check_results(watched.enabled)
+        self.assertNoResult(ready)
+        self.net.advance(cache_file.CACHED_WAIT_MAX_S)
+        assert self.successResultOf(ready).value == SAVED
+
+    def test_a_node_confirms_the_saved_state(self):
+        self.save(self.URL, cache_dir=self.home)
+        watched = self.start(cache_dir=self.home)
+        self.net.accept().stream(event(4, SAVED))
+        assert self.successResultOf(watched.ready()).value == SAVED
+
+    def test_each_state_is_saved(self):
+        self.start()
+        self.net.accept().stream(event(4, SAVED))
+        wait_until(lambda: self.file(self.URL).load_document() == SAVED)
+
+
+class LocationTests(HomeTestCase):
+    def test_systemd_comes_first_and_then_xdg(self):
+        os.environ["XDG_CACHE_HOME"] = "relative"
+        assert self.file().path.parent == self.directory
+        os.environ["XDG_CACHE_HOME"] = "/xdg"
+        assert self.file().path.parent == Path("/xdg/onevalue")
+        os.environ["CACHE_DIRECTORY"] = "/var/cache/shop:/var/cache/other"
+        assert self.file().path.parent == Path("/var/cache/shop/onevalue")
+
+    def test_it_can_be_turned_off(self):
+        assert self.file(cache_dir=False) is None
+        os.environ["ONEVALUE_CACHE_DIR"] = "No"
+        assert self.file() is None
+
+    def test_a_missing_home_is_not_created(self):
+        os.environ["HOME"] = str(self.home / "nonexistent")
+        assert self.file() is None
+
+    def test_an_unusable_directory_stops_nothing_and_prints_nothing(self):
+        (self.home / ".cache").write_text("not a directory")
+        assert self.watch(self.member(stream_of(1, SAVED)).url).enabled("shop.sale")
+        cache_saver._flush_all()
+        assert self.file().load() is None
+        assert self.take_log() == []
+
+    def test_a_shared_directory_is_neither_read_nor_written(self):
+        file = self.save()
+        self.directory.chmod(0o777)
+        assert file.load() is None
+        file.path.unlink()
+        assert not self.save().path.exists()
+
+    def test_old_files_and_the_oldest_of_many_are_removed(self):
+        self.patch(cache_location, "FILES_MAX", 3)
+        paths = []
+        for number, age_s in enumerate([cache_location.UNUSED_FOR_MAX_S + 60, 30, 20, 10]):
+            paths.append(self.save(f"http://n{number}").path)
+            os.utime(paths[-1], (time.time() - age_s,) * 2)
+            assert paths[0].exists() == (number == 0)
+        newest = self.save().path
+        assert set(self.directory.iterdir()) == {*paths[2:], newest}
+
+    def test_a_volume_that_ignores_modes_is_reported_at_the_first_save(self):
+        create = cache_file.creating
+
+        def creating_for_everyone(path):
+            umask = os.umask(0)
+            self.addCleanup(os.umask, umask)
+            return create(path, 0o777)
+
+        self.patch(cache_file, "creating", creating_for_everyone)
+        self.save(cache_dir=self.home)
+        [warning] = self.take_log()
+        assert "mode 0777" in warning
+        assert "Use a local directory" in warning
+        assert [*self.home.iterdir()] == []
+
+
+class IdleTests(BlockingClientTestCase):
+    def setUp(self):
+        super().setUp()
+        self.patch(updater, "IDLE_AFTER_S", 0.0)
+
+    def idle_watch(self, member):
+        watched = self.watch(member.url)
+        wait_until(lambda: watched.staleness_s < PATIENCE_S and watched._updater.copy.reading)
+        return watched
+
+    def test_the_first_read_in_an_outage_has_what_arrived_before(self):
+        member = self.member(stream_of(1, {"checkout": False}), b"HTTP/1.1 503 Gone\r\nContent-Length: 0\r\n\r\n")
+        assert not self.idle_watch(member).enabled("checkout", default=True)
+
+    def test_it_is_a_program_only_from_its_first_read(self):
+        member = self.member(stream_of(1, 1))
+        watched = self.idle_watch(member)
+        assert b"OneValue-Program" not in member.connection(0).request
+        assert watched.value == 1
+        assert b"OneValue-Program" in member.connection(1).request
+
+    def test_the_first_observer_still_gets_the_first_state(self):
+        member = self.member(stream_of(1, 1))
+        seen = Queue()
+        self.idle_watch(member).observe(seen.put, initial=True)
+        assert seen.get(timeout=PATIENCE_S).value == 1
+        member.send(event(2, 2), 1)
+        assert seen.get(timeout=PATIENCE_S).value == 2
+
+    def test_so_does_one_without_initial(self):
+        seen = Queue()
+        self.idle_watch(self.member(stream_of(1, 1))).observe(seen.put)
+        assert seen.get(timeout=PATIENCE_S).value == 1
