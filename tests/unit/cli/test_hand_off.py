@@ -247,15 +247,33 @@ class LibraryTests(HandOffTestCase):
 
     def test_a_write_that_a_majority_lacks_is_handed_off(self):
         self.partition()
-        written = self.nodes.patch(OFF)
-        assert self.switches() == [False] * 3
+        written = self.nodes.patch({"rps": 2})
+        assert [state.value["rps"] for state in self.states()] == [2] * 3
         assert SIGNED_STATE not in written.document
         assert written.tag == self.states()[1].tag
 
-    def test_one_frozen_node_slows_no_program(self):
+    def test_the_isolated_node_gets_a_patch_of_a_switch_that_a_majority_has(self):
+        self.partition()
+        Nodes([SECOND, THIRD, FIRST]).patch(OFF)
+        assert self.switches() == [False] * 3
+
+    def test_the_state_of_a_flag_in_flagds_format_is_a_switch_too(self):
+        self.partition()
+        theme = {"state": "DISABLED", "variants": {"a": "light"}, "defaultVariant": "a"}
+        Nodes([SECOND, THIRD, FIRST]).patch({"shop": {"theme": theme}})
+        assert self.states()[0].value["shop"]["theme"] == theme
+
+    def test_a_node_that_misses_the_patch_of_a_switch_is_logged(self):
+        self.freeze(2)
+        with self.assertLogs("onevalue") as logs:
+            self.nodes.patch(OFF)
+        assert f"{THIRD} may lack this write" in "".join(logs.output)
+
+    def test_one_frozen_node_slows_no_other_write(self):
         self.freeze(2)
         began_s = self.cluster.clock.now
-        self.nodes.set({"rps": 2}, if_match="*")
+        self.nodes.set({"rps": 2, "checkout": False}, if_match="*")
+        self.nodes.patch({"rps": 3, "banner": "true", "retries": 0, "history": [True]})
         assert self.handed_to() == []
         assert self.cluster.clock.now - began_s < 0.25
 
