@@ -7,7 +7,6 @@ from onevalue import tap
 from onevalue.common.errors import ConfigError, JournalError
 from onevalue.node import process
 from onevalue.node.monitoring.log_output import unblocked
-from onevalue.node.options.parser import Options
 from onevalue.node.service import Node
 from onevalue.node.systemd import SystemdNotifier, take_notify_socket
 from onevalue.web.server.factory import CALLERS_MAX, CONNECTIONS_MAX, FILES_RESERVED, SPARE_FILES_MAX
@@ -15,7 +14,13 @@ from onevalue.web.server.factory import CALLERS_MAX, CONNECTIONS_MAX, FILES_RESE
 __all__ = ["Options", "makeService"]
 
 
-def makeService(options: Options) -> Node:
+class Options(tap.Options):
+    """The options of `twistd onevalue`, which logs the members and the state as the original Go program does."""
+
+    debug_interval_s = 5.0
+
+
+def makeService(options: tap.Options) -> Node:
     """Configure the process, and build a node that reloads on SIGHUP and reports to systemd.
 
     Raises:

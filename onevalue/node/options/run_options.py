@@ -4,7 +4,7 @@ from onevalue.node.options.parser import Options
 
 
 class RunOptions(Options):
-    """The options of `twistd onevalue`, with the periodic log line of members and state disabled."""
+    """A node's options, with the help of `onevalue run`."""
 
     synopsis = """\
 Start a node on this host, until you press Ctrl-C.
@@ -15,4 +15,3 @@ Start a node on this host, until you press Ctrl-C.
 
 Usage: onevalue run [options]"""
     help_command = "onevalue run --help"
-    debug_interval_s = 0.0

@@ -193,6 +193,11 @@ class WiringTests(SynchronousTestCase):
         assert plugin.tapname == "onevalue"
         assert isinstance(plugin.options(), Options)
 
+    def test_only_the_plugin_logs_its_members_and_value_periodically(self) -> None:
+        for options, interval_s in ((plugin.options({}), 5), (Options({}), 0)):
+            options.parseOptions(["--no-journal"])
+            assert options["config"].debug_interval_s == interval_s
+
     def test_a_journal_that_cannot_be_used_ends_the_process(self) -> None:
         options = Options({})
         options.parseOptions(["--data-dir=/dev/null/x"])
