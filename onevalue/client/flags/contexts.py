@@ -4,16 +4,17 @@ import logging
 import re
 from collections.abc import Iterable, Mapping, Sized
 from enum import Enum
+from math import isnan
 from typing import TypeGuard
 
 from onevalue.flags.audiences.buckets import USER
-from onevalue.flags.audiences.callers import Caller, is_missing
+from onevalue.flags.audiences.callers import Caller, is_missing, is_nan
 from onevalue.flags.audiences.python_arguments import argument_for
 
 _LOG = logging.getLogger("onevalue")
 _ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+>")  # as in <shop.User object at 0x7f5c>
 _FIELD = re.compile(r"([\w.<>]+\()?\w+=[^=]")
-_JSON_SCALARS = {str, int, float, bool, type(None)}
+_PLAIN_TYPES = {str, int, bool, type(None)}  # these need no conversion, whereas a float may be NaN
 
 
 class Warned:
@@ -68,7 +69,7 @@ class ProgramCaller(Caller):
     def user(self, user: object) -> object:
         if isinstance(user, bool):
             self.note_boolean_user(user)
-        if type(user) in _JSON_SCALARS:
+        if type(user) in _PLAIN_TYPES:
             return user
         if getattr(user, "is_anonymous", False) is True:  # all of Django's visitors print as "AnonymousUser"
             return None
@@ -78,8 +79,10 @@ class ProgramCaller(Caller):
         return self._scalar(user)
 
     def convert(self, attribute: object) -> object:
-        if type(attribute) in _JSON_SCALARS:
+        if type(attribute) in _PLAIN_TYPES:
             return attribute
+        if type(attribute) is float:  # `_scalar` would be several times slower
+            return None if isnan(attribute) else attribute
         if _is_collection(attribute):
             return [self._scalar(_unwrapped(element)) for element in attribute]
         return self._scalar(attribute)
@@ -88,10 +91,12 @@ class ProgramCaller(Caller):
         """Convert a user or an attribute. One that would differ from request to request counts as absent."""
         if isinstance(given, Enum):
             given = given.value
-        if type(given) in _JSON_SCALARS:
+        if type(given) in _PLAIN_TYPES:
             return given
         if isinstance(given, bytes | bytearray):
             return given.decode(errors="backslashreplace")
+        if is_nan(given):
+            return None
         if not _ADDRESS.search(str(given)):
             return given
         class_name = type(given).__qualname__

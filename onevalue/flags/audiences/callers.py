@@ -57,4 +57,16 @@ PLAIN_CALLER = Caller()
 
 def is_missing(found: object) -> bool:
     """Return whether an attribute has no value. Forms, headers and Go's structs spell that as an empty string."""
-    return found is None or found == ""
+    if type(found) is str:
+        return not found
+    return found is None or is_nan(found) or found == ""
+
+
+def is_nan(found: object) -> bool:
+    """Return whether an object is NaN of any type, or another gap in a data frame: NaT or NA."""
+    try:
+        return bool(found != found)  # noqa: PLR0124  # only these differ from themselves
+    except (TypeError, ArithmeticError):  # pandas.NA and Decimal("sNaN") refuse the comparison
+        return True
+    except ValueError:  # an array has compared its elements
+        return False

@@ -6,6 +6,8 @@ import threading
 from collections import OrderedDict, UserString, deque
 from concurrent.futures import ThreadPoolExecutor
 from copy import deepcopy
+from decimal import Decimal
+from itertools import product
 from types import SimpleNamespace
 from unittest import TestCase, mock
 from uuid import UUID
@@ -33,6 +35,56 @@ class MembershipTests(TestCase):
             for value in (None, 7, {"shop": {"checkout": True}}):
                 assert "checkout" not in onevalue.FixedFlags(value)
                 assert 7 not in onevalue.FixedFlags(value)
+
+
+class NotAvailable:
+    """Like `pandas.NA`, it is the result of each comparison, and has no truth value."""
+
+    __hash__ = object.__hash__
+
+    def __eq__(self, _other):
+        return self
+
+    def __ne__(self, _other):
+        return self
+
+    def __bool__(self):
+        raise TypeError("no truth value")
+
+    def __repr__(self):
+        return "<NA>"
+
+
+class MissingValueTests(TestCase):
+    VALUES = (float("nan"), Decimal("NaN"), Decimal("sNaN"), NotAvailable())
+    RULES = (
+        {"org": {"not": "acme"}},
+        {"org": ["nan", "NaN", "<NA>"]},
+        {"org": {"starts_with": "<"}},
+        {"org": {"below": 5}},
+        {"org": {"version_below": "5"}},
+        {"percent": 100, "percent_by": "org"},
+    )
+
+    def test_no_rule_lets_them_in(self):
+        for rule, value in product(self.RULES, self.VALUES):
+            flags = onevalue.FixedFlags({"nav": {"enabled": True, "enabled_for": {"rules": {"one": rule}}}})
+            assert flags.enabled("nav", "ann", org=value, default=True) is False, (rule, value)
+
+    def test_a_rule_that_excludes_keeps_them_out(self):
+        exclusions = {"rules": {"one": {"org": "acme"}}}
+        flags = onevalue.FixedFlags(
+            {"nav": {"enabled": True, "enabled_for": {"percent": 100}, "disabled_for": exclusions}}
+        )
+        assert flags.enabled("nav", "ann", org=1.5)
+        for value in self.VALUES:
+            assert not flags.enabled("nav", "ann", org=value), value
+
+    def test_they_are_no_user(self):
+        flags = onevalue.FixedFlags({"nav": {"enabled": True, "enabled_for": {"percent": 99.9}}})
+        assert flags.enabled("nav", 1.5)
+        for value in self.VALUES:
+            assert not flags.enabled("nav", value), value
 
 
 class EnabledTests(TestCase):
