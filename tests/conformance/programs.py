@@ -5,6 +5,8 @@ A driver takes its settings from the environment, and speaks this line protocol:
 - Its arguments are flags. It evaluates them every 50 ms, and prints `reads 10-` whenever a result has changed.
 - Each line of input is a JSON array of questions, such as `{"flag": "shop.nav", "user": "ann", "attributes": {}}`.
   It responds with `results 10-`. An empty user means none.
+- Our clients also get attributes that JSON lacks, such as `{"$type": "integer", "text": "1001"}`, which is a BigInt in
+  Node.js. The other types are "nan", and "id" for an object that prints as the text.
 - A result is 1 for true, 0 for false, and - if the program would use its default.
 - With the `"kind"` "string" or "integer", the result is the value's first character, or -.
 - It exits at the end of its input.

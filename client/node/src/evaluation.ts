@@ -1,6 +1,7 @@
 // Give flagd's evaluator the program's flags, each compiled at its first check.
 import { FeatureFlag, type Flag, MemoryStorage } from "@openfeature/flagd-core";
 import { DefaultLogger, type EvaluationContext, type FlagMetadata, type Logger } from "@openfeature/server-sdk";
+import { type Fields, fieldsReadBy, plainContext } from "./contexts";
 import type { FlagStore } from "./store";
 
 const USER_LENGTH = 64;
@@ -62,7 +63,28 @@ function compile(name: string, definition: Flag, common: FlagMetadata): FeatureF
       attribute: (JSON.parse(quoted) as string).split("."),
     }),
   );
-  return inputs.length ? new PercentageFlag(name, flag, inputs) : new FeatureFlag(name, flag, logger);
+  if (inputs.length) return new PercentageFlag(name, flag, inputs);
+  return flag.targeting ? new RuleFlag(name, flag) : new FeatureFlag(name, flag, logger);
+}
+
+type Evaluation = ReturnType<FeatureFlag["evaluate"]>;
+
+/** A flag that depends on the context. */
+class RuleFlag extends FeatureFlag {
+  readonly #fields: Fields;
+
+  constructor(name: string, flag: Flag) {
+    super(name, flag, logger);
+    this.#fields = fieldsReadBy(flag.targeting);
+  }
+
+  override evaluate(context: EvaluationContext, log?: Logger): Evaluation {
+    return this.evaluatePlain(plainContext(context, this.#fields), log);
+  }
+
+  protected evaluatePlain(context: EvaluationContext, log?: Logger): Evaluation {
+    return super.evaluate(context, log);
+  }
 }
 
 /** Returns a flag with another expression for the string that each percentage hashes. */
@@ -78,21 +100,21 @@ function withInputs(flag: Flag, expression: (seed: string, user: string, index: 
  * flagd-core hashes UTF-16 units, and nodes hash UTF-8. For an ASCII id these are the same, so its rule only loses the
  * probe, whose result is known. Any other id has a second rule, which gets the bytes as one character each.
  */
-class PercentageFlag extends FeatureFlag {
+class PercentageFlag extends RuleFlag {
   readonly #flag: Flag;
   readonly #inputs: BucketInput[];
   #forAnyId: FeatureFlag | undefined;
 
   constructor(name: string, flag: Flag, inputs: BucketInput[]) {
     const forAscii = withInputs(flag, (seed, user) => `{"cat":["xH${seed}",${user}]}`);
-    super(name, forAscii, logger);
+    super(name, forAscii);
     this.#flag = flag;
     this.#inputs = inputs;
   }
 
-  override evaluate(context: EvaluationContext, log?: Logger): ReturnType<FeatureFlag["evaluate"]> {
+  protected override evaluatePlain(context: EvaluationContext, log?: Logger): Evaluation {
     const isAscii = this.#inputs.every(({ attribute }) => !NOT_ASCII.test(textAt(context, attribute)));
-    if (isAscii) return super.evaluate(context, log);
+    if (isAscii) return super.evaluatePlain(context, log);
     if (!this.#forAnyId) {
       const flag = withInputs(this.#flag, (_seed, _user, index) => `{"var":"$buckets.${index}"}`);
       this.#forAnyId = new FeatureFlag(this.key, flag, logger);

@@ -7,6 +7,16 @@ const SAMPLE_INTERVAL_MS = 50;
 
 const client = OpenFeature.getClient();
 
+const NATIVE_TYPES = {
+  integer: BigInt,
+  id: (text) => ({ toString: () => text }),
+  nan: () => NaN,
+};
+
+function revive(_key, value) {
+  return value?.$type ? NATIVE_TYPES[value.$type](value.text) : value;
+}
+
 async function evaluate(questions) {
   let results = "";
   for (const { flag, user, attributes, kind } of questions) {
@@ -38,7 +48,7 @@ async function follow(flags) {
 export async function serve() {
   follow(process.argv.slice(2));
   for await (const line of createInterface({ input: process.stdin })) {
-    console.log("results", await evaluate(JSON.parse(line)));
+    console.log("results", await evaluate(JSON.parse(line, revive)));
   }
   process.exit(0);
 }

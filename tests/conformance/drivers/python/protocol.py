@@ -4,9 +4,11 @@ import json
 import sys
 import threading
 import time
+from pathlib import PurePosixPath
 
 SAMPLE_INTERVAL_S = 0.05
 CHARACTERS = {True: "1", False: "0", None: "-"}
+NATIVE_TYPES = {"integer": int, "id": PurePosixPath, "nan": float}  # a path prints as its text
 
 
 def say(word, results):
@@ -26,7 +28,11 @@ def serve(evaluate):
     """Run until standard input ends. `evaluate` takes a question's fields, and returns None for the default."""
     threading.Thread(target=_follow, args=(evaluate, sys.argv[1:]), daemon=True).start()
     for line in sys.stdin:
-        say("results", [evaluate(**question) for question in json.loads(line)])
+        say("results", [evaluate(**question) for question in json.loads(line, object_hook=_revive)])
+
+
+def _revive(fields):
+    return NATIVE_TYPES[fields["$type"]](fields["text"]) if "$type" in fields else fields
 
 
 def _follow(evaluate, flags):
