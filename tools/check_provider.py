@@ -76,7 +76,7 @@ def main() -> None:
         with running_node(Path(sys.executable), project) as url:
             nodes = Nodes([url])
             nodes.set({"shop": {"checkout": True}})
-            environ = {**os.environ, "ONEVALUE_URL": url}
+            environ = {**os.environ, "ONEVALUE_URL": url, "CACHE_DIRECTORY": directory}
             check_scripts(project, environ)
             if "--all" in sys.argv:
                 check_next(project, environ, nodes)

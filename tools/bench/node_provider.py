@@ -98,7 +98,7 @@ def _programs(node: Server, directory: Path, count: int, writes: int) -> dict[st
         url, publish = stack.enter_context(_unleash_server())
         publish(_percents(count, 10))
         kinds = {
-            "our provider": ("ours", environ),
+            "our provider": ("ours", environ | {"ONEVALUE_CACHE_DIR": "no"}),
             "with a cache file": ("ours", environ | {"ONEVALUE_CACHE_DIR": str(directory / f"cache{count}")}),
             "flagd's provider": ("flagd", environ),
             "`unleash-client`": ("unleash", {"UNLEASH_URL": url}),

@@ -1,11 +1,13 @@
 // The file from which a program starts while no node responds.
 //
-// There is one for each selector and set of URLs, which any number of processes may share. It has a line of header and
-// a line of flags, and is replaced atomically. Its modification time says when a process last knew it to be current.
+// There is one for each selector and set of URLs, which any number of processes may share. In the default directory,
+// there is also one for each token. It has a line of header and a line of flags, and is replaced atomically. Its
+// modification time says when a process last knew it to be current.
 import { createHash, randomUUID } from "node:crypto";
 import { constants, type Stats } from "node:fs";
 import * as fs from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
+import { prune, requireOwnDirectory } from "./default_directory";
 import { reasonOf, Trouble, warn } from "./log";
 import type { Settings } from "./options";
 import { generationOf } from "./protocol";
@@ -25,9 +27,15 @@ interface Header {
   time: number;
 }
 
-/** No method throws, because a program must run without its cache too. */
+export interface Loaded {
+  saved: Saved;
+  ageMs: number;
+}
+
+/** No method throws, because a program must run without its cache too. Failures in the default directory are silent. */
 export class CacheFile {
   readonly path: string;
+  readonly #isDefault: boolean;
   readonly #content: () => Saved | undefined;
   readonly #trouble = new Trouble();
   /** That of the file which this process last read or wrote. */
@@ -37,24 +45,36 @@ export class CacheFile {
   #pauseMs = 0;
   #timer: NodeJS.Timeout | undefined;
   #isQueued = false;
-  #saving = Promise.resolve();
+  #hasPruned = false;
+  #saving: Promise<unknown> = Promise.resolve();
 
-  constructor({ cacheDir, urls, select }: Settings, content: () => Saved | undefined) {
-    this.path = join(cacheDir, `flags-${hashOf(JSON.stringify([select, [...urls].sort()]))}.jsonl`);
+  constructor({ cacheDir, isDefaultCache, urls, select, token }: Settings, content: () => Saved | undefined) {
+    const owner = [select, [...urls].sort()];
+    if (isDefaultCache) owner.push(token);
+    this.path = join(cacheDir, `flags-${hashOf(JSON.stringify(owner))}.jsonl`);
+    this.#isDefault = isDefaultCache;
     this.#content = content;
   }
 
-  async load(): Promise<{ saved: Saved; ageMs: number } | undefined> {
-    await this.#removeAbandoned().catch(() => undefined); // the directory is new, or another process was faster
+  /** Saves wait for this, since a node may respond sooner than the disk. */
+  load(): Promise<Loaded | undefined> {
+    const loading = this.#load();
+    this.#saving = Promise.all([this.#saving, loading]);
+    return loading;
+  }
+
+  async #load(): Promise<Loaded | undefined> {
     try {
+      if (this.#isDefault) await requireOwnDirectory(dirname(this.path));
+      await this.#removeAbandoned().catch(() => undefined); // the directory is new, or another process was faster
       const { header, body, modifiedMs } = await this.#read(FILE_SIZE_MAX);
       this.#checksum = header.checksum; // also of a damaged file, so that any flags replace it
       if (header.checksum !== hashOf(body)) throw new Error("it was edited or damaged: its checksum does not match");
-      this.#currentAtMs = modifiedMs;
+      this.#currentAtMs ||= modifiedMs;
       return { saved: JSON.parse(body) as Saved, ageMs: Math.max(0, Date.now() - modifiedMs) };
     } catch (error) {
       const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
-      if (!isMissing) warn(`ignoring the cache file ${this.path}: ${reasonOf(error)}`);
+      if (!isMissing && !this.#isDefault) warn(`ignoring the cache file ${this.path}: ${reasonOf(error)}`);
       return undefined;
     }
   }
@@ -71,14 +91,14 @@ export class CacheFile {
   }
 
   /** Begins a postponed save at once, and waits until the file is written. */
-  flush(): Promise<void> {
+  async flush(): Promise<void> {
     if (this.#timer && !this.#isQueued) {
       this.#isQueued = true;
       this.#saving = this.#saving.then(() => this.#save());
     }
     clearTimeout(this.#timer);
     this.#timer = undefined;
-    return this.#saving;
+    await this.#saving;
   }
 
   async #save(): Promise<void> {
@@ -90,15 +110,25 @@ export class CacheFile {
     this.#savedAtMs = performance.now();
     this.#pauseMs = body.length / SAVED_BYTES_PER_MS;
     try {
+      await makeDirectory(resolve(dirname(this.path)));
+      if (this.#isDefault) await requireOwnDirectory(dirname(this.path));
       if (await this.#hasNewerThan(header)) return;
       await this.#replace(`${JSON.stringify(header)}\n${body}`);
       this.#checksum = header.checksum;
       this.#trouble.report("");
+      await this.#pruneOnce();
     } catch (error) {
+      if (this.#isDefault) return;
       const reason = (error as NodeJS.ErrnoException).code ?? reasonOf(error);
       const effect = "A process that starts while no node responds will use older flags, or its defaults";
       this.#trouble.report(`cannot write the cache file ${this.path}: ${reason}. ${effect}`);
     }
+  }
+
+  async #pruneOnce(): Promise<void> {
+    if (!this.#isDefault || this.#hasPruned) return;
+    this.#hasPruned = true;
+    await prune(dirname(this.path));
   }
 
   /** Returns whether another running process has saved a later write, as when this one's node is partitioned. */
@@ -129,7 +159,6 @@ export class CacheFile {
     if (owner && process.geteuid?.() === 0) {
       throw new Error(`it belongs to user ${owner}. Run as that user, or use another directory`);
     }
-    await makeDirectory(resolve(dirname(this.path)));
     const temporary = `${this.path}.${randomUUID()}.tmp`;
     try {
       await createSynced(temporary, text, new Date(this.#currentAtMs));
@@ -154,6 +183,7 @@ export class CacheFile {
 async function createSynced(path: string, text: string, modified: Date): Promise<void> {
   const file = await fs.open(path, "wx", 0o600);
   try {
+    requireTrustedVolume(await file.stat());
     await file.writeFile(text);
     await file.utimes(new Date(), modified);
     await file.sync();
@@ -195,8 +225,21 @@ function headerIn(line: string): Header {
 
 function requirePrivate(status: Stats): void {
   if (!status.isFile()) throw new Error("it is not a regular file");
-  if (!process.geteuid) return; // Windows
-  if (![0, process.geteuid()].includes(status.uid) || status.mode & constants.S_IWOTH) {
+  if (!isPrivate(status))
     throw new Error("another user could have changed it. Use a directory of this program's own");
-  }
+}
+
+/** Some shares give every file one mode and owner. No process would ever read a file that was saved there. */
+function requireTrustedVolume(created: Stats): void {
+  if (isPrivate(created)) return;
+  const shown = `mode ${(created.mode & 0o777).toString(8)} and owner ${created.uid}`;
+  throw new Error(
+    `its volume shows a private file with ${shown}, so other users could change the flags.` +
+      ` Mount the volume with uid=${process.geteuid?.()},file_mode=0600, or use a local directory`,
+  );
+}
+
+function isPrivate({ uid, mode }: Stats): boolean {
+  if (!process.geteuid) return true; // Windows
+  return [0, process.geteuid()].includes(uid) && !(mode & constants.S_IWOTH);
 }

@@ -13,6 +13,7 @@ import { UrlOrder } from "./order";
 import { clusterOf, cursorText, type FlagsEvent, type Place, wellFormed } from "./protocol";
 import { Receipts } from "./receipts";
 import type { Recorder } from "./recorder";
+import { RememberedKills } from "./remembered_kills";
 import { Reports } from "./reports";
 import type { FlagStore } from "./store";
 
@@ -32,6 +33,10 @@ export interface Listener {
 export class Follower {
   /** Why no node is followed; empty while one is. */
   outage = "";
+  /** Those of the default directory's file, until a node has sent a written state. */
+  kills: RememberedKills | undefined;
+  /** Resolves once the cache file has been read, or has taken too long. */
+  loaded: Promise<unknown> = Promise.resolve();
   readonly #stopped = new AbortController();
   readonly #processId = randomUUID();
   readonly #nodes: Nodes;
@@ -58,14 +63,13 @@ export class Follower {
 
   /** Returns once a node has sent flags, all have failed, or the time is up. It never throws. */
   async start(): Promise<void> {
-    const cached = await this.#cache?.load();
+    const loading = this.#load();
+    const diskDeadline = pause(START_TIME_MAX_MS, this.#stopped.signal); // a home may be on a share that hangs
+    this.loaded = Promise.race([loading, diskDeadline]);
+    const isRestored = !this.settings.isDefaultCache && (await loading); // it has the cursor for the first request
     if (this.#isStopped()) return;
-    if (cached && !this.store.facts) {
-      this.store.restore(cached.saved);
-      this.#cacheAgeMs = cached.ageMs;
-    }
     this.#nodes.names.own = clusterOf(this.store.facts?.cursor).name;
-    const waitMs = cached ? CACHED_START_TIME_MAX_MS : START_TIME_MAX_MS;
+    const waitMs = isRestored ? CACHED_START_TIME_MAX_MS : START_TIME_MAX_MS;
     const reason = `${this.settings.urls.join(", ")}: no response within ${waitMs / 1000} s`;
     const timer = setTimeout(() => this.#reportOutage(reason), waitMs); // also keeps the process alive meanwhile
     await new Promise<void>((resolve) => {
@@ -73,7 +77,21 @@ export class Follower {
       void this.#run();
     });
     clearTimeout(timer);
-    await this.#cache?.flush();
+    const saving = Promise.all([loading, this.#cache?.flush()]);
+    await (this.settings.isDefaultCache ? Promise.race([saving, diskDeadline]) : saving);
+  }
+
+  /** Returns whether there was a file. */
+  async #load(): Promise<boolean> {
+    const cached = await this.#cache?.load();
+    if (!cached || this.#isStopped()) return false;
+    if (this.settings.isDefaultCache) {
+      if (!this.store.facts?.isWritten) this.kills = new RememberedKills(cached.saved);
+    } else if (!this.store.facts) {
+      this.store.restore(cached.saved);
+      this.#cacheAgeMs = cached.ageMs;
+    }
+    return true;
   }
 
   async stop(): Promise<void> {
@@ -108,6 +126,7 @@ export class Follower {
         if (failure && isRepeated) this.#reportOutage([...broken.values()].join("; "));
         if (successor) continue;
       } catch (error) {
+        await this.loaded; // the message says whether there is a cache file
         this.#reportOutage(reasonOf(error));
       }
       await pause((this.#retryMs * (1 + Math.random())) / 2, signal);
@@ -183,7 +202,11 @@ export class Follower {
 
   #receive(event: FlagsEvent, url: string, receipts: Receipts | undefined): void {
     const { store } = this;
-    const changed = store.receive(event, performance.now());
+    let changed = store.receive(event, performance.now());
+    if (this.kills && store.facts?.isWritten) {
+      changed = [...new Set([...changed, ...this.kills.names])];
+      this.kills = undefined;
+    }
     const isIgnored = event.behind?.cursor === null;
     const kept = firstFew(store.kept.map((name) => `.${name}`));
     const keepsLostWrites = kept !== "" && event.behind?.reaches_all === true;
@@ -225,6 +248,8 @@ export class Follower {
     if (this.#cache && this.#cacheAgeMs !== undefined) {
       return `the cache file ${this.#cache.path} (${Math.round(this.#cacheAgeMs / 1000)} s old at the start)`;
     }
-    return this.store.facts ? "the last flags" : "the program's defaults";
+    if (this.store.facts) return "the last flags";
+    const exception = this.#cache && this.kills ? `, except for the flags that are off in ${this.#cache.path}` : "";
+    return `the program's defaults${exception}`;
   }
 }

@@ -1,7 +1,8 @@
 // The provider's options, with the defaults and environment variables of the Python client.
 import { isIPv6 } from "node:net";
-import { homedir } from "node:os";
 import { basename, resolve } from "node:path";
+import { defaultDirectory, home } from "./default_directory";
+import { warn } from "./log";
 
 const DEFAULT_PORT = 8080;
 const DEFAULT_URL = `http://127.0.0.1:${DEFAULT_PORT}`;
@@ -9,6 +10,7 @@ const SELECTOR_LENGTH_MAX = 256; // keeps the request's headers within the limit
 const NAME_LENGTH_MAX = 64;
 const QUOTES = "\"'`\u201c\u201d\u201e\u2018\u2019";
 const QUOTED = new RegExp(`^[${QUOTES}](.*)[${QUOTES}]$`, "s");
+const IN_HOME = /^~(?=\/|$)/;
 const BETWEEN_URLS = new RegExp(`[\\s,;${QUOTES}]+`);
 
 /** The route at the end of a pasted API URL. Any other path is a proxy's prefix, even if it contains /v1/. */
@@ -26,8 +28,11 @@ export interface OneValueOptions {
   name?: string | undefined;
   /** The groups of flags to receive, such as `shop,billing`. Default: `ONEVALUE_SELECT`, or all. */
   select?: string | undefined;
-  /** Where to save the flags, for a start during an outage. Default: `ONEVALUE_CACHE_DIR`, or nowhere. */
-  cacheDir?: string | undefined;
+  /**
+   * Where to save the flags for a start during an outage, or `false` for nowhere. Default: `ONEVALUE_CACHE_DIR`, or
+   * else a directory in the user's cache, whose file only keeps flags off.
+   */
+  cacheDir?: string | false | undefined;
   /** The certificates to trust, as a PEM file. Default: `ONEVALUE_CA_FILE`, or those of Node.js. */
   caFile?: string | undefined;
 }
@@ -40,6 +45,8 @@ export interface Settings {
   entryPoint: string;
   select: string;
   cacheDir: string;
+  /** Whether the program has named no directory, so that the file only keeps flags off. */
+  isDefaultCache: boolean;
   caFile: string;
   /** Whether the program reports to its node which flags it checks. */
   isReporting: boolean;
@@ -60,9 +67,11 @@ export function settingsOf(options: OneValueOptions, environment = process.env):
     if (!Object.hasOwn(VARIABLES, name)) {
       throw new TypeError(`unknown option ${name}; the options are ${Object.keys(VARIABLES).join(", ")}`);
     }
-    if (value !== undefined && typeof value !== "string") throw new TypeError(`the option ${name} must be a string`);
+    const mayBeFalse = name === "cacheDir";
+    if (value === undefined || typeof value === "string" || (mayBeFalse && value === false)) continue;
+    throw new TypeError(`the option ${name} must be a string${mayBeFalse ? " or false" : ""}`);
   }
-  const given = (name: keyof OneValueOptions) => options[name] ?? unquoted(environment[VARIABLES[name]]);
+  const given = (name: keyof OneValueOptions) => String(options[name] ?? unquoted(environment[VARIABLES[name]]));
   const select = given("select");
   if (select.length > SELECTOR_LENGTH_MAX) {
     throw new TypeError(`select has ${select.length} characters (limit ${SELECTOR_LENGTH_MAX})`);
@@ -75,10 +84,20 @@ export function settingsOf(options: OneValueOptions, environment = process.env):
     name: name.slice(0, NAME_LENGTH_MAX),
     entryPoint,
     select,
-    cacheDir: absolute(given("cacheDir")),
+    ...cacheOf(given("cacheDir"), environment),
     caFile: absolute(given("caFile")),
     isReporting: /^(|yes|true|on|1)$/i.test(unquoted(environment.ONEVALUE_USAGE)), // a misspelt "no" sends nothing
   };
+}
+
+function cacheOf(given: string, environment: NodeJS.ProcessEnv): Pick<Settings, "cacheDir" | "isDefaultCache"> {
+  if (/^(no|off|false|0)$/i.test(given)) return { cacheDir: "", isDefaultCache: false };
+  if (IN_HOME.test(given) && !home()) {
+    warn(`ignoring the cache directory ${given}, because this user has no home. Use an absolute path`);
+  } else if (given) {
+    return { cacheDir: absolute(given), isDefaultCache: false };
+  }
+  return { cacheDir: defaultDirectory(environment), isDefaultCache: true };
 }
 
 function entryPointOf(environment: NodeJS.ProcessEnv): string {
@@ -96,7 +115,7 @@ function unquoted(text = ""): string {
 }
 
 function absolute(path: string): string {
-  return path && resolve(path.replace(/^~(?=\/|$)/, () => homedir()));
+  return path && resolve(path.replace(IN_HOME, (tilde) => home() || tilde));
 }
 
 function urlsIn(text: string): string[] {

@@ -74,7 +74,10 @@ export class OneValueProvider implements Provider {
   }
 
   resolveBooleanEvaluation(name: string, fallback: boolean, context: EvaluationContext, logger?: Logger) {
-    return this.#resolve("boolean", name, fallback, context, logger);
+    const killed = this.#follower?.kills?.resolve(name, context);
+    if (!killed) return this.#resolve("boolean", name, fallback, context, logger);
+    this.#recorder?.record("boolean", name, fallback, context);
+    return Promise.resolve(killed);
   }
 
   resolveStringEvaluation(name: string, fallback: string, context: EvaluationContext, logger?: Logger) {
@@ -113,12 +116,22 @@ export class OneValueProvider implements Provider {
 
   /** Until `initialize` returns, the SDK fails each check without calling the provider. Only a hook sees those. */
   #hooksForStart(): Hook[] {
-    const recorder = this.#recorder;
-    if (!recorder) return [];
-    const error: Hook["error"] = ({ flagValueType, flagKey, defaultValue, context }) => {
-      recorder.record(flagValueType, flagKey, defaultValue, context);
+    const hook: Hook = {
+      error: ({ flagValueType, flagKey, defaultValue, context }) => {
+        this.#recorder?.record(flagValueType, flagKey, defaultValue, context);
+      },
+      finally: async ({ flagKey, context }, details) => {
+        if (details.errorCode !== ErrorCode.PROVIDER_NOT_READY || details.value !== true) return;
+        await this.#follower?.loaded;
+        if (this.#isKnownToBeOff(flagKey, context)) details.value = false; // the SDK returns this very object
+      },
     };
-    return [{ error }];
+    return [hook];
+  }
+
+  #isKnownToBeOff(name: string, context: EvaluationContext): boolean {
+    if (this.#follower?.kills?.resolve(name, context)) return true;
+    return !this.#core.resolveBooleanEvaluation(name, true, context).value;
   }
 
   #emitOutage(message: string): void {

@@ -69,3 +69,82 @@ test("a failure to save is logged once", async () => {
   await save(cache);
   assert.equal(warnings.length, 1);
 });
+
+test("a share that shows every file as 0777 is refused at the first save", async (context) => {
+  const { open } = fs.promises;
+  context.mock.method(fs.promises, "open", async (path, flags, mode) => {
+    const file = await open(path, flags, mode);
+    if (flags === "wx") await file.chmod(0o777);
+    return file;
+  });
+  await save(cacheWith(1));
+  assert.match(warnings.join(), /mode 777.*file_mode=0600/);
+  assert.deepEqual(fs.readdirSync(cacheDir), []);
+});
+
+const DEFAULT = { isDefaultCache: true, token: "one" };
+
+test("only in the default directory does a file belong to a token", async () => {
+  await save(cacheWith(1, DEFAULT));
+  await save(cacheWith(2, { token: "one" }));
+  assert.equal(await savedTag(DEFAULT), "1-a");
+  assert.equal(await savedTag({ ...DEFAULT, token: "two" }), undefined);
+  assert.equal(await savedTag({ ...DEFAULT, select: "ads" }), undefined);
+  assert.equal(await savedTag({ token: "two" }), "2-a");
+});
+
+const SHARINGS = {
+  "its group may write to": () => fs.chmodSync(cacheDir, 0o770),
+  "anyone may write to": () => fs.chmodSync(cacheDir, 0o1707),
+  "another user owns": (context) => context.mock.method(process, "geteuid", () => fs.statSync(cacheDir).uid + 1),
+};
+
+for (const [name, share] of Object.entries(SHARINGS)) {
+  test(`a default directory that ${name} is silently left alone`, async (context) => {
+    const path = await save(cacheWith(1, DEFAULT));
+    share(context);
+    assert.equal(await savedTag(DEFAULT), undefined);
+    fs.rmSync(path);
+    await save(cacheWith(2, DEFAULT));
+    assert.deepEqual(fs.readdirSync(cacheDir), []);
+    assert.deepEqual(warnings, []);
+  });
+}
+
+test("a damaged file or an impossible path in the default directory is not logged", async () => {
+  const path = await save(cacheWith(1, DEFAULT));
+  fs.truncateSync(path);
+  assert.equal(await savedTag(DEFAULT), undefined);
+  await save(cacheWith(1, { ...DEFAULT, cacheDir: join(path, "onevalue") }));
+  assert.deepEqual(warnings, []);
+});
+
+function createAged(name, days) {
+  const time = new Date(Date.now() - days * 86_400_000);
+  fs.writeFileSync(join(cacheDir, name), "");
+  fs.utimesSync(join(cacheDir, name), time, time);
+}
+
+const exists = (name) => fs.existsSync(join(cacheDir, name));
+
+test("the first save in the default directory removes files after 30 days", async () => {
+  createAged("old", 31);
+  createAged("recent", 29);
+  await save(cacheWith(1));
+  assert.ok(exists("old")); // a directory that the program has named is never pruned
+  const cache = cacheWith(1, DEFAULT);
+  await save(cache);
+  assert.ok(!exists("old"));
+  assert.ok(exists("recent"));
+  createAged("old", 31);
+  await save(cache);
+  assert.ok(exists("old"));
+});
+
+test("the default directory keeps the newest 100 files", async () => {
+  for (let number = 1; number <= 105; number++) createAged(`file${number}`, number / 10);
+  await save(cacheWith(1, DEFAULT));
+  assert.equal(fs.readdirSync(cacheDir).length, 100);
+  assert.ok(exists("file99"));
+  assert.equal(await savedTag(DEFAULT), "1-a");
+});

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import os from "node:os";
 import { test } from "node:test";
 import { settingsOf } from "../dist/options.js";
 
@@ -29,6 +30,8 @@ test("an option that could never work is refused, without showing secrets", () =
   const mistakes = [
     { selector: "shop" },
     { select: ["shop"] },
+    { select: false },
+    { cacheDir: true },
     { select: "a".repeat(257) },
     { url: "ftp://n1" },
     { url: "http://ann:secret@n1" },
@@ -56,4 +59,29 @@ test("under pm2, a program is named after its own script", (context) => {
   assert.equal(settingsOf({}, environment).name, "shop.js");
   process.argv = ["node", "/srv/child.js"];
   assert.equal(settingsOf({}, environment).name, "child.js");
+});
+
+test("the default cache is below systemd's directory, XDG's, or the home", (context) => {
+  context.mock.method(os, "homedir", () => "/home/ann");
+  const directoryOf = (environment) => settingsOf({}, environment).cacheDir;
+  assert.equal(directoryOf({ CACHE_DIRECTORY: "/a:/b", XDG_CACHE_HOME: "/c" }), "/a/onevalue");
+  assert.equal(directoryOf({ CACHE_DIRECTORY: "", XDG_CACHE_HOME: "/c" }), "/c/onevalue");
+  assert.equal(directoryOf({ XDG_CACHE_HOME: "relative", ONEVALUE_CACHE_DIR: "" }), "/home/ann/.cache/onevalue");
+  assert.equal(directoryOf({ ONEVALUE_CACHE_DIR: "~/flags" }), "/home/ann/flags");
+});
+
+test("the option or its variable turns the cache off", () => {
+  assert.equal(settingsOf({ cacheDir: false }, { ONEVALUE_CACHE_DIR: "/a" }).cacheDir, "");
+  for (const text of ["no", "OFF", "false", "0"]) {
+    assert.equal(settingsOf({}, { ONEVALUE_CACHE_DIR: text }).cacheDir, "", text);
+  }
+});
+
+test("a user without a home has no cache, and is warned only of a path that needs one", (context) => {
+  context.mock.method(os, "homedir", () => assert.fail("uv_os_homedir returned ENOENT"));
+  const { mock } = context.mock.method(console, "warn", () => undefined);
+  assert.equal(settingsOf({}, {}).cacheDir, "");
+  assert.equal(mock.callCount(), 0);
+  assert.equal(settingsOf({ cacheDir: "~/flags", caFile: "~/ca.pem" }, {}).cacheDir, "");
+  assert.match(mock.calls[0].arguments[0], /~\/flags.*no home/);
 });

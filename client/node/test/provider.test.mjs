@@ -45,7 +45,7 @@ function send(response, value, cluster = "") {
 }
 
 function start(...urls) {
-  return OpenFeature.setProviderAndWait(new OneValueProvider({ url: urls.join(), cacheDir: "" }));
+  return OpenFeature.setProviderAndWait(new OneValueProvider({ url: urls.join(), cacheDir: false }));
 }
 
 function next(event) {
@@ -339,7 +339,7 @@ test("a gateway that holds back the body is named as the cause", async () => {
 
 async function startWithSelector(select) {
   const url = await node((response) => send(response, 1));
-  await OpenFeature.setProviderAndWait(new OneValueProvider({ url, select, cacheDir: "" }));
+  await OpenFeature.setProviderAndWait(new OneValueProvider({ url, select, cacheDir: false }));
 }
 
 test("a check outside the selector is logged once", async () => {

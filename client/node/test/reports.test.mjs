@@ -86,7 +86,7 @@ class Node extends EventEmitter {
 }
 
 function providerOf(t, node) {
-  const provider = new OneValueProvider({ url: node.url, name: "orders", select: "shop,limits", cacheDir: "" });
+  const provider = new OneValueProvider({ url: node.url, name: "orders", select: "shop,limits", cacheDir: false });
   t.after(() => provider.onClose());
   return provider;
 }
@@ -108,7 +108,7 @@ function run(node, code, variables = {}) {
       return OpenFeature.getClient(domain);
     }
     (async () => { ${code} })();`;
-  const env = { ONEVALUE_URL: node.url, ...variables };
+  const env = { ONEVALUE_URL: node.url, ONEVALUE_CACHE_DIR: "no", ...variables };
   return promisify(execFile)(process.execPath, ["-e", script], {
     cwd: new URL("..", import.meta.url),
     env,
