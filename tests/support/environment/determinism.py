@@ -6,7 +6,7 @@ import time
 from hypothesis import HealthCheck, settings
 
 for name in [*os.environ]:
-    if name.startswith("ONEVALUE_"):
+    if name.startswith("ONEVALUE_") and name != "ONEVALUE_CACHE_DIR":  # tests/__init__.py has set that
         del os.environ[name]
 os.environ["TZ"] = "UTC"
 time.tzset()
