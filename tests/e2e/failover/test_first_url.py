@@ -193,10 +193,9 @@ def test_every_caller_skips_another_cluster_and_status_reports_it(fleet):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="a private /etc/hosts needs root")
-@pytest.mark.parametrize("name", [NAME, f"{NAME}."])
-def test_one_name_for_all_nodes_leads_past_a_frozen_one(fleet, name):
+@pytest.mark.parametrize(("name", "host"), [(NAME, "127.0.0.2"), (f"{NAME}.", "127.0.0.3")])  # they may run at once
+def test_one_name_for_all_nodes_leads_past_a_frozen_one(fleet, name, host):
     """The resolver puts the address first that has most bits in common with the caller's own, 127.0.0.1."""
-    host = "127.0.0.2"
     hosts = fleet.directory / "hosts"
     hosts.write_text("".join(f"{address} {NAME} {NAME}.\n" for address in (host, *(node.host for node in fleet.nodes))))
     prefix = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(hosts)]

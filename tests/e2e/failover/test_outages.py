@@ -22,7 +22,7 @@ PYTHON_WAYS = {
     "aio_retrying": Expected(without_cache="advice"),
     "provider": Expected(),
     "provider_waiting": Expected(),
-    "twisted": Expected(with_cache="default"),  # it has no cache file
+    "twisted": Expected(),
 }
 
 SERVE = """
