@@ -63,8 +63,7 @@ services:
           install -p -m 600 /for-nodes/onevalue.* .
           chmod 644 onevalue.crt
         fi
-        [ -e onevalue.tokens ] || read_token=--read-token
-        onevalue init --digests $$read_token --certificate --join "$$NODES" --proxy "$$PROXY" --dir . > /dev/null
+        onevalue init --certificate --join "$$NODES" --proxy "$$PROXY" --dir . > /dev/null
         # A copy that is newer than its source may have been edited.
         provide() { [ "$$2" -nt "$$1" ] || install -p -o 7946 -m 600 "$$1" "$$2"; }
         for file in onevalue.key onevalue.tokens onevalue.crt onevalue.tls-key; do

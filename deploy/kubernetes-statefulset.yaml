@@ -42,7 +42,7 @@ spec:
 ---
 # The environment of a program, for `envFrom`. A copy in another namespace needs the host onevalue.NAMESPACE.
 # Give each program its team's key too, as in FLAGD_SOURCE_SELECTOR=shop, and Python programs
-# FLAGD_STREAM_DEADLINE_MS=20000. See docs/guides/providers.md.
+# FLAGD_STREAM_DEADLINE_MS=20000. Programs also need the read token. See docs/guides/providers.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -81,7 +81,7 @@ spec:
   ingress:
     - from: [{podSelector: {matchLabels: {app: onevalue}}}]
       ports: [{port: 7946}, {port: 7946, protocol: UDP}]
-    - from: # these can read the whole document, unless the secret has a read token
+    - from: # these still need a token
         - podSelector: {}
         - namespaceSelector: {matchLabels: {onevalue-client: "true"}}
       ports: [{port: 8080}, {port: 8015}]
@@ -165,7 +165,7 @@ spec:
             - {name: data, mountPath: /data}
             - {name: secret, mountPath: /etc/onevalue, readOnly: true}
       volumes:
-        - name: secret # the key and the token digests, from `onevalue init --digests`
+        - name: secret # the key and the token digests, from `onevalue init`
           secret:
             secretName: onevalue
             defaultMode: 0400

@@ -24,7 +24,7 @@ def makeService(options: tap.Options) -> Node:
     """Configure the process, and build a node that reloads on SIGHUP and reports to systemd.
 
     Raises:
-        SystemExit: the journal, a secret file or the schema is unusable. The message is one line.
+        SystemExit: the journal, a secret file or the schema is unusable or missing. The message is one line.
     """
     from twisted.internet import reactor  # noqa: PLC0415  # importing it installs the default reactor
 

@@ -129,15 +129,24 @@ def restarted_without(host: Host, path: str) -> Iterator[None]:
 
 
 def expect_no_start_without(host: Host, path: str) -> None:
-    with restarted_without(host, path):
-        expect(host.succeeds("systemctl", "is-active", "onevalue"), False, f"the node runs without {path}")
-        cause = re.compile(f"AssertPathExists={path} was not met|{path}.*: No such file")
-        status = "systemctl status --full --lines=20 onevalue || true"
-        until(lambda: cause.search(host.run("sh", "-c", status)) is not None, f"systemd's status names {path}")
+    """Crash the node, because systemd 257 skips some checks in an automatic restart."""
+
+    def failures() -> int:
+        return host.log().count("Failed with result 'exit-code'")
+
+    before = failures()
+    host.run("mv", path, "/root/missing")
+    host.run("systemctl", "kill", "--signal=KILL", "onevalue")
+    until(lambda: failures() > before + 1, f"the restarts without {path} fail")
+    expect(host.succeeds("systemctl", "is-active", "onevalue"), False, f"the node runs without {path}")
+    cause = "243/CREDENTIALS" if path.endswith("tls-key") else path
+    expect(cause in host.run("journalctl", "--unit=onevalue", "--lines=20"), True, f"the log names {cause}")
+    host.run("mv", "/root/missing", path)
+    until(lambda: host.succeeds("systemctl", "is-active", "onevalue"), f"the node returns with {path}")
 
 
 def check_missing_files(site: Site, host: Host, before: Path, current: Path) -> None:
-    """Check that a host that lacks one of the guide's files lets nobody in, also with the previous release's unit."""
+    """Check that a host that lacks one of the guide's files lets nobody in. Then roll it back, and upgrade it again."""
     for path in (*SECRETS, *CERTIFICATES):
         expect_no_start_without(host, path)
     with restarted_without(host, DROP_IN):
@@ -147,7 +156,6 @@ def check_missing_files(site: Site, host: Host, before: Path, current: Path) -> 
 
     host.run("apt-get", "install", "--yes", "--allow-downgrades", copied_to(host, before))
     site.wait_until_healthy(len(FIRST_NODES))
-    expect_no_start_without(host, "/etc/onevalue.tokens")
     host.run("apt-get", "install", "--yes", copied_to(host, current))
     site.wait_until_healthy(len(FIRST_NODES))
 

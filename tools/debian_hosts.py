@@ -26,16 +26,20 @@ def expect(found: object, expected: object, what: str) -> None:
 
 
 class Host:
-    """A booted Debian container."""
+    """A booted Debian container. Its commands get `token`."""
 
     def __init__(self, root: Path, pid: int) -> None:
         self.root = root
+        self.token = ""
         self._pid = pid
 
     def run(self, *command: str) -> str:
         """Run a command in the container and return its output. Exit if it fails."""
         enter = ["nsenter", f"--target={self._pid}", "--all", "--root", "--wdns=/"]
-        return output(*enter, "env", "-i", "PATH=/usr/local/bin:/usr/sbin:/usr/bin", "HOME=/root", *command)
+        variables = ["PATH=/usr/local/bin:/usr/sbin:/usr/bin", "HOME=/root"]
+        if self.token:
+            variables.append(f"ONEVALUE_TOKEN={self.token}")
+        return output(*enter, "env", "-i", *variables, *command)
 
     def succeeds(self, *command: str) -> bool:
         """Return whether a command exits with status 0 in the container."""

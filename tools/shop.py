@@ -101,7 +101,7 @@ def set_up_team() -> None:
 
 
 def run(stack: ExitStack) -> None:
-    onevalue("init", "--digests", "--read-token", "--dir", DIRECTORY)
+    onevalue("init", "--dir", DIRECTORY)
     processes = {name: start(stack, name, node_command(name), DIRECTORY) for name in HTTP_PORTS}
     for port in HTTP_PORTS.values():
         wait_for(f"http://127.0.0.1:{port}/readyz", processes)

@@ -121,7 +121,7 @@ class ConflictError(WriteRefusedError):
 
 
 class ForbiddenError(WriteRefusedError):
-    """The client's token does not allow this write. The message names the key and the token's scope."""
+    """The client may not make this write, even with force. For a token, the message names the key and the scope."""
 
 
 class SchemaError(WriteRefusedError):

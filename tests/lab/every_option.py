@@ -39,6 +39,7 @@ APART: Mapping[str, str] = {
     "rpc-auth-file": "Serf's tools need a key then",
     "flagd-proxied": "needs a proxy; the conformance tests give it",
     "flagd-anonymous": "weaker than the default",
+    "insecure": "weaker than the default; nodes on the hosts of a network get it",
     "verify-incoming": "weaker than the default",
     "verify-outgoing": "weaker than the default",
     "initial": "another value",

@@ -101,7 +101,10 @@ class NodeProcess:
         return [*words, *self.options]
 
     def variables(self) -> dict[str, str]:
-        return environment(self.directory) | self.environ
+        variables = environment(self.directory)
+        if self.machine is not LOCAL:  # its address is not loopback. The previous release has no --insecure
+            variables["ONEVALUE_INSECURE"] = "yes"
+        return variables | self.environ
 
     def spawn(self) -> BaseProcess:
         """Start the node, without waiting for it."""

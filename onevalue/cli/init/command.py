@@ -14,9 +14,9 @@ from onevalue.cli.init.files import (
     SERVICE_DIRECTORY,
     Files,
     create,
+    create_token,
     create_tokens,
     digest_entry,
-    digest_of,
     exists,
     new_key,
 )
@@ -41,11 +41,12 @@ _PLAIN_NAME = re.compile(r"\w[\w. -]{0,63}")  # needs no escaping in /etc/defaul
 
 def add_init_options(parser: argparse.ArgumentParser) -> None:
     parser.description = """\
-Secure a cluster: create a key file, which nodes need in order to join, and a token file, which clients need in \
-order to write. Run this on one host, and follow the printed steps. Existing files are never changed.
+Secure a new cluster: create its key, a token for the administrator, a token for programs, and the nodes' file with \
+the digests of both tokens. Run this on one host, and follow the printed steps. Existing files are never changed. For \
+a cluster that is running, see docs/operations/security.md.
 
   onevalue init --service --dir production --join n1,n2,n3      for production: see docs/guides/production.md
-  onevalue init --digests --join 10.0.0.1,10.0.0.2,10.0.0.3     for a cluster that you start yourself
+  onevalue init --join 10.0.0.1,10.0.0.2,10.0.0.3               for a cluster that you start yourself
   onevalue init                                                 for a single node"""
     parser.add_argument(
         "--service",
@@ -70,14 +71,7 @@ order to write. Run this on one host, and follow the printed steps. Existing fil
         metavar="NAME[,NAME...]",
         help="with --service: further DNS names by which clients reach the nodes",
     )
-    parser.add_argument(
-        "--digests",
-        action="store_true",
-        help="put only the token's digest into the token file, and the token into a file that nodes do not need",
-    )
-    parser.add_argument(
-        "--read-token", action="store_true", help="also create a token for programs, and require a token for reading"
-    )
+    parser.add_argument("--digests", "--read-token", action="store_true", help=argparse.SUPPRESS)  # always in effect
     parser.add_argument(
         "--certificate",
         action="store_true",
@@ -123,7 +117,6 @@ def init(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 
 def _init_secrets(options: argparse.Namespace, name: str, out: TextIO, err: TextIO) -> None:
     from onevalue.common.security.secret_files import key_file  # noqa: PLC0415  # it loads Twisted
-    from onevalue.common.security.tokens import token_file  # noqa: PLC0415  # it loads Twisted
 
     hosts = [host for text in options.join for host in items(text)]
     addresses = list(dict.fromkeys(map(host_of, hosts)))
@@ -141,28 +134,29 @@ def _init_secrets(options: argparse.Namespace, name: str, out: TextIO, err: Text
     if host_names := browser_names(addresses, options.proxy):
         node_options = {"host-names": ",".join(host_names), **node_options}
     made[files.key] = create(files.key, encode_key(new_key()) + "\n")
-    made |= create_tokens(files, digests=options.digests, read_token=options.read_token)
+    made |= create_tokens(files)
     keys = key_file(files.key).read()  # validates a file that already existed
     name = name or default_cluster_name(keys[0])
-    rights = token_file(files.tokens).read().rights
-    if options.read_token and digest_of(files.read_token) not in rights:
-        err.write(
-            f"warning: {files.tokens} was kept, and lacks the read token. Once all programs send a token,"
-            f" add this line on every node: read {digest_entry(files.read_token)}\n"
-        )
-    own = files.admin_token
-    if token_in(read_token_file(files.tokens), writes=True):
-        own = files.tokens
-        if options.digests:
-            err.write(
-                f"warning: {files.tokens} was kept, and has a token in clear text."
-                " docs/operations/tokens.md shows how to hash it\n"
-            )
-    steps = _copy_step(files, own, addresses, options)
+    made |= _missing_read_token(files, err)
+    steps = _copy_step(files, addresses, options)
     steps |= _start_steps(files, name, hosts, node_options, options)
     steps |= _url_step(files, addresses, family, options)
-    steps |= _token_steps(files, own, options)
+    steps |= _token_steps(files)
     print_report(made, steps, out)
+
+
+def _missing_read_token(files: Files, err: TextIO) -> dict[Path, bool]:
+    """Create a read token for a kept token file that has none. Adding it to the file would lock programs out."""
+    from onevalue.common.security.tokens import Right, token_file  # noqa: PLC0415  # it loads Twisted
+
+    if token_file(files.tokens).read().count(Right.READ):
+        return {}
+    made = {files.read_token: create_token(files.read_token)}
+    err.write(
+        f"warning: {files.tokens} was kept, and lets anyone read. Once all programs send the token in"
+        f" {files.read_token.name}, add this line on every node: read {digest_entry(files.read_token)}\n"
+    )
+    return made
 
 
 def _create_certificate(files: Files, addresses: list[str], proxy: str | None, err: TextIO) -> dict[Path, bool]:
@@ -204,14 +198,12 @@ def _proxy_options(proxy: str | None, hosts: list[str], family: Family) -> dict[
     }
 
 
-def _copy_step(files: Files, own: Path, addresses: list[str], options: argparse.Namespace) -> Steps:
+def _copy_step(files: Files, addresses: list[str], options: argparse.Namespace) -> Steps:
     paths = [files.key, files.tokens]
-    which = "both files"
+    which = "only these two files"
     if options.certificate:
         paths += [files.certificate, files.tls_key]
         which = "only these four files"
-    elif options.read_token or own != files.tokens:
-        which = "only these two files"
     directory = f"{files.key.parent}/".replace("//", "/")
     elsewhere = [host for host in addresses if not _is_local(host)]
     copies = [join(["scp", "-p", *map(str, paths), f"{host}:{directory}"]) for host in elsewhere]
@@ -231,7 +223,10 @@ def _start_steps(
         run += [f"--{option}", text]
         service.append(f"echo {variable_of(option)}={quote(text)} >> /etc/default/onevalue")
     service.append("systemctl restart onevalue")
-    start = "Start the node on every host with this command. First stop any nodes that run without the key:"
+    start = (
+        "If nodes are running without the key, follow docs/operations/security.md instead of these steps.\n"
+        "Start the node on every host with this command:"
+    )
     if len(hosts) > 1:  # they may be only the seeds of a larger fleet
         start = f"If the cluster has no other nodes, add --cluster-size {len(hosts)} to the options below.\n{start}"
     if options.certificate:  # the service's user cannot read the private key without a drop-in file
@@ -260,19 +255,19 @@ def _url_step(files: Files, addresses: list[str], family: Family, options: argpa
     return {step: [command]}
 
 
-def _token_steps(files: Files, own: Path, options: argparse.Namespace) -> Steps:
-    steps = {}
-    write = f"onevalue set .example=1 --token-file {quote(str(own))}"
-    if options.read_token:
-        read = f"onevalue get --token-file {quote(str(files.read_token))}"
-        steps["Give programs the read token. Writing needs the administrator's token:"] = [read, write]
-    else:
-        steps["Writing needs the token. Anyone can read, unless you change that in the token file:"] = [write]
-    keep = "Keep that token for administrators. To record who uses it, add a name after it in the file: write TOKEN ann"
-    if own != files.tokens:
-        keep = f"Nodes do not need {own.name}: move it to an administrator's machine or a password manager."
+def _token_steps(files: Files) -> Steps:
+    kept = read_token_file(files.tokens)  # a file that was written by hand may have its tokens in clear text
+    writer = files.tokens if token_in(kept, writes=True) else files.admin_token
+    reader = files.read_token
+    as_administrator = f"--token-file {quote(str(writer))}"
+    steps = {"Writing needs the administrator's token:": [f"onevalue set .example=1 {as_administrator}"]}
+    if exists(reader):
+        steps["Give programs the read token, in ONEVALUE_TOKEN:"] = [f"onevalue get --token-file {quote(str(reader))}"]
+    keep = f"Nodes do not need {writer.name}: move it to an administrator's machine or a password manager."
+    if writer == files.tokens:
+        keep = f"{writer.name} has that token in clear text. docs/operations/tokens.md shows how to hash it."
     steps[f"{keep}\nGive each person, team and pipeline its own (docs/operations/tokens.md):"] = [
-        f"onevalue token create ann --write .shop --token-file {quote(str(own))}"
+        f"onevalue token create ann --write .shop {as_administrator}"
     ]
     return steps
 

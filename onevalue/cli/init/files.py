@@ -16,12 +16,12 @@ PUBLIC_MODE = 0o644  # the service, proxies and Prometheus read certificates as 
 SERVICE_DIRECTORY = Path("/etc")  # where deploy/onevalue.service looks for both files
 
 TOKENS = """\
-# This token allows writing any key, sending events and removing nodes. A name after it, as in "write TOKEN ann",
+# This token allows writing any key, sending events and removing nodes. A name at the end of its line
 # is recorded as the author of each write.
 write {write}
-{read}
+# This token is for programs. Without a `read` line, anyone could read.
+read {read}
 """
-ANONYMOUS_READS = "# Anonymous reads are allowed. To require a token for reading,"
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,20 +53,21 @@ def new_key() -> bytes:
     return secrets.token_bytes(KEY_SIZE)
 
 
-def create_tokens(files: Files, *, digests: bool, read_token: bool) -> dict[Path, bool]:
-    """Create the token file last, so that an interruption leaves no digest without its token."""
-    made = {}
-    write = secrets.token_hex(TOKEN_SIZE)
-    read = f"{ANONYMOUS_READS} uncomment the next line.\n#read {secrets.token_hex(TOKEN_SIZE)}"
-    if digests and not exists(files.tokens):
-        made[files.admin_token] = create(files.admin_token, f"{write}\n")
-        write = digest_entry(files.admin_token)
-        read = f'{ANONYMOUS_READS} add a line "read sha256:DIGEST".'
-    if read_token:
-        made[files.read_token] = create(files.read_token, f"{secrets.token_hex(TOKEN_SIZE)}\n")
-        read = f"# Reading needs a token too. This one is for programs.\nread {digest_entry(files.read_token)}"
-    made[files.tokens] = create(files.tokens, TOKENS.format(write=write, read=read))
+def create_tokens(files: Files) -> dict[Path, bool]:
+    """Create the clients' tokens, and the nodes' file with their digests.
+
+    If that file exists, create nothing: the tokens themselves may have moved to a password manager.
+    """
+    if exists(files.tokens):
+        return {files.tokens: False}
+    made = {path: create_token(path) for path in (files.admin_token, files.read_token)}
+    text = TOKENS.format(write=digest_entry(files.admin_token), read=digest_entry(files.read_token))
+    made[files.tokens] = create(files.tokens, text)  # last, so that an interruption leaves no digest without its token
     return made
+
+
+def create_token(path: Path) -> bool:
+    return create(path, f"{secrets.token_hex(TOKEN_SIZE)}\n")
 
 
 def digest_entry(path: Path) -> str:

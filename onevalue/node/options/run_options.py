@@ -10,8 +10,8 @@ class RunOptions(Options):
 Start a node on this host, until you press Ctrl-C.
 
   onevalue run                                         a single, local node
-  onevalue run --join 10.0.0.1,10.0.0.2,10.0.0.3       a cluster: the same command on every host
-  onevalue run --join ... --key-file K --token-file T  a secured one; `onevalue init` creates both files
+  onevalue run --join ... --key-file K --token-file T  a cluster; `onevalue init` creates both files
+  onevalue run --join 10.0.0.1,10.0.0.2 --insecure     a cluster to which anyone can write
 
 Usage: onevalue run [options]"""
     help_command = "onevalue run --help"

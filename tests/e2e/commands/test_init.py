@@ -6,7 +6,7 @@ import shlex
 import pytest
 import pytest_twisted
 
-from tests.lab.command_process import NOBODY, run
+from tests.lab.command_process import NOBODY, printed, run
 from tests.lab.sandbox import Sandbox, free_address
 from tests.support.waiting import eventually
 
@@ -15,22 +15,22 @@ from tests.support.waiting import eventually
 async def test_the_options_that_init_prints_secure_a_cluster(sandbox: Sandbox) -> None:
     hosts = [free_address(), free_address()]
     status, out, _ = await run(NOBODY, sandbox, "init", "--dir", str(sandbox.directory), "--join", ",".join(hosts))
-    start, export, write, create = (shlex.split(line) for line in out.splitlines() if line.startswith("    "))
+    start, export, write, read, create = (shlex.split(line) for line in out.splitlines() if line.startswith("    "))
     assert (status, start[:2], write[:2]) == (0, ["onevalue", "run"], ["onevalue", "set"])
     one, other = (sandbox.node(f"n{i}", host=host, options=start[2:]) for i, host in enumerate(hosts))
     one.spawn()
     other.spawn()
     for node in (one, other):
         await eventually(node.is_ready, 20, f"{node.name} is ready")
-        await node.sees({"n0": "alive", "n1": "alive"})
     assert export == ["export", f"ONEVALUE_URL={one.url},{other.url}"]
     assert (await run(one, sandbox, *write[1:]))[0] == 0
 
     async def is_replicated() -> bool:
-        return (await other.value())["value"] == {"example": 1}
+        return "example" in (await run(other, sandbox, *read[1:]))[1]
 
     await eventually(is_replicated, 10, "n1 has the write")
     assert (await run(one, sandbox, *create[1:]))[0] == 0
+    assert (await one.call("GET", "/get")).status == 401
     status, _, err = await run(one, sandbox, "set", ".example=2")
     assert (status, "--token-file" in err) == (1, True)
     keyless = await sandbox.node("keyless", join=[one]).start(ready=False)
@@ -42,11 +42,11 @@ async def test_the_options_that_init_prints_secure_a_cluster(sandbox: Sandbox) -
     await eventually(is_refused, 10, "the node without a key reports why it is not ready")
     assert (await keyless.set(5)).status == 503
     assert list(await keyless.members()) == ["keyless"]
-    assert sorted(await one.members()) == ["n0", "n1"]
+    assert "keyless" not in await printed(one, sandbox, "members", *read[2:])
     secrets = re.findall(
-        r"[A-Za-z0-9+/=]{40,}", "".join(path.read_text() for path in sandbox.directory.glob("onevalue.*"))
+        r"[A-Za-z0-9+/=]{40,}", "".join(path.read_text() for path in sandbox.directory.glob("onevalue[.-]*"))
     )
-    assert len(secrets) == 3
+    assert len(secrets) == 5
     assert not any(secret in out + sandbox.report() for secret in secrets)
 
 

@@ -42,7 +42,7 @@ def test_pruning_the_unused_volume_replaces_no_secret(tmp_path):
 @pytest.mark.parametrize("volume", ["secrets", "for-nodes"])
 def test_the_nodes_keep_an_edit_of_the_token_file(tmp_path, volume):
     up(tmp_path)
-    edited = f"write sha256:{'0' * 64}\n"
+    edited = f"write sha256:{'0' * 64}\nread sha256:{'1' * 64}\n"
     (tmp_path / volume / "onevalue.tokens").write_text(edited)
     assert up(tmp_path).stderr == ""
     assert (tmp_path / "for-nodes/onevalue.tokens").read_text() == edited

@@ -68,7 +68,12 @@ class Pod(Node):
         self.volume = self.directory / self.name
         self.volume.mkdir(exist_ok=True)
         volumes = {"secret": self.directory / "secret", "data": self.volume, "folder": self.volume}
-        self.environ = environment_of(container, fields, volumes)
+        self.environ = environment_of(container, fields, volumes) | {"ONEVALUE_INSECURE": "no"}
+
+    async def call(self, method, path, **keywords):
+        token = (self.directory / "onevalue-read.token").read_text().strip()
+        keywords.setdefault("headers", {"Authorization": f"Bearer {token}"})
+        return await super().call(method, path, **keywords)
 
     def command(self):
         program, *arguments = command_of(self.container)
@@ -84,7 +89,7 @@ class Pod(Node):
 
 async def create_secret(sandbox):
     """Create the secret as docs/operations/kubernetes.md does, and return the path of the administrator's token."""
-    await printed(NOBODY, sandbox, "init", "--digests", "--dir", str(sandbox.directory))
+    await printed(NOBODY, sandbox, "init", "--dir", str(sandbox.directory))
     (secret := sandbox.directory / "secret").mkdir()
     (sandbox.directory / "onevalue.key").rename(secret / "keys")
     (sandbox.directory / "onevalue.tokens").rename(secret / "tokens")
@@ -115,7 +120,7 @@ async def test_daemon_set_pods_find_each_other_and_keep_the_value(sandbox):
     publish()
     await at_once(*(pod.sees(all_members) for pod in pods))
     await eventually(pods[0].is_ready, START_WITHIN_S, "the first pod accepts writes")
-    assert (await pods[0].set(7)).status == 401
+    assert (await pods[0].set(7)).status == 403
     assert (await pods[0].call("GET", "/set/7", headers={"Authorization": f"Bearer {token}"})).status == 200
     await at_once(*(pod.holds(7) for pod in pods))
 
@@ -185,6 +190,7 @@ class StatefulSet:
         host = self.network.host()
         host.ip(f"address add {SERVICE_ADDRESS}/32 dev lo")
         pod.schedule(container_of(self.manifest), host.address, self.dns.prefix)
+        pod.environ["ONEVALUE_FLAGD_ANONYMOUS"] = "yes"  # as the guide says for Python's provider
         pod.machine = host
         pod.spawn()
 

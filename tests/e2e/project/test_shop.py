@@ -48,7 +48,7 @@ class Company:
         self.certificate = directory / "onevalue.crt"
         self.environ = variables(directory)
         self.client = {"ONEVALUE_URL": f"https://{ROUTER}:8080", "ONEVALUE_CA_FILE": str(self.certificate)}
-        init = f"onevalue init --digests --read-token --certificate --join {','.join(NODES.values())} --proxy {ROUTER}"
+        init = f"onevalue init --certificate --join {','.join(NODES.values())} --proxy {ROUTER}"
         steps = self.run(f"{init} --dir ~", token=None).splitlines()
         [self.node_command] = [shlex.split(line) for line in steps if line.startswith("    onevalue run")]
 

@@ -49,19 +49,16 @@ class InitTests(CommandTestCase):
         return out
 
     def test_the_files_are_private_and_valid(self) -> None:
-        """Reads need no token until the read token's line is uncommented."""
         out = self.init()
-        assert [path.stat().st_mode & 0o777 for path in (self.key, self.tokens)] == [0o600, 0o600]
+        assert {path.stat().st_mode & 0o777 for path in self.directory.iterdir()} == {0o600}
         assert [len(key) for key in key_file(self.key).read()] == [32]
-        tokens = token_file(self.tokens)
-        assert [tokens.read().count(right) for right in (Right.WRITE, Right.READ)] == [1, 0]
-        secrets = [self.key.read_text().strip(), *self.tokens.read_text().split()]
-        assert not any(secret in out for secret in secrets if len(secret) > 40)
-        self.tokens.write_text(self.tokens.read_text().replace("#read", "read"))
-        assert [tokens.read().count(right) for right in (Right.WRITE, Right.READ)] == [1, 1]
+        assert self.key.read_text().strip() not in out
 
-    def test_with_digests_the_token_is_only_in_a_file_that_is_not_copied(self):
-        out = self.init("--digests", "--join", "192.0.2.77")
+    def test_the_options_of_earlier_scripts_are_accepted(self) -> None:
+        self.init("--digests", "--read-token")
+
+    def test_the_write_token_is_only_in_a_file_that_is_not_copied(self):
+        out = self.init("--join", "192.0.2.77")
         own = self.directory / "onevalue-admin.token"
         token = own.read_text().strip()
         assert (own.stat().st_mode & 0o777, token in self.tokens.read_text() + out) == (0o600, False)
@@ -70,37 +67,41 @@ class InitTests(CommandTestCase):
         assert all(f"onevalue set .example=1 --token-file {own}\n" in each for each in (out, self.init()))
         assert "digest" in self.usage("get", "--token-file", str(self.tokens))
 
-    def test_digests_uses_the_token_that_an_interrupted_run_left(self):
-        self.init("--digests")
+    def test_it_uses_the_token_that_an_interrupted_run_left(self):
+        self.init()
         before = self.tokens.read_text()
         self.tokens.unlink()
-        self.init("--digests")
+        self.init()
         assert self.tokens.read_text() == before
         self.tokens.unlink()
         (self.directory / "onevalue-admin.token").write_text("")
-        assert "onevalue-admin.token" in self.usage("init", "--digests", "--dir", str(self.directory))
+        assert "onevalue-admin.token" in self.usage("init", "--dir", str(self.directory))
         assert not self.tokens.exists()
 
-    def test_digests_keeps_an_existing_token_file_and_warns(self):
+    def test_a_token_file_in_clear_text_is_kept_and_used(self):
         self.init()
+        for path in self.directory.glob("*.token"):
+            path.unlink()
+        self.tokens.write_text("write 0123456789abcdef\nread fedcba9876543210\n")
         before = {path: path.read_text() for path in self.directory.iterdir()}
-        status, _, err = self.run_("init", "--digests", "--dir", str(self.directory))
-        assert (status, "clear text" in err) == (0, True)
+        assert f"onevalue set .example=1 --token-file {self.tokens}\n" in self.init()
         assert {path: path.read_text() for path in self.directory.iterdir()} == before
 
     def test_the_read_token_may_only_read_and_is_only_in_its_own_file(self):
-        out = self.init("--read-token")
+        out = self.init()
         token = (self.directory / "onevalue-read.token").read_text().strip()
         assert token_file(self.tokens).read().right_of(token.encode()) is Right.READ
         assert token not in self.tokens.read_text() + out
 
     def test_for_an_existing_token_file_it_prints_the_line_of_the_read_token(self):
-        self.init()
-        before = self.tokens.read_text()
-        _, _, err = self.run_("init", "--read-token", "--dir", str(self.directory))
+        before = "write 0123456789abcdef\n"
+        self.tokens.touch(0o600)
+        self.tokens.write_text(before)
+        _, _, err = self.run_("init", "--dir", str(self.directory))
         assert self.tokens.read_text() == before
         self.tokens.write_text(before + err.rpartition(": ")[2])
-        self.init("--read-token")
+        token = (self.directory / "onevalue-read.token").read_text().strip()
+        assert token_file(self.tokens).read().right_of(token.encode()) is Right.READ
 
     def test_the_certificate_is_valid_only_for_the_nodes_and_the_proxy(self):
         self.init("--certificate", "--join", "192.0.2.77:7947,[2001:db8::7]", "--proxy", "Flags.example")
@@ -118,7 +119,7 @@ class InitTests(CommandTestCase):
                     assert read_http(command[command.index(option) + 1]).host == everywhere
 
     def test_only_the_certificate_is_readable_by_others(self):
-        self.init("--digests", "--read-token", "--certificate")
+        self.init("--certificate")
         assert [path.name for path in self.directory.iterdir() if path.stat().st_mode & 0o077] == ["onevalue.crt"]
 
     def test_a_certificate_that_lacks_a_host_is_kept_with_a_warning(self):
@@ -140,7 +141,7 @@ class InitTests(CommandTestCase):
     def test_existing_files_are_kept(self) -> None:
         first = self.init()
         before = self.key.read_bytes(), self.tokens.read_bytes()
-        assert self.init() == first.replace("made", "kept")
+        assert self.init().partition("\n\n")[2] == first.partition("\n\n")[2]
         assert (self.key.read_bytes(), self.tokens.read_bytes()) == before
         self.key.chmod(0o644)
         assert "chmod 600" in self.usage("init", "--dir", str(self.directory))
@@ -168,8 +169,9 @@ class InitTests(CommandTestCase):
             f"scp -p {files} '[2001:db8::7]:{directory}/'",
             f"{run} --cluster-name 'eu shop' --join '127.0.0.1:7947,192.0.2.77,[2001:db8::7]:1'",
             "export ONEVALUE_URL='http://127.0.0.1:8080,http://192.0.2.77:8080,http://[2001:db8::7]:8080'",
-            f"onevalue set .example=1 --token-file '{directory}/onevalue.tokens'",
-            f"onevalue token create ann --write .shop --token-file '{directory}/onevalue.tokens'",
+            f"onevalue set .example=1 --token-file '{directory}/onevalue-admin.token'",
+            f"onevalue get --token-file '{directory}/onevalue-read.token'",
+            f"onevalue token create ann --write .shop --token-file '{directory}/onevalue-admin.token'",
         ]
 
     def test_clients_and_browsers_can_use_each_node(self):

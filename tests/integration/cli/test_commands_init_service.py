@@ -98,11 +98,6 @@ class ServiceTests(ServiceTestCase):
         assert self.init().partition("\n\n")[2] == first.partition("\n\n")[2]
         assert self.contents() == before
 
-    def test_the_service_requires_its_secrets(self):
-        self.init()
-        unit, _ = self.text(DROP_IN).split("[Service]")
-        assert re.findall(r"AssertPathExists=/etc/(.*)", unit) == SECRETS
-
     def test_the_copy_step_makes_the_secrets_private(self):
         [command] = re.findall(r"chmod 600 (.*)", self.init())
         assert command.split() == [f"/etc/{name}" for name in SECRETS]

@@ -23,7 +23,7 @@ TEAMS: dict[str, dict[str, Any]] = {
 }
 KEY_COUNT = sum(len(keys) for keys in TEAMS.values())
 
-TOKEN_FILES = ("production/onevalue-admin.token", "secrets/onevalue.tokens", "/etc/onevalue-admin.token")
+TOKEN_FILES = ("production/onevalue-admin.token", "secrets/onevalue-admin.token", "/etc/onevalue-admin.token")
 """Where `onevalue init` puts the administrator's token in the pages and their setups."""
 
 PATIENCE_S = 120.0

@@ -77,7 +77,7 @@ class ExposureTests(SynchronousTestCase):
             (
                 opened,
                 Envelope(),
-                ["neither encrypted nor authenticated: anyone who can reach it can join. `onevalue init`"],
+                ["neither encrypted nor authenticated: anyone who can reach it can join. To secure it"],
             ),
             (opened, Envelope(b"", ring, verify_incoming=False), ["--verify-incoming"]),
             (opened, Envelope(b"", ring, verify_outgoing=False), ["--verify-outgoing"]),

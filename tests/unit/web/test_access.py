@@ -240,7 +240,7 @@ class ExposureTests(SynchronousTestCase):
         tls = HttpAddress("ssl:8443:privateKey=k:certKey=c", "https", "0.0.0.0", 8443)
         for http, tokens, nodes_sign, words in [
             (OPEN_HTTP, None, False, ["can read and write"]),
-            (OPEN_HTTP, None, True, ["can read and write the document. Create tokens with `onevalue init`"]),
+            (OPEN_HTTP, None, True, ["can read and write the document. To secure it"]),
             (CLOSED_HTTP, None, False, []),
             (OPEN_HTTP, WRITE_ONLY, True, ["anonymous reads", "can read the tokens"]),
             (OPEN_HTTP, BOTH, True, ["can read the tokens"]),
