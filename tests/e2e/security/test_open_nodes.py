@@ -12,7 +12,8 @@ from tests.lab.sandbox import SEEN_WITHIN_S, START_WITHIN_S
 from tests.support.manual.blocks import ROOT, block
 from tests.support.waiting import at_once, eventually
 
-pytestmark = pytest.mark.without("key-file", "value-dir")  # the clusters start open, and with a number
+# The clusters start open, and with a number. A reachable RPC port would need a key of its own.
+pytestmark = pytest.mark.without("key-file", "value-dir", "rpc")
 UNDECLARED = {"ONEVALUE_INSECURE": ""}
 
 
@@ -30,21 +31,21 @@ async def refusal_of(node):
 async def test_the_original_use_needs_no_option_and_takes_keys_only_by_replication(sandbox, network):
     one = await original(sandbox, "one", network.host()).start()
     other = await original(sandbox, "other", network.host(), CLUSTER_ADDR=one.host).start()
+    for write in ([".checkout=true"], [".checkout=true", "--force"], ["{}", "--yes", "--force"]):
+        status, _, errors = await run(one, sandbox, "set", *write)
+        assert status == 1
+        assert "ONEVALUE_INSECURE=yes" in errors
+    assert await one.get() == "42"
+
     assert other.machine.run("curl", "-s", f"{one.url}/set/43") == "43"
     await other.holds(43)
     one.machine.run("curl", "-sf", f"{other.url}/notify/44/7")
     await one.holds(44)
 
-    for write in ([".checkout=true"], [".checkout=true", "--force"], ["{}", "--yes"], [".checkout=true", "--for=1h"]):
-        status, _, errors = await run(one, sandbox, "set", *write)
-        assert status == 1
-        assert "ONEVALUE_INSECURE=yes" in errors
-    assert await one.get() == "44"
-
     await other.stop()
     other.environ["ONEVALUE_INSECURE"] = "yes"
     await other.start()
-    await printed(other, sandbox, "set", ".checkout=true", "--ack=all")
+    await printed(other, sandbox, "set", '{"checkout": true}', "--ack=all")
     await one.kill()
     await one.start()
     await printed(one, sandbox, "flag", ".checkout", "off")

@@ -12,6 +12,7 @@ from unittest.mock import patch
 from cryptography.hazmat.primitives import serialization
 
 from onevalue.cli.init import service
+from onevalue.cli.init.files import digest_entry
 from onevalue.common.security.pem_files import PEM_SIZE_MAX
 from onevalue.common.security.self_signed import hosts_missing_from
 from onevalue.common.security.tokens import Right, token_file
@@ -118,10 +119,13 @@ class ServiceTests(ServiceTestCase):
         assert "chmod 600" in self.refusal()
 
     def test_a_weaker_token_file_is_refused(self):
-        for options, error in (([], "clear text"), (["--digests"], "lacks the digest of onevalue-read.token")):
-            self.run_("init", "--dir", str(self.directory), *options)
+        self.run_("init", "--dir", str(self.directory))
+        for text, error in {
+            "write 0123456789abcdef": "clear text",
+            f"write {digest_entry(self.directory / 'onevalue-admin.token')}": "lacks the digest of onevalue-read.token",
+        }.items():
+            (self.directory / "onevalue.tokens").write_text(text)
             assert error in self.refusal()
-            (self.directory / "onevalue.tokens").unlink()
 
     def test_bad_hosts_are_refused(self):
         for join, error in {

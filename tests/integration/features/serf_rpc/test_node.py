@@ -88,7 +88,9 @@ class RpcNodeTests(WholeNodeTestCase):
         observer: Any = lambda event: messages.append(formatEvent(event))  # noqa: E731  # an ILogObserver, if not by type
         globalLogPublisher.addObserver(observer)
         self.addCleanup(globalLogPublisher.removeObserver, observer)
-        node: Any = build_node(configured("--name=n", "--no-journal", "--rpc=192.0.2.1", host="127.0.0.1"))
+        node: Any = build_node(
+            configured("--name=n", "--no-journal", "--rpc=192.0.2.1", "--insecure", host="127.0.0.1")
+        )
         assert [line for line in messages if line.startswith("the agent RPC on 192.0.2.1:7373 is open")]
         yield node.stopService()
 
