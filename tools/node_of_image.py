@@ -36,12 +36,20 @@ def check_options() -> None:
     assert list(Path("/data").glob("*.sqlite")), "the value is not in the volume"
 
 
+def check_refusal(entrypoint: list[str], environ: dict[str, str]) -> None:
+    """Fail if a node that other hosts could reach starts without tokens."""
+    reachable = {**environ, "ONEVALUE_HTTP": "0.0.0.0:8080"}
+    done = subprocess.run(entrypoint, env=reachable, capture_output=True, timeout=START_TIME_MAX_S, check=False)
+    assert b"ONEVALUE_INSECURE=yes" in done.stderr, "an open node is not refused"
+
+
 def main() -> None:
     """Start the node, wait for its health check, query it, stop it, and print its version."""
     entrypoint, health = map(json.loads, sys.argv[1:])
     assert os.getuid() == os.getgid() == USER, "the image runs as the wrong user"
     Path(OPTIONS["ONEVALUE_SCHEMA"]).write_text('{"not": {"const": 13}}', encoding="ascii")
     environ, log = {**os.environ, **OPTIONS}, Path("/tmp/log")
+    check_refusal(entrypoint, environ)
     with log.open("wb") as output:
         node = subprocess.Popen(entrypoint, env=environ, stdout=output, stderr=output)
     try:
