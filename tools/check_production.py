@@ -136,7 +136,7 @@ def expect_no_start_without(host: Host, path: str) -> None:
 
     before = failures()
     host.run("mv", path, "/root/missing")
-    host.run("systemctl", "kill", "--signal=KILL", "onevalue")
+    host.run("systemctl", "kill", "--kill-whom=main", "--signal=KILL", "onevalue")
     until(lambda: failures() > before + 1, f"the restarts without {path} fail")
     expect(host.succeeds("systemctl", "is-active", "onevalue"), False, f"the node runs without {path}")
     cause = "243/CREDENTIALS" if path.endswith("tls-key") else path
