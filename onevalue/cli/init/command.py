@@ -30,7 +30,7 @@ from onevalue.cli.init.node_settings import (
     tls_options,
     variable_of,
 )
-from onevalue.cli.init.report import Steps, print_report
+from onevalue.cli.init.report import CACHE_STEP, Steps, print_report
 from onevalue.cli.init.service import ServiceRequest, init_service
 from onevalue.cli.subcommand import Exit, Subcommand, UsageError, path_in
 from onevalue.common.security.key_text import encode_key
@@ -263,6 +263,7 @@ def _token_steps(files: Files) -> Steps:
     steps = {"Writing needs the administrator's token:": [f"onevalue set .example=1 {as_administrator}"]}
     if exists(reader):
         steps["Give programs the read token, in ONEVALUE_TOKEN:"] = [f"onevalue get --token-file {quote(str(reader))}"]
+    steps |= CACHE_STEP
     keep = f"Nodes do not need {writer.name}: move it to an administrator's machine or a password manager."
     if writer == files.tokens:
         keep = f"{writer.name} has that token in clear text. docs/operations/tokens.md shows how to hash it."

@@ -171,6 +171,7 @@ class InitTests(CommandTestCase):
             "export ONEVALUE_URL='http://127.0.0.1:8080,http://192.0.2.77:8080,http://[2001:db8::7]:8080'",
             f"onevalue set .example=1 --token-file '{directory}/onevalue-admin.token'",
             f"onevalue get --token-file '{directory}/onevalue-read.token'",
+            "export ONEVALUE_CACHE_DIR=~/.cache/onevalue-values",
             f"onevalue token create ann --write .shop --token-file '{directory}/onevalue-admin.token'",
         ]
 

@@ -68,6 +68,7 @@ class ServiceTests(ServiceTestCase):
         out = self.init().replace(str(self.home), "~")
         for words in ("for host in", "apt install", "export ONEVALUE_URL"):
             assert indent(block("guides/production.md", words), "    ") in out
+        assert "export ONEVALUE_CACHE_DIR=" in out
 
     def test_each_token_is_only_in_its_own_file(self):
         out = self.init()
