@@ -15,7 +15,8 @@ from tests.support.waiting import eventually
 async def test_the_options_that_init_prints_secure_a_cluster(sandbox: Sandbox) -> None:
     hosts = [free_address(), free_address()]
     status, out, _ = await run(NOBODY, sandbox, "init", "--dir", str(sandbox.directory), "--join", ",".join(hosts))
-    start, export, write, read, create = (shlex.split(line) for line in out.splitlines() if line.startswith("    "))
+    commands = [shlex.split(line) for line in out.splitlines() if line.startswith("    ")]
+    start, export, write, read, _cache, create = commands
     assert (status, start[:2], write[:2]) == (0, ["onevalue", "run"], ["onevalue", "set"])
     one, other = (sandbox.node(f"n{i}", host=host, options=start[2:]) for i, host in enumerate(hosts))
     one.spawn()
