@@ -8,6 +8,7 @@ CONSTANTS = {
     "size of the document, as JSON without whitespace": "document.values.VALUE_SIZE_DEFAULT",
     "keys and list elements": "document.values.ITEMS_MAX",
     "levels of nesting": "document.values.VALUE_DEPTH_MAX",
+    "characters of a new key's path": "flags.long_paths.KEY_PATH_LENGTH_MAX",
     "size of the document in a strict cluster": "document.values.SMALL_SIZE_MAX",
     "size of the document with `--force`, or after a merge": "document.values.VALUE_SIZE_MAX",
     "unresolved conflicts that are listed": "store.crdt.causal.CONFLICTS_MAX",

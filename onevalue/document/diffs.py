@@ -11,6 +11,7 @@ from operator import is_, is_not
 from typing import Any, NamedTuple, TypeVar
 
 from onevalue.common.errors import OneValueError
+from onevalue.common.scheduling.work_budget import check_budget
 from onevalue.common.text.wording import and_more
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import Value, canonical, is_same
@@ -54,6 +55,7 @@ def differences(old: Any, new: Any, path: Path = ()) -> list[Difference]:
 
     Lists are compared whole, because writes replace them whole. So is an object that exists on only one side.
     """
+    check_budget()
     if old is new or not (isinstance(old, dict) and isinstance(new, dict)):
         return [] if is_same(old, new) else [Difference(path, old, new)]
     found = []
@@ -126,6 +128,7 @@ def changed_paths(old: Value, new: Value) -> list[Path]:
 
 def within_objects(found: Iterable[Difference]) -> list[Difference]:
     """Return each difference, followed by one for every key in an object that it adds, removes or replaces."""
+    check_budget()
     result = []
     for difference in found:
         result.append(difference)

@@ -10,6 +10,7 @@ from itertools import repeat
 from operator import is_
 from typing import Generic, TypeVar
 
+from onevalue.common.scheduling.work_budget import has_budget
 from onevalue.document.diffs import differing_names
 from onevalue.document.values import Value, is_same
 
@@ -17,6 +18,9 @@ T = TypeVar("T")
 
 VERSIONS_KEPT = 8
 """A state has up to four documents: visible, permanent, rolled out, and whole. A write needs those of two states."""
+
+TRIALS_KEPT = 3
+"""Previews and dry runs keep their results apart. Otherwise a reader could evict those that a kill switch needs."""
 
 
 def shared(new: Value, old: Value) -> Value:
@@ -63,9 +67,10 @@ class Incremental(Generic[T]):
         self._is_costly = is_costly
         self._kept = kept
         self._recent: tuple[tuple[Value, T], ...] = ()  # the newest first
+        self._trials: tuple[tuple[Value, T], ...] = ()  # likewise, of the calls within a budget
 
     def __call__(self, document: Value) -> T:
-        recent = self._recent
+        recent = self._recent + self._trials if has_budget() else self._recent
         for earlier, result in recent:
             if earlier is document:
                 return result
@@ -73,7 +78,11 @@ class Incremental(Generic[T]):
         if recent:
             _, before = max(recent, key=lambda entry: _likeness(entry[0], document))
         result = self._compute(document, before)
-        if self._is_costly(result):
+        if not self._is_costly(result):
+            return result
+        if has_budget():
+            self._trials = ((document, result), *self._trials[: TRIALS_KEPT - 1])
+        else:
             self._recent = ((document, result), *recent[: self._kept - 1])
         return result
 

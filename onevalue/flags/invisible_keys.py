@@ -14,7 +14,7 @@ def invisible_key(old: Value, new: Value, others: Sequence[Value] = ()) -> str |
     for change in differences(old, new):
         for path in _keys_at(change.path, change.new):
             character = invisible_in(path[-1])
-            if character and not _is_listed_name(path) and all(find(each, path) is ABSENT for each in (old, *others)):
+            if character and not is_listed_name(path) and all(find(each, path) is ABSENT for each in (old, *others)):
                 meant = path_text(tuple(map(without_invisible, path)))
                 return f"the new key {path_text(path)} has the invisible character {character}. Type it again: {meant}"
     return None
@@ -29,6 +29,6 @@ def _keys_at(path: Path, value: Value) -> Iterator[Path]:
                 yield from _keys_at((*path, name), child)
 
 
-def _is_listed_name(path: Path) -> bool:
+def is_listed_name(path: Path) -> bool:
     """A user's id may have any character, and an exclusion is never refused. The review warns of those."""
     return is_inside_segment(path) or not {ENABLED_FOR, DISABLED_FOR}.isdisjoint(path[:-1])

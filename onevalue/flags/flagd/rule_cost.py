@@ -11,6 +11,7 @@ takes time in proportion to the length of the rule, however long the rule would 
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from onevalue.common.scheduling.work_budget import check_budget
 from onevalue.document.values import Value
 
 STEPS_MAX = 1_000_000
@@ -96,6 +97,7 @@ class Estimator:
         return steps + _reading_steps(result)
 
     def _estimate(self, rule: Value, scope: _Scope) -> _Estimate:
+        check_budget()
         if isinstance(rule, str):
             return _Estimate(1 + len(rule) // _SIZE_PER_STEP, _string(len(rule)))
         if isinstance(rule, list):

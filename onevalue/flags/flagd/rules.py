@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from difflib import get_close_matches
 from typing import TypeGuard
 
+from onevalue.common.scheduling.work_budget import check_budget
 from onevalue.common.text.escaping import ellipsized
 from onevalue.document.values import Value, canonical
 from onevalue.flags.flagd.rule_cost import CONTEXT, NO_CONTEXT, Estimator
@@ -64,6 +65,7 @@ class Rules:
 
     def fault(self, rule: Value, *, fatal: bool = False) -> str:
         """Return the first error in a rule, or "". With `fatal`, ignore wrong arguments, which evaluators tolerate."""
+        check_budget()
         if isinstance(rule, list):
             faults = (self.fault(item, fatal=fatal) for item in rule if isinstance(item, dict | list))
             return next(filter(None, faults), "")
@@ -193,6 +195,7 @@ def shown_name(name: str) -> str:
 
 def shown(name: Value) -> str:
     """Format a name without quotes, or any other value as JSON, truncated to SHOWN_LENGTH_MAX."""
+    check_budget()
     if isinstance(name, str) and name and name.isprintable():
         return ellipsized(name, SHOWN_LENGTH_MAX)
     return _json(name)

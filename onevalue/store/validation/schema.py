@@ -9,12 +9,15 @@ back-references, and `format` is not validated.
 """
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
+from itertools import chain
 from typing import TYPE_CHECKING, Any
 
+from onevalue.common.scheduling.work_budget import check_budget, check_step
 from onevalue.common.text.escaping import ellipsized
-from onevalue.document.paths import Path, path_text, with_key
+from onevalue.document.diffs import differences
+from onevalue.document.paths import Path, path_text, with_keys
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, tag_of
 from onevalue.flags.review.affected_keys import changed_exceptions
 from onevalue.flags.switches import switched_off
@@ -49,6 +52,8 @@ _MUST = {
 }
 """For each schema keyword, a template for the message that states its requirement, such as a maximum."""
 
+_ERROR_SIZE = 900  # about the bytes of one of the library's errors
+_STEP_SIZE = 150  # and of each step of its path, apart from the name
 _OF_KEYS = {"required": "missing", "additionalProperties": "unknown", "unevaluatedProperties": "unknown"}
 
 _DRAFT = "Omit it, or use https://json-schema.org/draft/2020-12/schema"
@@ -121,22 +126,28 @@ class Schema:
         sides = [("", plain(value))]
         if stage is not None:
             sides = [("", dict(stage.next)), ("the value before the rollout: ", plain(value))]
-        for excepted in _with_new_exceptions(sides[0][1], earlier):
-            sides.append(("with an exception, ", excepted))
-        for prefix, side in sides:
-            if found := self._violations(side):
-                known = {key for document in earlier for key in self._violations(document)}
+        excepted = (("with an exception, ", document) for document in _with_new_exceptions(sides[0][1], earlier))
+        for prefix, side in chain(sides, excepted):
+            if found := self._violations(side, stored=earlier[0] if earlier else None):
+                known = {key for document in earlier for key in self._violations(document, stored=document)}
                 for key in (key for key in found if key not in known):
                     return f"{prefix}{ellipsized(self._why(found[key]), FAULT_LENGTH_MAX)} (schema)"
         return None
 
     def is_violated_at(self, path: Path, value: Value) -> bool:
-        return any(fault is not None and fault[0] == path for fault in self._violations(value).values())
+        """`refusal` must have checked this value."""
+        faults = self._violations(value, stored=value).values()
+        return any(fault is not None and fault[0] == path for fault in faults)
 
-    def _violations(self, value: Value) -> "dict[object, _Fault | None]":
-        """Return a value's violations, each under a key that changes if the offending part of the value does."""
+    def _violations(self, value: Value, *, stored: Value) -> "dict[object, _Fault | None]":
+        """Return a value's violations, each under a key that changes if the offending part of the value does.
+
+        Only what differs from `stored` counts against a budget, so that a small change always gets its refusal.
+        """
+        check_budget()
         if self._validator.is_valid(value):
             return {}
+        check_step(lambda: sum(_size_of_errors(new, _error_size(path)) for path, _, new in differences(stored, value)))
         found: dict[object, _Fault | None] = {}
         root = self._subschemas.get("#")
         errors = root.iter_errors(value) if root else ()
@@ -190,16 +201,34 @@ class Schema:
         return None
 
 
-def _with_new_exceptions(value: Value, earlier: tuple[Value, ...]) -> list[Value]:
-    """Return a few documents in which settings have the values of their new exceptions, so that each appears once."""
+def _error_size(path: Path) -> int:
+    return _ERROR_SIZE + _STEP_SIZE * len(path) + 2 * sum(map(len, path))
+
+
+def _size_of_errors(value: Value, own_size: int) -> int:
+    """Estimate the bytes of an error for each item. The library lists all errors at once, each with its whole path."""
+    size = own_size
+    if isinstance(value, dict):
+        check_budget()
+        size += sum(_size_of_errors(item, own_size + _STEP_SIZE + 2 * len(name)) for name, item in value.items())
+    elif isinstance(value, list):
+        size += sum(_size_of_errors(item, own_size + _STEP_SIZE) for item in value)
+    return size
+
+
+def _with_new_exceptions(value: Value, earlier: tuple[Value, ...]) -> Iterator[Value]:
+    """Yield documents in which settings have the values of their new exceptions, so that each appears once.
+
+    Each is a copy of a setting's group, and a setting may have thousands of exceptions. So only one exists at a time.
+    """
     _, started = changed_exceptions(earlier[0] if earlier else {}, value)
-    documents: dict[int, Value] = {}
+    assignments: dict[int, list[tuple[Path, Value]]] = {}
     counts = Counter[Path]()
     for entry in started:
-        index = counts[entry.setting_path]
+        assignments.setdefault(counts[entry.setting_path], []).append((entry.setting_path, entry.value))
         counts[entry.setting_path] += 1
-        documents[index] = with_key(documents.get(index, value), entry.setting_path, entry.value)
-    return [*documents.values()]
+    for items in assignments.values():
+        yield with_keys(value, items)
 
 
 def _with_opaque_unions(schema: Any) -> Any:

@@ -6,6 +6,7 @@ from random import Random
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.common.scheduling.work_budget import WorkBudget
 from onevalue.document import encoding
 from onevalue.document.encoding import encode
 from onevalue.document.paths import ABSENT, with_key
@@ -104,3 +105,12 @@ class SharingTests(SynchronousTestCase):
         derive({"shop": {}, "ads": {}})
         derive({**ours, "ads": 1})
         assert bases[-1] is ours
+
+    def test_previews_do_not_evict_the_results_that_writes_need(self):
+        derive = Incremental(lambda _document, _before: object())
+        stored = {"shop": {}}
+        result = derive(stored)
+        with WorkBudget(lambda: 0.0, 1.0).enforced():
+            for number in range(20):
+                derive({"shop": number})
+        assert derive(stored) is result

@@ -5,7 +5,7 @@ from unittest.mock import ANY
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.features.page.key_routes import DIFFERENCES_SHOWN_MAX
+from onevalue.features.page.preview_routes import DIFFERENCES_SHOWN_MAX
 from tests.support.features.page_node import ON_OFF, RULES, PageNode
 from tests.support.web.whole_writes import ON_PURPOSE
 
