@@ -150,6 +150,8 @@ class Process(BaseProcess):
                 files.callback(os.close, theirs)
                 streams = dict.fromkeys(streams, theirs)
                 command = ["setsid", "--ctty", *command]
+            if "HOME" not in environ:  # a watch would find the real home in /etc/passwd
+                environ = {"CACHE_DIRECTORY": str(directory.absolute() / ".cache"), **environ}
             options = {"env": environ, "cwd": directory, "start_new_session": not terminal, **streams}
             self._child = _SPAWNER.submit(_spawn, command, machine, options).result()
         self._input = os.fdopen(ours, "wb") if terminal else self._child.stdin
