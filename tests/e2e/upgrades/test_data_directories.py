@@ -82,6 +82,24 @@ async def test_a_container_with_a_new_host_name_runs_alone_but_accepts_peers(
 
 
 @pytest_twisted.ensureDeferred
+async def test_the_history_stays_whole_through_upgrades_and_rollbacks(sandbox: Sandbox) -> None:
+    node = sandbox.node("n1")
+    upgraded = node.environ
+    previous = {**upgraded, "PYTHONPATH": code_of(PREVIOUS)}
+    written: list[dict[str, object]] = []
+    for environ in (previous, upgraded, previous, upgraded):
+        node.environ = environ
+        await node.start()
+        for _ in range(5):
+            written.insert(0, {"padding": "x" * 900, "limit": len(written)})
+            assert (await node.call("PATCH", "/v1/value", json=written[0])).status == 200
+        history = (await node.call("GET", "/v1/history")).json()["history"]
+        assert [entry["value"] for entry in history] == written
+        await node.kill()
+    assert not node.lines("damaged", all_runs=True)
+
+
+@pytest_twisted.ensureDeferred
 async def test_the_previous_release_opens_a_large_directory_and_its_backup(sandbox: Sandbox) -> None:
     node = await sandbox.node("n1").start()
     for changes in ({"checkout": True}, {"padding": "x" * 200_000}, {"checkout": False}):

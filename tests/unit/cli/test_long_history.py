@@ -170,7 +170,7 @@ class LargeDocumentTests(HistoryTestCase):
         assert generations == set(range(1, 33))
 
     def test_a_damaged_state_is_not_restored(self):
-        damage = "UPDATE history SET value = CAST('{\"counter\": 99}' AS BLOB) WHERE generation = 5"
+        damage = "UPDATE history SET value = CAST('{\"counter\": 99}' AS BLOB), spare = NULL WHERE generation IN (5, 6)"
         self.successResultOf(self.node.journal.read(lambda connection: connection.execute(damage)))
         status, _, err = self.run_("set", "--from-history", "5")
         assert status == 1

@@ -158,14 +158,14 @@ class PersistenceTests(DirectoryTestCase):
         write(self.path, [state(generation, "x" * size) for generation in range(1, 9)])
         assert [entry.state.generation for entry in read_history(self.path)] == [8, 7, 6, 5]
 
-    def test_a_read_skips_damaged_entries(self) -> None:
+    def test_a_read_skips_entries_that_no_spare_can_replace(self) -> None:
         sqlite_file.open_file(self.path)
         write(self.path, [state(generation, "text") for generation in range(1, 9)])
         damages = ["value = '7'", "value = '\"te'", "value = CAST(X'22ff22' AS TEXT)", "source = 'x'", "origin = 5"]
         with closing(sqlite_file.connect(self.path)) as connection:
             for generation, damage in enumerate(damages, 2):
                 connection.execute(f"UPDATE history SET {damage} WHERE generation = {generation}")
-        assert [entry.state.generation for entry in read_history(self.path)] == [8, 7, 1]
+        assert [entry.state.generation for entry in read_history(self.path)] == [8, 7, 4, 3, 2, 1]
 
     def test_an_empty_transaction_still_writes(self) -> None:
         sqlite_file.open_file(self.path)
@@ -208,14 +208,14 @@ class PersistenceTests(DirectoryTestCase):
 
 
 def with_migrations(steps):
-    return mock.patch.multiple(sqlite_file, MIGRATIONS=steps, SMALL_FORMAT=len(steps))
+    return mock.patch.multiple(sqlite_file, MIGRATIONS=steps, READABLE_FORMAT=len(steps), PATCH_FORMAT=len(steps))
 
 
 class MigrationTests(DirectoryTestCase):
     def test_an_older_file_is_migrated(self) -> None:
         sqlite_file.open_file(self.path)
         write(self.path, [state(3)])
-        steps = (*sqlite_file.MIGRATIONS[:2], ("CREATE TABLE more (a)",))
+        steps = (*sqlite_file.MIGRATIONS, ("CREATE TABLE more (a)",))
         with with_migrations(steps):
             assert sqlite_file.open_file(self.path).state == state(3)
         with closing(sqlite_file.connect(self.path)) as connection:
@@ -233,7 +233,7 @@ class MigrationTests(DirectoryTestCase):
     def test_a_migration_that_fails_changes_nothing(self) -> None:
         sqlite_file.open_file(self.path)
         write(self.path, [state(3)])
-        steps = (*sqlite_file.MIGRATIONS[:2], ("CREATE TABLE more (a)", "CREATE TABLE current (a)"))
+        steps = (*sqlite_file.MIGRATIONS, ("CREATE TABLE more (a)", "CREATE TABLE current (a)"))
         with with_migrations(steps), pytest.raises(JournalError) as error:
             sqlite_file.open_file(self.path)
         assert str(self.path) in str(error.value)
@@ -243,7 +243,7 @@ class MigrationTests(DirectoryTestCase):
         sqlite_file.open_file(self.path)
         with closing(sqlite3.connect(self.path)) as other:
             other.execute("SELECT * FROM current").fetchall()
-            steps = (*sqlite_file.MIGRATIONS[:2], ("CREATE TABLE more (a)",))
+            steps = (*sqlite_file.MIGRATIONS, ("CREATE TABLE more (a)",))
             with (
                 with_migrations(steps),
                 mock.patch.dict(sqlite_file.CONNECTION_OPTIONS, timeout=0.0),
@@ -314,7 +314,8 @@ class RefusalTests(DirectoryTestCase):
         self.directory, self.path = crashed, crashed / FILE_NAME
         assert sqlite_file.open_file(self.path).state == state(1000)
         whole = self.path.read_bytes()
-        self.path.write_bytes(whole[: 5 * PAGE_SIZE] + bytes(PAGE_SIZE) + whole[6 * PAGE_SIZE :])
+        [(page,)] = connection.execute("SELECT rootpage FROM sqlite_master WHERE name = 'peers'")  # not in the log
+        self.path.write_bytes(whole[: (page - 1) * PAGE_SIZE] + bytes(PAGE_SIZE) + whole[page * PAGE_SIZE :])
         self.assert_refused("damaged")
 
     def test_a_log_without_its_file_is_refused(self) -> None:

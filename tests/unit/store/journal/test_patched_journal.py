@@ -1,10 +1,9 @@
-"""The journal of a large document stores patches, and behaves like one that stores whole states."""
+"""The journal stores patches, and behaves like that of 0.13, which stores each state of a small document whole."""
 
 import json
 import random
 import sqlite3
 from contextlib import closing
-from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -21,11 +20,12 @@ from onevalue.store.journal.history import stored_values
 from onevalue.store.journal.history.queries import read_history, read_patched_history
 from onevalue.store.journal.records import HistoryEntry, Transaction
 from onevalue.store.journal.sqlite import database as sqlite_file
-from onevalue.store.journal.sqlite.stored_value import read_current, stores_patches
+from onevalue.store.journal.sqlite.stored_value import read_current
 from onevalue.store.journal.sqlite.tables import read_contents
 from onevalue.store.rollout_stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
+from tests.lab.releases import commit_of, module_of
 from tests.support.store.journals import read_whole
 
 LARGE = CausalContext(is_large=True)
@@ -116,38 +116,87 @@ class RolloutTests(SynchronousTestCase):
         assert past.newest["shop"] is past.value["shop"]
 
 
+class Release13:
+    """Writes and reads a journal with the code of 0.13."""
+
+    def __init__(self):
+        release = commit_of("0.13")
+        self.file = module_of(release, "store.journal.sqlite.database")
+        self._records = module_of(release, "store.journal.records")
+        self._queries = module_of(release, "store.journal.history.queries")
+        self._state = module_of(release, "store.state").State
+        self._source = module_of(release, "store.store").Source
+
+    def write(self, connection, transaction, history_max=1000):
+        entries = []
+        for entry in transaction.entries:
+            state = entry.state
+            own = self._state(state.generation, state.whole, state.origin, state.time, state.author)
+            entries.append(self._records.HistoryEntry(own, self._source(entry.source.value)))
+        self.file.write(connection, self._records.Transaction(entries, replaces=transaction.replaces), history_max)
+
+    def tags(self, connection):
+        return [entry.state.tag for entry in read_whole(self._queries.read_history(connection, 1000))]
+
+
 class PropertyTests(SynchronousTestCase):
     @pytest.mark.slow
     def test_patches_and_whole_states_give_the_same_journal(self):
         for seed in range(10):
-            self.compare(memory(self), seed)
+            self.compare(seed)
 
-    def compare(self, journal, seed):
+    def compare(self, seed):
+        """The journal is upgraded, rolled back and upgraded again, while the reference stays with 0.13."""
+        release = Release13()
         rng = random.Random(seed)
         history_max = rng.choice((0, 1, 7, 1000, 1000))
-        marked_from = rng.randrange(10)
+        upgraded_steps = {*range(rng.randrange(10), 40), *range(rng.randrange(40, 50), 70)}
         states = [State(Generation(0), {"padding": "x" * 4000})]
-        with closing(sqlite_file.connect_to_memory()) as reference:
-            for step in range(70):
-                whole = Transaction(random_entries(rng, states), replaces=rng.random() < 0.03)
-                entries = whole.entries
-                if step >= marked_from:
-                    entries = [replace(entry, state=entry.state.changed(context=LARGE)) for entry in entries]
-                fails = rng.random() < 0.1
-                for connection, transaction in ((reference, whole), (journal, replace(whole, entries=entries))):
-                    sqlite_file.write(connection, transaction, history_max)
-                    connection.execute("ROLLBACK" if fails else "COMMIT")
-                if rng.random() < 0.2:
-                    journal.current = None  # as after a restart
-                assert facts(read_current(journal)) == facts(read_current(reference))
-                assert facts(read_contents(journal).changed) == facts(read_contents(reference).changed)
-                bound = rng.randint(0, states[-1].generation)
-                assert listing(journal, 5, bound) == listing(reference, 5, bound)
-            assert stores_patches(journal)
-            assert not stores_patches(reference)
-            assert listing(journal, 1000, None) == listing(reference, 1000, None)
-            for connection in (journal, reference):
-                assert patched_listing(connection, 1000, GENERATION_MAX) == listing(reference, 1000, GENERATION_MAX)
+        journal = self.enterContext(closing(release.file.connect_to_memory()))
+        reference = self.enterContext(closing(release.file.connect_to_memory()))
+        for step in range(70):
+            transaction = Transaction(random_entries(rng, states), replaces=rng.random() < 0.03)
+            end = "ROLLBACK" if rng.random() < 0.1 else "COMMIT"
+            release.write(reference, transaction, history_max)
+            write = sqlite_file.write if step in upgraded_steps else release.write
+            journal.current = None  # as after a restart
+            write(journal, transaction, history_max)
+            reference.execute(end)
+            journal.execute(end)
+            assert facts(read_current(journal)) == facts(read_current(reference))
+            assert facts(read_contents(journal).changed) == facts(read_contents(reference).changed)
+            bound = rng.randint(0, states[-1].generation)
+            assert listing(journal, 5, bound) == listing(reference, 5, bound)
+        assert read_contents(journal).format == 3
+        assert read_contents(reference).format == 2
+        assert listing(journal, 1000, None) == listing(reference, 1000, None)
+        assert release.tags(journal) == release.tags(reference)
+        for connection in (journal, reference):
+            assert patched_listing(connection, 1000, GENERATION_MAX) == listing(reference, 1000, GENERATION_MAX)
+
+    @pytest.mark.slow
+    def test_a_damaged_value_or_spare_costs_no_state(self):
+        for seed in range(3):
+            for column in ("value", "spare"):
+                for damage in (b"{", b'{"a": "wrong"}', b"", '{"a": "wrong"}', 5):
+                    self.check_each_row(seed, column, damage)
+
+    def check_each_row(self, seed, column, damage):
+        journal = memory(self)
+        rng = random.Random(seed)
+        states = [State(Generation(0), {"padding": "x" * 1500})]
+        for _ in range(12):
+            sqlite_file.write(journal, Transaction(random_entries(rng, states)))
+            sqlite_file.commit(journal)
+        commit(journal, large(states[-1].generation + 100, {"last": True}))
+        intact = listing(journal, 1000, GENERATION_MAX)
+        assert not journal.has_damaged_history
+        for (number,) in journal.execute("SELECT id FROM history").fetchall():
+            journal.execute("BEGIN")
+            journal.execute(f"UPDATE history SET {column} = ? WHERE id = ?", (damage, number))
+            assert listing(journal, 1000, GENERATION_MAX) == intact
+            assert patched_listing(journal, 1000, GENERATION_MAX) == intact
+            journal.execute("ROLLBACK")
 
 
 class StorageTests(SynchronousTestCase):
@@ -198,28 +247,42 @@ class StorageTests(SynchronousTestCase):
         assert len(kept) > stored_values.ENTRIES_MIN
         assert kept == list(range(30, 30 - len(kept), -1))
 
-    def test_the_schema_of_the_last_release_stays_until_the_first_large_state(self):
-        commit(self.journal, State(Generation(1), flags(3)))
-        assert self.journal.execute("PRAGMA user_version").fetchone() == (2,)
-        commit(self.journal, large(2, flags(4)))
-        assert self.journal.execute("PRAGMA user_version").fetchone() == (3,)
+    def test_a_small_document_is_stored_as_patches_too(self):
+        value = flags(100)
+        for generation in range(1, 21):
+            value = with_key(value, ("flag_0", "enabled"), generation)
+            commit(self.journal, State(Generation(generation), value))
+        [(size,)] = self.journal.execute("SELECT sum(length(value)) FROM history")
+        assert size < len(canonical(value))
 
     def test_a_probe_of_the_disk_keeps_the_schema_version(self):
         commit(self.journal, large(1, flags(4)))
         commit(self.journal)
         assert self.journal.execute("PRAGMA user_version").fetchone() == (3,)
 
-    def test_a_wrong_patch_hides_older_states(self):
-        self.check_damaged_history(b'{"flag_9": 1}')
+    def test_a_wrong_patch_in_the_newest_row_costs_no_state(self):
+        assert self.generations_after("value = CAST('{\"flag_9\": 1}' AS BLOB)", 5) == [7, 6, 5, 4, 3, 2, 1]
 
     def test_an_unreadable_patch_blocks_no_write(self):
-        self.check_damaged_history(b"{")
+        assert self.generations_after("value = CAST('{' AS BLOB), tag = '5-0'", 5) == [7, 6]
 
-    def check_damaged_history(self, damage):
+    def test_a_spare_replaces_a_wrong_patch_and_the_damage_is_noted(self):
+        assert self.generations_after("value = CAST('{}' AS BLOB)", 3) == [7, 6, 5, 4, 3, 2, 1]
+        assert self.journal.has_damaged_history
+
+    def test_a_damaged_tag_costs_only_its_own_state(self):
+        assert self.generations_after("tag = '3-0'", 3) == [7, 6, 5, 4, 2, 1]
+
+    def test_a_damaged_generation_is_not_passed_on(self):
+        self.generations_after("generation = 300", 3)
+        assert patched_listing(self.journal, 100, GENERATION_MAX) == listing(self.journal, 100, GENERATION_MAX)
+
+    def generations_after(self, damage, generation):
+        """Damage a row when the history has five, write twice more, and list the history."""
         value = toggle(self.journal, flags(50), range(1, 6))
-        self.journal.execute("UPDATE history SET value = ? WHERE generation = 5", (damage,))
+        self.journal.execute(f"UPDATE history SET {damage} WHERE generation = {generation}")
         toggle(self.journal, value, [6, 7])
-        assert [entry.state.generation for entry in read_whole(read_history(self.journal, 100))] == [7, 6]
+        return [entry.state.generation for entry in read_whole(read_history(self.journal, 100))]
 
 
 class FileTests(SynchronousTestCase):
@@ -265,12 +328,14 @@ class FileTests(SynchronousTestCase):
                 found.append((error, committed[-1]))
 
         value = flags(3)
+        self.path.unlink()
+        Release13().file.open_file(self.path)
         with closing(sqlite_file.connect(self.path)) as connection:
             connection.execute("PRAGMA cache_size=1")  # so that uncommitted pages reach the log
             connection.set_trace_callback(look)
             for generation in range(1, 7):
                 value = with_key(value, ("flag_0", "enabled"), generation)
-                state = large(generation, value) if generation > 1 else State(Generation(1), value)
+                state = large(generation, value)
                 commit(connection, state)
                 committed.append(state)
             connection.set_trace_callback(None)
