@@ -16,7 +16,7 @@ from tests.support.store.writes import EMPTY, write
 KNOWN = {
     "compares only generations": 9004,
     "a relative bound inside merge": 9004,
-    "does not refute": 13,
+    "does not refute": 1,
     "refutes with the same incarnation": 20,
     "acknowledges before the commit": 2,
     "confirms before it is on the disk": 7002,

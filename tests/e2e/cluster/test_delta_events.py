@@ -48,3 +48,21 @@ async def test_a_patch_event_needs_no_fetch(sandbox: Sandbox) -> None:
     for node in reader, old:
         await has_counter(node, 3)
     assert await fetches(reader) == before
+
+
+@pytest.mark.without("value-dir")
+@pytest_twisted.ensureDeferred
+async def test_the_previous_release_fetches_a_write_whose_attachment_it_ignores(sandbox: Sandbox) -> None:
+    writer, reader = await sandbox.cluster(2, options=EVENTS_ONLY)
+    environ = {"PYTHONPATH": code_of(PREVIOUS)}
+    old = await sandbox.node("old", join=[writer], options=EVENTS_ONLY, environ=environ).start()
+    await writer.sees({"old": "alive"})
+    assert (await writer.call("PUT", "/v1/value?ack=all", data=canonical(flag_document(2000)))).status == 200
+    before = await fetches(reader)
+
+    patch = canonical({"counter": 1, "description": "x" * 700})
+    assert (await writer.call("PATCH", "/v1/value", data=patch)).status == 200
+    for node in reader, old:
+        await has_counter(node, 1)
+    assert await fetches(reader) == before
+    assert (await old.call("GET", "/v1/status")).json()["spread"]["events_malformed"] == 0

@@ -165,8 +165,7 @@ class EventTests(SynchronousTestCase):
         self.node.run(2 * CONTEXT_TIMEOUT_S)
         assert self.held.value == 7
 
-    def test_a_lower_state_without_context_is_left_to_its_sender(self) -> None:
-        """Of two nodes, the one with the lower state fetches and merges."""
+    def test_a_lower_state_without_context_is_fetched_since_it_may_be_concurrent(self) -> None:
         for value in range(3):
             self.node.write(value)
         self.node.turn()
@@ -174,7 +173,8 @@ class EventTests(SynchronousTestCase):
         self.other.event()
         self.other.write(2)
         self.receive()
-        assert (self.held.value, self.node.under_way) == (2, {})
+        assert self.held.value == 2
+        assert list(self.node.under_way) == ["b"]
 
 
 class BasesTests(SynchronousTestCase):

@@ -13,6 +13,7 @@ from onevalue.replication.anti_entropy.fetching import (
     HOLDERS_MAX,
     PAUSE_S,
     SPACING_S,
+    UNJITTERED_MEMBERS_MAX,
     WAIT_MAX_S,
     Missed,
 )
@@ -204,7 +205,7 @@ class EventTests(SynchronousTestCase):
             (large(3), False),
             (state(4, 1), False),
         ):
-            node = node_with(member("b"))
+            node = node_with(member("b"), *members(UNJITTERED_MEMBERS_MAX))
             node.replicator.receive_events([announcement(large(3))], node.now)
             node.turn()
             node.store.merge(learned, Source.ANTI_ENTROPY)
@@ -286,9 +287,10 @@ class ConcurrentWriteTests(SynchronousTestCase):
         self.high = write(write(self.base, {"b": 1}, "b"), {"b": 2}, "b")
 
     def announce(self, *states: State) -> None:
+        """Receive one event after the other, before the first fetch begins."""
         for held in states:
             self.node.replicator.receive_events([announcement(held)], self.node.now)
-            self.node.turn()
+        self.node.turn()
         self.node.run(4 * SPACING_S)
 
     def serve(self, held: State) -> None:
@@ -311,6 +313,13 @@ class ConcurrentWriteTests(SynchronousTestCase):
         self.announce(self.low, self.high)
         self.serve(self.high)
         self.serve(self.low)
+        self.assert_has_both()
+
+    def test_a_write_that_is_announced_during_a_fetch_is_fetched_next(self) -> None:
+        self.announce(self.low)
+        self.announce(self.high)
+        self.serve(self.low)
+        self.serve(self.high)
         self.assert_has_both()
 
     def test_a_write_that_arrives_with_a_later_one_is_not_fetched(self) -> None:
