@@ -5,9 +5,9 @@
 
 import marshal
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import compress, repeat, zip_longest
-from operator import is_, is_not
+from operator import eq, is_, is_not
 from typing import Any, NamedTuple, TypeVar
 
 from onevalue.common.errors import OneValueError
@@ -25,6 +25,7 @@ REMEMBERED_LENGTH_MIN = 1000
 """Dozens of steps of a write ask what it changes. For an object with this many fields, they share one comparison."""
 
 _CONTEXT_LENGTH = 20
+_BLOCK_LENGTH = 256  # elements of a long sequence that are compared at once
 
 _recent_comparisons: deque[tuple[object, object, Mapping[str, object]]] = deque(maxlen=6)
 
@@ -147,9 +148,8 @@ def within_lists(found: Iterable[Difference]) -> Iterator[Difference]:
             yield Difference(path, old, new)
             continue
         one, other = ([marshal.dumps(item, 2) for item in side] for side in (old, new))  # fast, and 1 is not True
-        length = min(len(old), len(new))
-        start = next((at for at in range(length) if one[at] != other[at]), length)
-        end = next((at for at in range(length - start) if one[-1 - at] != other[-1 - at]), length - start)
+        start = common_prefix_length(one, other)
+        end = common_prefix_length(one[start:][::-1], other[start:][::-1])
         pairs = zip_longest(old[start : len(old) - end], new[start : len(new) - end], fillvalue=ABSENT)
         for at, pair in enumerate(pairs, start):
             element = Difference((*path, str(at)), *pair)
@@ -184,7 +184,19 @@ def merged(base: Value, ours: Value, theirs: Value, path: Path = ()) -> Value:
 
 def first_difference(old: Sequence[T], new: Sequence[T]) -> int:
     """Return the first index at which two strings differ; 0 if one begins with the other."""
-    return next((at for at, (one, other) in enumerate(zip(old, new, strict=False)) if one != other), 0)
+    length = common_prefix_length(old, new)
+    return 0 if length == min(len(old), len(new)) else length
+
+
+def common_prefix_length(one: Sequence[T], other: Sequence[T], are_same: Callable[[Any, Any], bool] = eq) -> int:
+    """Return how many elements two sequences begin with alike. `are_same` compares both elements and slices."""
+    length = min(len(one), len(other))
+    start = 0
+    for end in range(_BLOCK_LENGTH, length, _BLOCK_LENGTH):
+        if not are_same(one[start:end], other[start:end]):
+            break
+        start = end
+    return next((at for at in range(start, length) if not are_same(one[at], other[at])), length)
 
 
 def json_excerpt(text: bytes, start: int, size_max: int) -> str:

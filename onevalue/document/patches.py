@@ -10,7 +10,7 @@ The format extends JSON merge patch (RFC 7396), which can neither store null nor
 """
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.document.diffs import differing_names
+from onevalue.document.diffs import common_prefix_length, differing_names
 from onevalue.document.values import Value, is_same
 
 
@@ -24,8 +24,8 @@ def make_patch(old: Value, new: Value) -> Value:
                 if key not in old or key not in new or not is_same(old[key], new[key])
             }
         case list(), list():
-            start = _common_prefix(old, new)
-            end = _common_prefix(old[start:][::-1], new[start:][::-1])
+            start = common_prefix_length(old, new, is_same)
+            end = common_prefix_length(old[start:][::-1], new[start:][::-1], is_same)
             return [start, len(old) - start - end, new[start : len(new) - end]]
         case _:
             return [new] if new is None or isinstance(new, dict | list) else new
@@ -54,8 +54,3 @@ def apply_patch(old: Value, patch: Value) -> Value:
             return patch
         case _:
             raise RemoteProtocolError("the patch does not match its base")
-
-
-def _common_prefix(one: list[Value], other: list[Value]) -> int:
-    pairs = enumerate(zip(one, other, strict=False))
-    return next((index for index, pair in pairs if not is_same(*pair)), min(len(one), len(other)))

@@ -71,8 +71,9 @@ class SerializationTests(SynchronousTestCase):
     """Serializing 1 MiB blocks the reactor for 15 ms."""
 
     def test_the_canonical_json_of_a_new_value_is_made_once(self) -> None:
-        node, value = WebNode(), {"accent": "é"}
-        node.put(b'{"accent": "e"}')  # the audit log serializes the keys that change, and a change from 42 is one key
+        node, value = WebNode(), {"accent": "é", "n": 1}  # without `n`, the journal's patch would equal it
+        # The audit log serializes the keys that change, and a change from 42 is one key.
+        node.put(b'{"accent": "e", "n": 1}')
         encoder = json_values._ENCODER
         written: list[Value] = []
 
@@ -81,5 +82,5 @@ class SerializationTests(SynchronousTestCase):
             return encoder.encode(each)
 
         with mock.patch.object(json_values, "_ENCODER", mock.Mock(encode=encode)):
-            assert node.put(b'{"accent": "\\u00e9"}').json["value"] == value
+            assert node.put(b'{"accent": "\\u00e9", "n": 1}').json["value"] == value
         assert written.count(value) == 1
