@@ -3,12 +3,12 @@
 from onevalue.common.text.wording import first_few
 from onevalue.document.paths import Path
 from onevalue.document.values import Value, canonical
-from onevalue.features.page.edits.generated_names import is_exception_name
-from onevalue.features.page.rows.exception_rows import brief_users
+from onevalue.features.page.rows.exception_rows import brief_users, current_exceptions
 from onevalue.flags import controls
 from onevalue.flags.export.exported_document import Export, export
 from onevalue.flags.export.exported_flag import ExportedFlag
 from onevalue.flags.flagd.rules import shown
+from onevalue.flags.generated_names import is_exception_name
 
 
 def evaluation(document: Value, path: Path, user: str, text: str) -> dict[str, object]:
@@ -37,9 +37,11 @@ def evaluation(document: Value, path: Path, user: str, text: str) -> dict[str, o
 
 def _reason_without_names(flags: Export, setting: ExportedFlag, user: str, attributes: dict[str, Value]) -> str:
     misses = []
-    for flag, value in setting.exceptions:
+    for flag, value in current_exceptions(flags, setting):
         applies, reason = controls.explain(flag, user, attributes)
         if applies:
             return f"the exception for {brief_users(flags, flag.path)} applies"
         misses.append(f"not {shown(value)}: {reason}")
+    if not misses:
+        return "it is the same for everyone"
     return f"no exception applies ({first_few(misses, controls.EXCEPTIONS_SHOWN_MAX, '; ')})"

@@ -184,6 +184,27 @@ async def test_every_visitor_gets_a_kill_switch_within_one_poll(sandbox, stack):
     assert set(browser.script("return shown")) == {"false"}
 
 
+@pytest.mark.extended
+@pytest_twisted.ensureDeferred
+async def test_an_open_tab_uses_its_default_once_its_flag_is_removed_or_private(sandbox, stack):
+    if not (CHROMIUM and CHROMEDRIVER and NGINX):
+        skip_if_missing("install Debian's packages chromium, chromium-driver and nginx")
+    authority = Authority.new(sandbox.directory / "tls")
+    node = await secured_node(sandbox, authority, "n1").start()
+    await switch(node, on=False)
+    site = Site(stack, sandbox.directory, authority, [], backups=[node.host] * 3)
+    browser = stack.enter_context(closing(Browser(sandbox.directory / "chromium")))
+    tab = browser.open_tab(f"{site.url}/?ann")
+    for others in ({}, {"sale": True}):  # without others, the response has no flags at all
+        public = {"checkout": False, **others, "browser_flags": ["checkout", *others]}
+        private = {**public, "browser_flags": [*others]}
+        removed = {**others, "browser_flags": [*others]}
+        for shop, expected in ((public, "false"), (private, "default"), (public, "false"), (removed, "default")):
+            headers = {**AS_ADMIN, "If-Match": "*"}
+            assert (await node.call("PUT", "/v1/value", json={"shop": shop}, headers=headers)).status == 200
+            assert await shown_after_one_poll(browser, tab, time.time()) == expected, shop
+
+
 @pytest_twisted.ensureDeferred
 async def test_the_site_serves_flags_without_its_haproxy_and_two_nodes(sandbox, stack):
     skip_if_missing(None if NGINX else "install Debian's package nginx")

@@ -24,6 +24,11 @@ async function names() {
   const { namesIn } = await import("/page/names.js");
   same(namesIn('ann, "Acme, Inc.";bob\r\nann\tBig Corp,'), ["ann", "Acme, Inc.", "bob", "Big Corp"], "separators");
   same(namesIn('1001 1002, "1 2"'), ["1001", "1002", "1 2"], "numbers");
+  for (const array of ['["ann","bob"]', '[\n "ann",\n "bob",\n]', "['ann', 'bob']", "[ann, bob]"]) {
+    same(namesIn(array), ["ann", "bob"], array);
+  }
+  same(namesIn("[9007199254740993, 2]"), ["9007199254740993", "2"], "an array of long numbers");
+  same([namesIn("[bot]"), namesIn("a[1], b[2]")], [["[bot]"], ["a[1]", "b[2]"]], "brackets in names");
 }
 
 async function fields() {

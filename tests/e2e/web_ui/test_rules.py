@@ -29,7 +29,7 @@ async def a_tenth_of_pro_customers_in_germany(page):
     await page.lacks("#percent-form")
     page.fill("#check [name=plan]", "pro")
     page.fill("#check [name=country]", "FR")
-    await page.shows("#check-result", "Does not get it: the rule pro_de_")
+    await page.shows("#check-result", "Does not get it: the rule for 10% of users with plan pro")
     await page.shows("#check-result", "needs country DE")
 
 

@@ -151,7 +151,7 @@ async def test_axe_finds_nothing(sandbox: Sandbox, browser: Browser, layouts: tu
     page.fill("#change-text", "[1,]")
     await page.shows("#change-place")
     check("the editor for one key")
-    browser.press(Keys.ESCAPE)
+    await page.click("#change-cancel")
     await page.click("[data-view=history]")
     await page.shows("#audit-entries li")
     check("the history")

@@ -2,6 +2,7 @@
 // a merge patch of that key, so the write never touches another.
 
 import { notesOf, revivesByDefault, showNotes } from "./check_notes.js";
+import { leaveOnEscape } from "./discarding.js";
 import { button, byId, element, enable, enabled, setText } from "./dom.js";
 import { DurationField, FOR_MAX_S } from "./durations.js";
 import { fittedAuthor, fittedMessage, limitAttribution } from "./fields.js";
@@ -13,6 +14,7 @@ import { Refusal } from "./requests.js";
 import { overlap } from "./route.js";
 import { AUTHOR, forDevice } from "./storage.js";
 import { endTime, sentence } from "./words.js";
+import { WriteAttempt, isRefused } from "./write_attempt.js";
 
 const CONFIRM_DELAY_MS = 350; // so that a double tap on a switch cannot confirm it
 const TYPING_PAUSE_MS = 250;
@@ -80,11 +82,7 @@ export class Change {
       if (enabled(byId("change-go"))) this.write();
     });
     byId("change-cancel").addEventListener("click", () => this.leave());
-    this.dialog.addEventListener("cancel", (event) => {
-      if (!event.cancelable) return;
-      event.preventDefault();
-      this.leave();
-    });
+    leaveOnEscape(this.dialog, () => this.request.form?.isEdited === true, () => this.leave());
     for (const id of ["change-path", "change-text", "change-fields", "new-flag"]) {
       byId(id).addEventListener("input", () => this.typed());
     }
@@ -98,7 +96,7 @@ export class Change {
    * have a `name` for the heading, a `note`, a `summary` that replaces the JSON, an initial duration `forS`, and
    * `done(path)`, which is called after the write. A request that interrupts another has `back(path)` instead, which
    * shows the other again. It gets no path if the user has cancelled.
-   * A form has `read()`, and its `nodes` or its `partIds` in dialogs.html. It may also have a `layout`.
+   * A form has `read()`, and its `nodes` or its `partIds` in dialogs.html. It may also have a `layout` and `isEdited`.
    */
   open(request) {
     const { action, forS, strict } = request;
@@ -121,6 +119,7 @@ export class Change {
     this.request = request;
     this.preview = this.firstReviewed = null;
     this.busy = false;
+    this.unconfirmed = undefined; // the write whose outcome is unknown
     this.state = this.page.state;
     this.requestId += 1;
     clearTimeout(this.typing);
@@ -176,7 +175,12 @@ export class Change {
     }
     if (current.path.trim() === "" || current.text?.trim() === "") return this.clear();
     this.awaited = requestId;
-    const preview = await previewOf(current).catch((error) => error);
+    let preview = await previewOf(current).catch((error) => error);
+    // Asked second, so that a preview never takes the dialog's own write for a colleague's.
+    const { unconfirmed } = this;
+    const hasArrived = await unconfirmed?.attempt.hasArrived().catch((error) => error);
+    if (hasArrived === true && unconfirmed === this.unconfirmed && !this.busy) return this.send(unconfirmed);
+    if (hasArrived instanceof Error) preview = hasArrived;
     if (requestId !== this.requestId) return;
     this.awaited = undefined;
     const failed = preview instanceof Error;
@@ -193,7 +197,8 @@ export class Change {
     // Writes of other keys change nothing here, so they do not wipe out the error of a failed write.
     if (isNew) {
       const problem = failed ? preview.message : (preview.refusal ?? "");
-      setText("change-problem", sentence(problem) + (isSilent ? RETRY_HINT : ""));
+      const problems = [unconfirmed?.problem, sentence(problem) + (isSilent ? RETRY_HINT : "")];
+      setText("change-problem", isSilent && unconfirmed ? unconfirmed.problem : problems.filter(Boolean).join(" "));
       setText("change-place", preview.response?.excerpt ?? "");
       const diff = byId("change-diff");
       diff.replaceChildren(...(failed ? [] : previewLines(preview, this.request)));
@@ -316,7 +321,7 @@ export class Change {
 
   async write() {
     if (Number.isNaN(this.forS)) return this.ready(); // the date has just passed
-    const { preview, request } = this;
+    const { current, preview } = this;
     const author = byId("change-author-field").hidden ? "" : fittedAuthor(byId("change-author").value);
     if (author !== "") forDevice.set(AUTHOR, author);
     const about = {
@@ -325,22 +330,34 @@ export class Change {
       for: this.forS || "",
       force: preview.refusal ? "true" : "",
     };
+    await this.send({ current, preview, about, attempt: new WriteAttempt(preview.generation, about) });
+  }
+
+  /** Send a write, or the rest of one whose lost request has turned out to be written. */
+  async send(write) {
+    const { current, preview, about, attempt } = write;
+    const { request } = this;
+    const isPreviewDropped = this.awaited === this.requestId; // it might show this write as a colleague's
+    this.requestId += 1;
+    this.unconfirmed = undefined;
     this.busy = true;
     setText("change-problem", ""); // so that a repeated error is announced again
     this.ready();
     try {
-      const written = await writeReviewed(this.current, preview, about);
+      const written = await writeReviewed(current, preview, about, attempt);
       const isStillOpen = request === this.request && this.dialog.open;
       if (isStillOpen) this.leave(preview.path);
       this.onWritten(preview.path, { unfinished: preview.unfinished, ...written, isNew: preview.is_new });
       if (isStillOpen) request.done?.(preview.path);
     } catch (error) {
-      const isCertain = error instanceof Refusal && error.status !== 504;
-      const why = isCertain ? `Not saved: ${error.message}` : `The outcome is unknown: ${error.message}`;
-      if (request === this.request) setText("change-problem", sentence(why));
+      const problem = sentence(`${isRefused(error) ? "Not saved" : "The outcome is unknown"}: ${error.message}`);
+      if (request === this.request) setText("change-problem", problem);
+      byId("change-problem").scrollIntoView({ block: "nearest" }); // the buttons stay in view above a long review
+      if (request === this.request && attempt.lost !== undefined) this.unconfirmed = { ...write, problem };
     }
     if (request !== this.request) return;
     this.busy = false;
+    if (isPreviewDropped) this.retryAt = 0;
     this.ready();
   }
 }

@@ -96,8 +96,8 @@ export class Restoration extends Edit {
     return notes;
   }
 
-  send(query) {
+  send(query, attempt) {
     if (this.forS !== undefined) query.set("for", this.forS);
-    return super.send(query);
+    return super.send(query, attempt);
   }
 }

@@ -12,7 +12,10 @@ export class Editor {
   constructor(dialog) {
     this.dialog = dialog;
     this.text = byId("writing-text");
-    this.text.addEventListener("input", () => this.validate());
+    this.text.addEventListener("input", () => {
+      dialog.proposal.isEdited = true;
+      this.validate();
+    });
     this.text.addEventListener("keydown", (event) => {
       if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) byId("writing-form").requestSubmit();
     });

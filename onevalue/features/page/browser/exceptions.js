@@ -63,7 +63,8 @@ export class ExceptionsView {
   card(exception) {
     const { flag, name, text, who } = exception;
     const removal = { action: "remove_exception", name: brief(who), text: JSON.stringify({ flag: name }) };
-    const note = `Its users stay in the flag ${flag.slice(1)}. If nothing else needs that, remove it on its own page.`;
+    const stays = `Its users stay in the flag ${flag.slice(1)}. If nothing else needs that, remove it on its own page.`;
+    const note = hasTitle(flag) ? undefined : stays; // a generated flag is removed too
     /** @type {HTMLElement[]} */
     const actions = [
       button("Edit", () => this.edit(actions[0], exception)),

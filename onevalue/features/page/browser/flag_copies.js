@@ -49,7 +49,7 @@ export class CopyButton {
 
 /** The user pastes into a field, because a script may read the clipboard only with a permission, and over HTTPS. */
 export class PasteForm {
-  layout = "narrow pasting";
+  layout = "narrow";
 
   constructor() {
     this.field = element("textarea", { id: "paste-text", rows: 1, wrap: "off", spellcheck: "false" });

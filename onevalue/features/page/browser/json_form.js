@@ -18,11 +18,16 @@ export class JsonForm {
     this.text = /** @type {HTMLTextAreaElement} */ (byId("change-text"));
     this.path.value = path;
     this.text.value = base ? indented(parsed(base)) : "";
+    this.initialText = this.text.value;
     this.text.setSelectionRange(0, 0);
     const lineCount = this.text.value.split("\n").length;
     this.text.rows = Math.max(ROWS_MIN, Math.min(ROWS_MAX, lineCount + 1));
     this.layout = lineCount > NARROW_LINES_MAX ? "" : "narrow";
     this.partIds = base === undefined ? ["change-path-field", "change-text-field"] : ["change-text-field"];
+  }
+
+  get isEdited() {
+    return this.text.value !== this.initialText;
   }
 
   /** With the `base`, the node writes only the user's own edits. */

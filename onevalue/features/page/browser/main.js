@@ -37,6 +37,7 @@ const page = {
   clockOff: 0, // seconds by which the node's clock is ahead of this computer's
   access: { write: true, author: "" }, // what the token allows
   hasAccess: false, // whether `access` is that of the current connection
+  isDenied: false, // whether the node has refused the token, and has sent nothing since
 
   /** "keys", "json" or "history". A value that is not an object has no keys. */
   get view() {
@@ -63,11 +64,13 @@ const stream = new Stream("v1/live", token, {
   event(name, object) {
     page[name] = object;
     page.hasAccess ||= name === "access";
+    page.isDenied = false;
     draw();
   },
   state(word, detail = "") {
     const stillLost = word === "connecting" && page.connection === "lost";
     page.connection = stillLost ? "lost" : word;
+    page.isDenied ||= word === "denied";
     if (word === "connecting") page.hasAccess = false;
     else page.detail = detail;
     draw();
@@ -138,7 +141,7 @@ let waitsSince = null; // when the node began to wait for something that is usua
 function frame() {
   const { connection, hosts, state } = page;
   document.body.dataset.connection = connection;
-  byId("all").hidden = state === null || hosts === null;
+  byId("all").hidden = state === null || hosts === null || page.isDenied;
   const isSilent = connection === "live" && hosts !== null && Date.now() - stream.freshAt > QUIET_MS;
   const words = { live: isSilent ? "not responding" : "live", lost: "disconnected", denied: "no token" };
   setText("connection", words[connection] ?? connection);

@@ -71,11 +71,12 @@ export class NewFlagForm {
 
   /** What the user has entered for a flag that needs a segment. */
   get draft() {
-    return { group: byId("new-group").value, texts: TEXT_FIELDS.map((id) => byId(id).value), rule: this.rule };
+    const texts = TEXT_FIELDS.map((id) => byId(id).value);
+    return { group: byId("new-group").value, texts, rule: this.rule, ticked: this.tickedSegments };
   }
 
   /** Fill in a `draft`, and tick the segment at the path `created`, if there is one. The rows may still lack it. */
-  restore({ group, texts, rule }, created) {
+  restore({ group, texts, rule, ticked }, created) {
     this.chooseGroup(group);
     TEXT_FIELDS.forEach((id, at) => (byId(id).value = texts[at]));
     this.rule = rule;
@@ -83,13 +84,25 @@ export class NewFlagForm {
     byId("new-who").querySelector("[value=segments]").checked = true;
     const names = created === undefined ? [] : namesOf(created);
     if (created !== undefined) this.segments.push({ names, scope: pathOf(names.slice(0, -2)) || "." });
-    this.offerSegments(names.slice(-1));
+    this.offerSegments([...ticked, ...names.slice(-1)]);
     this.showChoice();
   }
 
-  /** The path of the group that gets the new key. A name such as shop.nav adds to the chosen one. */
+  /** The names in the new key's path. `nav` and `menu.nav` add to the chosen group. `shop.nav` repeats it. */
+  get names() {
+    const text = asKeyName(byId("new-name").value);
+    const chosen = namesOf(byId("new-group").value);
+    const typed = text.split(".");
+    const name = typed.pop();
+    const parents = typed.filter((parent) => parent !== "");
+    if (this.isSegment && parents.at(-1) === "segments") parents.pop();
+    const isFullName = text.startsWith(".") || parents[0] === chosen[0];
+    return [...(isFullName ? [] : chosen), ...parents, name];
+  }
+
+  /** The path of the group that gets the new key. */
   get group() {
-    return byId("new-group").value + pathOf(asKeyName(byId("new-name").value).split(".").slice(0, -1));
+    return pathOf(this.names.slice(0, -1));
   }
 
   get choice() {
@@ -121,7 +134,7 @@ export class NewFlagForm {
 
   /** Return the `path` and `text` of the change, or else what is `missing`. */
   read() {
-    const name = asKeyName(byId("new-name").value);
+    const name = this.names.at(-1);
     if (name === "") return { missing: "Enter a name." };
     const audience = this.audience();
     if (audience.missing !== undefined) return audience;
@@ -129,7 +142,7 @@ export class NewFlagForm {
       return { missing: this.choice === "users" ? "Enter at least one user." : "Choose at least one segment." };
     }
     const labels = { description: byId("new-description").value.trim(), owner: byId("new-owner").value.trim() };
-    const path = this.group + (this.isSegment ? ".segments" : "") + pathOf(name.split(".").slice(-1));
+    const path = this.group + (this.isSegment ? ".segments" : "") + pathOf([name]);
     return { path, text: JSON.stringify({ ...labels, ...audience }) };
   }
 

@@ -22,25 +22,27 @@ export function effectLines({ effects = [] }) {
 export function isSamePreview(one, other) {
   const shown = (preview) => {
     const findings = preview?.findings?.filter(({ level }) => level !== "note");
-    const conditions = { if_match: undefined, if_key: undefined, resumption: undefined };
+    const conditions = { if_match: undefined, if_key: undefined, resumption: undefined, generation: undefined };
     return JSON.stringify({ ...preview, findings, notes: undefined, ...conditions });
   };
   return shown(one) === shown(other);
 }
 
 /**
- * Write a change that the user has reviewed, and return the new state. `about` has the parameters of the write.
+ * Write a change that the user has reviewed, and return the new state. `parameters` are those of the write.
  * Most patches are unconditional. One that creates or converts a flag, or changes a rule, depends on what was read.
- * It is sent again only while its preview stays the same.
+ * It is sent again only while its preview stays the same. A step that the `attempt` has made is not repeated.
  */
-export async function writeReviewed(change, reviewed, about) {
+export async function writeReviewed(change, reviewed, parameters, attempt) {
+  const about = { ...parameters, attempt };
   if (reviewed.ends !== undefined) {
-    return send("POST", "v1/page/end", JSON.stringify({ path: reviewed.path, timer: reviewed.ends }), about);
+    const body = JSON.stringify({ path: reviewed.path, timer: reviewed.ends });
+    return send("v1/page/end", { method: "POST", headers: JSON_BODY, body }, about, { ends: reviewed.ends });
   }
   if (about.for && reviewed.temporary_patch !== undefined) return patch(reviewed.temporary_patch, about);
   if (reviewed.if_match === undefined) return patch(reviewed.patch, about);
   let preview = reviewed;
-  for (let attempt = 1; ; attempt += 1) {
+  for (let count = 1; ; count += 1) {
     try {
       const { resumption } = preview;
       const written = await writeConditionally({ ...preview, ...resumption?.off }, about);
@@ -49,7 +51,7 @@ export async function writeReviewed(change, reviewed, about) {
       if (error.status !== 412) throw error;
     }
     preview = await previewOf(change);
-    if (attempt === ATTEMPTS_MAX || !isSamePreview(preview, reviewed)) throw new Refusal(412, "", { detail: CHANGED });
+    if (count === ATTEMPTS_MAX || !isSamePreview(preview, reviewed)) throw new Refusal(412, "", { detail: CHANGED });
   }
 }
 
@@ -73,12 +75,12 @@ async function resume({ on, if_key, until }, written, about) {
 }
 
 function patch(body, about, condition = {}) {
-  return send("PATCH", "v1/value", body, about, condition);
+  const options = { method: "PATCH", headers: { ...JSON_BODY, ...condition }, body };
+  return send("v1/value", options, about, { patch: body, for: about.for || 0 });
 }
 
-async function send(method, route, body, about, condition = {}) {
+function send(route, options, { attempt, ...about }, effect) {
   const pairs = Object.entries(about).flatMap(([name, given]) => [given].flat().map((text) => [name, text]));
   const query = new URLSearchParams(pairs.filter(([, text]) => text !== ""));
-  const options = { method, headers: { ...JSON_BODY, ...condition }, body };
-  return JSON.parse(await fetchBody(`${route}?${query}`, options));
+  return attempt.send(`${route}?${query}`, options, effect);
 }

@@ -18,6 +18,7 @@ export class Proposal {
   wanted = null; // the JSON to write
   isSame = false;
   isEditable = false;
+  isEdited = false; // whether the user has changed its JSON
   isRevivedByDefault = false; // whether a program's default would turn on a flag that is removed
   mayEndRollout = true;
 
@@ -119,7 +120,8 @@ export class Proposal {
     return { "Content-Type": "application/json", ...condition };
   }
 
-  send(query) {
-    return fetchBody(`v1/value?${query}`, { method: "PUT", headers: this.headers(true), body: this.wanted });
+  send(query, attempt) {
+    const options = { method: "PUT", headers: this.headers(true), body: this.wanted };
+    return attempt.send(`v1/value?${query}`, options, { document: this.wanted });
   }
 }

@@ -2,6 +2,7 @@
 
 import { byId, setText } from "./dom.js";
 import { token } from "./requests.js";
+import { followSignOuts, signOut } from "./sign_out.js";
 
 /** Whether the key with these `names` is the key `prefix`, or is below it. */
 export const startsWith = (names, prefix) => prefix.every((name, at) => names[at] === name);
@@ -61,10 +62,8 @@ export class Session {
       byId("sign-in").focus();
     });
     byId("sign-in").addEventListener("click", () => this.open());
-    byId("sign-out").addEventListener("click", () => {
-      token.keep("");
-      location.reload();
-    });
+    byId("sign-out").addEventListener("click", () => signOut(this.page.hosts));
+    followSignOuts();
   }
 
   /** Show the form. */
@@ -92,6 +91,7 @@ export class Session {
     if (opens) byId("gate-token").focus();
     const known = access.signed_in && !denied;
     const user = (access.author || "Signed in") + (access.write ? "" : " (read-only)");
+    if (known) byId("signed-out").hidden = true;
     setText("user", known ? user : "");
     byId("sign-in").hidden = shown || known || access.write;
     byId("sign-out").hidden = !known || token.text === ""; // a login proxy may have added the token

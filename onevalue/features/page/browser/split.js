@@ -35,6 +35,7 @@ export class SplitForm {
     if (isAnotherFlag || (!this.isEdited && stored !== this.stored)) {
       byId("split-rows").replaceChildren(...variants.map((variant) => this.row(variant)));
       this.isEdited = false;
+      this.seen = variants.map(({ name, weight }) => `${name}=${weight}`).join();
     }
     this.stored = stored;
     this.variants = variants;
@@ -76,6 +77,7 @@ export class SplitForm {
       return `${name.value.trim()}=${weight.value.trim().replace(",", ".")}`;
     });
     const done = () => this.render(this.variants, this.mayChange, true);
-    this.view.act(byId("split-go"), { action: "split", text: JSON.stringify({ weights: entries.join() }), done });
+    const text = JSON.stringify({ weights: entries.join(), seen: this.seen });
+    this.view.act(byId("split-go"), { action: "split", text, done });
   }
 }

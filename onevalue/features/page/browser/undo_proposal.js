@@ -3,7 +3,7 @@
 import { button, byId, element, setText } from "./dom.js";
 import { indented, member, next, parsed, plain } from "./json.js";
 import { Proposal, writerOf } from "./proposal.js";
-import { Refusal, fetchBody } from "./requests.js";
+import { Refusal } from "./requests.js";
 import { timerChange } from "./temporary.js";
 import {
   changedKeys,
@@ -130,11 +130,11 @@ export class Undo extends Proposal {
     if (!isCheckedByNode) await super.onConcurrentWrite(state);
   }
 
-  send(query) {
+  send(query, attempt) {
     query.set("force", "true"); // an undo bypasses the schema
-    if (this.byNode === undefined) return super.send(query);
+    if (this.byNode === undefined) return super.send(query, attempt);
     const { isFixed, body } = this.byNode;
-    return fetchBody(`v1/undo?${query}`, { method: "POST", headers: this.headers(!isFixed), body });
+    return attempt.send(`v1/undo?${query}`, { method: "POST", headers: this.headers(!isFixed), body }, {});
   }
 }
 
@@ -168,9 +168,9 @@ export class Rollback extends Proposal {
     if (!isSameRollout) await super.onConcurrentWrite(state);
   }
 
-  send(query) {
+  send(query, attempt) {
     const id = this.base.rollout;
     if (id !== undefined) query.set("id", id); // then writes to other keys do not matter
-    return fetchBody(`v1/rollout?${query}`, { method: "DELETE", headers: this.headers(id === undefined) });
+    return attempt.send(`v1/rollout?${query}`, { method: "DELETE", headers: this.headers(id === undefined) }, {});
   }
 }

@@ -2,6 +2,7 @@
 // The write is conditional on the reviewed state; if another change arrives, the diff is recomputed.
 
 import { showNotes } from "./check_notes.js";
+import { leaveOnEscape } from "./discarding.js";
 import { byId, enable, enabled, setText } from "./dom.js";
 import { Edit } from "./edit_proposal.js";
 import { Editor, LINES_MAX } from "./editor.js";
@@ -11,6 +12,7 @@ import { writerOf } from "./proposal.js";
 import { Refusal } from "./requests.js";
 import { AUTHOR, forDevice } from "./storage.js";
 import { foldDiff } from "./undoing.js";
+import { WriteAttempt } from "./write_attempt.js";
 
 const CONFIRM_DELAY_MS = 800; // so that a double click cannot skip the review
 const ENDS = "A rollout is in progress. This write ends it, and applies to all nodes.";
@@ -33,6 +35,7 @@ export class Writing {
     this.editor = new Editor(this);
     byId("writing-back").addEventListener("click", () => this.enter("edit"));
     byId("writing-cancel").addEventListener("click", () => this.dialog.close());
+    leaveOnEscape(this.dialog, () => this.proposal.isEdited, () => this.dialog.close());
   }
 
   get isOpen() {
@@ -54,6 +57,7 @@ export class Writing {
   switchTo(kind) {
     this.proposal = new kind(this);
     this.busy = this.delayed = this.forced = false;
+    this.attempt = undefined;
     this.text.readOnly = false;
     byId("candidates").replaceChildren();
     byId("writing-effects").replaceChildren();
@@ -119,8 +123,22 @@ export class Writing {
     const { base } = this.proposal;
     // Ignore an older state that was in flight when the base was loaded.
     const newer = base !== null && page.state.tag !== base.tag && parseInt(page.state.tag) >= parseInt(base.tag);
-    if (newer && !this.busy && page.live) this.proposal.onConcurrentWrite(page.state);
+    if (newer && !this.busy && page.live) this.follow(page.state);
     this.ready();
+  }
+
+  /** A new state may be this dialog's own write, whose response was lost. */
+  async follow(state) {
+    const { attempt, proposal } = this;
+    if (attempt?.lost !== undefined) {
+      this.busy = true;
+      const hasArrived = await attempt.hasArrived().catch(() => undefined);
+      if (!proposal.isCurrent) return;
+      this.busy = false;
+      if (hasArrived) this.dialog.close();
+      if (hasArrived !== false) return; // after an error, the next `render` asks again
+    }
+    await proposal.onConcurrentWrite(state);
   }
 
   async write() {
@@ -128,7 +146,10 @@ export class Writing {
     setText("writing-problem", ""); // so that a repeated error is announced again
     this.working(true);
     try {
-      const written = JSON.parse(await proposal.send(this.query()));
+      const query = this.query();
+      const credit = { author: query.get("author") ?? "", message: query.get("message") ?? "" };
+      this.attempt = new WriteAttempt(parseInt(proposal.base.tag), credit);
+      const written = await proposal.send(query, this.attempt);
       if (proposal.isCurrent) this.written(written);
     } catch (error) {
       const isExplained = proposal.isCurrent && (await proposal.explain(error));

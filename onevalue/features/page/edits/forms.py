@@ -1,9 +1,13 @@
 """Parse what the web UI's forms send."""
 
+import re
+from collections.abc import Mapping
+from secrets import token_hex
 from typing import Any
 
 from onevalue.common.errors import InputError
 from onevalue.document.values import VALUE_SIZE_MAX, parse_value
+from onevalue.flags.generated_names import SUFFIX_LENGTH, SUFFIX_PATTERN
 
 _CONDITION = {"attribute": str, "operator": str, "values": [str]}
 _RULE = {
@@ -13,7 +17,7 @@ _RULE = {
     "takes_alternative": bool,
 }
 _FORM = {
-    **dict.fromkeys(("description", "owner", "percent", "weights", "value", "flag", "name", "suffix"), str),
+    **dict.fromkeys(("description", "owner", "percent", "weights", "seen", "value", "flag", "name", "suffix"), str),
     "entries": [str],
     "rule": _RULE,
 }
@@ -25,6 +29,14 @@ def parse_form(text: str) -> dict[str, Any]:
     if not (isinstance(form, dict) and _has_shape(form, _FORM)):
         raise InputError("text must be a JSON object with the fields of the form")
     return form
+
+
+def suffix_of(form: Mapping[str, Any]) -> str:
+    """The browser draws the suffix when it opens a form, so that all previews of that form agree, on any node."""
+    suffix: str = form.get("suffix") or token_hex(SUFFIX_LENGTH // 2)
+    if not re.fullmatch(SUFFIX_PATTERN, suffix):
+        raise InputError(f"suffix must be {SUFFIX_LENGTH} hexadecimal digits")
+    return suffix
 
 
 def _has_shape(item: Any, shape: Any) -> bool:

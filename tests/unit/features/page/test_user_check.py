@@ -21,6 +21,12 @@ class TrialTests(SynchronousTestCase):
         assert trial("ann", split=split)["variant"] == "blue"
         assert "variant" not in trial("bob", split=split)
 
+    def test_a_rule_with_a_generated_name_is_known_by_its_users(self):
+        flag = {"enabled": True, "enabled_for": {"rules": {"pro_3fa9c2": {"plan": "pro"}}}}
+        for plan, verb in (("pro", "matches"), ("free", "needs")):
+            reason = evaluation({"nav": flag}, ("nav",), "ann", f"plan={plan}")["reason"]
+            assert reason.startswith(f"the rule for users with plan pro {verb}")
+
     def test_a_percentage_needs_a_user(self):
         result = trial("", enabled_for={"percent": 99})
         assert result["text"] == "false"

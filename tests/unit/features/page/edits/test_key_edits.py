@@ -17,6 +17,7 @@ class PreviewTests(SynchronousTestCase):
     def test_a_preview_names_one_key_and_writes_nothing(self):
         before = self.node.store.current
         assert self.node.preview("set", " shop.rps ", str(2**60)).json == {
+            "generation": 1,
             "path": ".shop.rps",
             "patch": f'{{"shop":{{"rps":{2**60}}}}}',
             "differences": [{"path": ".shop.rps", "old": "1", "new": str(2**60)}],

@@ -102,10 +102,16 @@ class ContentTests(SynchronousTestCase):
         ):
             assert "was altered" in refusal(node_with({}), altered)
 
-    def test_a_description_and_an_owner_stay_unless_the_copy_has_its_own(self):
+    def test_a_description_and_an_owner_are_copied_only_where_there_is_none(self):
         labels = {"description": "The new menu", "owner": "pam"}
-        for copied, expected in (({}, labels), ({"owner": ""}, labels), ({"owner": "ann"}, labels | {"owner": "ann"})):
-            node = node_with({"nav": on_for(percent=5) | labels})
+        staging = {"description": "A test", "owner": "ann"}
+        for own, copied, expected in (
+            (labels, {}, labels),
+            (labels, {"owner": ""}, labels),
+            (labels, staging, labels),
+            ({"owner": "pam"}, staging, staging | {"owner": "pam"}),
+        ):
+            node = node_with({"nav": on_for(percent=5) | own})
             paste(node, copy_of({"nav": LAUNCH | copied}))
             assert node.value["shop"]["nav"] == LAUNCH | expected
 

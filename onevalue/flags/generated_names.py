@@ -1,29 +1,17 @@
-"""Name the rules and exceptions that the user has not named.
+"""Name the rules and exceptions that the user of the web UI has not named, and recognize such names.
 
 Keys of the same name merge, so a name that is merely unused here is not enough: another cluster, or the other side of
 a partition, could choose it for something else. Each name therefore ends with a random suffix.
 """
 
 import re
-from collections.abc import Collection, Iterator, Mapping
-from secrets import token_hex
-from typing import Any
-
-from onevalue.common.errors import InputError
+from collections.abc import Collection, Iterator
 
 SUGGESTED_NAME_LENGTH_MAX = 40
+SUFFIX_LENGTH = 6
+SUFFIX_PATTERN = f"[0-9a-f]{{{SUFFIX_LENGTH}}}"
 
-_SUFFIX_LENGTH = 6
-_SUFFIX = f"[0-9a-f]{{{_SUFFIX_LENGTH}}}"
 _NUMBERS = range(999, 99, -1)  # of equal length, so that they sort as strings too
-
-
-def suffix_of(form: Mapping[str, Any]) -> str:
-    """The browser draws the suffix when it opens a form, so that all previews of that form agree, on any node."""
-    suffix: str = form.get("suffix") or token_hex(_SUFFIX_LENGTH // 2)
-    if not re.fullmatch(_SUFFIX, suffix):
-        raise InputError(f"suffix must be {_SUFFIX_LENGTH} hexadecimal digits")
-    return suffix
 
 
 def rule_name(phrase: str, suffix: str) -> str:
@@ -32,7 +20,7 @@ def rule_name(phrase: str, suffix: str) -> str:
 
 def is_generated_rule_name(name: str) -> bool:
     """Return whether a rule's name looks generated. Use this only to decide what to show."""
-    return re.fullmatch(rf"\w+_{_SUFFIX}", name) is not None
+    return re.fullmatch(rf"\w+_{SUFFIX_PATTERN}", name) is not None
 
 
 def exception_names(setting: str, suffix: str, taken: Collection[str], *, is_rule: bool) -> Iterator[str]:
@@ -50,7 +38,7 @@ def exception_names(setting: str, suffix: str, taken: Collection[str], *, is_rul
 def is_exception_name(name: str, setting: str) -> bool:
     """Return whether a flag's name looks generated for this setting. Those that 0.8 stored have no suffix."""
     stem = f"{_as_name(setting)}_(custom|exception)"
-    return re.fullmatch(rf"({stem}_\d{{3}}|\d{{3}}_{stem})(_{_SUFFIX})?", name) is not None
+    return re.fullmatch(rf"({stem}_\d{{3}}|\d{{3}}_{stem})(_{SUFFIX_PATTERN})?", name) is not None
 
 
 def _as_name(phrase: str) -> str:
