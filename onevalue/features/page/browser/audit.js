@@ -4,12 +4,17 @@ import { byId, element, refresh, setIfChanged, setText } from "./dom.js";
 import { exceptionsKey } from "./exceptions.js";
 import { changeLine, lockUndoButtons, time, undoButton } from "./history.js";
 import { storiesOf, storyLine } from "./narration.js";
-import { fetchBody } from "./requests.js";
 import { adjust, linkTo, route } from "./route.js";
-import { counted, quoted, sentence, withEndTime } from "./words.js";
+import { hasWords } from "./search.js";
+import { namesOf } from "./session.js";
+import { Trail, changeOf, ttlOf, writeIdOf } from "./trail.js";
+import { clock, counted, quoted, sentence, withEndTime } from "./words.js";
 
-const PAGE_SIZE = 26; // entries. The last write waits for the next page, which may have more of its entries.
-const SEARCHED_MAX = 200; // entries, among which a key's newest change is looked for
+const PAGE_SIZE = 25; // writes
+const SEARCHED_MAX = 50; // writes, among which a key's newest change is looked for
+const NARRATED_MAX = 80; // entries of a write. A larger one gets its words when it is opened.
+const UNFOLDED_LINES_MAX = 12;
+const KEYS_NAMED_MAX = 2;
 const GAPS_SHOWN_MAX = 3;
 const UNFOLDED_LENGTH_MAX = 500; // characters of JSON
 const TYPING_PAUSE_MS = 300;
@@ -29,7 +34,7 @@ const EVENTS = {
 };
 const TOLD_EVENTS = ["override", "extend", "permanent"]; // a story about a flag includes these
 const UNDOABLE_EVENTS = ["set", "override", "extend", "permanent", "promote"];
-const FIELDS = { "audit-key": "key", "audit-author": "author", "audit-days": "days" };
+const FIELDS = { "audit-key": "q", "audit-author": "author", "audit-days": "days" };
 const OUT_OF_REACH = ["down", "unreachable", "left", "gone"]; // as in audit/command.py
 
 const isOutOfReach = ({ reason }) => OUT_OF_REACH.includes(reason);
@@ -51,12 +56,17 @@ export class AuditView {
     this.requestId = 0; // a counter, to ignore responses to earlier queries
     this.loadedAt = -Infinity;
     byId("audit-filters").addEventListener("submit", (event) => event.preventDefault());
-    byId("audit-filters").addEventListener("input", () => {
+    this.typed = {}; // the fields of the URL that wait for a pause in the typing
+    byId("audit-filters").addEventListener("input", ({ target }) => {
       clearTimeout(this.typing);
-      const fields = Object.entries(FIELDS).map(([id, name]) => [name, byId(id).value.trim()]);
-      this.typing = setTimeout(() => adjust(Object.fromEntries(fields)), TYPING_PAUSE_MS);
+      this.typed[FIELDS[target.id]] = target.value.trim();
+      if (target.id === "audit-key") this.typed.key = ""; // a link names one key, but what is typed is a search
+      this.typing = setTimeout(() => {
+        adjust(this.typed);
+        this.typed = {};
+      }, TYPING_PAUSE_MS);
     });
-    byId("audit-more").addEventListener("click", () => this.load(this.next));
+    byId("audit-more").addEventListener("click", () => this.isLoading || this.load(this.trail));
     byId("audit-latest").addEventListener("click", () => {
       byId("history-heading").focus();
       byId("history-card").scrollIntoView({ block: "center" });
@@ -83,69 +93,62 @@ export class AuditView {
     if (!shown || !page.live) return;
     byId("audit-filters").hidden = page.view !== "history";
     byId("audit-heading").classList.toggle("unseen", page.view === "history");
-    const queryKey = JSON.stringify([page.view, route.key, route.author, route.days, page.access]);
+    const queryKey = JSON.stringify([page.view, route.key, route.q, route.author, route.days, page.access]);
     if (queryKey !== this.queryKey) {
       this.queryKey = queryKey;
       byId("audit-entries").replaceChildren();
       byId("audit-more").hidden = true; // its cursor belongs to the previous filters
       setText("audit-note", "");
       byId("audit-latest").hidden = true;
+      const texts = { ...route, q: route.q || route.key.slice(1) };
       for (const [id, name] of Object.entries(FIELDS))
-        if (byId(id) !== document.activeElement) byId(id).value = route[name].replace(/^\./, "");
+        if (byId(id) !== document.activeElement) byId(id).value = texts[name];
     } else {
       // New changes are shown only on the first page: later ones must not move while someone reads them.
-      const isDue = performance.now() - this.loadedAt > REFRESH_PAUSE_MS;
+      const isDue = performance.now() - this.loadedAt > REFRESH_PAUSE_MS * Math.max(1, this.trail.requests);
       if (page.state.tag === this.tag || this.isPaged || this.isLoading || !isDue) return;
     }
-    this.load(null);
+    this.trail = trailOfRoute(page.now());
+    this.load(this.trail);
   }
 
-  async load(cursor) {
+  /** Show the next page of a trail. */
+  async load(trail) {
     const requestId = ++this.requestId;
     const { page } = this;
     this.tag = page.state.tag;
-    this.isPaged = cursor !== null;
+    this.isPaged = trail.requests > 0;
     this.isLoading = true;
-    const since = Number(route.days) > 0 ? Math.max(0, Math.floor(page.now() - route.days * 86400)) : "";
-    const all = { path: route.key, author: route.author, since, cursor, limit: PAGE_SIZE };
-    const query = new URLSearchParams(Object.entries(all).filter(([, value]) => value));
-    const found = await fetchBody(`v1/audit?${query}`).then(JSON.parse, (error) => error);
-    const earlier = cursor === null ? [] : this.incomplete;
-    const writes = found instanceof Error ? [] : byWrite([...earlier, ...found.entries]);
-    const incomplete = found.next !== null && writes.length > 1 ? writes.pop() : [];
-    const stories = await storiesOf(writes.map((entries) => entries.map(changeOf)));
+    const writes = await trail.read(PAGE_SIZE).catch((error) => error);
+    const stories = writes instanceof Error ? [] : await storiesOf(writes.map(changesToNarrate));
     if (requestId !== this.requestId) return;
     this.isLoading = false;
     this.loadedAt = performance.now();
-    if (found instanceof Error) {
-      if (found.status !== 400) this.tag = undefined; // so that `render` tries again
-      return setText("audit-note", sentence(`cannot load the history: ${found.message}`));
+    if (writes instanceof Error) {
+      if (writes.status !== 400) this.tag = undefined; // so that `render` tries again
+      return setText("audit-note", sentence(`cannot load the history: ${writes.message}`));
     }
-    this.incomplete = incomplete;
     const rows = writes.map((entries, at) => this.row(entries, stories[at], page.now()));
     lockUndoButtons(rows, page);
-    if (cursor === null) this.showFirstPage(rows);
-    else {
+    if (this.isPaged) {
       this.displaced?.remove(); // it belongs to a later page
       byId("audit-entries").append(...rows);
-    }
-    this.next = found.next;
-    if (found.next === null && byId("audit-more") === document.activeElement) rows[0]?.querySelector("a")?.focus();
-    byId("audit-more").hidden = found.next === null;
-    const more = found.gaps.length > GAPS_SHOWN_MAX ? `; and ${found.gaps.length - GAPS_SHOWN_MAX} more` : "";
-    const texts = found.gaps.slice(0, GAPS_SHOWN_MAX).map(({ text }) => text);
-    const gaps = texts.join("; ") + more;
-    const none = byId("audit-entries").children.length === 0 ? "No changes." : "";
-    setText("audit-note", gaps === "" ? none : `Changes may be missing: ${gaps}.${historyHint(found.gaps)}`);
-    byId("audit-latest").hidden = !found.gaps.some(isOutOfReach);
+    } else this.showFirstPage(rows);
+    if (!trail.hasMore && byId("audit-more") === document.activeElement) rows[0]?.querySelector("a")?.focus();
+    byId("audit-more").hidden = !trail.hasMore;
+    const gaps = [...trail.gaps.values()];
+    const notes = [extentOf(trail, rows.length, page.now()), describeGaps(gaps)];
+    setText("audit-note", notes.filter(Boolean).join(" "));
+    byId("audit-latest").hidden = !gaps.some(isOutOfReach);
     this.redraw();
   }
 
-  /** The row that has the keyboard focus stays, even if newer changes have pushed it off the page. */
+  /** The row that has the keyboard focus stays, even if newer changes have pushed it off. An open row stays open. */
   showFirstPage(rows) {
     const focused = document.activeElement?.closest("#audit-entries > li");
     const at = rows.findIndex((row) => row.dataset.write === focused?.dataset.write);
-    const shown = [...rows];
+    const opened = [...byId("audit-entries").querySelectorAll("li:has(details[open])")];
+    const shown = rows.map((row) => opened.find(({ dataset }) => dataset.write === row.dataset.write) ?? row);
     this.displaced = undefined;
     if (at >= 0) shown[at] = focused;
     else if (focused) {
@@ -165,15 +168,35 @@ export class AuditView {
   }
 }
 
+/** The node selects a linked key and the period. Typed words match as in the list's search. */
+function trailOfRoute(now) {
+  const { author, days, key: path, q } = route;
+  const since = Number(days) > 0 ? String(Math.max(0, Math.floor(now - days * 86400))) : "";
+  const isOfKey = (entry) => hasWords(q, [entry.key, entry.old_text, entry.new_text]);
+  const isFound = (entry) => isOfKey(entry) && hasWords(author, [entry.author]);
+  return new Trail({ path, since }, (entry) => entry.event === "lost" || isFound(entry));
+}
+
+/** Say if there is nothing to show, or if a search has stopped before the end of the trail. */
+function extentOf(trail, foundCount, now) {
+  if (trail.hasMore) return foundCount < PAGE_SIZE ? `Searched back to ${clock(trail.oldest.time, now)}.` : "";
+  return byId("audit-entries").children.length === 0 && trail.gaps.size === 0 ? "No changes." : "";
+}
+
+function describeGaps(gaps) {
+  if (gaps.length === 0) return "";
+  const more = gaps.length > GAPS_SHOWN_MAX ? `; and ${gaps.length - GAPS_SHOWN_MAX} more` : "";
+  const texts = gaps.slice(0, GAPS_SHOWN_MAX).map(({ text }) => text);
+  return `Changes may be missing: ${texts.join("; ")}${more}.${historyHint(gaps)}`;
+}
+
 /** Return the newest change of a key and the `lines` that describe it, or null. Throws like `fetchBody`. */
 export async function newestChangeOf(path, isRollingOut) {
-  const query = new URLSearchParams({ path, limit: SEARCHED_MAX });
-  const found = JSON.parse(await fetchBody(`v1/audit?${query}`));
-  const writes = byWrite(found.entries);
+  const writes = await new Trail({ path }).read(SEARCHED_MAX);
   const isRunningStage = (write) => isRollingOut && write === writes[0] && write.some(({ event }) => event === "stage");
   const entries = writes.find((write) => isUndoable(write) || isRunningStage(write));
   if (entries === undefined) return null;
-  const [story] = await storiesOf([entries.map(changeOf)]);
+  const [story] = await storiesOf([changesToNarrate(entries)]);
   return { change: undoTargetOf(entries), lines: describe(entries, story, true) };
 }
 
@@ -185,33 +208,49 @@ function undoTargetOf(entries) {
   return { tag, time, host, paths: changed.map(({ key }) => key) };
 }
 
-const writeIdOf = ({ id, tag, time, host }) => (tag === "" ? id : `${tag} ${time} ${host}`);
-
-/** Group entries by the write that made them. Each change of a token is a write of its own. */
-function byWrite(entries) {
-  const writes = new Map();
-  for (const entry of entries) {
-    const id = writeIdOf(entry);
-    if (!writes.has(id)) writes.set(id, []);
-    writes.get(id).push(entry);
-  }
-  return [...writes.values()];
-}
-
-const changeOf = ({ key, old_text: old, new_text: next, event, ttl }) => ({ key, old, new: next, event, ttl });
+const changesToNarrate = (entries) => (entries.length > NARRATED_MAX ? [] : entries.map(changeOf));
 
 /** The lines of a write. In a key's own view they omit its name, unless `namesKey` is set. */
 function describe(entries, story, namesKey = false) {
   const { author, host } = entries[0];
-  const message = withEndTime(entries[0], Date.now() / 1000);
-  const others = story.others.map((at) => entries[at]).reverse(); // by key
-  const lines = story.lines.map((line) => storyLine(line, namesKey || line.path !== route.key));
+  const message = withEndTime({ ...entries[0], ttl: ttlOf(entries) }, Date.now() / 1000);
+  const others = story.others.map((at) => entries[at]);
   const detailed = entries.filter((entry) => others.includes(entry) || !TOLD_EVENTS.includes(entry.event));
   const details = new Set(detailed.map(detailOf));
   const who = author === "" ? [] : [element("a", { href: linkTo({ view: "history", author }), text: author }), " "];
   const rest = [`at ${host}`, ...details, message].filter(Boolean).join(" · ");
   const about = element("p", { class: "muted small" }, ...who, rest);
-  return [...lines, ...others.map((entry) => foldedLine(entry, namesKey)), about];
+  const isLarge = entries.length > NARRATED_MAX || story.lines.length + others.length > UNFOLDED_LINES_MAX;
+  return [...(isLarge ? [foldedWrite(entries, namesKey)] : linesOf(entries, story, namesKey)), about];
+}
+
+function linesOf(entries, story, namesKey) {
+  const others = story.others.map((at) => entries[at]).reverse(); // by key
+  const lines = story.lines.map((line) => storyLine(line, namesKey || line.path !== route.key));
+  return [...lines, ...others.map((entry) => foldedLine(entry, namesKey))];
+}
+
+/** A write of many keys, such as an import, is one line that opens. */
+function foldedWrite(entries, namesKey) {
+  const box = element("details", {}, element("summary", { text: summaryOf(entries) }));
+  const fill = async () => {
+    const [story] = await storiesOf([entries.map(changeOf)]);
+    box.append(...linesOf(entries, story, namesKey));
+  };
+  box.addEventListener("toggle", fill, { once: true });
+  return box;
+}
+
+/** "A large change of 500 keys in shop", or "A large change of pay and shop". */
+function summaryOf(entries) {
+  const paths = entries.map(({ key }) => namesOf(key)).filter((names) => names.length > 0);
+  const first = paths[0] ?? [];
+  const differs = (name, at) => at === first.length - 1 || paths.some((names) => names[at] !== name);
+  const depth = first.findIndex(differs);
+  const textOf = (names, end) => names.slice(0, end).map(quoted).join(".");
+  const keys = [...new Set(paths.map((names) => textOf(names, depth + 1)))].sort();
+  if (keys.length <= KEYS_NAMED_MAX) return `A large change of ${keys.join(" and ") || "the whole document"}`;
+  return `A large change of ${keys.length} keys in ${textOf(first, depth) || "the document"}`;
 }
 
 function detailOf({ event, hosts_count: hosts }) {

@@ -13,6 +13,7 @@ import { rememberTitles } from "./generated_names.js";
 import { KeyList } from "./key_list.js";
 import { ListTools, headingOf, isByName, isPlainSwitch, matcher, sorted } from "./listing.js";
 import { NewFlagForm } from "./new_flag.js";
+import { OffReasons } from "./off_reasons.js";
 import { totalsOf } from "./programs.js";
 import { isWithin, linkTo, navigate, overlap, route } from "./route.js";
 import { Row } from "./row.js";
@@ -48,7 +49,10 @@ export class Board {
     this.rows = new Map(); // by control and path
     this.groups = new Map(); // by section and path
     this.receipts = new Map(); // by path
+    this.touched = new Set(); // the paths of the rows that the user has acted on, since the URL has changed
     this.checks = new Checks(actions.redraw);
+    this.offReasons = new OffReasons(actions.redraw);
+    this.drawn = []; // the data of the rows that are shown
     this.unknownNames = new UnknownNames(byId("unknown-names"), this);
     this.flag = new FlagView(this);
     this.exceptions = new ExceptionsView(byId("exceptions"), this);
@@ -136,11 +140,22 @@ export class Board {
   }
 
   change(request) {
+    if (this.drawn.some(({ path }) => path === request.path)) this.touched.add(request.path);
     this.actions.change({ ...request, strict: this.keys?.strict });
   }
 
   undo(receipt) {
     this.actions.undo(receipt);
+  }
+
+  /** Identifies the overrides of a row's key. */
+  timersOf({ path }) {
+    const own = this.page.state.temporary.filter((override) => overlap(override.path, path));
+    return own.map(({ timer }) => timer).join();
+  }
+
+  lookUpKills(data) {
+    this.offReasons.lookUp(data, this.timersOf(data));
   }
 
   /** The user has pressed a control that is locked. */
@@ -206,12 +221,16 @@ export class Board {
     const tick = Math.floor(now / (page.state.temporary.length > 0 ? 1 : 10));
     const { state, hosts, access, writable } = page;
     const inputs = [this.keys, this.shownMax, state, hosts, access, writable, JSON.stringify(route), tick];
-    inputs.push(this.checks.overview, this.checks.ofKey);
+    inputs.push(this.checks.overview, this.checks.ofKey, this.offReasons.revision);
     if (inputs.some((input, at) => input !== this.inputs?.[at])) {
       this.inputs = inputs;
       this.draw(page, now);
     }
-    if (page.connection === "live" && !document.hidden) this.checks.poll();
+    if (page.connection !== "live" || document.hidden) return;
+    this.checks.poll();
+    // A lookup calls every node, so a large fleet has one only for a flag's own view and its confirmation.
+    const mayLookUp = this.drawn.length === 1 || hosts?.expected <= ALL_POLLED_MAX;
+    if (mayLookUp) this.offReasons.follow(this.drawn, (data) => this.timersOf(data));
   }
 
   /** Count the hosts that have each recent change. */
@@ -237,7 +256,11 @@ export class Board {
     // With a scoped token, the groups that it can change come first.
     const isMine = (group) => group.rows.some(({ names }) => touchesScope(page.access, names));
     const groups = new Set([...this.keys.groups.filter(isMine), ...this.keys.groups]);
-    const found = [...groups].flatMap(({ rows }) => rows.filter(matches));
+    // A row that the user has changed stays with its receipt, even if it no longer matches the filter.
+    if (this.drawnFor !== location.search) this.touched.clear();
+    this.drawnFor = location.search;
+    const isListed = (data) => matches(data) || this.touched.has(data.path);
+    const found = [...groups].flatMap(({ rows }) => rows.filter(isListed));
     for (const section of SECTION_NAMES) {
       const members = found.filter((data) => sectionOf(data) === section);
       this.drawSection(section, members, page, now);
@@ -248,6 +271,8 @@ export class Board {
       if (!row.node.isConnected && !isEdited) this.rows.delete(id);
     }
     for (const [id, node] of this.groups) if (!node.isConnected) this.groups.delete(id);
+    this.drawn = [...this.rows.values()].filter(({ node }) => node.isConnected).map(({ data }) => data);
+    this.offReasons.prune((path) => this.list.has(path));
     this.drawFrame(page, found);
     this.drawTeams();
   }

@@ -266,8 +266,9 @@ export class Change {
   get forS() {
     const chosen = this.duration.seconds;
     if (this.request.action !== "extend" || this.override === undefined || this.duration.isDate) return chosen;
-    // The node writes the duration into the history, so it is rounded up to whole minutes.
-    const leftS = Math.ceil(Math.max(0, this.override.until - this.page.now()) / 60) * 60;
+    // The node writes the duration into the history, so a long one is rounded up to whole minutes.
+    const stepS = chosen >= 3600 ? 60 : 1;
+    const leftS = Math.ceil(Math.max(0, this.override.until - this.page.now()) / stepS) * stepS;
     return Math.min(chosen + leftS, FOR_MAX_S);
   }
 

@@ -1,10 +1,11 @@
 // Conflicts: changes that a concurrent write to the same key overwrote or hides. Each can be restored or dismissed.
 
-import { button, byId, element, enable, enabled, keyLink, setText } from "./dom.js";
+import { button, byId, element, enabled, keyLink, lock, setIfChanged, setText } from "./dom.js";
 import { fittedAuthor } from "./fields.js";
+import { matchesSearch } from "./listing.js";
 import { fetchBody } from "./requests.js";
 import { inView } from "./route.js";
-import { whyLocked } from "./session.js";
+import { whyLocked, whyUnavailable } from "./session.js";
 import { AUTHOR, forDevice } from "./storage.js";
 import { ago, brief, clock, sentence } from "./words.js";
 
@@ -30,28 +31,27 @@ export class ConflictsView {
   }
 
   render(page) {
-    const conflicts = (page.state?.lost ?? []).filter(({ path }) => inView(path));
+    const isFound = ({ path, author, by }) => page.view !== "keys" || matchesSearch([path, author, by.author]);
+    const conflicts = (page.state?.lost ?? []).filter((conflict) => inView(conflict.path) && isFound(conflict));
     const signature = JSON.stringify(conflicts);
     if (signature !== this.signature) {
       this.signature = signature;
-      byId("conflicts").replaceChildren(...conflicts.map((conflict) => this.row(conflict, page.now())));
+      byId("conflicts").replaceChildren(...conflicts.map((conflict) => this.row(conflict)));
       setText("conflicts-problem", "");
     }
     byId("conflicts").hidden = conflicts.length === 0;
-    conflicts.forEach(({ names }, at) => {
-      const usable = page.writable && whyLocked(page.access, names) === "";
-      for (const control of byId("conflicts").children[at].querySelectorAll("button")) enable(control, usable);
+    conflicts.forEach((conflict, at) => {
+      const row = byId("conflicts").children[at];
+      setIfChanged(row.querySelector(".what"), "text", whatHappened(conflict, page.now()));
+      const why = whyLocked(page.access, conflict.names) || whyUnavailable(page);
+      for (const control of row.querySelectorAll("button")) lock(control, why);
     });
   }
 
-  row(conflict, now) {
-    const { path, by, time, diff = [], hidden_until: until } = conflict;
-    const what = diff.length > 0 ? "changed" : losingChange(conflict);
-    const then = diff.length > 0 ? "set another value" : winningChange(conflict);
-    const hides = until ? ` in an override, until ${clock(until, now)}. Restoring it sooner ends the override` : "";
+  row(conflict) {
+    const { path, diff = [] } = conflict;
     const who = authorOf(conflict);
-    const age = ago(Math.max(0, now - time));
-    const text = ` was ${what} by ${who}, ${age}. Concurrently, ${authorOf(by)} ${then}${hides}.`;
+    const text = element("span", { class: "what" });
     const action = (label, press) => button(label, ({ target }) => enabled(target) && press());
     const restore = conflict.restore.length > 0 ? [action("Restore", () => this.restore(conflict, who))] : [];
     const actions = element(
@@ -64,6 +64,15 @@ export class ConflictsView {
     const lines = diff.map((line) => element("code", { text: line }));
     return element("li", {}, badge, element("p", {}, keyLink(path), text, ...lines), actions);
   }
+}
+
+function whatHappened(conflict, now) {
+  const { by, time, diff = [], hidden_until: until } = conflict;
+  const what = diff.length > 0 ? "changed" : losingChange(conflict);
+  const then = diff.length > 0 ? "set another value" : winningChange(conflict);
+  const hides = until ? ` in an override, until ${clock(until, now)}. Restoring it sooner ends the override` : "";
+  const age = ago(Math.max(0, now - time));
+  return ` was ${what} by ${authorOf(conflict)}, ${age}. Concurrently, ${authorOf(by)} ${then}${hides}.`;
 }
 
 function losingChange({ value, removed }) {

@@ -58,6 +58,12 @@ export function enable(node, usable) {
   setIfChanged(node, "aria-disabled", usable ? undefined : "true");
 }
 
+/** Disable a button for a reason, which lock_note.js shows when it is pressed. "" enables it. */
+export function lock(node, why) {
+  enable(node, why === "");
+  setIfChanged(node, "title", why || undefined);
+}
+
 /** Whether a button is enabled. */
 export const enabled = (node) => node.getAttribute("aria-disabled") !== "true";
 

@@ -1,6 +1,6 @@
 // The latest changes: each with its author, reason and replication time, and recent events.
 
-import { button, byId, element, enable, keyLink, refresh, setIfChanged, setText } from "./dom.js";
+import { button, byId, element, keyLink, lock, refresh, setText } from "./dom.js";
 import { storiesOf, storyLine, untold } from "./narration.js";
 import { whyNoUndo, whyUnavailable } from "./session.js";
 import { clock, duration, withEndTime } from "./words.js";
@@ -77,9 +77,7 @@ export function lockUndoButtons(rows, page) {
   for (const row of rows) {
     const undo = row.querySelector(":scope > button");
     if (undo === null) continue;
-    const why = whyNoUndo(page.access, pathsOfButton.get(undo)) || whyUnavailable(page);
-    enable(undo, why === "");
-    setIfChanged(undo, "title", why || undefined);
+    lock(undo, whyNoUndo(page.access, pathsOfButton.get(undo)) || whyUnavailable(page));
   }
 }
 

@@ -2,6 +2,7 @@
 
 import { byId, setIfChanged, setText } from "./dom.js";
 import { adjust, inView, route } from "./route.js";
+import { hasWords } from "./search.js";
 import { touchesScope } from "./session.js";
 import { AUTHOR, forDevice } from "./storage.js";
 import { capitalized, sentence } from "./words.js";
@@ -56,12 +57,7 @@ export function headingOf(row) {
 }
 
 /** Whether these texts have all words of the search. */
-export function matchesSearch(texts) {
-  if (route.q === "") return true;
-  const text = texts.join(" ").toLowerCase();
-  const words = route.q.toLowerCase().split(/\s+/);
-  return words.every((word) => text.includes(word));
-}
+export const matchesSearch = (texts) => hasWords(route.q, texts);
 
 /** Return a function that says whether a row belongs in the view that the URL describes. */
 export function matcher({ access }, now, overrideOf, checks) {

@@ -7,10 +7,11 @@ import { ConflictsView } from "./conflicts.js";
 import { byId, element, refresh, setText } from "./dom.js";
 import { HistoryView } from "./history.js";
 import { HostsView } from "./hosts.js";
+import { LockNote } from "./lock_note.js";
 import { isBehindProxy, linkTo } from "./node_links.js";
 import { token } from "./requests.js";
 import { RolloutView } from "./rollout.js";
-import { followRoute, route } from "./route.js";
+import { followRoute, restorePlace, route } from "./route.js";
 import { Session, whyNoUndo } from "./session.js";
 import { StaleView } from "./stale.js";
 import { QUIET_MS, Stream } from "./stream.js";
@@ -87,7 +88,7 @@ const ifWritable =
     return page.access.signed_in || session.open();
   };
 const edit = ifWritable(() => writing.open(Edit).start());
-const undo = ifWritable((state) => writing.open(Undo).start(state));
+const undo = ifWritable((state) => writing.open(Undo).startOwn(state));
 const undoListed = ifWritable((listed, lines) => {
   if (whyNoUndo(page.access, listed.paths) === "") writing.open(Undo).start(listed, lines);
 });
@@ -118,6 +119,7 @@ const views = [
   new HistoryView(undoListed, draw),
   writing,
   change,
+  new LockNote(page, () => session.open(), () => failoverAdvice(page.hosts)),
 ];
 
 let drawing = null;
@@ -327,7 +329,7 @@ followRoute((navigated) => {
   if (!navigated) return;
   for (const dialog of document.querySelectorAll("dialog")) dialog.close();
   byId("content").focus({ preventScroll: true });
-  scrollTo(0, 0);
+  restorePlace();
 });
 draw();
 stream.start();

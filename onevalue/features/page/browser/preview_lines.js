@@ -12,10 +12,10 @@ import { sentence } from "./words.js";
 
 /**
  * @param {any} preview
- * @param {{note?: string, summary?: string}} request A `summary` replaces the JSON.
+ * @param {{note?: string, reasons?: HTMLElement, summary?: string}} request A `summary` replaces the JSON.
  * @returns {HTMLElement[]}
  */
-export function previewLines(preview, { note, summary }) {
+export function previewLines(preview, { note, reasons, summary }) {
   /** @type {string[]} */
   const notes = preview.warnings.map(sentence);
   if (note) notes.push(note);
@@ -23,7 +23,7 @@ export function previewLines(preview, { note, summary }) {
   if (preview.differences.some((/** @type {any} */ difference) => difference.new === '"DISABLED"'))
     notes.push("While a flag is disabled, programs use the default in their code.");
   const news = notes.map((text) => element("p", { class: "news", text }));
-  return [...result(preview, summary), ...news, ...effectLines(preview)];
+  return [...result(preview, summary), ...news, ...(reasons ? [reasons] : []), ...effectLines(preview)];
 }
 
 /**

@@ -24,10 +24,21 @@ export function adjust(fields) {
   changed(false);
 }
 
-/** Go to a relative URL without reloading the page. */
-export function navigate(url) {
+/** Go to a relative URL without reloading the page. `link` is the one that the user has followed, if any. */
+export function navigate(url, link) {
+  const row = link?.closest("[data-path]");
+  history.replaceState({ scrollY, path: row?.dataset.path, top: row?.getBoundingClientRect().top }, "");
   history.pushState(null, "", url);
   navigated();
+}
+
+/** Scroll to where the user has left this view, or else to its top. The rows above may have changed their height. */
+export function restorePlace() {
+  const { scrollY: y = 0, path, top } = history.state ?? {};
+  const row = path === undefined ? null : document.querySelector(`[data-path="${CSS.escape(path)}"]`);
+  if (row === null) return scrollTo(0, y);
+  row.querySelector("a").focus({ preventScroll: true });
+  scrollBy(0, row.getBoundingClientRect().top - top);
 }
 
 function navigated() {
@@ -38,6 +49,7 @@ function navigated() {
 /** Follow links within the page without reloading it. `onChange(navigated)` is called after each change. */
 export function followRoute(onChange) {
   changed = onChange;
+  history.scrollRestoration = "manual";
   read();
   window.addEventListener("popstate", navigated);
   document.addEventListener("click", (event) => {
@@ -45,7 +57,7 @@ export function followRoute(onChange) {
     const opensElsewhere = event.ctrlKey || event.metaKey || event.shiftKey || event.button !== 0;
     if (link === null || opensElsewhere) return;
     event.preventDefault();
-    navigate(link.getAttribute("href"));
+    navigate(link.getAttribute("href"), link);
   });
 }
 

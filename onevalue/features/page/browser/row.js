@@ -1,7 +1,8 @@
 // One key: its name, description and last change, and the switch, field or button that changes it.
 
-import { button, element, enable, enabled, setIfChanged } from "./dom.js";
+import { button, element, enable, enabled, refresh, setIfChanged } from "./dom.js";
 import { JsonForm } from "./json_form.js";
+import { isSameWrite, turnedOff } from "./off_reasons.js";
 import { positionAfter } from "./override_labels.js";
 import { previewOf } from "./previews.js";
 import { linkTo } from "./route.js";
@@ -74,33 +75,54 @@ export class Row {
     const uses = data.used_by && `used by ${counted(data.used_by.length, "flag")}`;
     const about = [data.description, uses, ...exceptionsOf(data), isOwnerNamed && `owner: ${data.owner}`];
     setIfChanged(this.description, "text", about.filter(Boolean).join(" · "));
-    const { by, off_by: offBy } = data;
+    const { by } = data;
     // The reason for turning it off is shown once.
-    const message = by && by.time !== offBy?.time && reasonOf(by);
+    const kill = by && this.kills.find((each) => isSameWrite(each, by));
+    const message = kill ? this.isKillLastChange && kill.reason : by && reasonOf(by);
     const last = by && [by.author, ago(Math.max(0, now - by.time)), message].filter(Boolean).join(" · ");
     setIfChanged(this.last, "text", last ?? "");
     setIfChanged(this.last, "title", last);
     this.showBadges(badgesOf(data, badges, now));
   }
 
+  get kills() {
+    return this.board.offReasons.of(this.data);
+  }
+
+  /** A plain switch has nothing else to change, so its last change usually says it all. */
+  get isKillLastChange() {
+    const { by, labels } = this.data;
+    return labels === undefined && by !== undefined && this.kills.every((kill) => isSameWrite(kill, by));
+  }
+
   showFlag() {
-    const { on, off_by: offBy, owner, status } = this.data;
+    const { on, owner, status } = this.data;
     setIfChanged(this.control, "aria-label", this.data.title ?? this.data.path.slice(1));
     setIfChanged(this.control, "aria-checked", String(on));
     setIfChanged(this.node, "data-on", String(on));
     setIfChanged(this.node, "data-status", status);
     setIfChanged(this.reach, "text", reachOf(this.data));
-    setIfChanged(this.why, "text", offBy ? turnedOff(offBy, this.now) : "");
+    const kills = this.isKillLastChange ? [] : this.kills;
+    refresh(this.why, kills.map((kill) => element("span", { text: turnedOff(kill, this.now) })));
+    this.showReasons();
     setIfChanged(this.owner, "text", owner ?? "");
     setIfChanged(this.lastCheck, "text", this.board.checks.lastCheckOf(this.data));
   }
 
   /** Before a flag is turned on again, the confirmation says why it is off. */
   flip() {
-    const { on, by, off_by: offBy, labels } = this.data;
-    const write = labels === undefined ? by : offBy; // a plain switch has nothing else to change
-    const note = !on && write?.message ? turnedOff(write, this.now) : "";
-    this.act({ action: on ? "off" : "on", note }, this.controlLocked);
+    const { on } = this.data;
+    this.reasons = on ? undefined : element("div", { class: "reasons" });
+    this.showReasons();
+    if (!on && this.controlLocked === "") this.board.lookUpKills(this.data);
+    this.act({ action: on ? "off" : "on", reasons: this.reasons }, this.controlLocked);
+  }
+
+  /** The confirmation is open before the audit trail has responded, so its reasons are updated in place. */
+  showReasons() {
+    if (this.reasons === undefined) return;
+    const explained = this.kills.filter(({ reason }) => reason !== "");
+    refresh(this.reasons, explained.map((kill) => element("p", { class: "news", text: turnedOff(kill, this.now) })));
   }
 
   lock(why, access) {
@@ -241,12 +263,6 @@ function exceptionsOf({ exceptions = [], settings = [], title }) {
     ...exceptions.map(({ text, who }) => `${brief(text, 24)} for ${brief(who, 60)}`),
     ...settings.map(([path, text]) => `sets ${path.slice(1)} to ${brief(text, 24)}`),
   ];
-}
-
-function turnedOff(write, now) {
-  const { author, time } = write;
-  const message = reasonOf(write);
-  return `Turned off by ${author} ${ago(Math.max(0, now - time))}${message && `: ${message}`}`;
 }
 
 function badgesOf(data, { override, conflict, stale }, now) {

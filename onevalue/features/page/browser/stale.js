@@ -1,6 +1,7 @@
 // Stale switches: booleans that were turned off days ago and are still off.
 
 import { byId, element, keyLink } from "./dom.js";
+import { matchesSearch } from "./listing.js";
 import { inView } from "./route.js";
 import { ago } from "./words.js";
 
@@ -10,8 +11,9 @@ export class StaleView {
   signature = "";
 
   render(page) {
-    const stale = (page.state?.left_off ?? []).filter(({ path }) => inView(path));
-    const signature = JSON.stringify(stale);
+    const isFound = ({ path, author }) => page.view !== "keys" || matchesSearch([path, author]);
+    const stale = (page.state?.left_off ?? []).filter((entry) => inView(entry.path) && isFound(entry));
+    const signature = JSON.stringify([stale, stale.map(({ time }) => ago(page.now() - time))]);
     if (signature === this.signature) return;
     this.signature = signature;
     const rows = stale.slice(0, NAMED_MAX).map((entry) => row(entry, page.now()));

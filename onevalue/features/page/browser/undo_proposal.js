@@ -7,6 +7,7 @@ import { Refusal } from "./requests.js";
 import { timerChange } from "./temporary.js";
 import {
   changedKeys,
+  describeUndone,
   foldDiff,
   keptKeysWarning,
   otherKeysWarning,
@@ -38,6 +39,16 @@ export class Undo extends Proposal {
     return this.refresh();
   }
 
+  /** Undo a write of this page, of which only the `tag` is known. Its words come from what the undo would write. */
+  async startOwn({ tag }) {
+    await this.start({ tag });
+    if (!this.isCurrent || this.wanted === null || this.isSame) return;
+    const lines = await describeUndone(this.undone, this.base.text, this.wanted, this.page.now());
+    if (!this.isCurrent) return;
+    byId("undone").replaceChildren(...lines);
+    foldDiff(this.timerNotes().length === 0);
+  }
+
   /** Undo the change that the promise `search` finds. */
   async startOnceFound(search) {
     const found = await search.catch((error) => error);
@@ -64,6 +75,7 @@ export class Undo extends Proposal {
     const isRollback = before.generation === current.generation && current.value?.$rollout !== undefined;
     if (isRollback) return this.dialog.switchTo(Rollback).refresh();
     this.tag = undoes.tag;
+    this.undone = undoes;
     this.base = { tag: current.tag, text: indented(plain(member(member(tree, "current"), "value"))) };
     const what = reasonOf(undoes).slice(0, 90) || `the change by ${undoes.author || undoes.origin}`;
     byId("message").value ||= `undo of ${what}`;

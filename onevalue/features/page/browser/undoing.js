@@ -1,9 +1,11 @@
 // What the undo dialog says: which keys an undo changes, and why it is not possible.
 
-import { byId } from "./dom.js";
+import { byId, element } from "./dom.js";
+import { changes } from "./history.js";
 import { indented, parsed } from "./json.js";
+import { storiesOf } from "./narration.js";
 import { inScope, namesOf, startsWith, whyLocked } from "./session.js";
-import { quoted } from "./words.js";
+import { clock, quoted, reasonOf } from "./words.js";
 
 const KEYS_NAMED_MAX = 3;
 const NO_OBJECT = { open: "{", members: [] };
@@ -23,6 +25,28 @@ function changedBelow(names, before = NO_OBJECT, after = NO_OBJECT) {
 }
 
 const fieldsOf = (tree) => new Map(tree.members.map((field) => [field.name, field]));
+
+/** Describe the write `undone` as History does. Its undo replaces the JSON document `current` with `wanted`. */
+export async function describeUndone(undone, current, wanted, now) {
+  const trees = [parsed(wanted), parsed(current)];
+  const differences = changedBelow([], ...trees).map((names) => {
+    const [old, next] = trees.map((tree) => textAt(tree, names));
+    return { path: `.${names.map(quoted).join(".")}`, old, new: next };
+  });
+  const [story] = await storiesOf([differences.map(({ path, ...sides }) => ({ key: path, ...sides }))]);
+  const reason = reasonOf(undone);
+  const who = element("b", { text: undone.author || undone.origin });
+  const rest = [clock(undone.time, now), reason].filter(Boolean).join(" · ");
+  const about = element("p", { class: "muted small" }, who, ` · ${rest}`);
+  if (differences.length === 0) return [about];
+  return [...changes({ differences, differences_count: differences.length }, story), about];
+}
+
+function textAt(tree, names) {
+  let found = tree;
+  for (const name of names) found = found?.members?.find((field) => field.name === JSON.stringify(name));
+  return found && indented(found);
+}
 
 function listed(keys) {
   const paths = [...new Set(keys.map((names) => names.map(quoted).join(".") || "the whole document"))];

@@ -5,6 +5,7 @@ import { byId, element, enable, setText } from "./dom.js";
 import { indented, member, parsed, plain } from "./json.js";
 import { fetchBody } from "./requests.js";
 import { route } from "./route.js";
+import { searchable } from "./search.js";
 import { ago, escaped, size } from "./words.js";
 
 const LINES_FIRST = 30; // as many as fit on the screen; deeper objects are folded
@@ -65,7 +66,7 @@ export class ValueView {
     byId("value").dataset.size = scalar ? scale : "lines";
     byId("value").removeAttribute("tabindex");
     if (scalar && scale === "text") byId("value").tabIndex = 0; // it may scroll, also by keyboard
-    const wanted = scalar ? "" : route.q.trim().toLowerCase();
+    const wanted = scalar ? "" : searchable(route.q.trim());
     const words = wanted.split(/[\s.]+/).filter(Boolean); // as in a path: limits.web rps
     const shown = wanted === "" ? tree : (matching(tree, [wanted]) ?? matching(tree, words));
     const nothing = element("p", { class: "muted", text: "No matches" });
@@ -116,7 +117,7 @@ function height({ members = [] }, depth) {
 
 /** The tree filtered to the keys whose content or path contains all words; null if none match. */
 function matching(tree, words) {
-  const own = `${tree.name ?? ""} ${tree.text ?? ""}`.toLowerCase();
+  const own = searchable(`${tree.name ?? ""} ${tree.text ?? ""}`);
   const missing = words.filter((word) => !own.includes(word));
   if (missing.length === 0) return tree;
   const members = (tree.members ?? []).map((child) => matching(child, missing)).filter((child) => child !== null);

@@ -28,7 +28,16 @@ def serialize_change(transition: Transition, others: Mapping[Path, Stamp] | None
             **_serialize_differences(found or differences(before.value, transition.new.newest), others),
             "rollout": step,
         }
-    return _serialize_differences(_by_name(found), others) if found else _serialize_timers(transition)
+    fields = _serialize_differences(_by_name(found), others) if found else _serialize_timers(transition)
+    return fields | _serialize_ttl(transition)
+
+
+def _serialize_ttl(transition: Transition) -> dict[str, object]:
+    """Return the duration of a temporary write as `ttl`, and {} for another write."""
+    for change in transition.timers:
+        if change.new is not None and change.new.generation == transition.new.generation:
+            return {"ttl": change.new.for_s}
+    return {}
 
 
 def _by_name(keys: Iterable[Difference]) -> Iterator[Difference]:

@@ -1,0 +1,126 @@
+// Who has turned a flag off, and why. A row names one write, from its node's history. The audit trail has all of them,
+// also those that repeat a kill, and those that the node has missed.
+
+import { previewOf } from "./previews.js";
+import { Trail, changeOf, ttlOf } from "./trail.js";
+import { ago, reasonOf } from "./words.js";
+
+const WRITES_MAX = 50; // of one flag, among which its kills are looked for
+const LOOKUPS_MAX = 10; // flags of a list, because each lookup makes the node call the other nodes
+const RETRY_MS = 15_000; // after a lookup that has failed, or has missed a node
+
+/**
+ * @typedef {{author: string, time: number, message: string}} Write
+ * @typedef {{author: string, time: number, reason: string}} Kill
+ * @typedef {{path: string, on?: boolean, labels?: object, by?: Write, off_by?: Write}} RowData
+ * @typedef {{data: RowData, timers: string, kills: Kill[], retryAt: number}} Lookup
+ */
+
+/**
+ * "Turned off by bob 5 minutes ago: vendor outage".
+ * @param {Kill} kill
+ * @param {number} now
+ */
+export function turnedOff({ author, time, reason }, now) {
+  return `Turned off by ${author} ${ago(Math.max(0, now - time))}${reason && `: ${reason}`}`;
+}
+
+/**
+ * What a row itself says.
+ * @param {RowData} data
+ * @returns {Kill[]}
+ */
+function killsInRow({ off_by: write }) {
+  return write === undefined ? [] : [{ author: write.author, time: write.time, reason: reasonOf(write) }];
+}
+
+/**
+ * @param {import("./trail.js").Entry[]} entries
+ * @returns {Kill}
+ */
+function killOf(entries) {
+  const { author, host, time, message } = entries[0];
+  return { author: author || host, time, reason: ttlOf(entries) === undefined ? message : reasonOf({ message }) };
+}
+
+/**
+ * A stamp's time may be a few milliseconds after that of its write.
+ * @param {{author: string, time: number}} one
+ * @param {{author: string, time: number}} other
+ */
+export const isSameWrite = (one, other) => one.author === other.author && Math.abs(one.time - other.time) < 0.01;
+
+export class OffReasons {
+  /** @param {() => void} redraw */
+  constructor(redraw) {
+    this.redraw = redraw;
+    /** @type {Map<string, Lookup>} by path */
+    this.lookups = new Map();
+    this.isLoading = false;
+    this.revision = 0; // grows with each result
+  }
+
+  /**
+   * The kills that stand, as far as they are known, oldest first.
+   * @param {RowData} data
+   */
+  of(data) {
+    if (data.on !== false) return [];
+    const lookup = this.lookups.get(data.path);
+    return lookup?.data === data && lookup.kills.length > 0 ? lookup.kills : killsInRow(data);
+  }
+
+  /**
+   * Look up one of the latest kills in these rows, if any is due.
+   * @param {RowData[]} rows
+   * @param {(data: RowData) => string} timersOf identifies a flag's overrides, which may change without its row
+   */
+  async follow(rows, timersOf) {
+    if (this.isLoading) return;
+    const killed = rows.filter(({ on, off_by: write }) => on === false && (write || rows.length === 1));
+    killed.sort((one, other) => (other.by?.time ?? 0) - (one.by?.time ?? 0));
+    const due = killed.slice(0, LOOKUPS_MAX).find((data) => {
+      const lookup = this.lookups.get(data.path);
+      return lookup?.data !== data || lookup.timers !== timersOf(data) || performance.now() > lookup.retryAt;
+    });
+    if (due === undefined) return;
+    this.isLoading = true;
+    await this.lookUp(due, timersOf(due));
+    this.isLoading = false;
+  }
+
+  /**
+   * @param {RowData} data
+   * @param {string} timers
+   */
+  async lookUp(data, timers) {
+    const { kills, isComplete } = await standingKills(data).catch(() => ({ kills: [], isComplete: false }));
+    this.lookups.set(data.path, {
+      data,
+      timers,
+      kills,
+      retryAt: isComplete ? Infinity : performance.now() + RETRY_MS,
+    });
+    this.revision += 1;
+    this.redraw();
+  }
+
+  /** @param {(path: string) => boolean} exists */
+  prune(exists) {
+    for (const path of this.lookups.keys()) if (!exists(path)) this.lookups.delete(path);
+  }
+}
+
+/** @param {RowData} data */
+async function standingKills(data) {
+  const trail = new Trail({ path: data.path });
+  const writes = await trail.read(WRITES_MAX);
+  const text = JSON.stringify(writes.map((entries) => entries.map(changeOf)));
+  /** @type {{kills: number[]}} */
+  const found = await previewOf({ path: data.path, action: "kills", text, base: undefined, user: undefined });
+  const kills = found.kills.map((at) => killOf(writes[at]));
+  const isComplete = trail.gaps.size === 0;
+  // The node that accepted a kill may be down.
+  const others = killsInRow(data).filter((own) => !isComplete && !kills.some((kill) => isSameWrite(kill, own)));
+  return { kills: [...kills, ...others].sort((one, other) => one.time - other.time), isComplete };
+}
