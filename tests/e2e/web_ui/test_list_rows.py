@@ -70,7 +70,7 @@ async def test_a_filtered_row_keeps_its_receipt_and_its_undo_has_words(sandbox: 
     await page.click(row(".shop.checkout", ".receipt button"))
     for words in ("shop.checkout: turned off", "ann", "INC-7"):
         await page.shows("#undone", words)
-    await page.shows("#writing-effects", "shop.checkout")
+    await page.shows("#writing-effects", "shop.checkout: turned on")
     assert not browser.shown("diff")
     assert violations(browser) == []
     await page.click("#writing-cancel")

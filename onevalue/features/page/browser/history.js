@@ -44,7 +44,7 @@ export class HistoryView {
   async loadStories(states) {
     if (this.isLoading || states.every(({ tag }) => this.stories.has(tag))) return;
     this.isLoading = true;
-    const stories = await storiesOf(states.map(({ differences }) => differences.map(changeOf)));
+    const stories = await storiesOf(states.map(changesOf));
     this.stories = new Map(states.map(({ tag }, at) => [tag, stories[at]]));
     this.isLoading = false;
     this.rendered = null;
@@ -81,9 +81,11 @@ export function lockUndoButtons(rows, page) {
   }
 }
 
-/** A difference as `storiesOf` takes it. One with a note or an author of its own keeps its line, which shows them. */
-function changeOf({ path, old, new: next, note, by }) {
-  return note === undefined && by === undefined ? { key: path, old, new: next } : {};
+/** A write as `storiesOf` takes it. A difference with its own note or author keeps its line, which shows them. */
+export function changesOf({ differences, message }) {
+  return differences.map(({ path, old, new: next, note, by }) =>
+    note === undefined && by === undefined ? { key: path, old, new: next, message } : {},
+  );
 }
 
 /** The time of a change. */

@@ -3,7 +3,7 @@
 
 import { previewOf } from "./previews.js";
 import { Trail, changeOf, ttlOf } from "./trail.js";
-import { ago, reasonOf } from "./words.js";
+import { ago, reasonForKeeping, reasonOf } from "./words.js";
 
 const WRITES_MAX = 50; // of one flag, among which its kills are looked for
 const LOOKUPS_MAX = 10; // flags of a list, because each lookup makes the node call the other nodes
@@ -40,7 +40,10 @@ function killsInRow({ off_by: write }) {
  */
 function killOf(entries) {
   const { author, host, time, message } = entries[0];
-  return { author: author || host, time, reason: ttlOf(entries) === undefined ? message : reasonOf({ message }) };
+  let reason = message;
+  if (ttlOf(entries) !== undefined) reason = reasonOf({ message });
+  else if (entries.some(({ event }) => event === "permanent")) reason = reasonForKeeping(message);
+  return { author: author || host, time, reason };
 }
 
 /**
@@ -122,5 +125,7 @@ async function standingKills(data) {
   const isComplete = trail.gaps.size === 0;
   // The node that accepted a kill may be down.
   const others = killsInRow(data).filter((own) => !isComplete && !kills.some((kill) => isSameWrite(kill, own)));
-  return { kills: [...kills, ...others].sort((one, other) => one.time - other.time), isComplete };
+  const all = [...kills, ...others].sort((one, other) => one.time - other.time);
+  // A repetition without a reason adds nothing to the first kill.
+  return { kills: all.filter(({ reason }, at) => at === 0 || reason !== ""), isComplete };
 }

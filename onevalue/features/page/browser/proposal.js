@@ -85,12 +85,17 @@ export class Proposal {
     const review = await previewOf({ path: ".", action: "review", text: wanted }).catch((error) => ({
       warnings: [`the effects on flags are unknown: ${error.message}`],
     }));
+    const effects = await this.describeEffects(review);
     if (!this.isCurrent || base !== this.base || wanted !== this.wanted) return;
     const warnings = review.warnings.map((text) => element("p", { class: "news", text: sentence(text) }));
-    byId("writing-effects").replaceChildren(...effectLines(review), ...warnings);
+    byId("writing-effects").replaceChildren(...effects, ...warnings);
     showNotes("writing-notes", notesOf(review));
     this.isRevivedByDefault = revivesByDefault(review);
     if (this.isRevivedByDefault) this.dialog.delayConfirm(this.dialog.forced);
+  }
+
+  async describeEffects(review) {
+    return effectLines(review);
   }
 
   timerNotes() {

@@ -7,7 +7,8 @@ import { Refusal } from "./requests.js";
 import { timerChange } from "./temporary.js";
 import {
   changedKeys,
-  describeUndone,
+  creditLine,
+  describeChange,
   foldDiff,
   keptKeysWarning,
   otherKeysWarning,
@@ -43,9 +44,9 @@ export class Undo extends Proposal {
   async startOwn({ tag }) {
     await this.start({ tag });
     if (!this.isCurrent || this.wanted === null || this.isSame) return;
-    const lines = await describeUndone(this.undone, this.base.text, this.wanted, this.page.now());
+    const lines = await describeChange(this.wanted, this.base.text, this.undone.message);
     if (!this.isCurrent) return;
-    byId("undone").replaceChildren(...lines);
+    byId("undone").replaceChildren(...lines, creditLine(this.undone, this.page.now()));
     foldDiff(this.timerNotes().length === 0);
   }
 
@@ -125,6 +126,13 @@ export class Undo extends Proposal {
     setText("undo-note", this.locked || warning);
     const wordsSuffice = paths !== undefined && warning === "" && this.timerNotes().length === 0 && !this.isSame;
     foldDiff(wordsSuffice && state.has_keys);
+  }
+
+  /** The review omits what the JSON makes obvious, such as a flipped switch, but an undo's JSON is folded. */
+  async describeEffects(review) {
+    const lines = await super.describeEffects(review);
+    if (lines.length > 0 || !this.page.state.has_keys || this.wanted === null) return lines;
+    return describeChange(this.base.text, this.wanted);
   }
 
   revivalProblem() {

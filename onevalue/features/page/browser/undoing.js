@@ -1,13 +1,14 @@
 // What the undo dialog says: which keys an undo changes, and why it is not possible.
 
 import { byId, element } from "./dom.js";
-import { changes } from "./history.js";
+import { changes, changesOf } from "./history.js";
 import { indented, parsed } from "./json.js";
 import { storiesOf } from "./narration.js";
 import { inScope, namesOf, startsWith, whyLocked } from "./session.js";
 import { clock, quoted, reasonOf } from "./words.js";
 
 const KEYS_NAMED_MAX = 3;
+const KEYS_DESCRIBED_MAX = 20;
 const NO_OBJECT = { open: "{", members: [] };
 
 /** The keys that differ between two JSON documents, each as a list of names. A list is one key. */
@@ -26,20 +27,24 @@ function changedBelow(names, before = NO_OBJECT, after = NO_OBJECT) {
 
 const fieldsOf = (tree) => new Map(tree.members.map((field) => [field.name, field]));
 
-/** Describe the write `undone` as History does. Its undo replaces the JSON document `current` with `wanted`. */
-export async function describeUndone(undone, current, wanted, now) {
-  const trees = [parsed(wanted), parsed(current)];
-  const differences = changedBelow([], ...trees).map((names) => {
+/** Describe the change from one JSON document to another as History does. `message` is that of its write, if any. */
+export async function describeChange(before, after, message) {
+  const trees = [parsed(before), parsed(after)];
+  const keys = changedBelow([], ...trees);
+  if (keys.length === 0) return [];
+  const differences = keys.slice(0, KEYS_DESCRIBED_MAX).map((names) => {
     const [old, next] = trees.map((tree) => textAt(tree, names));
     return { path: `.${names.map(quoted).join(".")}`, old, new: next };
   });
-  const [story] = await storiesOf([differences.map(({ path, ...sides }) => ({ key: path, ...sides }))]);
-  const reason = reasonOf(undone);
-  const who = element("b", { text: undone.author || undone.origin });
-  const rest = [clock(undone.time, now), reason].filter(Boolean).join(" · ");
-  const about = element("p", { class: "muted small" }, who, ` · ${rest}`);
-  if (differences.length === 0) return [about];
-  return [...changes({ differences, differences_count: differences.length }, story), about];
+  const [story] = await storiesOf([changesOf({ differences, message })]);
+  return changes({ differences, differences_count: keys.length }, story);
+}
+
+/** Who made a write, when and why. */
+export function creditLine(write, now) {
+  const who = element("b", { text: write.author || write.origin });
+  const rest = [clock(write.time, now), reasonOf(write)].filter(Boolean).join(" · ");
+  return element("p", { class: "muted small" }, who, ` · ${rest}`);
 }
 
 function textAt(tree, names) {

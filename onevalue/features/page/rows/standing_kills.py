@@ -1,7 +1,8 @@
 """Find the writes that keep a flag off, among its entries in the audit trail.
 
 Bob turns a flag off, and Carl does so again for another reason. Both reasons stand until someone turns the flag on
-permanently. A temporary kill stands only as long as its override, and a temporary "on" or an expiry changes nothing.
+permanently. A temporary kill stands as long as its override, or as a write that extends it or makes it permanent.
+A temporary "on" or an expiry changes nothing.
 """
 
 from collections.abc import Iterable
@@ -16,6 +17,7 @@ SWITCH_FIELDS = ("enabled", "state", "defaultVariant", "targeting")
 
 _PERMANENT_EVENTS = {"set", "unchanged", "permanent", "promote"}
 _TEMPORARY_EVENTS = {"override", "extend"}
+_CONTINUING_EVENTS = {"extend", "permanent"}
 _REPEATING_EVENTS = {"unchanged", "permanent", *_TEMPORARY_EVENTS}
 _EFFECTIVE_EVENTS = {"expire", *_PERMANENT_EVENTS, *_TEMPORARY_EVENTS}  # a rollout's stage leaves the value alone
 
@@ -25,6 +27,7 @@ def standing_kills(state: State, flag: Path, text: str) -> list[int]:
     overriding = {(override.stamp.generation, override.stamp.host) for override in context_of(state).overrides}
     has_been_off = is_off_in(state.view.permanent, flag)
     before = state.value
+    is_continued = False  # whether a newer kill that stands has replaced the overrides of the older ones
     kills = []
     for position, write in enumerate(parse_writes(text)):
         changes = [change for change in write if change and change.event in _EFFECTIVE_EVENTS]
@@ -37,13 +40,16 @@ def standing_kills(state: State, flag: Path, text: str) -> list[int]:
             break
         events = {change.event for change in switched}
         if events & _TEMPORARY_EVENTS:
-            stands = switched[0].write in overriding
+            stands = is_continued or switched[0].write in overriding
         elif events & _PERMANENT_EVENTS:
             has_been_off = has_been_off and is_off_in(after, flag)
             stands = has_been_off
         else:
             continue
-        if stands and is_off_in(after, flag) and (not is_off_in(before, flag) or all(map(_repeats, switched))):
+        stands = stands and is_off_in(after, flag)
+        is_repeated = all(map(_repeats, switched))
+        is_continued = stands and is_repeated and (is_continued or bool(events & _CONTINUING_EVENTS))
+        if stands and (is_repeated or not is_off_in(before, flag)):
             kills.append(position)
     return kills
 

@@ -58,6 +58,16 @@ class StandingKillsTests(SynchronousTestCase):
             node.clock.pump([1] * 8)
             assert killers(node) == ["bob"], node.value
 
+    def test_a_kill_that_is_extended_and_made_permanent_stands(self):
+        for node in self.nodes():
+            switch(node, "off", "eve", 5)
+            node.clock.pump([1] * 8)
+            switch(node, "off", "bob", 60)
+            switch(node, "off", "carl", 3600)
+            assert killers(node) == ["carl", "bob"], node.value
+            switch(node, "off", "dan")
+            assert killers(node) == ["dan", "carl", "bob"], node.value
+
     def test_nobody_has_killed_a_flag_that_was_created_off(self):
         node = PageNode({"other": 1}).start_features()
         node.write("PATCH", {"f": {"enabled": False, "enabled_for": {"percent": 10}}}, author="ann")
