@@ -19,6 +19,7 @@ FILE_VARIABLE = "RECORDED_TIMES_FILE"
 
 class Deadline(Enum):
     SWITCH = "a switch reaches every kind of program", 1.0
+    SCHEDULED_STEP = "a scheduled step reaches programs, with one node of three dead", 2.0
     ROLLBACK = "a failed stage is rolled back, among 12 nodes", 1.0
     AUDIT = "`audit` lists 1,000 writes, best of 3", 1.0
     PAGE = "the page shows 2,000 keys, best of 6", 1.0

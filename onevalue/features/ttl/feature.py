@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 
-from onevalue.features.ttl.clock_skew import ClockSkew
 from onevalue.features.ttl.service import CountdownSaver, Expirer
 from onevalue.node.assembly import Parts
 from onevalue.node.feature import Feature
@@ -15,9 +14,7 @@ def feature(config: NodeConfig, runtime: Runtime, parts: Parts) -> Feature:  # n
     """Hook into sync messages, and return the services that expire overrides and save timers."""
     reactor = runtime.reactor
     countdown = parts.countdown
-    skew = ClockSkew(
-        parts.store.host, reactor.seconds, runtime.wall_clock, lambda: [host.name for host in parts.fleet.up()]
-    )
+    skew = parts.clock_skew
 
     def annotate(sync_message: SyncMessage) -> SyncMessage:
         return replace(sync_message, remainders=countdown.remainders(), clock=round(max(0.0, runtime.wall_clock()), 3))

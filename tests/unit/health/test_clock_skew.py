@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.features.ttl.clock_skew import SKEW_MAX_S, ClockSkew
+from onevalue.health.clock_skew import SKEW_MAX_S, ClockSkew
 
 
 class ClockSkewTests(SynchronousTestCase):

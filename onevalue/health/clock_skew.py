@@ -36,6 +36,11 @@ class ClockSkew:
         self._epochs.pop(peer, None)
         self._epochs = dict([*self._epochs.items(), (peer, clock - self._seconds())][-SAMPLES_MAX:])
 
+    def peers_time(self) -> float:
+        """Return the time that most of the peers' clocks have not passed; without any samples, this host's."""
+        epochs = sorted(self._epochs.values())
+        return epochs[len(epochs) // 2] + self._seconds() if epochs else self._wall_clock()
+
     def problems(self) -> Iterator[Problem]:
         """Yield a problem if this host's clock differs by more than SKEW_MAX_S from the clocks of most peers."""
         own = self._wall_clock() - self._seconds()
