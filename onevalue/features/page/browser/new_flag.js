@@ -7,12 +7,11 @@ import { isWithin } from "./route.js";
 import { RuleFields } from "./rule_fields.js";
 import { namesOf, whyLocked } from "./session.js";
 import { suggestionsFor } from "./suggestions.js";
-import { quoted } from "./words.js";
+import { pathOf } from "./words.js";
 
 const TOP_LEVEL = "";
 const TEXT_FIELDS = ["new-name", "new-description", "new-owner", "new-users", "new-percent"];
 
-const pathOf = (names) => names.map((name) => `.${quoted(name)}`).join("");
 const groupOption = (path) => element("option", { value: path, text: path.slice(1) || "None" });
 
 /** Whether the form can hold the name of the flag at `path`. It would change a name with a space or a dot. */

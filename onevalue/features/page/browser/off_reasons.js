@@ -120,7 +120,7 @@ async function standingKills(data) {
   const writes = await trail.read(WRITES_MAX);
   const text = JSON.stringify(writes.map((entries) => entries.map(changeOf)));
   /** @type {{kills: number[]}} */
-  const found = await previewOf({ path: data.path, action: "kills", text, base: undefined, user: undefined });
+  const found = await previewOf({ path: data.path, action: "kills", text });
   const kills = found.kills.map((at) => killOf(writes[at]));
   const isComplete = trail.gaps.size === 0;
   // The node that accepted a kill may be down.

@@ -7,7 +7,10 @@ const JSON_BODY = { "Content-Type": "application/json" };
 const ATTEMPTS_MAX = 8; // of a conditional write, while others write the same flag
 const CHANGED = "someone else was writing at the same time. Check the change, and try again";
 
-/** Ask the node what a change would do. Throws like `fetchBody`. */
+/**
+ * Ask the node what a change would do. Throws like `fetchBody`.
+ * @param {{path: string, action: string, text?: string, base?: string, user?: string}} change
+ */
 export async function previewOf({ path, action, text, base, user }) {
   const body = JSON.stringify({ path, action: action === "extend" ? "keep" : action, text, base, user });
   return JSON.parse(await fetchBody("v1/page/preview", { method: "POST", headers: JSON_BODY, body }));

@@ -5,7 +5,7 @@ import { changes, changesOf } from "./history.js";
 import { indented, parsed } from "./json.js";
 import { storiesOf } from "./narration.js";
 import { inScope, namesOf, startsWith, whyLocked } from "./session.js";
-import { clock, quoted, reasonOf } from "./words.js";
+import { clock, pathOf, quoted, reasonOf } from "./words.js";
 
 const KEYS_NAMED_MAX = 3;
 const KEYS_DESCRIBED_MAX = 20;
@@ -34,7 +34,7 @@ export async function describeChange(before, after, message) {
   if (keys.length === 0) return [];
   const differences = keys.slice(0, KEYS_DESCRIBED_MAX).map((names) => {
     const [old, next] = trees.map((tree) => textAt(tree, names));
-    return { path: `.${names.map(quoted).join(".")}`, old, new: next };
+    return { path: pathOf(names) || ".", old, new: next };
   });
   const [story] = await storiesOf([changesOf({ differences, message })]);
   return changes({ differences, differences_count: keys.length }, story);

@@ -78,7 +78,7 @@ export class UserCheck {
     const { text } = this;
     const user = this.user.value.trim();
     if (user === "" && text === "") return this.clear();
-    const request = { path: this.row.path, action: "evaluate", user, text, base: undefined };
+    const request = { path: this.row.path, action: "evaluate", user, text };
     const found = await previewOf(request).catch((error) => error);
     if (requestId !== this.requestId) return;
     setText(this.result.id, found instanceof Error ? sentence(found.message) : resultOf(found));

@@ -1,5 +1,6 @@
 // The requests of one press of a dialog's button. If a response is lost, the node looks for the write in its history.
 
+import { previewOf } from "./previews.js";
 import { Refusal, fetchBody } from "./requests.js";
 
 /**
@@ -60,9 +61,7 @@ export class WriteAttempt {
   /** @param {Effect} effect */
   async find(effect) {
     const text = JSON.stringify({ ...this.identity, ...effect });
-    const body = JSON.stringify({ path: ".", action: "find_write", text });
-    const options = { method: "POST", headers: { "Content-Type": "application/json" }, body };
-    const { written } = JSON.parse(await fetchBody("v1/page/preview", /** @type {any} */ (options)));
+    const { written } = await previewOf({ path: ".", action: "find_write", text });
     if (written !== null) this.written.set(JSON.stringify(effect), written);
     return written !== null;
   }

@@ -5,7 +5,8 @@ permanently. A temporary kill stands as long as its override, or as a write that
 A temporary "on" or an expiry changes nothing.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
 from onevalue.document.paths import ABSENT, Path, find, with_key
 from onevalue.document.values import Value, is_same
@@ -22,13 +23,40 @@ _REPEATING_EVENTS = {"unchanged", "permanent", *_TEMPORARY_EVENTS}
 _EFFECTIVE_EVENTS = {"expire", *_PERMANENT_EVENTS, *_TEMPORARY_EVENTS}  # a rollout's stage leaves the value alone
 
 
+class _Switching(NamedTuple):
+    """A write of a flag's switch, at its `position` in the trail."""
+
+    position: int
+    changes: list[Change]
+    was_off: bool
+    is_off: bool
+
+
 def standing_kills(state: State, flag: Path, text: str) -> list[int]:
     """Return the positions of the kills that stand. `text` is as for `parse_writes`, with the newest write first."""
     overriding = {(override.stamp.generation, override.stamp.host) for override in context_of(state).overrides}
     has_been_off = is_off_in(state.view.permanent, flag)
-    before = state.value
     is_continued = False  # whether a newer kill that stands has replaced the overrides of the older ones
     kills = []
+    for write in _switchings(state.value, flag, text):
+        events = {change.event for change in write.changes}
+        if events & _TEMPORARY_EVENTS:
+            stands = write.is_off and (is_continued or write.changes[0].write in overriding)
+        elif events & _PERMANENT_EVENTS:
+            has_been_off = has_been_off and write.is_off
+            stands = has_been_off
+        else:
+            continue
+        is_repeated = all(map(_repeats, write.changes))
+        is_continued = stands and is_repeated and (is_continued or bool(events & _CONTINUING_EVENTS))
+        if stands and (is_repeated or not write.was_off):
+            kills.append(write.position)
+    return kills
+
+
+def _switchings(document: Value, flag: Path, text: str) -> Iterator[_Switching]:
+    """Walk back from the current document until the flag's creation. Nobody has killed a flag that was created off."""
+    before = document
     for position, write in enumerate(parse_writes(text)):
         changes = [change for change in write if change and change.event in _EFFECTIVE_EVENTS]
         after = _with_values(before, ((change.path, change.new) for change in changes))
@@ -36,22 +64,9 @@ def standing_kills(state: State, flag: Path, text: str) -> list[int]:
         switched = [change for change in changes if _is_of_switch(change, flag)]
         if not switched:
             continue
-        if find(before, flag) is ABSENT:  # nobody has turned off a flag that was created off
-            break
-        events = {change.event for change in switched}
-        if events & _TEMPORARY_EVENTS:
-            stands = is_continued or switched[0].write in overriding
-        elif events & _PERMANENT_EVENTS:
-            has_been_off = has_been_off and is_off_in(after, flag)
-            stands = has_been_off
-        else:
-            continue
-        stands = stands and is_off_in(after, flag)
-        is_repeated = all(map(_repeats, switched))
-        is_continued = stands and is_repeated and (is_continued or bool(events & _CONTINUING_EVENTS))
-        if stands and (is_repeated or not is_off_in(before, flag)):
-            kills.append(position)
-    return kills
+        if find(before, flag) is ABSENT:
+            return
+        yield _Switching(position, switched, was_off=is_off_in(before, flag), is_off=is_off_in(after, flag))
 
 
 def _with_values(document: Value, values: Iterable[tuple[Path, Value]]) -> Value:
