@@ -82,6 +82,13 @@ def test_only_direct_copies_have_the_attachment():
     assert long_packets == [fleet.writer.name] * len(fleet.readers)
 
 
+def test_the_first_round_of_gossip_follows_the_direct_copies_at_once():
+    fleet = Fleet(3)
+    fleet.describe(900)
+    is_long = [size > EVENT_SIZE_MAX for size in fleet.packet_sizes[fleet.writer.name]]
+    assert is_long == [True, True, False, False]
+
+
 def test_a_node_that_misses_its_direct_copy_fetches_the_write():
     fleet = Fleet(3, replace(EVENTS_ONLY, swim=replace(LAN, packet_size_max=512)))
     fleet.describe(600)

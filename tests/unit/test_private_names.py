@@ -87,5 +87,6 @@ class PrivateNamesTests(SynchronousTestCase):
     def test_a_starting_node_checks_each_name_that_the_web_server_uses(self) -> None:
         trees = {path: parse(path) for path in ROOT.glob("web/server/[!_]*.py")}
         own = NAMED_TUPLE_API.union(*map(defined_names, trees.values()))
+        checked = set().union(*PRIVATE_NAMES.values())
         for path, tree in trees.items():
-            assert {*foreign_names(tree, own), *overridden_names(path)} <= set(PRIVATE_NAMES), path
+            assert {*foreign_names(tree, own), *overridden_names(path)} <= checked, path

@@ -131,6 +131,8 @@ class FileStorage:
 
     def _commit(self, transaction: Transaction, connection: sqlite3.Connection) -> None:
         sqlite_file.write(connection, transaction, self.history_max)
+        if transaction.on_sync is not None:
+            self._reactor.callFromThread(transaction.on_sync)
         sqlite_file.commit(connection)
 
     def _disconnect(self) -> None:

@@ -15,7 +15,9 @@ from functools import lru_cache
 from typing import Any
 from urllib.parse import unquote_to_bytes
 
+from twisted.internet.abstract import FileDescriptor
 from twisted.internet.interfaces import IAddress, IHalfCloseableProtocol, ITCPTransport
+from twisted.protocols.tls import BufferingTLSTransport
 from twisted.python.failure import Failure
 from twisted.web.http import HTTPChannel, datetimeToString
 from twisted.web.http_headers import Headers
@@ -329,6 +331,15 @@ class LimitedChannel(HTTPChannel):
             if len(data) > RESPONSE_PIECE_SIZE:
                 self._unsent.insert(0, data[RESPONSE_PIECE_SIZE:])
             self.transport.write(bytes(data[:RESPONSE_PIECE_SIZE]))
+
+    def flush(self) -> None:
+        """Pass the output to the kernel now. The reactor would do that in its next turn, and with TLS in the second."""
+        transport: Any = self.transport
+        if isinstance(transport, BufferingTLSTransport):
+            transport._aggregator.flush()  # noqa: SLF001  # it has no public way to do that
+            transport = transport.transport
+        if isinstance(transport, FileDescriptor) and transport.connected and not transport.disconnecting:
+            transport.doWrite()  # after an error the output stays queued, so the reactor meets that error too
 
     def write(self, data: bytes) -> None:
         self.send(data)

@@ -18,8 +18,10 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import implementer
 
+from onevalue.store.store import Source
 from onevalue.web.server.connection import RESPONSE_PIECE_SIZE, RESPONSE_TIME_MAX_S, WHOLE_COPIES_MAX
 from tests.fuzz.fuzz_reads import GET, VALUE
+from tests.support.replication.node import state
 from tests.support.web.node import PausingWire, WebNode, Wire
 
 NONE = b"GET /none HTTP/1.1\r\nHost: n1\r\n\r\n"
@@ -123,6 +125,15 @@ class SendingTests(SynchronousTestCase):
         self.turns.turn()
         assert self.client.recv(4096) == self.responses[NONE] + self.responses[GET]
         assert self.count == 1
+
+    def test_an_event_reaches_the_socket_without_a_turn_of_the_reactor(self) -> None:
+        self.client.sendall(b"GET /v1/watch HTTP/1.1\r\nHost: n1\r\n\r\n")
+        self.turns.turn()
+        self.turns.turn()
+        self.client.recv(4096)
+        self.node.context.store.merge(state(7, 4711), Source.EVENT)
+        assert self.turns.writers == []
+        assert b"4711" in self.client.recv(4096)
 
     def test_a_slow_client_gets_responses_in_order_with_bounded_memory(self) -> None:
         requests = [(GET, VALUE, NONE)[number % 3] for number in range(REQUESTS)]

@@ -86,6 +86,8 @@ class HeldStorage(MemoryStorage):
         assert self._end is None
         self.commits.append([entry.state for entry in transaction.entries if entry.source is Source.SET])
         written: Deferred[None] = Deferred()
+        if transaction.on_sync is not None:
+            transaction.on_sync()
 
         def end(error: Exception | None) -> None:
             if error is None:

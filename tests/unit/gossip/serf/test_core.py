@@ -12,7 +12,7 @@ from onevalue.common.membership.members import Status, UserEvent
 from onevalue.common.types import Address
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.common import COUNTER_NAMES
-from onevalue.gossip.serf.core import Serf
+from onevalue.gossip.serf.core import UNCOMPRESSED_COPIES_MAX, Serf
 from onevalue.gossip.serf.events import JoinDone, UserEvents
 from onevalue.gossip.serf.lamport import LAMPORT_TIME_MAX, Clocks
 from onevalue.gossip.swim.gossip import URGENT_ROUND_PAUSE_S, URGENT_ROUNDS
@@ -199,19 +199,19 @@ class EventTests(SynchronousTestCase):
         serf.user_event("onevalue", b"1", coalesce=False, is_urgent=True, now=1.0)
         serf.datagrams_to_send()
         raw = serf.user_event("onevalue", b"2", coalesce=False, is_urgent=True, direct=[PEER], now=1.0)
-        (data, address), _ = serf.datagrams_to_send()
+        [(data, address)] = serf.datagrams_to_send()
         assert address == PEER
         assert decode_packet(data).messages == [User(raw)]
         assert _gossiped(serf) == []
         assert serf.urgent_broadcasts(3, 1300) == [raw]
 
-    def test_an_event_in_a_slot_is_gossiped_immediately_and_once(self) -> None:
-        serf = _started()
-        serf.datagrams_to_send()
-        raw = serf.user_event("onevalue", b"1", coalesce=False, is_urgent=True, now=1.0)
-        ((data, address),) = serf.datagrams_to_send()
-        assert (decode_packet(data).messages[0], address) == (User(raw), ("10.0.0.2", PORT))
-        assert serf.urgent_broadcasts(3, 1300) == [raw]
+    def test_only_many_direct_copies_are_compressed(self) -> None:
+        for count, is_compressed in ((UNCOMPRESSED_COPIES_MAX, False), (UNCOMPRESSED_COPIES_MAX + 1, True)):
+            serf = _started()
+            serf.datagrams_to_send()
+            raw = serf.user_event("onevalue", b"1" * 300, coalesce=False, direct=[PEER] * count, now=1.0)
+            data, _ = serf.datagrams_to_send()[0]
+            assert (len(data) < len(raw)) is is_compressed
 
     def test_a_relayed_event_enters_the_slot_unchanged(self) -> None:
         serf = _started(held_events=["onevalue"])

@@ -88,12 +88,12 @@ class StreamTests(WatchTestCase):
         self.settle()
         assert self.take_values(wire) == [7]
 
-    def test_changes_of_one_turn_are_one_event(self) -> None:
+    def test_the_first_change_of_a_turn_is_sent_at_once_and_the_others_share_an_event(self) -> None:
         wire = self.watch()
         for value in range(100):
             self.change(value)
         self.settle()
-        assert self.take_values(wire) == [99]
+        assert self.take_values(wire) == [0, 99]
 
     def test_a_no_op_wakes_no_watcher(self) -> None:
         wire = self.watch()
@@ -218,7 +218,7 @@ class SliceTests(WatchTestCase):
             assert self.node.get("/healthz").status == 200
             notified_counts.append(sum(self.take_values(wire) == [43] for wire in wires))
             self.clock.turn()
-        assert notified_counts == [0, DONE_PER_TURN, DONE_PER_TURN, 10]
+        assert notified_counts == [DONE_PER_TURN, 0, DONE_PER_TURN, 10]
 
     def test_watchers_notified_later_get_the_latest_state(self) -> None:
         wires = [self.watch() for _ in range(DONE_PER_TURN + 10)]
