@@ -10,7 +10,7 @@ import { Mover } from "./moves";
 import { Nodes, type Stream } from "./nodes";
 import type { Settings } from "./options";
 import { UrlOrder } from "./order";
-import { clusterOf, cursorText, type FlagsEvent, type Place, wellFormed } from "./protocol";
+import { clusterOf, cursorText, type FlagsEvent, parseFlagsEvent, type Place, wellFormed } from "./protocol";
 import { Receipts } from "./receipts";
 import type { Recorder } from "./recorder";
 import { RememberedKills } from "./remembered_kills";
@@ -145,6 +145,7 @@ export class Follower {
       Hostname: hostname(),
       Pid: String(process.pid),
       Place: "new",
+      Deflate: "1",
     };
     if (this.#place) {
       about.Host = this.#place.member;
@@ -182,7 +183,7 @@ export class Follower {
         if (kind === "place") this.#place = JSON.parse(data) as Place;
         if (kind === "probe") mover.receipts?.repeat();
         if (kind === "flags") {
-          this.#receive(JSON.parse(data) as FlagsEvent, url, mover.receipts);
+          this.#receive(parseFlagsEvent(data), url, mover.receipts);
           if (!hasFlags) this.#startReports(stream, ended);
           hasFlags = true;
         }

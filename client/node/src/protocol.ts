@@ -1,8 +1,10 @@
 // The events of POST /v1/flags, which onevalue/features/flag_stream sends.
+import { inflateSync } from "node:zlib";
 import type { Flag } from "@openfeature/flagd-core";
 import type { FlagMetadata, JsonValue } from "@openfeature/server-sdk";
 
 const CURSOR_SIZE_MAX = 512 * 1024;
+const INFLATED_SIZE_MAX = 64 * 1024 * 1024;
 
 export type Path = string[];
 
@@ -62,6 +64,14 @@ export interface Behind {
 export interface Place {
   member: string;
   is_remote: boolean;
+}
+
+/** Parses an event. A large one has `deflated_flags` instead of `flags`: their JSON in zlib's format, as base64. */
+export function parseFlagsEvent(data: string): FlagsEvent {
+  const { deflated_flags: deflated, ...event } = JSON.parse(data) as FlagsEvent & { deflated_flags?: string };
+  if (deflated === undefined) return event;
+  const text = inflateSync(Buffer.from(deflated, "base64"), { maxOutputLength: INFLATED_SIZE_MAX }).toString();
+  return { ...event, flags: JSON.parse(text) as FlagsEvent["flags"] };
 }
 
 /** Many overrides make a cursor too long for nodes. They then order states by the field `state` alone. */

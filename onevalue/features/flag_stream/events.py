@@ -4,8 +4,10 @@ All streams with one selector share the work of comparing and encoding.
 """
 
 import json
+import zlib
+from base64 import b64encode
 from collections.abc import Callable
-from typing import Final
+from typing import Final, NamedTuple
 from weakref import WeakKeyDictionary
 
 from onevalue.client.streams.held_state import Held, foreign_state, supersedes
@@ -27,6 +29,23 @@ _IGNORED: Final = b'{"written":[],"resumed":[],"stage":"keep","cursor":null,"rea
 """The field `behind` for a program that takes nothing from the node's state."""
 
 
+DEFLATED_SIZE_MIN = 64 * 1024
+"""From this size on, an event's flags are compressed. Their rules repeat segments, and much else, many times."""
+
+
+class _Variant(NamedTuple):
+    """What an event depends on besides its two versions.
+
+    Attributes:
+        behind: the JSON of that field.
+        may_deflate: whether the program can read `deflated_flags`.
+    """
+
+    behind: bytes
+    is_in_stage: bool
+    may_deflate: bool
+
+
 class Version:
     """A selector's flags in one state. A stream keeps the last one that it sent, so this does not keep the state."""
 
@@ -45,19 +64,19 @@ class Version:
             "oversized": _json(sorted(self.entries.document.oversized)),
             "overridden": _json(overridden_switches(state, self.cursor)),
         }
-        self._events: WeakKeyDictionary[Version, dict[tuple[bool, bytes], bytes]] = WeakKeyDictionary()
+        self._events: WeakKeyDictionary[Version, dict[_Variant, bytes]] = WeakKeyDictionary()
 
     @cached_property
     def _stage(self) -> bytes:
         return Entries(self._staged_value, self._selector).differing_from(self.entries)
 
-    def event_since(self, sent: "Version", behind: bytes, *, is_in_stage: bool) -> bytes:
+    def event_since(self, sent: "Version", variant: _Variant) -> bytes:
         events = self._events.setdefault(sent, {})
-        if (is_in_stage, behind) not in events:
-            events[is_in_stage, behind] = self.encode(sent, behind, is_in_stage=is_in_stage)
-        return events[is_in_stage, behind]
+        if variant not in events:
+            events[variant] = self.encode(sent, variant)
+        return events[variant]
 
-    def encode(self, sent: "Version | None", behind: bytes, *, is_in_stage: bool) -> bytes:
+    def encode(self, sent: "Version | None", variant: _Variant) -> bytes:
         if sent is None:
             fields = self.entries.changes_since(None)
             cursor = self.cursor.fields
@@ -65,8 +84,10 @@ class Version:
             fields = self.entries.changes_since(sent.entries)
             cursor = sent.cursor.changes_to(self.cursor)
         fields["cursor"] = _json({**cursor, "state": self._state_field})
-        fields["stage"] = self._stage if is_in_stage else b"{}"
-        fields["behind"] = behind
+        fields["stage"] = self._stage if variant.is_in_stage else b"{}"
+        fields["behind"] = variant.behind
+        if variant.may_deflate and len(fields["flags"]) >= DEFLATED_SIZE_MIN:
+            fields["deflated_flags"] = b'"%b"' % b64encode(zlib.compress(fields.pop("flags"), zlib.Z_BEST_SPEED))
         return named_event("flags", object_text(fields | self._facts))
 
 
@@ -115,6 +136,7 @@ class FlagEvents(CursorEvents):
         self._feed = feed
         self._held = _held_in(text, is_cached=cache is not None, is_outdated=is_outdated or is_rebuilt)
         self._held_tag = request.getHeader(b"OneValue-Held")
+        self._may_deflate = request.getHeader(b"OneValue-Deflate") == b"1"
         self._last: Version | None = None
 
     @property
@@ -123,11 +145,12 @@ class FlagEvents(CursorEvents):
         stage = snapshot.state.stage
         is_in_stage = stage is not None and stage.includes(self.place)
         behind = self._behind(snapshot, is_in_stage=is_in_stage)
+        variant = _Variant(behind, is_in_stage=is_in_stage, may_deflate=self._may_deflate)
         sent = self._last
         self._last = self._feed.at(snapshot)
         if sent is None:  # this event is large, and the snapshot limits how many it remembers
-            return snapshot.derived(_first_event, self._last, behind, is_in_stage)
-        return self._last.event_since(sent, behind, is_in_stage=is_in_stage)
+            return snapshot.derived(_first_event, self._last, variant)
+        return self._last.event_since(sent, variant)
 
     def beat(self, stream: EventStream) -> None:
         super().beat(stream)
@@ -185,8 +208,8 @@ def _held_in(text: bytes, *, is_cached: bool, is_outdated: bool) -> Held | None:
         return None
 
 
-def _first_event(_snapshot: Snapshot, version: Version, behind: bytes, is_in_stage: bool) -> bytes:
-    return version.encode(None, behind, is_in_stage=is_in_stage)
+def _first_event(_snapshot: Snapshot, version: Version, variant: _Variant) -> bytes:
+    return version.encode(None, variant)
 
 
 def _new_writes(snapshot: Snapshot, cursor: Cursor, expired: frozenset[Timer]) -> NewWrites:

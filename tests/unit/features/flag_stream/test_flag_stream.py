@@ -1,6 +1,8 @@
 """The events of POST /v1/flags. tests/e2e/failover/test_nodejs_failover.py checks what the provider makes of them."""
 
 import json
+import zlib
+from base64 import b64decode
 from dataclasses import replace
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -38,6 +40,19 @@ def behind(program, node, **headers):
     """Return the field `behind` for a program that moves between nodes with these states."""
     held = first_event(program)
     return first_event(node, held["cursor"], Held=held["tag"], **headers)["behind"]
+
+
+class CompressionTests(SynchronousTestCase):
+    def test_many_flags_are_deflated_for_a_program_that_asks(self):
+        flags = {f"flag{number}": audience(segments=["staff"]) for number in range(200)}
+        state = write(FIRST, shop(**flags))
+        event = first_event(state, Deflate="1")
+        assert "flags" not in event
+        assert len(event["deflated_flags"]) < 2 * len(state.text)
+        assert json.loads(zlib.decompress(b64decode(event["deflated_flags"]))) == first_event(state)["flags"]
+
+    def test_a_few_flags_are_not(self):
+        assert first_event(FIRST, Deflate="1") == first_event(FIRST)
 
 
 class RequestSizeTests(SynchronousTestCase):
