@@ -99,9 +99,19 @@ class RowUpdates:
             removed=[path_text(path) for path, entry in entries.items() if entry.source is None],
         )
 
+    async def brief_rows(self, slices: TimeSlices, key: Path) -> list[Row]:
+        """Return the brief rows at, below and around a key."""
+        rows = self._rows
+        sources = [entry.source for path, entry in self._entries.items() if _are_related(path, key)]
+        brief_rows = []
+        for source in filter(None, sources):
+            brief_rows.append(rows.brief_row(source))
+            await slices.pause_if_due()
+        return brief_rows
+
     def _is_urgent(self, path: Path, first: Path) -> bool:
         """The web UI shows overrides above the list, in words that their rows supply."""
-        is_linked = bool(first) and path[: len(first)] == first[: len(path)]
+        is_linked = bool(first) and _are_related(path, first)
         return is_linked or self._rows.is_overridden(path)
 
     def _revision_of(self, cursor: str) -> int | None:
@@ -110,6 +120,10 @@ class RowUpdates:
             return None
         revision = int(digits)
         return revision if self._oldest_cursor < revision <= self._revision else None
+
+
+def _are_related(one: Path, other: Path) -> bool:
+    return one[: len(other)] == other[: len(one)]
 
 
 async def _groups(rows: Rows, sources: list[Source], slices: TimeSlices) -> list[Row]:

@@ -58,6 +58,14 @@ def flag_fields(path: Path, flags: Export) -> Row:
     return fields | {"audience": audience} | context_fields(flag)
 
 
+def flag_state(path: Path, flags: Export) -> FlagState:
+    """Return the `status` of `flag_fields`, at a fraction of their cost."""
+    try:
+        return state_of(flag_to_turn_off(flags, path))
+    except InputError:
+        return FlagState.INVALID
+
+
 def describe_state(flag: ExportedFlag, *, is_brief: bool = True) -> str:
     """Say who gets a flag, in fuller words than the command's."""
     audience = flag.audience
