@@ -21,13 +21,13 @@ T = TypeVar("T")
 VALUE_SHOWN_MAX = 80  # maximum number of characters of a value, or of a path, in the report of a conflict
 DIFFERENCES_SHOWN_MAX = 5
 
-REMEMBERED_LENGTH_MIN = 1000
+REMEMBERED_LENGTH_MIN = 100
 """Dozens of steps of a write ask what it changes. For an object with this many fields, they share one comparison."""
 
 _CONTEXT_LENGTH = 20
 _BLOCK_LENGTH = 256  # elements of a long sequence that are compared at once
 
-_recent_comparisons: deque[tuple[object, object, Mapping[str, object]]] = deque(maxlen=6)
+_recent_comparisons: deque[tuple[object, object, Mapping[str, object]]] = deque(maxlen=12)
 
 
 class MergeConflictError(OneValueError):

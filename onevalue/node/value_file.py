@@ -114,7 +114,7 @@ class ValueFile(Service):
         replace_text(self._path, self.content(state))
 
     def is_current(self, state: State) -> bool:
-        return _holds(self._path, self.content(state) + b"\n")
+        return _holds(self._path, self.content(state))
 
     def fingerprint(self) -> Fingerprint | None:
         """Return a cheap fingerprint for detecting modifications, or None if the file is missing."""
@@ -323,13 +323,13 @@ def fingerprint_of(status: os.stat_result | None) -> Fingerprint | None:
     return status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns
 
 
-def _holds(path: Path, data: bytes) -> bool:
-    """Return whether a regular file has this content. Other file types are not read, as that could block."""
+def _holds(path: Path, text: bytes) -> bool:
+    """Return whether a regular file has this text and a newline. Reading another file type could block."""
     status = status_of(path)
-    if status is None or not stat.S_ISREG(status.st_mode) or status.st_size != len(data):
+    if status is None or not stat.S_ISREG(status.st_mode) or status.st_size != len(text) + 1:
         return False
     with suppress(OSError):  # unreadable, or just removed
-        return path.read_bytes() == data
+        return path.read_bytes() == text + b"\n"
     return False
 
 

@@ -1,6 +1,8 @@
 """The document that one of flagd's providers gets. Each selector has its own, and with it its own size limits."""
 
 from collections.abc import Iterator, Mapping
+from itertools import chain, islice, repeat
+from json.encoder import encode_basestring_ascii as _quoted
 from operator import attrgetter
 
 from onevalue.common.caching import cached_property
@@ -23,6 +25,7 @@ EXTRA_SIZE_MAX = 512 * 1024
 Without room, a flag's rules match only strings, and `status` names the flag.
 """
 
+_text = attrgetter("text")
 _size = attrgetter("size")
 _extra_size = attrgetter("extra_size")
 
@@ -31,7 +34,7 @@ class _Entries:
     """The entries of a document whose flags do not all fit.
 
     Attributes:
-        texts: each entry's JSON, by name. A flag that does not fit is missing, unless it is in `off`.
+        texts: the JSON of each definition, by name. A flag that does not fit is missing, unless it is in `off`.
         off: the flags that are exported as their `off_text`, because their rules do not fit.
         shortened: the flags with an audience that have room only for its short rules.
     """
@@ -41,9 +44,8 @@ class _Entries:
         self.off: set[str] = set()
         self.shortened: set[str] = set()
         self._flags = flags
-        self._quoted = {name: ascii_json(name) for name in flags}
         self._extra_needs: list[Need] = []
-        needs = [Need(flag.path, name, len(self._quoted[name]) + flag.size + 2) for name, flag in flags.items()]
+        needs = [Need(flag.path, name, len(_quoted(name)) + flag.size + 2) for name, flag in flags.items()]
         used_size = divide(needs, EXPORT_SIZE_MAX, self._take)
         divide(self._extra_needs, EXPORT_SIZE_MAX - used_size + EXTRA_SIZE_MAX, self._take_extra)
 
@@ -53,26 +55,24 @@ class _Entries:
             if flag.extra_size:
                 self._extra_needs.append(Need(need.path, need.name, flag.extra_size))
             else:
-                self.texts[need.name] = self._entry(need.name, flag.text)
+                self.texts[need.name] = flag.text
             return need.size
         off_text = flag.off_text
-        if off_text and len(off := self._entry(need.name, off_text)) < share_size:
-            self.texts[need.name] = off
+        off_size = need.size - flag.size + len(off_text)
+        if off_text and off_size <= share_size:
+            self.texts[need.name] = off_text
             self.off.add(need.name)
-            return len(off) + 1
+            return off_size
         return 0
 
     def _take_extra(self, need: Need, share_size: int) -> int:
         flag = self._flags[need.name]
         if need.size <= share_size:
-            self.texts[need.name] = self._entry(need.name, flag.text)
+            self.texts[need.name] = flag.text
             return need.size
-        self.texts[need.name] = self._entry(need.name, flag.short_text)
+        self.texts[need.name] = flag.short_text
         self.shortened.add(need.name)
         return 0
-
-    def _entry(self, name: str, definition: str) -> str:
-        return f"{self._quoted[name]}:{definition}"
 
 
 class FlagdDocument:
@@ -106,15 +106,19 @@ class FlagdDocument:
         """Return the JSON that `text` has for one of `names`."""
         if self._entries is None:
             return self._wanted[name].text
-        return self._entries.texts[name].removeprefix(f"{ascii_json(name)}:")
+        return self._entries.texts[name]
 
     @property
     def text(self) -> bytes:
+        names = self.names
         if self._entries is None:
-            entries = [f"{ascii_json(name)}:{flag.text}" for name, flag in self._wanted.items()]
+            texts = map(_text, self._wanted.values())
         else:
-            entries = [self._entries.texts[name] for name in self.names]
-        return f'{{"flags":{{{",".join(entries)}}},"metadata":{ascii_json(self.metadata)}}}'.encode()
+            texts = map(self._entries.texts.__getitem__, names)
+        # Joined only once, because each copy of a megabyte takes a millisecond.
+        entries = chain.from_iterable(zip(repeat(","), map(_quoted, names), repeat(":"), texts))
+        pieces = ['{"flags":{', *islice(entries, 1, None), '},"metadata":', ascii_json(self.metadata), "}"]
+        return "".join(pieces).encode()
 
     @cached_property
     def oversized(self) -> frozenset[str]:
