@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 
 from onevalue.client.blocking.cache_file import REFRESH_INTERVAL_S, CacheFile
-from onevalue.client.blocking.threads import Worker
+from onevalue.client.blocking.threads import OBSERVERS_HEAD_START_S, Worker
 from onevalue.client.streams.held_state import Held
 
 FLUSH_TIME_MAX_S = 1.0  # how long an exiting process waits for its cache files
@@ -44,9 +44,10 @@ class CacheSaver:
         """Save a new state, or mark the saved one as current. A node's initial value must not replace a document."""
         is_due = held is not self._saved or time.monotonic() >= self._saved_s + REFRESH_INTERVAL_S
         if is_due and held.reading.state.count:
+            delay_s = OBSERVERS_HEAD_START_S if self.has_begun else 0.0  # the first read may wait for the first save
             self._saved = held
             self._saved_s = time.monotonic()
-            self._worker.submit(partial(self._write, held, current_at))
+            self._worker.submit(partial(self._write, held, current_at, delay_s))
 
     def close(self) -> None:
         """Let the thread exit after the last save."""
@@ -58,7 +59,8 @@ class CacheSaver:
             self._is_hurried.set()
             self._worker.wait_until_idle(timeout_s)
 
-    def _write(self, held: Held, current_at: float | None) -> None:
+    def _write(self, held: Held, current_at: float | None, delay_s: float) -> None:
+        self._is_hurried.wait(delay_s)
         self._cache.save(held, current_at)
         self._on_attempt()
         self._is_hurried.wait(len(held.reading.state.text) / SAVED_BYTES_PER_S)

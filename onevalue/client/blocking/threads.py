@@ -9,6 +9,9 @@ from collections import deque
 from collections.abc import Callable
 from pathlib import Path
 
+OBSERVERS_HEAD_START_S = 0.002
+"""How long a receipt and a cache file wait after a change. Their threads would compete with observers for the GIL."""
+
 _POLL_INTERVAL_S = 0.002
 _RUNNING: dict[object, int] = {}  # the process of each thread that has not finished
 _EXITING_MAX = 64
