@@ -1,7 +1,8 @@
 """The cost of changing one boolean, with 50 to 5,000 flags.
 
-Each setup has two nodes. The second serves a `watch()` with all keys, and a Node.js provider with one team's selector.
-All setups run at the same time and get their writes in turn, so that the machine's variation affects them alike.
+Each setup has two nodes. The second serves a `watch()` with all keys, and both our provider for Node.js and flagd's,
+each with one team's selector. All setups run at the same time and get their writes in turn, so that the
+machine's variation affects them alike.
 """
 
 import json
@@ -25,6 +26,7 @@ from tools.bench.latency import WRITE_INTERVAL_S
 from tools.bench.processes import Server, cluster, reporting_program
 from tools.bench.sync_peer import flagd_with_file
 from tools.bench.tables import table
+from tools.build_provider import npm, pack
 
 GROUP = "team00"
 FLAG = "checkout_step_0000"  # it is on for everyone, so programs see each change of `enabled`
@@ -39,22 +41,42 @@ for _ in flags:
     print(int(flags.enabled("{GROUP}.{FLAG}", user="ann")), flush=True)
 """
 
-PROVIDER = f"""
-import {{ OpenFeature, ProviderEvents }} from '@openfeature/server-sdk';
-import {{ FlagdProvider }} from '@openfeature/flagd-provider';
+OUR_PROVIDER = """
+import { OneValueProvider } from 'onevalue-provider';
+
+const [url, select] = process.argv.slice(1);
+const provider = new OneValueProvider({ url, select });
+"""
+
+FLAGD_PROVIDER = """
+import { FlagdProvider } from '@openfeature/flagd-provider';
 
 const [host, port, selector] = process.argv.slice(1);
-const options = {{ resolverType: 'in-process', deadlineMs: 30000, host, port: Number(port), selector }};
-await OpenFeature.setProviderAndWait(new FlagdProvider(options));
+const options = { resolverType: 'in-process', deadlineMs: 30000, host, port: Number(port), selector };
+const provider = new FlagdProvider(options);
+"""
+
+WITH_PROVIDER = f"""
+import {{ OpenFeature, ProviderEvents }} from '@openfeature/server-sdk';
+
+await OpenFeature.setProviderAndWait(provider);
 const client = OpenFeature.getClient();
 const read = () => client.getBooleanValue('{GROUP}.{FLAG}', false, {{ targetingKey: 'ann' }});
 const show = async () => console.log(await read() ? '1' : '0');
 client.addHandler(ProviderEvents.ConfigurationChanged, show);
 show();
+setInterval(() => {{}}, 60000); // our provider does not keep a process alive
 """
 
-COLUMNS = ("Accepting node, CPU ms", "Other node, CPU ms", "`watch()`, CPU ms", "To Python, ms", "To Node.js, ms")
-ACCEPTING, OTHER, WATCHING, TO_PYTHON, TO_NODE = COLUMNS
+COLUMNS = (
+    "Accepting node, CPU ms",
+    "Other node, CPU ms",
+    "`watch()`, CPU ms",
+    "To Python, ms",
+    "To Node.js, ms",
+    "To flagd's provider, ms",
+)
+ACCEPTING, OTHER, WATCHING, TO_PYTHON, TO_NODE, TO_FLAGD = COLUMNS
 
 
 class Workload(NamedTuple):
@@ -95,9 +117,12 @@ class Setup:
         command = [sys.executable, "-c", WATCH, f"http://{other.host}:8080", other.host]
         self._watch = stack.enter_context(reporting_program(command, directory, self._outputs, TO_PYTHON))
         if (directory / "node_modules").exists():
-            stack.enter_context(
-                reporting_program(_provider(other.host, FLAGD_PORT, GROUP), directory, self._outputs, TO_NODE)
-            )
+            providers = {
+                TO_NODE: _node_program(OUR_PROVIDER, f"http://{other.host}:8080", GROUP),
+                TO_FLAGD: _node_program(FLAGD_PROVIDER, other.host, str(FLAGD_PORT), GROUP),
+            }
+            for name, command in providers.items():
+                stack.enter_context(reporting_program(command, directory, self._outputs, name))
         arrivals_s(self._outputs, 1)
 
     def flip(self, *, is_on: bool) -> None:
@@ -141,13 +166,15 @@ def create_flags(node: Server, workload: Workload, batch_size: int) -> int:
     return write_count + 1
 
 
-def _provider(host: str, port: int, selector: str) -> list[str]:
-    return ["node", "--input-type=module", "-e", PROVIDER, host, str(port), selector]
+def _node_program(provider: str, *arguments: str) -> list[str]:
+    return ["node", "--input-type=module", "-e", provider + WITH_PROVIDER, *arguments]
 
 
 def capacity(directory: Path, *, quick: bool) -> str:
     """One changed boolean among 50, 500 and 5,000 described flags, against Consul and flagd."""
     has_node = install_node_packages(directory)
+    if has_node:
+        npm("install", "--prefix", directory, pack(directory), cwd=directory)
     positions = [False, True] * (4 if quick else 8)
     with ExitStack() as stack:
         setups = [
@@ -181,26 +208,29 @@ def _consul_rows(directory: Path, positions: list[bool]) -> Iterator[tuple[objec
                 before_s = server.cpu_s()
                 server.request("PUT", "/v1/kv/flags", json.dumps(workload.document(is_on=is_on)).encode())
                 costs_ms.append(1000 * (server.cpu_s() - before_s))
-            yield f"Consul, {workload.label}", statistics.median(costs_ms), None, None, None, None
+            yield f"Consul, {workload.label}", statistics.median(costs_ms), None, None, None, None, None
 
 
 def _flagd_row(directory: Path, positions: list[bool]) -> tuple[object, ...]:
     documents = {is_on: _flagd_document(is_on=is_on) for is_on in (False, True)}
     costs_ms = []
     times_ms = []
+    selector = f"flagSetId={GROUP}"
     with (
         flagd_with_file(directory, documents[True]) as (server, port, replace_file),
         selectors.DefaultSelector() as outputs,
-        reporting_program(_provider(server.host, port, f"flagSetId={GROUP}"), directory, outputs, TO_NODE),
+        reporting_program(
+            _node_program(FLAGD_PROVIDER, server.host, str(port), selector), directory, outputs, TO_FLAGD
+        ),
     ):
         arrivals_s(outputs, 1)
         for is_on in positions:
             before_s = server.cpu_s()
             start_s = replace_file(documents[is_on])
-            times_ms.append(1000 * (arrivals_s(outputs, is_on)[TO_NODE] - start_s))
+            times_ms.append(1000 * (arrivals_s(outputs, is_on)[TO_FLAGD] - start_s))
             time.sleep(WRITE_INTERVAL_S)
             costs_ms.append(1000 * (server.cpu_s() - before_s))
-    return f"flagd, {LARGEST.label}", statistics.median(costs_ms), None, None, None, statistics.median(times_ms)
+    return f"flagd, {LARGEST.label}", statistics.median(costs_ms), None, None, None, None, statistics.median(times_ms)
 
 
 def _flagd_document(*, is_on: bool) -> bytes:

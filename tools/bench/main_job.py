@@ -1,37 +1,54 @@
 """The main job: a write at one of three servers reaches a watcher at another. All use HTTP, and write to disk first.
 
 The peers keep one key for each flag, and take the writes at their leader. All clusters run at the same time and take
-turns, so that a slow moment of the machine affects each of them.
+turns, so that a slow moment of the machine affects each of them. With TLS and tokens, the servers also encrypt what
+they send to each other.
 """
 
 import json
+import os
+import selectors
 import statistics
+import sys
 import threading
 import time
 from base64 import b64encode
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPConnection, HTTPResponse
 from itertools import count
 from pathlib import Path
 from random import Random
-from typing import Any
+from typing import Any, NamedTuple
 
-from tests.lab.releases import PREVIOUS, code_of
+from tests.lab.certificates import Authority
+from tests.lab.http_client import HTTP_PORT
+from tests.lab.releases import PREVIOUS, ROOT, code_of
 from tests.support.flags.company import TEAMS, described_flags
-from tools.bench import peers
+from tools.bench import peers, production
 from tools.bench.overhead import RATIO_MAX
-from tools.bench.processes import Server, cluster
-from tools.bench.tables import Ratio, ratio_table, table
+from tools.bench.processes import TIMEOUT_S, Credentials, Server, cluster, piped
+from tools.bench.tables import PREVIOUS_RELEASE, Ratio, ratio_table, table
 
 OURS = "OneValue"
-OLDER = "previous"
-PAUSE_S = (0.2, 0.3)  # before each write: caches are cold, as for a real switch, and no rate limit applies
+FLAG_COUNTS = (50, 5000)
+REST_S = 0.25  # before each write, so that caches are cold, as for a real switch
+QUICK_SAMPLE_COUNT = 5
+PREVIOUS_RELEASE_TARGET = 0.65
+SWITCH_TARGET = 1.2  # neither a write's size nor its predecessors should delay it much
 OTHER_WRITES_PER_S = 10
 SETTLE_S = 1.5  # for the other writes to use up any burst allowance
 WRITES_PER_TURN = 10
 TRANSACTION_LENGTH = 64  # Consul's limit
+
+PROGRAM = """
+import os, threading, onevalue
+
+flags = onevalue.watch()
+flags.observe(lambda reading: os.write(1, b"%d\\n" % reading.generation), initial=True)
+threading.Event().wait()
+"""
 
 Request = tuple[str, str, bytes]
 Flags = dict[str, dict[str, Any]]
@@ -69,8 +86,14 @@ class System:
 
 
 class OneValue(System):
+    def __init__(self, servers: Sequence[Server], flags: Flags, code: Path) -> None:
+        self._code = code
+        self._node = servers[1]
+        self._program: selectors.BaseSelector | None = None
+        super().__init__(servers, flags)
+
     def loading(self, flags: Flags) -> Iterator[Request]:
-        yield "PUT", "/v1/value?ack=all&timeout=20", json.dumps(flags).encode()
+        yield "PUT", "/v1/value?force=true&ack=all&timeout=20", json.dumps(flags).encode()
 
     def writing(self, team: str, name: str, text: str) -> Request:
         return "PATCH", "/v1/value", json.dumps({team: {name: text}}).encode()
@@ -79,7 +102,29 @@ class OneValue(System):
         self._stream = patch_stream(self._watcher)
 
     def receive(self, text: str) -> None:
-        read_until(self._stream, text)
+        if self._program is None:
+            read_until(self._stream, text)
+        else:
+            _read_line(self._program)
+
+    @contextmanager
+    def program(self, directory: Path) -> Iterator[None]:
+        """Replace the watcher with a Python program, whose observer prints a line for each change."""
+        self._watcher.close()
+        environ = {"PYTHONPATH": str(self._code), "ONEVALUE_URL": f"http://{self._node.host}:{HTTP_PORT}"}
+        if (credentials := self._node.credentials) is not None:
+            environ["ONEVALUE_URL"] = f"https://{self._node.host}:{HTTP_PORT}"
+            environ["ONEVALUE_CA_FILE"] = credentials.ca_file
+            environ["ONEVALUE_TOKEN"] = credentials.authorization.removeprefix("Bearer ")
+        with (
+            piped([sys.executable, "-c", PROGRAM], environ, directory) as (_, output),
+            selectors.DefaultSelector() as self._program,
+        ):
+            self._program.register(output, selectors.EVENT_READ)
+            _read_line(self._program)
+            yield
+        self._program = None
+        self.watch()
 
 
 class Etcd(System):
@@ -123,24 +168,73 @@ class Consul(System):
             raise RuntimeError(f"Consul's watcher got {body!r} instead of {text}")
 
 
+class Case(NamedTuple):
+    """What is timed: the last of `write_count` writes in a row, each of a string of at least `size` bytes."""
+
+    label: str
+    size: int = 0
+    write_count: int = 1
+    sample_count: int = 30
+    rest_s: float = REST_S
+
+
+SWITCH = Case("one switch", sample_count=60)
+LONG = Case("a write of 600 bytes", size=600)
+FETCHED = Case("a write of 3,000 bytes", size=3000, sample_count=20)
+SERIES = Case("the last of 20 writes in a row", write_count=20, sample_count=15, rest_s=1.2)
+TO_PYTHON = Case("one switch, to Python's `watch()`")
+BUSY = Case("one switch among ten other writes a second", sample_count=40)
+
+Times = dict[Case, dict[str, list[float]]]  # milliseconds, by the system's name
+
+
 def main_job(directory: Path, *, quick: bool) -> str:
     """From a write at one server to a watcher at another, beside etcd, Consul and the previous release."""
-    turns = 2 if quick else 6
-    with _systems(directory / "few", 50) as systems:
-        few = _measure(systems, turns, is_busy=False)
-    with _systems(directory / "many", 5000) as systems:
-        many = _measure(systems, turns, is_busy=False)
-        busy = _measure(systems, turns, is_busy=True)
-    cases = {"50 flags": few, "5,000 flags": many, "5,000 flags, and ten other writes a second at that server": busy}
-    names = [name for name in few if name != OLDER]
-    rows = [(case, *(_summary(times_ms[name]) for name in names)) for case, times_ms in cases.items()]
-    ratios = [
-        Ratio("50 flags, median", statistics.median(few[OURS]), statistics.median(few[OLDER]), RATIO_MAX),
-        Ratio("5,000 flags, median", statistics.median(many[OURS]), statistics.median(many[OLDER]), RATIO_MAX),
-        Ratio("with other writes, 95th percentile", _p95(busy[OURS]), _p95(busy[OLDER]), RATIO_MAX),
-    ]
-    comparison = table(("From a write to a watcher: median (95th percentile), ms", *names), rows)
-    return f"{comparison}\n\n{ratio_table('Delivery against the previous release, ms', ratios)}"
+    heading = "From a write to a watcher: median (95th percentile), ms"
+    return _tables(heading, _measure_sizes(directory, None, quick=quick))
+
+
+def secure_main_job(directory: Path, *, quick: bool) -> str:
+    """The same with TLS and tokens, beside etcd and the previous release."""
+    heading = "With TLS and tokens: median (95th percentile), ms"
+    return _tables(heading, _measure_sizes(directory, Authority.new(directory / "ca"), quick=quick))
+
+
+def _measure_sizes(directory: Path, authority: Authority | None, *, quick: bool) -> dict[int, Times]:
+    sizes = {}
+    for flag_count in FLAG_COUNTS:
+        with _systems(directory / str(flag_count), flag_count, authority) as systems:
+            times = {case: _measure(systems, case, quick=quick) for case in (SWITCH, LONG, FETCHED, SERIES)}
+            times[TO_PYTHON] = _measure_programs(systems, directory, quick=quick)
+            if authority is None and flag_count == max(FLAG_COUNTS):
+                times[BUSY] = _measure_busy(systems, quick=quick)
+        sizes[flag_count] = times
+    return sizes
+
+
+def _tables(heading: str, sizes: dict[int, Times]) -> str:
+    names = [*sizes[FLAG_COUNTS[0]][SWITCH]]
+    rows = []
+    ratios = []
+    for flag_count, times in sizes.items():
+        for case, times_ms in times.items():
+            rows.append((f"{flag_count:,} flags: {case.label}", *(_summary(times_ms.get(name)) for name in names)))
+        ratios += _ratios(f"{flag_count:,} flags", times)
+    return f"{table((heading, *names), rows)}\n\n{ratio_table('Delivery, ms', ratios)}"
+
+
+def _ratios(workload: str, times: Times) -> Iterator[Ratio]:
+    def median_ms(case: Case, name: str = OURS) -> float:
+        return statistics.median(times[case][name])
+
+    for case in (SWITCH, TO_PYTHON):
+        label = f"{workload}: {case.label}, and {PREVIOUS_RELEASE}"
+        yield Ratio(label, median_ms(case), median_ms(case, PREVIOUS_RELEASE), PREVIOUS_RELEASE_TARGET)
+    for case in (LONG, SERIES):
+        yield Ratio(f"{workload}: {case.label}, and one switch", median_ms(case), median_ms(SWITCH), SWITCH_TARGET)
+    if BUSY in times:
+        label = f"{workload}: {BUSY.label}, and {PREVIOUS_RELEASE}, 95th percentile"
+        yield Ratio(label, _p95(times[BUSY][OURS]), _p95(times[BUSY][PREVIOUS_RELEASE]), RATIO_MAX)
 
 
 def patch_stream(connection: HTTPConnection) -> HTTPResponse:
@@ -152,51 +246,92 @@ def patch_stream(connection: HTTPConnection) -> HTTPResponse:
 
 
 @contextmanager
-def _systems(directory: Path, flag_count: int) -> Iterator[dict[str, System]]:
+def _systems(directory: Path, flag_count: int, authority: Authority | None) -> Iterator[dict[str, System]]:
     directory.mkdir()
     flags = {team: {**group, "release": "", "other": ""} for team, group in described_flags(flag_count).items()}
-    kinds = {
-        OURS: (OneValue, cluster(3, directory)),
-        OLDER: (OneValue, cluster(3, directory, code=Path(code_of(PREVIOUS)))),
-        "etcd": (Etcd, peers.etcd_servers(directory, 3)),
-        "Consul": (Consul, peers.consul_servers(directory, 3)),
-    }
     with ExitStack() as stack:
-        systems = {}
-        for name, (kind, running) in kinds.items():
-            if servers := stack.enter_context(running):
-                systems[name] = stack.enter_context(closing(kind(servers, flags)))
-                for team in TEAMS:  # a team's first write takes longer
-                    delivery_ms(systems[name], team, 0.0)
+        systems: dict[str, System] = {}
+        for name, code in {OURS: ROOT, PREVIOUS_RELEASE: Path(code_of(PREVIOUS))}.items():
+            nodes = stack.enter_context(_nodes(directory, code, authority))
+            systems[name] = OneValue(nodes, flags, code)
+        if servers := stack.enter_context(peers.etcd_servers(directory, 3, authority)):
+            systems["etcd"] = Etcd(servers, flags)
+        if authority is None and (servers := stack.enter_context(peers.consul_servers(directory, 3))):
+            systems["Consul"] = Consul(servers, flags)
+        for system in systems.values():
+            stack.enter_context(closing(system))
+            for team in TEAMS:  # a team's first write takes longer
+                _delivery_ms(system, SWITCH, team, 0.0)
         yield systems
 
 
-def _measure(systems: dict[str, System], turns: int, *, is_busy: bool) -> dict[str, list[float]]:
+@contextmanager
+def _nodes(directory: Path, code: Path, authority: Authority | None) -> Iterator[list[Server]]:
+    with ExitStack() as stack:
+        if authority is None:
+            yield stack.enter_context(cluster(3, directory, code=code))
+            return
+        secured = production.Cluster(stack, directory / code.name, code, authority)
+        credentials = Credentials(str(authority.file), f"Bearer {secured.write_token}")
+        yield [node._replace(credentials=credentials) for node in secured.nodes]
+
+
+def _measure(systems: Mapping[str, System], case: Case, *, quick: bool) -> dict[str, list[float]]:
+    """Each system rests while the others take their turns."""
+    rng = Random(0)
     times_ms: dict[str, list[float]] = {name: [] for name in systems}
-    for turn in range(turns):
-        for name, system in systems.items():
-            rng = Random(turn)
-            with ExitStack() as stack:
-                if is_busy:
-                    stack.enter_context(_other_writes(system))
-                for _ in range(WRITES_PER_TURN):
-                    times_ms[name].append(delivery_ms(system, rng.choice(TEAMS), rng.uniform(*PAUSE_S)))
+    for _ in range(QUICK_SAMPLE_COUNT if quick else case.sample_count):
+        team = rng.choice(TEAMS)
+        for name in rng.sample([*systems], len(systems)):
+            times_ms[name].append(_delivery_ms(systems[name], case, team, case.rest_s / len(systems)))
     return times_ms
 
 
-def delivery_ms(system: System, team: str, pause_s: float) -> float:
-    text = f"v{next(_numbers)}"
+def _measure_programs(systems: Mapping[str, System], directory: Path, *, quick: bool) -> dict[str, list[float]]:
+    with ExitStack() as stack:
+        ours = {name: system for name, system in systems.items() if isinstance(system, OneValue)}
+        for system in ours.values():
+            stack.enter_context(system.program(directory))
+            for team in TEAMS:
+                _delivery_ms(system, TO_PYTHON, team, 0.0)
+        return _measure(ours, TO_PYTHON, quick=quick)
+
+
+def _measure_busy(systems: Mapping[str, System], *, quick: bool) -> dict[str, list[float]]:
+    times_ms: dict[str, list[float]] = {name: [] for name in systems}
+    for turn in range(1 if quick else BUSY.sample_count // WRITES_PER_TURN):
+        for name, system in systems.items():
+            rng = Random(turn)
+            with _other_writes(system):
+                for _ in range(WRITES_PER_TURN):
+                    rest_s = rng.uniform(0.5, 1.0) * BUSY.rest_s
+                    times_ms[name].append(_delivery_ms(system, BUSY, rng.choice(TEAMS), rest_s))
+    return times_ms
+
+
+def _delivery_ms(system: System, case: Case, team: str, pause_s: float) -> float:
+    *earlier, text = (f"v{next(_numbers)}".ljust(case.size, "x") for _ in range(case.write_count))
     request = system.writing(team, "release", text)
     with closing(system.writer.connect()) as connection:
         connection.connect()
         system.expect(team, "release")
         time.sleep(pause_s)
+        for other in earlier:
+            connection.request(*system.writing(team, "other", other))
+            _require_success(connection)
         start_s = time.monotonic()
         connection.request(*request)
         system.receive(text)
         time_ms = 1000 * (time.monotonic() - start_s)
-        connection.getresponse().read()
+        _require_success(connection)
     return time_ms
+
+
+def _require_success(connection: HTTPConnection) -> None:
+    response = connection.getresponse()
+    body = response.read()
+    if response.status != 200:
+        raise ConnectionError(f"a write at {connection.host} returned {response.status}: {body[:200]!r}")
 
 
 @contextmanager
@@ -220,6 +355,11 @@ def _other_writes(system: System) -> Iterator[None]:
         writing.result()
 
 
+def _read_line(program: selectors.BaseSelector) -> None:
+    if not any(os.read(ready.fd, 1024) for ready, _ in program.select(TIMEOUT_S)):
+        raise ConnectionError("the Python program has not reported a change")
+
+
 def read_until(stream: HTTPResponse, text: str) -> None:
     if not any(text.encode() in line for line in stream):
         raise ConnectionError(f"a stream ended before {text}")
@@ -239,5 +379,7 @@ def _p95(times_ms: Sequence[float]) -> float:
     return statistics.quantiles(times_ms, n=20, method="inclusive")[-1]
 
 
-def _summary(times_ms: Sequence[float]) -> str:
+def _summary(times_ms: Sequence[float] | None) -> str | None:
+    if times_ms is None:
+        return None
     return f"{statistics.median(times_ms):.1f} ({_p95(times_ms):.1f})"

@@ -2,6 +2,7 @@
 
 import json
 import re
+import secrets
 import shutil
 import socket
 import subprocess
@@ -10,10 +11,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from tests.lab.certificates import Authority, Pair
 from tests.lab.http_client import HTTP_PORT
 from tests.lab.nodes import NodeProcess
 from tests.support.waiting import until
-from tools.bench.processes import TIMEOUT_S, Server, addresses, running, serving
+from tools.bench.processes import TIMEOUT_S, Credentials, Server, addresses, running, serving
 
 KLEIN = """
 import sys
@@ -116,12 +118,15 @@ def consul_servers(directory: Path, count: int) -> Iterator[list[Server]]:
         yield [leader, *servers.values()]
 
 
-def etcd_member(host: str, hosts: Sequence[str], directory: Path, url: str) -> list[str]:
-    """Return the command of an etcd server that serves clients at `url`."""
-    peer_urls = {member: f"http://{member}:2380" for member in hosts}
+def etcd_member(host: str, hosts: Sequence[str], directory: Path, url: str, pair: Pair | None = None) -> list[str]:
+    """Return the command of an etcd server that serves clients at `url`. With a certificate, it uses only TLS."""
+    scheme = "http" if pair is None else "https"
+    peer_urls = {member: f"{scheme}://{member}:2380" for member in hosts}
     members = ",".join(f"{member}={peer_url}" for member, peer_url in peer_urls.items())
     command = ["etcd", "--name", host, "--data-dir", str(directory / host), "--initial-cluster", members]
     command += ["--listen-client-urls", url, "--advertise-client-urls", url]
+    if pair is not None:
+        command += ["--cert-file", str(pair.certificate), "--key-file", str(pair.key), "--peer-auto-tls"]
     return [*command, "--listen-peer-urls", peer_urls[host], "--initial-advertise-peer-urls", peer_urls[host]]
 
 
@@ -132,20 +137,40 @@ def etcd(directory: Path, count: int = 1) -> Iterator[Server | None]:
 
 
 @contextmanager
-def etcd_servers(directory: Path, count: int) -> Iterator[list[Server]]:
-    """Run an etcd cluster. The first server is the leader."""
+def etcd_servers(directory: Path, count: int, authority: Authority | None = None) -> Iterator[list[Server]]:
+    """Run an etcd cluster. The first server is the leader. With an `authority`, it requires TLS and a token."""
     if not shutil.which("etcd"):
         yield []
         return
     hosts = addresses(count)
+    scheme = "http"
+    pair = credentials = None
+    if authority is not None:
+        scheme = "https"
+        pair = authority.pair("etcd", *hosts)
+        credentials = Credentials(str(authority.file))
     with ExitStack() as stack:
         servers = []
         for host in hosts:
-            command = etcd_member(host, hosts, directory, f"http://{host}:{HTTP_PORT}")
-            servers.append(stack.enter_context(running(command, host, directory)))
+            command = etcd_member(host, hosts, directory, f"{scheme}://{host}:{HTTP_PORT}", pair)
+            server = stack.enter_context(running(command, host, directory))
+            servers.append(server._replace(credentials=credentials))
         for server in servers:
             server.wait_for("/health", b"true")
-        yield sorted(servers, key=_is_etcd_leader, reverse=True)
+        servers.sort(key=_is_etcd_leader, reverse=True)
+        if credentials is not None:
+            credentials = credentials._replace(authorization=_require_etcd_token(servers[0]))
+        yield [server._replace(credentials=credentials) for server in servers]
+
+
+def _require_etcd_token(server: Server) -> str:
+    """Enable authentication, and return a token of the user root."""
+    user = json.dumps({"name": "root", "password": secrets.token_hex(16)}).encode()
+    server.request("POST", "/v3/auth/user/add", user)
+    server.request("POST", "/v3/auth/role/add", b'{"name": "root"}')
+    server.request("POST", "/v3/auth/user/grant", b'{"user": "root", "role": "root"}')
+    server.request("POST", "/v3/auth/enable", b"{}")
+    return str(json.loads(server.request("POST", "/v3/auth/authenticate", user))["token"])
 
 
 def _is_etcd_leader(server: Server) -> bool:

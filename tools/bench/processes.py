@@ -7,10 +7,11 @@ import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
-from http.client import HTTPConnection
+from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
+from onevalue.client.blocking.trust import context_for
 from tests.lab.http_client import HTTP_PORT, request_on
 from tests.lab.nodes import NodeProcess
 from tests.lab.processes import BaseProcess, Process, environment
@@ -22,14 +23,35 @@ TIMEOUT_S = 60.0
 POLL_S = 0.005  # some waits are measured
 
 
+class Credentials(NamedTuple):
+    """The CA that has signed a server's certificate, and the header `Authorization` for that server, if any."""
+
+    ca_file: str
+    authorization: str = ""
+
+
+class _SecureConnection(HTTPSConnection):
+    def __init__(self, host: str, credentials: Credentials) -> None:
+        super().__init__(host, HTTP_PORT, timeout=TIMEOUT_S, context=context_for(credentials.ca_file))
+        self._authorization = credentials.authorization
+
+    def putrequest(self, *arguments: Any, **options: Any) -> None:
+        super().putrequest(*arguments, **options)
+        if self._authorization:
+            self.putheader("Authorization", self._authorization)
+
+
 class Server(NamedTuple):
-    """A process that serves HTTP at `host`, on HTTP_PORT."""
+    """A process that serves HTTP at `host`, on HTTP_PORT. With `credentials`, that is HTTPS."""
 
     host: str
     process: BaseProcess
+    credentials: Credentials | None = None
 
     def connect(self) -> HTTPConnection:
         """Return a new keep-alive connection."""
+        if self.credentials is not None:
+            return _SecureConnection(self.host, self.credentials)
         return HTTPConnection(self.host, HTTP_PORT, timeout=TIMEOUT_S)
 
     def request(self, method: str, path: str, body: bytes | None = None) -> bytes:
