@@ -194,10 +194,12 @@ function describeGaps(gaps) {
 export async function newestChangeOf(path, isRollingOut) {
   const writes = await new Trail({ path }).read(SEARCHED_MAX);
   const isRunningStage = (write) => isRollingOut && write === writes[0] && write.some(({ event }) => event === "stage");
-  const entries = writes.find((write) => isUndoable(write) || isRunningStage(write));
-  if (entries === undefined) return null;
-  const [story] = await storiesOf([changesToNarrate(entries)]);
-  return { change: undoTargetOf(entries), lines: describe(entries, story, true) };
+  for (const entries of writes.filter((write) => isUndoable(write) || isRunningStage(write))) {
+    const [story] = await storiesOf([changesToNarrate(entries)]);
+    // A node's cancellation of a raise follows the kill that the user means.
+    if (!story.is_cancellation) return { change: undoTargetOf(entries), lines: describe(entries, story, true) };
+  }
+  return null;
 }
 
 const isUndoable = (entries) => entries.some(({ event }) => UNDOABLE_EVENTS.includes(event));

@@ -309,6 +309,8 @@ export class Board {
     const controlLocked = data.audience ? whyLocked(access, [...data.names, "enabled"]) || unavailable : locked;
     const owner = data.path === route.key ? undefined : data.group.owner;
     row.render(data, { access, badges, locked, controlLocked, now, owner, isFullyNamed });
+    const whyStepLocked = ({ time }) => whyLocked(access, [...data.names, "schedule", time]) || unavailable;
+    row.showSteps({ now, isComplete: isWithin(route.key, data.path), whyLocked: whyStepLocked });
     row.showReceipt(this.receiptFor(data), page);
     return row;
   }
@@ -320,11 +322,11 @@ export class Board {
     return (audience ? at(`${path}.enabled`) : undefined) ?? at(path) ?? ofException();
   }
 
-  /** This page's last change of a key, until the key changes again. */
-  receiptFor({ path, text: value, exceptions }) {
+  /** This page's last change of a key, until the key changes again. After a kill, a node cancels the flag's raises. */
+  receiptFor({ path, text: value, exceptions, on, audience, labels }) {
     const receipt = this.receipts.get(path);
     if (receipt === undefined || this.keys.generation < receipt.generation) return undefined;
-    const text = JSON.stringify([value, exceptions]);
+    const text = JSON.stringify(audience === undefined ? [value, exceptions] : [on, audience, labels]);
     if (!("text" in receipt)) receipt.text = text;
     if (receipt.text === text) return receipt;
     this.receipts.delete(path);

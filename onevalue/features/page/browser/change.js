@@ -12,6 +12,7 @@ import { previewLines } from "./preview_lines.js";
 import { isSamePreview, previewOf, writeReviewed } from "./previews.js";
 import { Refusal } from "./requests.js";
 import { overlap } from "./route.js";
+import { StartField } from "./start_time.js";
 import { AUTHOR, forDevice } from "./storage.js";
 import { endTime, sentence } from "./words.js";
 import { WriteAttempt, isRefused } from "./write_attempt.js";
@@ -22,7 +23,7 @@ const RETRY_MS = 1000;
 const CHANGED = "Someone has changed this key in the meantime.";
 const RETRY_HINT = " Retrying.";
 
-/** The heading and the button for each kind of change. A request may have its own `heading`. */
+/** The heading, the button, and another word for Cancel, by kind of change. A request may have its own `heading`. */
 const WORDS = {
   on: ["Turn on KEY?", "Turn on"],
   off: ["Turn off KEY?", "Turn off"],
@@ -34,6 +35,8 @@ const WORDS = {
   paste: ["Paste a flag", "Paste"],
   label: ["Change the description or owner of KEY?", "Save"],
   percent: ["Set KEY to NAME?", "Save"],
+  schedule: ["", "Schedule"], // it keeps the heading of the change that it schedules
+  cancel_step: ["Cancel NAME of KEY?", "Cancel the step", "Keep it"],
   split: ["Change the variants of KEY?", "Save"],
   include: ["Add to KEY?", "Add"],
   exclude: ["Remove from KEY?", "Remove"],
@@ -58,6 +61,7 @@ const ALWAYS_PERMANENT = [
   "end",
   "label",
   "split",
+  "cancel_step",
   "remove_exception",
   "publish",
   "unpublish",
@@ -89,13 +93,14 @@ export class Change {
     byId("change-author").addEventListener("input", () => this.ready());
     limitAttribution("change-reason", "change-author");
     this.duration = new DurationField(() => this.ready(), () => page.now());
+    this.start = new StartField(() => this.startChanged(), () => page.now());
   }
 
   /**
    * `request` has `path`, `action`, and either a `text` or a `form` that supplies the path and the text. It may also
    * have a `name` for the heading, a `note`, a `summary` that replaces the JSON, an initial duration `forS`, and
    * `done(path)`, which is called after the write. A request that interrupts another has `back(path)` instead, which
-   * shows the other again. It gets no path if the user has cancelled.
+   * shows the other again. It gets no path if the user has cancelled. With `maySchedule`, it offers "From".
    * A form has `read()`, and its `nodes` or its `partIds` in dialogs.html. It may also have a `layout` and `isEdited`.
    */
   open(request) {
@@ -107,6 +112,7 @@ export class Change {
       label: isExtension ? "Extend by" : "Duration",
       initialS: isExtension ? 3600 : forS,
     });
+    this.start.reset(!strict && request.maySchedule === true);
     byId("change-author-field").hidden = this.page.access.author !== ""; // the token names the author
     byId("change-author").value = forDevice.get(AUTHOR);
     byId("change-reason").value = "";
@@ -126,6 +132,7 @@ export class Change {
     const heading = request.heading ?? WORDS[action][0];
     const fill = (word) => (word === "KEY" ? titleOf(path) : request.name);
     setText("change-heading", heading.replace(/KEY|NAME/g, fill));
+    setText("change-cancel", WORDS[action][2] ?? "Cancel");
     for (const part of this.dialog.querySelectorAll("[data-part]")) part.hidden = !form?.partIds?.includes(part.id);
     byId("change-fields").replaceChildren(...(form?.nodes ?? []));
     this.dialog.className = form === undefined ? "narrow" : (form.layout ?? "with-form");
@@ -158,9 +165,16 @@ export class Change {
     this.typing = setTimeout(() => this.check(), TYPING_PAUSE_MS);
   }
 
+  /** A step has no duration. */
+  startChanged() {
+    this.duration.show(!this.start.isLater);
+    this.typed();
+  }
+
   /** The change that the dialog currently shows. */
   get current() {
     const { action, form, path, text } = this.request;
+    if (this.start.isLater) return this.start.scheduling(path, text);
     return { action, ...(form?.read() ?? { path, text }) };
   }
 
@@ -186,7 +200,7 @@ export class Change {
     const failed = preview instanceof Error;
     const isSilent = failed && !(preview instanceof Refusal);
     if (isSilent) this.retryAt = performance.now() + RETRY_MS;
-    const reviewed = (each) => JSON.stringify([each?.differences, each?.rules]);
+    const reviewed = (each) => JSON.stringify([each?.differences, each?.rules, each?.cancelled_steps]);
     const isChanged = reviewed(this.preview) !== reviewed(preview);
     if (!failed && this.preview !== null && isChanged) setText("change-news", CHANGED);
     const isNew = failed || !isSamePreview(preview, this.preview);
@@ -201,7 +215,7 @@ export class Change {
       setText("change-problem", isSilent && unconfirmed ? unconfirmed.problem : problems.filter(Boolean).join(" "));
       setText("change-place", preview.response?.excerpt ?? "");
       const diff = byId("change-diff");
-      diff.replaceChildren(...(failed ? [] : previewLines(preview, this.request)));
+      diff.replaceChildren(...(failed ? [] : previewLines(preview, this.request, this.page.now())));
       diff.tabIndex = diff.scrollHeight > diff.clientHeight ? 0 : -1; // so that a keyboard can scroll it
       byId("change-instead").replaceChildren(...this.alternatives(preview));
       this.shownAt = performance.now();
@@ -243,7 +257,8 @@ export class Change {
     const hasEffect = preview !== null && preview.patch !== "{}";
     const canSend = !busy && page.live && !Number.isNaN(this.duration.seconds);
     enable(byId("change-go"), hasEffect && waited && allowed && canSend && !this.isOutdated);
-    let label = preview?.label ?? labelsOf(this.override)[request.action] ?? WORDS[request.action][1];
+    const action = this.start.isLater ? "schedule" : request.action;
+    let label = preview?.label ?? labelsOf(this.override)[action] ?? WORDS[action][1];
     const surprises = preview?.findings?.filter(({ level }) => level === "surprise") ?? [];
     if ((forces && allowed) || !surprises.every(isLaunch) || revivesByDefault(preview)) label += " anyway";
     else if (surprises.length > 0) label = "Include them all";
@@ -254,6 +269,7 @@ export class Change {
 
   /** The override that the change affects, if any. One of another field of the same flag is left alone. */
   get override() {
+    if (this.start.isLater) return undefined;
     const temporary = this.overrides();
     const { action, form, path: key } = this.request;
     const written = this.preview?.named ?? (form === undefined || action === "set" ? [key] : []);

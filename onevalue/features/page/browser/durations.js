@@ -13,21 +13,28 @@ export class DurationField {
     this.now = now;
     for (const id of ["change-count", "change-unit", "change-date"]) byId(id).addEventListener("input", onChange);
     byId("change-for").addEventListener("change", () => {
-      byId("change-other").hidden = !this.isOther;
-      byId("change-date-field").hidden = !this.isDate;
+      this.show(true);
       onChange();
     });
   }
 
   /** Start with a duration from the list, or with 0 for none. With `isRequired`, the change cannot be permanent. */
   reset({ isOffered, isRequired, label, initialS }) {
-    byId("change-for-field").hidden = !isOffered;
+    this.isOffered = isOffered;
     byId("change-forever").hidden = byId("change-forever").disabled = isRequired;
     setText("change-for-label", label);
     byId("change-for").value = initialS || "";
     byId("change-count").value = "";
     byId("change-date").value = tomorrowMorning(this.now());
-    byId("change-other").hidden = byId("change-date-field").hidden = true;
+    this.show(true);
+  }
+
+  /** Show or hide the fields. While they are hidden, the change is permanent. */
+  show(isWanted) {
+    const isShown = isWanted && this.isOffered;
+    byId("change-for-field").hidden = !isShown;
+    byId("change-other").hidden = !(isShown && this.isOther);
+    byId("change-date-field").hidden = !(isShown && this.isDate);
   }
 
   get isDate() {
@@ -56,7 +63,7 @@ export class DurationField {
 const valid = (seconds) => (seconds >= 1 && seconds <= FOR_MAX_S ? seconds : NaN);
 
 /** The value of a `datetime-local` field, which has no time zone. */
-function tomorrowMorning(now) {
+export function tomorrowMorning(now) {
   const today = new Date(now * 1000);
   const tomorrow = Date.UTC(today.getFullYear(), today.getMonth(), today.getDate() + 1, MORNING_HOUR);
   return new Date(tomorrow).toISOString().slice(0, "2000-01-01T00:00".length);

@@ -84,7 +84,8 @@ export class FlagView {
   setPercent(control, text) {
     const done = () => this.percent.show(String(parseFloat(text)), true);
     const heading = this.data.audience.rules && "Give KEY to NAME of all users, besides its rules?";
-    this.act(control, { action: "percent", heading, text, name: text, done });
+    const maySchedule = this.data.control === "switch";
+    this.act(control, { action: "percent", heading, text, name: text, done, maySchedule });
   }
 
   /** Write only the labels that the user has edited, so that a colleague's edit of the other one stays. */

@@ -3,6 +3,7 @@
 import { element } from "./dom.js";
 import { changes } from "./history.js";
 import { effectLines } from "./previews.js";
+import { stepLines } from "./steps.js";
 import { sentence } from "./words.js";
 
 /**
@@ -13,9 +14,10 @@ import { sentence } from "./words.js";
 /**
  * @param {any} preview
  * @param {{note?: string, reasons?: HTMLElement, summary?: string}} request A `summary` replaces the JSON.
+ * @param {number} now
  * @returns {HTMLElement[]}
  */
-export function previewLines(preview, { note, reasons, summary }) {
+export function previewLines(preview, { note, reasons, summary }, now) {
   /** @type {string[]} */
   const notes = preview.warnings.map(sentence);
   if (note) notes.push(note);
@@ -23,7 +25,8 @@ export function previewLines(preview, { note, reasons, summary }) {
   if (preview.differences.some((/** @type {any} */ difference) => difference.new === '"DISABLED"'))
     notes.push("While a flag is disabled, programs use the default in their code.");
   const news = notes.map((text) => element("p", { class: "news", text }));
-  return [...result(preview, summary), ...news, ...(reasons ? [reasons] : []), ...effectLines(preview)];
+  const outcome = [...result(preview, summary), ...stepLines(preview, now)];
+  return [...outcome, ...news, ...(reasons ? [reasons] : []), ...effectLines(preview)];
 }
 
 /**

@@ -6,6 +6,7 @@ import { isSameWrite, turnedOff } from "./off_reasons.js";
 import { positionAfter } from "./override_labels.js";
 import { previewOf } from "./previews.js";
 import { linkTo } from "./route.js";
+import { StepList } from "./steps.js";
 import { ago, brief, capitalized, countdown, counted, quoted, reasonOf, sentence } from "./words.js";
 
 const TYPING_PAUSE_MS = 250; // then the node validates what was typed
@@ -31,7 +32,8 @@ export class Row {
       this.reach = element("p", { class: "reach" });
       this.why = element("p", { class: "why" });
       this.owner = element("p", { class: "owner" });
-      this.node.append(element("div", { class: "who" }, this.reach, this.why), this.owner);
+      this.who = element("div", { class: "who" }, this.reach, this.why);
+      this.node.append(this.who, this.owner);
       this.lastCheck = element("p", { class: "last-check" });
     }
     this.node.append(this.last);
@@ -109,13 +111,24 @@ export class Row {
     setIfChanged(this.lastCheck, "text", this.board.checks.lastCheckOf(this.data));
   }
 
+  /** `view` is as for `StepList.render`. Most rows never have a step, and get no element for one. */
+  showSteps(view) {
+    const { steps = [] } = this.data;
+    if (steps.length === 0 && this.steps === undefined) return;
+    if (this.steps === undefined) {
+      this.steps = new StepList((request) => this.act(request, ""));
+      this.who.append(this.steps.node);
+    }
+    this.steps.render(steps, view);
+  }
+
   /** Before a flag is turned on again, the confirmation says why it is off. */
   flip() {
     const { on } = this.data;
     this.reasons = on ? undefined : element("div", { class: "reasons" });
     this.showReasons();
     if (!on && this.controlLocked === "") this.board.lookUpKills(this.data);
-    this.act({ action: on ? "off" : "on", reasons: this.reasons }, this.controlLocked);
+    this.act({ action: on ? "off" : "on", reasons: this.reasons, maySchedule: on }, this.controlLocked);
   }
 
   /** The confirmation is open before the audit trail has responded, so its reasons are updated in place. */

@@ -17,7 +17,8 @@ _RULE = {
     "takes_alternative": bool,
 }
 _FORM = {
-    **dict.fromkeys(("description", "owner", "percent", "weights", "seen", "value", "flag", "name", "suffix"), str),
+    **dict.fromkeys(("description", "owner", "percent", "weights", "seen", "time"), str),
+    **dict.fromkeys(("value", "flag", "name", "suffix"), str),
     "entries": [str],
     "rule": _RULE,
 }

@@ -1,14 +1,11 @@
 """Say what a change does to a flag, for the web UI's confirmation."""
 
-from onevalue.document.paths import (
-    ABSENT,
-    Path,
-    path_text,
-)
+from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import Value
 from onevalue.features.page.edits.exception_edits import EXCEPTION_ACTIONS
 from onevalue.features.page.edits.flag_edits import FLAG_ACTIONS, comparison
 from onevalue.features.page.edits.publishing import PUBLISHING_ACTIONS
+from onevalue.features.page.edits.schedule_edits import SCHEDULE_ACTIONS
 from onevalue.features.page.rows.flag_rows import describe_state
 from onevalue.flags.controls import flag_around, is_boolean
 from onevalue.flags.export.exported_document import export
@@ -24,7 +21,7 @@ NAMED_LENGTH_MAX = 200_000  # characters of all those
 def in_words(old: Value, new: Value, path: Path, named: list[Path], action: str) -> dict[str, object]:
     """Return what the confirmation shows instead of JSON, or above it."""
     fields: dict[str, object] = {"named": _named_texts(path, named)}
-    if action in PUBLISHING_ACTIONS:  # the review says it all
+    if action in {*PUBLISHING_ACTIONS, *SCHEDULE_ACTIONS}:  # the review or the steps say it all
         return {**fields, "hides_json": True}
     if action in {*FLAG_ACTIONS, *EXCEPTION_ACTIONS, "remove", "paste"}:
         return {**fields, "comparison": comparison(old, new, path), "is_new": value_at(old, path) is ABSENT}

@@ -1,6 +1,6 @@
 """What a row says about a flag or a segment. The modules in `flags` decide what each one means."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from onevalue.common.errors import InputError
@@ -20,6 +20,7 @@ from onevalue.flags.flagd.limits import unwrapped_rules
 from onevalue.flags.lint.entries import mistakes_in_audience
 from onevalue.flags.listing import FlagState, state_of
 from onevalue.flags.review.findings import first_warnings
+from onevalue.flags.schedules.steps import ScheduledStep, steps_of
 
 WHO_LENGTH_MAX = 28  # characters that fit in the list's column
 WHO_WITH_RULES_LENGTH_MAX = 120  # "2 rules" says too little, so rules may take several lines
@@ -55,6 +56,8 @@ def flag_fields(path: Path, flags: Export) -> Row:
     }
     if flag.split is not None:
         audience["split"] = _variants_of(flag.split)
+    if steps := steps_of(flag.source):
+        fields["steps"] = serialize_steps(steps)
     return fields | {"audience": audience} | context_fields(flag)
 
 
@@ -64,6 +67,11 @@ def flag_state(path: Path, flags: Export) -> FlagState:
         return state_of(flag_to_turn_off(flags, path))
     except InputError:
         return FlagState.INVALID
+
+
+def serialize_steps(steps: Iterable[ScheduledStep]) -> list[Row]:
+    """`time` is the step's key, and `at` the same in seconds. An end has the `percent` 0."""
+    return [{"time": step.time, "at": step.at, "percent": step.percent} for step in steps]
 
 
 def describe_state(flag: ExportedFlag, *, is_brief: bool = True) -> str:

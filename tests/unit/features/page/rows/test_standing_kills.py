@@ -1,6 +1,7 @@
 """The writes that keep a flag off, as the audit trail of a node has them."""
 
 import json
+from datetime import UTC, datetime
 from itertools import groupby
 from operator import itemgetter
 
@@ -67,6 +68,14 @@ class StandingKillsTests(SynchronousTestCase):
             assert killers(node) == ["carl", "bob"], node.value
             switch(node, "off", "dan")
             assert killers(node) == ["dan", "carl", "bob"], node.value
+
+    def test_a_scheduled_end_outlasts_a_temporary_kill(self):
+        node = PageNode({"f": FLAGS[1]}).start_features()
+        end = datetime.fromtimestamp(node.store.current.time + 10, UTC).isoformat()
+        node.change("schedule", ".f", json.dumps({"time": end}), author="ann")
+        switch(node, "off", "bob", 20)
+        node.clock.pump([1] * 30)
+        assert killers(node) == ["ann"], node.value
 
     def test_nobody_has_killed_a_flag_that_was_created_off(self):
         node = PageNode({"other": 1}).start_features()

@@ -1,0 +1,176 @@
+"""Steps are scheduled and cancelled in Chromium, in a time zone that the nodes do not have."""
+
+import time
+from datetime import UTC, datetime, timedelta, timezone
+
+import pytest
+import pytest_twisted
+
+import onevalue
+from tests.support.browser.actions import NEEDS_BROWSER, patch, value_of
+from tests.support.browser.rules_page import RulesPage, node_with
+from tests.support.browser.switchboard import row, switch
+from tests.support.flags.examples import on_for
+from tests.support.waiting import eventually
+
+pytestmark = NEEDS_BROWSER
+
+SALE = ".shop.sale"
+STEPS = row(SALE, ".steps")
+YEAR = datetime.now(UTC).year + 2
+INDIA = timezone(timedelta(hours=5, minutes=30))
+LEADS_S = (4, 15, 60)  # A busy machine may miss the first.
+SET_DATE = """
+    const field = document.getElementById("change-from");
+    field.value = arguments[0];
+    field.dispatchEvent(new Event("input"));
+"""
+
+
+class SchedulePage(RulesPage):
+    def set_zone(self, name):
+        self.browser.driver.execute_cdp_cmd("Emulation.setTimezoneOverride", {"timezoneId": name})
+
+    def enter_start(self, local_time):
+        """The keys that a date field takes depend on the browser's language."""
+        self.choose("#change-when", "From…")
+        self.browser.script(SET_DATE, local_time)
+
+    async def schedule_soon(self):
+        """Confirm the open dialog for a few seconds from now, in India. Return that time."""
+        for lead_s in LEADS_S:
+            at = int(time.time()) + lead_s
+            self.enter_start(f"{datetime.fromtimestamp(at, INDIA):%Y-%m-%dT%H:%M:%S}")
+            has_passed = "document.getElementById('change-problem').innerText.includes('has passed')"
+            await self.until(f"{has_passed} || document.querySelector('#change-go:not([aria-disabled])')")
+            self.browser.script("document.getElementById('change-go').click()")
+            await self.until(f"{has_passed} || !document.getElementById('change').open")
+            if not self.browser.shown("change"):
+                return at
+        raise AssertionError(self.browser.text("change-problem"))
+
+    def history(self):
+        return self.each("#audit-entries li p:not(.muted)", "textContent")
+
+
+@pytest.fixture
+def page(browser):
+    page = SchedulePage(browser)
+    yield page
+    page.set_zone("")
+
+
+def shop_with(schedule):
+    return {"shop": {"sale": on_for(percent=10) | {"schedule": schedule}}}
+
+
+async def schedule_of(node):
+    return (await value_of(node))["shop"]["sale"]["schedule"]
+
+
+async def arrives(program, at, *, is_on):
+    async def check():
+        return program.enabled("shop.sale", user="ann", default=not is_on) == is_on
+
+    await eventually(check, at - time.time() + 5, f"the program gets {is_on}")
+    assert time.time() >= at
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_launch_and_its_end_arrive_at_a_program(sandbox, browser, page):
+    nodes = await sandbox.cluster(3)
+    await nodes[0].call("PUT", "/v1/value?ack=all", json={"shop": {"sale": on_for(percent=0)}})
+    program = onevalue.Nodes([nodes[2].url]).watch()
+    try:
+        page.set_zone("Asia/Kolkata")
+        browser.open(f"{nodes[1].url}/?key={SALE}")
+        await page.press("#percent-steps :last-child")
+        page.fill("#change-author", "pam")
+        await arrives(program, await page.schedule_soon(), is_on=True)
+        await page.shows("#flag-state", "On: everyone")
+        await page.press(switch(SALE))
+        await arrives(program, await page.schedule_soon(), is_on=False)
+    finally:
+        program.stop()
+    await page.shows(row(SALE, ".why"), "Turned off by pam")
+    await page.lacks(f"{STEPS} p")
+    await page.shows("#audit-entries", "Carried out the end that was scheduled for ")
+    await page.shows("#audit-entries", "Carried out the raise to 100% that was scheduled for ")
+    await page.shows("#audit-entries", "Scheduled the raise to 100% for ")
+    assert not [line for line in page.history() if "Cancelled" in line]
+    assert browser.console_errors() == []
+
+
+@pytest.mark.extended
+@pytest_twisted.ensureDeferred
+async def test_a_step_has_the_offset_of_its_own_day_and_can_be_cancelled(sandbox, browser, page):
+    node = await node_with(sandbox, shop_with({}))
+    page.is_phone = True
+    page.set_zone("Europe/Berlin")
+    browser.open(f"{node.url}/?key={SALE}", 390, touch=True)
+    await page.press("#percent-steps :last-child")
+    page.choose("#change-for", "1 hour")
+    page.enter_start(f"{YEAR}-01-12T09:00")
+    await page.shows("#change-diff", f"12 Jan {YEAR} at 09:00, your local time")
+    assert not browser.shown("change-for")
+    assert browser.text("change-go") == "Schedule"
+    page.check_accessibility("the dialog")
+    await page.confirm()
+    await page.press(switch(SALE))
+    page.enter_start(f"{YEAR}-07-17T23:59")
+    await page.confirm("The flag turns off")
+    assert await schedule_of(node) == {f"{YEAR}-01-12T09:00+01:00": 100, f"{YEAR}-07-17T23:59+02:00": False}
+    await page.shows(STEPS, "Turns off")
+    assert page.get("#percent", "value") == "10"
+    page.check_accessibility("the flag")
+
+    page.set_zone("America/New_York")
+    browser.open(node.url, 390, touch=True)
+    await page.shows(STEPS, f"12 Jan {YEAR} at 03:00, and 1 more")
+    page.check_accessibility("the list")
+    await page.press(f"{STEPS} button")
+    await page.confirm("This cancels the raise to 100%")
+    await page.shows(STEPS, f"17 Jul {YEAR} at 17:59")
+    assert await schedule_of(node) == {f"{YEAR}-07-17T23:59+02:00": False}
+    await page.shows("#history", "cancelled the raise to 100% that was scheduled for")
+
+
+@pytest.mark.extended
+@pytest_twisted.ensureDeferred
+async def test_a_kill_takes_one_confirmation_and_names_the_raises_that_it_cancels(sandbox, browser, page):
+    end = {f"{YEAR}-01-17T22:00Z": False}
+    node = await node_with(sandbox, shop_with({f"{YEAR}-01-12T08:00Z": 50, f"{YEAR}-01-13T08:00Z": 100, **end}))
+    page.set_zone("Europe/Berlin")
+    browser.open(f"{node.url}/?key={SALE}", 390, touch=True)
+    await page.tap(switch(SALE))
+    await page.shows("#change-diff", f"13 Jan {YEAR} at 09:00")
+    assert page.get("#change-diff", "innerText").count("cancels") == 2
+    await page.tap("#change-go")
+    await page.shows("#audit-entries", "Cancelled the raise to 50% that was scheduled for")
+    await page.until("document.querySelectorAll('.steps p').length === 1")
+    assert await schedule_of(node) == end
+    await page.shows(row(SALE, ".receipt"), "Saved")
+    browser.script("document.activeElement.blur()")
+    browser.press("u")
+    await page.shows("#undone", "turned off")
+    await page.press("#writing-go")
+    await page.shows(f"{switch(SALE)}[aria-checked=true]")
+    assert await schedule_of(node) == end
+
+
+@pytest.mark.extended
+@pytest_twisted.ensureDeferred
+async def test_a_step_that_cannot_happen_is_refused_and_now_still_works(sandbox, browser, page):
+    node = await node_with(sandbox, shop_with({}))
+    await patch(node, {"shop": {"checkout": True}})
+    browser.open(node.url)
+    for path, start, problem in ((".shop.checkout", YEAR, "plain switch"), (SALE, YEAR - 3, "has passed")):
+        await page.press(switch(path))
+        assert page.get("#change-when", "value") == "now"
+        page.enter_start(f"{start}-01-12T09:00")
+        await page.shows("#change-problem", problem)
+        assert not browser.usable("change-go")
+        page.choose("#change-when", "Now")
+        await page.confirm()
+        await page.shows(f"{switch(path)}[aria-checked=false]")
+    assert await schedule_of(node) == {}

@@ -1,0 +1,141 @@
+"""What the web UI shows of a flag's schedule, and what its forms do to it."""
+
+import json
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.support.features.page_node import PageNode
+from tests.support.flags.examples import on_for
+from tests.support.web.secured_node import SecuredNode
+
+LAUNCH = "2100-01-12T09:00+01:00"
+END = "2100-01-17T23:59+01:00"
+LAUNCH_AT = 4103424000
+BOTH = {LAUNCH: 100, END: False}
+
+
+def node_with(schedule, **more):
+    return PageNode({"sale": on_for(percent=10) | {"schedule": schedule}}, **more)
+
+
+def times(preview, field):
+    return [step["time"] for step in preview.json.get(field, [])]
+
+
+class SchedulingTests(SynchronousTestCase):
+    def test_a_step_changes_only_the_schedule(self):
+        node = node_with({})
+        node.submit("schedule", ".sale", time=LAUNCH, percent="100%")
+        node.submit("schedule", ".sale", time=END)
+        assert node.value == node_with(BOTH).value
+        assert node.rows()[".sale"]["steps"][0] == {"time": LAUNCH, "at": LAUNCH_AT, "percent": 100}
+
+    def test_a_refusal_cannot_be_forced(self):
+        schema = {"maximum": 50}
+        for name in ("percent", "enabled_for", "sale"):
+            schema = {"properties": {name: schema}}
+        node = node_with({}, schema=schema)
+        for time, percent, problem in (
+            (LAUNCH, "0%", "cannot lower"),
+            (LAUNCH, "5%", "cannot lower"),
+            (LAUNCH, "60%", "at most 50"),
+            ("1969-01-01T09:00Z", "20%", "has passed"),
+            ("tomorrow", "20%", "a date and time"),
+        ):
+            response = node.preview_form("schedule", ".sale", time=time, percent=percent)
+            assert response.status == 400, problem
+            assert problem in response.json["detail"]
+
+    def test_a_token_for_the_switch_alone_can_still_turn_the_flag_off(self):
+        node = SecuredNode()
+        admin = node.create("admin", write=[".sale"])
+        assert node.call(admin, "PATCH /v1/value", node_with(BOTH).value).status == 200
+        token = node.create("on-call", write=[".sale.enabled"])
+        request = {"path": ".sale", "action": "schedule", "text": json.dumps({"time": "2099-01-01T00:00Z"})}
+        assert node.call(token, "POST /v1/page/preview", request).status == 403
+        kill = node.call(token, "POST /v1/page/preview", {"path": ".sale", "action": "off"})
+        assert times(kill, "cancelled_steps") == [LAUNCH]
+
+    def test_a_raise_does_not_create_a_removed_flag_again(self):
+        assert node_with({}).preview_form("schedule", ".gone", time=LAUNCH, percent="100%").status == 400
+
+    def test_a_step_at_the_same_time_is_named_as_cancelled(self):
+        preview = node_with({LAUNCH: 100}).preview_form("schedule", ".sale", time=LAUNCH)
+        assert times(preview, "cancelled_steps") == [LAUNCH]
+
+    def test_a_flag_with_a_step_is_not_ready_to_remove(self):
+        node = PageNode({"done": on_for(percent=100), "sale": on_for(percent=100) | {"schedule": {END: False}}})
+        assert "removable_at" in node.rows()[".done"]
+        assert "removable_at" not in node.rows()[".sale"]
+
+
+class CancellingTests(SynchronousTestCase):
+    def test_a_step_that_has_just_happened_is_not_reported_as_cancelled(self):
+        node = node_with(BOTH)
+        preview = node.preview_form("cancel_step", ".sale", time=LAUNCH).json
+        node.write("PATCH", {"sale": {"enabled_for": {"percent": 100}, "schedule": {LAUNCH: None}}})
+        assert node.write_reviewed(preview) == 412
+        assert "has happened" in node.preview_form("cancel_step", ".sale", time=LAUNCH).json["detail"]
+
+    def test_a_kill_and_a_lowering_name_the_raises_once(self):
+        node = node_with(BOTH)
+        for action, text, expected in (("off", None, [LAUNCH]), ("percent", "5%", [LAUNCH]), ("percent", "20%", [])):
+            preview = node.preview(action, ".sale", text)
+            assert times(preview, "cancelled_steps") == expected
+            assert preview.json["warnings"] == []
+
+
+class OtherFormTests(SynchronousTestCase):
+    def test_the_forms_keep_the_schedule(self):
+        node = node_with(BOTH)
+        node.change("percent", ".sale", "20%")
+        node.change("include", ".sale", "users=ann")
+        node.change("keep_out", ".sale", "users=bob")
+        node.submit("label", ".sale", description="Winter sale")
+        node.submit("split", ".sale", weights="a=1,b=1")
+        condition = {"attribute": "plan", "operator": "", "values": ["pro"]}
+        node.submit("rule", ".sale", rule={"field": "enabled_for", "conditions": [condition]})
+        assert node.value["sale"]["schedule"] == BOTH
+
+    def test_an_open_editor_does_not_bring_back_a_cancelled_step(self):
+        node = node_with(BOTH)
+        base = node.value["sale"]
+        node.submit("cancel_step", ".sale", time=LAUNCH)
+        preview = node.preview("set", ".sale", json.dumps(base | {"owner": "pam"}), base=json.dumps(base))
+        assert json.loads(preview.json["patch"]) == {"sale": {"owner": "pam"}}
+
+    def test_a_paste_leaves_the_schedule_out_and_keeps_the_target_s(self):
+        copied = node_with(BOTH).preview("copy", ".sale").json["text"]
+        assert LAUNCH not in copied
+        edited = json.dumps(json.loads(copied) | {"document": node_with(BOTH).value, "has_steps": False})
+        for text in (copied, edited):
+            for own in ({}, {"schedule": {"2101-01-01T00:00Z": 50}}):
+                node = PageNode({"sale": on_for(percent=5) | own} if own else {"other": 1})
+                preview = node.preview("paste", ".", text).json
+                assert "schedule is left out" in preview["warnings"][0]
+                assert node.write_reviewed(preview) == 200
+                assert node.value["sale"] == on_for(percent=10) | own
+
+
+class NarrationTests(SynchronousTestCase):
+    def story(self, key, **entry):
+        text = json.dumps([[{"key": key, **entry}]])
+        [story] = node_with({}).preview("narrate", ".", text).json["writes"]
+        return story
+
+    def test_a_step_has_words_and_its_time_is_data(self):
+        for entry, text in (
+            ({"new": "100"}, "scheduled the raise to 100% for"),
+            ({"new": "false"}, "scheduled the end for"),
+            ({"old": "100", "message": "too early"}, "cancelled the raise to 100% that was scheduled for"),
+            ({"old": "false", "message": "scheduled by ann for"}, "carried out the end that was scheduled for"),
+        ):
+            story = self.story(f'.sale.schedule."{LAUNCH}"', **entry)
+            assert story == {"lines": [{"path": ".sale", "text": text, "due": LAUNCH_AT}], "others": []}
+
+    def test_a_new_flag_names_its_steps(self):
+        story = self.story(".sale", new=json.dumps(node_with(BOTH).value["sale"]))
+        assert [line["text"].split()[0] for line in story["lines"]] == ["created", "scheduled", "scheduled"]
+
+    def test_a_schedule_of_another_form_is_left_as_json(self):
+        assert self.story(".sale.schedule.weekly", new="100") == {"lines": [], "others": [0]}
