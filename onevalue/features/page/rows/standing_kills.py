@@ -12,9 +12,7 @@ from onevalue.document.paths import ABSENT, Path, find, with_key
 from onevalue.document.values import Value, is_same
 from onevalue.features.page.feed.descriptions import Change, parse_writes
 from onevalue.flags.controls import is_off_in
-from onevalue.flags.schedules.steps import SWITCH_FIELD, is_step
 from onevalue.store.state import State, context_of
-from onevalue.store.writing.kinds import is_scheduled_step
 
 SWITCH_FIELDS = ("enabled", "state", "defaultVariant", "targeting")
 
@@ -64,20 +62,11 @@ def _switchings(document: Value, flag: Path, text: str) -> Iterator[_Switching]:
         after = _with_values(before, ((change.path, change.new) for change in changes))
         before = _with_values(after, ((change.path, change.old) for change in changes))
         switched = [change for change in changes if _is_of_switch(change, flag)]
-        switched = switched or [*_silent_ends(changes, flag)]
         if not switched:
             continue
         if find(before, flag) is ABSENT:
             return
         yield _Switching(position, switched, was_off=is_off_in(before, flag), is_off=is_off_in(after, flag))
-
-
-def _silent_ends(changes: list[Change], flag: Path) -> Iterator[Change]:
-    """A scheduled end repeats the kill of a flag that is off, although the trail has only the removal of its step."""
-    for change in changes:
-        is_end = change.path[:-2] == flag and change.old is False and is_step(change.path, change.old)
-        if is_end and is_scheduled_step(change.message):
-            yield change._replace(path=(*flag, *SWITCH_FIELD), new=False, event="unchanged")
 
 
 def _with_values(document: Value, values: Iterable[tuple[Path, Value]]) -> Value:
