@@ -140,6 +140,9 @@ class Release13:
 
 
 class PropertyTests(SynchronousTestCase):
+    def setUp(self):
+        self.patch(stored_values, "CHAIN_SIZE_MIN", 0)  # so that short histories have whole rows too
+
     @pytest.mark.slow
     def test_patches_and_whole_states_give_the_same_journal(self):
         for seed in range(10):
@@ -215,10 +218,15 @@ class StorageTests(SynchronousTestCase):
         assert log_size < 2 * len(canonical(value))
 
     def test_an_old_state_is_rebuilt_without_reading_all_later_ones(self):
+        self.patch(stored_values, "CHAIN_SIZE_MIN", 5000)
         value = toggle(self.journal, flags(10), range(1, 201))
         values = stored_values.HistoryValues(self.journal)
         values.at(1)
         assert values.size < 2 * len(canonical(value))
+
+    def test_a_small_document_is_rarely_stored_whole(self):
+        toggle(self.journal, flags(10), range(1, 201))
+        assert not self.journal.execute("SELECT id FROM history WHERE typeof(value) = 'text'").fetchall()
 
     def test_an_old_state_shares_what_has_not_changed(self):
         value = toggle(self.journal, flags(100), range(1, 11))
