@@ -26,7 +26,7 @@ KNOWN = {
     "joins once, and never reconnects": 8,
     "no anti-entropy": 6,
     "forgets that packets are sealed": 10,
-    "a leave and a join intent of one time": 19,
+    "a leave and a join intent of one time": 2,
     "lives by the wall clock": 1851,
     "a return is tried once": 112,
     "silence means yes": 105,
