@@ -1,0 +1,1 @@
+"""What many different commands and requests cost the node, on irregular documents. Start with `measurements`."""

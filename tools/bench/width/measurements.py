@@ -1,0 +1,64 @@
+"""Time each case at one node, for several sizes of the document.
+
+The node has a full history. A figure is the least CPU time of a few samples, since other load can only add to it. It
+includes the work that the node does after its response.
+"""
+
+import json
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from onevalue.store.journal.records import HISTORY_MAX_DEFAULT
+from tools.bench.processes import cluster
+from tools.bench.tables import table
+from tools.bench.width.cases import CASES, SWITCH, Case, Operator
+from tools.bench.width.company import WORDS, Company
+
+FLAG_COUNTS = (40, 400, 4000)
+SETTLE_S = 0.15
+
+
+def width(directory: Path, *, quick: bool) -> str:
+    """The node's CPU time for a dozen commands and requests, with 40, 400 and 4,000 irregular flags."""
+    counts = FLAG_COUNTS[:1] if quick else FLAG_COUNTS
+    columns = [_column(directory / str(count), count, quick=quick) for count in counts]
+    rows = [(label, *(column[label] for column in columns)) for label in columns[0]]
+    return table(("The node's CPU, ms", *(f"{count:,} flags" for count in counts)), rows)
+
+
+def _column(directory: Path, flag_count: int, *, quick: bool) -> dict[str, float]:
+    sample_count = 1 if quick else 5
+    column = {}
+    with _operator(directory / "plain", flag_count) as operator:
+        for number in range(10 if quick else HISTORY_MAX_DEFAULT):
+            query = f"?author={WORDS[number % len(WORDS)]}&message=T-{number}"
+            operator.patch(operator.company.routine_patch(), query)
+        for case in CASES:
+            column[case.label] = _cpu_ms(operator, case, sample_count)
+    with _operator(directory / "file", flag_count, "--flags-file", str(directory / "flags.json")) as operator:
+        column["a switch with `--flags-file`"] = _cpu_ms(operator, SWITCH, sample_count)
+    return column
+
+
+@contextmanager
+def _operator(directory: Path, flag_count: int, *options: str) -> Iterator[Operator]:
+    directory.mkdir(parents=True)
+    company = Company(flag_count)
+    with cluster(1, directory, *options) as [node]:
+        node.request("PUT", "/v1/value", json.dumps(company.document).encode())
+        yield Operator(node, company, directory)
+
+
+def _cpu_ms(operator: Operator, case: Case, sample_count: int) -> float:
+    case.set_up(operator)
+    samples_s = []
+    for _ in range(sample_count):
+        case.prepare(operator)
+        time.sleep(SETTLE_S)
+        before_s = operator.node.cpu_s()
+        case.action(operator)
+        time.sleep(SETTLE_S)
+        samples_s.append(operator.node.cpu_s() - before_s)
+    return 1000 * min(samples_s)
