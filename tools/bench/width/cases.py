@@ -109,7 +109,7 @@ class Operator:
         self.patch({"shop": {"invited": {"enabled": True, "enabled_for": self.company.users(LONG_LIST_LENGTH)}}})
 
     def invite_user(self) -> None:
-        self.patch({"shop": {"invited": {"enabled_for": {"users": {f"guest{next(self._numbers)}": True}}}}})
+        self.patch({"shop": {"invited": {"enabled_for": {"users": {f"invited{next(self._numbers)}": True}}}}})
 
     def add_overrides(self) -> None:
         for path in self.company.flags[:OVERRIDE_COUNT]:
