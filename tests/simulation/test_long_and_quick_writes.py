@@ -21,8 +21,8 @@ DOCUMENT = flag_document(8000)
 class Fleet:
     """Nodes that have DOCUMENT. The first one writes."""
 
-    def __init__(self, size, settings=EVENTS_ONLY):
-        self.cluster = Cluster(1, size, LINK, settings)
+    def __init__(self, size, settings=EVENTS_ONLY, link=LINK):
+        self.cluster = Cluster(1, size, link, settings)
         known = known_to_all(self.cluster.hosts)
         self.writer, *self.readers = [self.cluster.start(host, known=known) for host in self.cluster.hosts]
         self.wait(1.0)
@@ -65,6 +65,16 @@ def test_a_write_that_fits_in_a_packet_takes_one_hop(size):
     assert fleet.is_in_sync()
     fleet.wait(1.0)
     assert fleet.fetches == 0
+
+
+def test_an_attachment_counts_even_if_gossip_overtakes_it():
+    slowest_hop_s = 2.5 * HOP_S  # a fetch takes at least five hops
+    fleet = Fleet(8, link=Link(Latency(floor_s=0.5 * HOP_S, median_s=HOP_S, sigma=0.3)))
+    for size in range(600, 605):
+        fleet.describe(size)
+        fleet.wait(slowest_hop_s)
+        assert fleet.is_in_sync()
+        fleet.wait(1.0)
 
 
 def test_a_longer_write_is_fetched_without_a_pause():
