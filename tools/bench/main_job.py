@@ -178,10 +178,10 @@ class Case(NamedTuple):
     rest_s: float = REST_S
 
 
-SWITCH = Case("one switch", sample_count=60)
+SWITCH = Case("one switch", sample_count=40)
 LONG = Case("a write of 600 bytes", size=600)
-FETCHED = Case("a write of 3,000 bytes", size=3000, sample_count=20)
-SERIES = Case("the last of 20 writes in a row", write_count=20, sample_count=15, rest_s=1.2)
+FETCHED = Case("a write of 3,000 bytes", size=3000, sample_count=15)
+SERIES = Case("the last of 20 writes in a row", write_count=20, sample_count=12, rest_s=1.2)
 TO_PYTHON = Case("one switch, to Python's `watch()`")
 BUSY = Case("one switch among ten other writes a second", sample_count=40)
 
@@ -204,7 +204,7 @@ def _measure_sizes(directory: Path, authority: Authority | None, *, quick: bool)
     sizes = {}
     for flag_count in FLAG_COUNTS:
         with _systems(directory / str(flag_count), flag_count, authority) as systems:
-            times = {case: _measure(systems, case, quick=quick) for case in (SWITCH, LONG, FETCHED, SERIES)}
+            times = _measure(systems, (SWITCH, LONG, FETCHED, SERIES), quick=quick)
             times[TO_PYTHON] = _measure_programs(systems, directory, quick=quick)
             if authority is None and flag_count == max(FLAG_COUNTS):
                 times[BUSY] = _measure_busy(systems, quick=quick)
@@ -276,15 +276,19 @@ def _nodes(directory: Path, code: Path, authority: Authority | None) -> Iterator
         yield [node._replace(credentials=credentials) for node in secured.nodes]
 
 
-def _measure(systems: Mapping[str, System], case: Case, *, quick: bool) -> dict[str, list[float]]:
-    """Each system rests while the others take their turns."""
+def _measure(systems: Mapping[str, System], cases: Sequence[Case], *, quick: bool) -> Times:
+    """Mix the cases, since they are compared too. Each system rests while the others take their turns."""
     rng = Random(0)
-    times_ms: dict[str, list[float]] = {name: [] for name in systems}
-    for _ in range(QUICK_SAMPLE_COUNT if quick else case.sample_count):
+    turns = [case for case in cases for _ in range(QUICK_SAMPLE_COUNT if quick else case.sample_count)]
+    rng.shuffle(turns)
+    times: Times = {case: {name: [] for name in systems} for case in cases}
+    for case in turns:
         team = rng.choice(TEAMS)
         for name in rng.sample([*systems], len(systems)):
-            times_ms[name].append(_delivery_ms(systems[name], case, team, case.rest_s / len(systems)))
-    return times_ms
+            times[case][name].append(_delivery_ms(systems[name], case, team, case.rest_s / len(systems)))
+        if case.write_count > 1:
+            time.sleep(REST_S)  # or a rate limit could delay the next case
+    return times
 
 
 def _measure_programs(systems: Mapping[str, System], directory: Path, *, quick: bool) -> dict[str, list[float]]:
@@ -294,7 +298,7 @@ def _measure_programs(systems: Mapping[str, System], directory: Path, *, quick: 
             stack.enter_context(system.program(directory))
             for team in TEAMS:
                 _delivery_ms(system, TO_PYTHON, team, 0.0)
-        return _measure(ours, TO_PYTHON, quick=quick)
+        return _measure(ours, [TO_PYTHON], quick=quick)[TO_PYTHON]
 
 
 def _measure_busy(systems: Mapping[str, System], *, quick: bool) -> dict[str, list[float]]:
