@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import NotDurableError
 from onevalue.common.membership.members import EVENT_NAME, UserEvent
-from onevalue.common.scheduling.scheduler import DONE_PER_TURN
+from onevalue.common.scheduling.scheduler import DELIVERY_TIME_S, DONE_PER_TURN
 from onevalue.replication.events.rumours import OutgoingRumour, decode_event, encode_event
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.opening import memory_journal
@@ -82,11 +82,10 @@ class EventOrderTests(SynchronousTestCase):
         watcher = node.start_request("GET", "/v1/watch")
         node.clock.turn(3)
         node.membership.receive_events(EVENT)
-        node.clock.turn()
         assert b"4711" in watcher.value()
-        node.clock.turn()  # TLS would encrypt the event in this one
+        node.clock.advance(DELIVERY_TIME_S / 2)
         assert not node.membership.relayed_values
-        node.clock.turn()
+        node.clock.advance(DELIVERY_TIME_S)
         assert node.membership.relayed_values
 
     def test_the_head_of_a_slice_forwards_it_at_once(self):
@@ -106,12 +105,14 @@ class SavingTests(SynchronousTestCase):
         self.addCleanup(self.journal.close)
         self.journal.learn(state(7), Source.EVENT, after_delivery=True)
 
-    def test_a_received_state_is_saved_after_the_turns_of_the_watchers_and_of_tls(self):
-        saved = self.journal.when_durable(state(7))
-        self.clock.turn(2)
-        self.assertNoResult(saved)
-        self.clock.turn()
-        self.successResultOf(saved)
+    def test_a_received_state_is_saved_after_programs_have_had_it(self):
+        self.clock.advance(DELIVERY_TIME_S / 2)
+        assert self.journal.commit_times.count == 0
+        self.clock.advance(DELIVERY_TIME_S)
+        assert self.journal.commit_times.count == 1
+
+    def test_it_is_saved_at_once_if_its_writer_waits_for_that(self):
+        self.successResultOf(self.journal.when_durable(state(7)))
 
     def test_the_history_has_it_at_once(self):
         [entry] = self.successResultOf(self.journal.history(1))

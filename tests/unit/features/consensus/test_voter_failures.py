@@ -79,7 +79,7 @@ class UnavailableVoterTests(StrictCluster):
         self.run_for(3)
         self.cluster.nodes[0].clock.stalled_until = self.cluster.clock.now + 20
         old = self.write(3, "old")
-        self.run_for(6)
+        self.run_for(15)  # until all others have declared it failed, whichever member they probe first
         self.failureResultOf(old, InDoubtError)
         newer = self.write(4, "newer")
         self.run_for(2)
