@@ -20,6 +20,7 @@ class Story:
 
     Attributes:
         is_kill: whether it cancels the raise.
+        first: the percentage at the start.
         percent: where the flag ends up if the raise does not change it.
         then: a second write, at the same node.
         has_end: the flag's step is an end, instead of the raise.
@@ -28,6 +29,7 @@ class Story:
     patch: dict | None = None
     is_temporary: bool = False
     is_kill: bool = False
+    first: float = FIRST_PERCENT
     percent: float = FIRST_PERCENT
     then: dict | None = None
     has_end: bool = False
@@ -44,4 +46,5 @@ STORIES = {
     "tried": Story(_percent(40), is_temporary=True),
     "ending": Story(has_end=True),
     "ending_and_on": Story(OFF, then=ON, has_end=True),
+    "untouched_at_zero": Story(first=0, percent=0),
 }
