@@ -87,6 +87,7 @@ class UrgentTests(SynchronousTestCase):
         for number in range(1000):
             deliver(serf, UserEventMessage(time_of(5000 + number), f"deploy{number}", b"x" * 300), now)
             newest = serf.user_event("onevalue", b"%300d" % number, coalesce=False, is_urgent=True, now=now)
+            serf.swim.gossip_once(now)  # as the gossip service does, once the direct copies are out
             now += 1.01 * LAN.gossip_interval_s
             serf.handle_timer(now)
             for data, _ in serf.datagrams_to_send():
