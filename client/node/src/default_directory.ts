@@ -5,6 +5,7 @@ import { homedir } from "node:os";
 import { delimiter, isAbsolute, join } from "node:path";
 
 const NAME = "onevalue";
+const OWN_FILE = /^flags-.*\.(jsonl|tmp)$/;
 const FILES_MAX = 100;
 const UNUSED_FOR_MAX_MS = 30 * 86_400_000;
 
@@ -36,10 +37,11 @@ export async function requireOwnDirectory(path: string): Promise<void> {
   }
 }
 
-/** Removes the files that no process has kept current for long, and the oldest beyond a limit. */
+/** Removes the cache files that no process has kept current for long, and the oldest beyond a limit. */
 export async function prune(directory: string): Promise<void> {
   const files = [];
   for (const name of await fs.readdir(directory)) {
+    if (!OWN_FILE.test(name)) continue;
     const path = join(directory, name);
     const status = await fs.lstat(path).catch(() => undefined); // another process may be pruning too
     if (status?.isFile()) files.push({ path, ageMs: Date.now() - status.mtimeMs });

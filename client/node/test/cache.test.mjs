@@ -128,23 +128,31 @@ function createAged(name, days) {
 const exists = (name) => fs.existsSync(join(cacheDir, name));
 
 test("the first save in the default directory removes files after 30 days", async () => {
-  createAged("old", 31);
-  createAged("recent", 29);
+  createAged("flags-old.jsonl", 31);
+  createAged("flags-recent.jsonl", 29);
   await save(cacheWith(1));
-  assert.ok(exists("old")); // a directory that the program has named is never pruned
+  assert.ok(exists("flags-old.jsonl")); // a directory that the program has named is never pruned
   const cache = cacheWith(1, DEFAULT);
   await save(cache);
-  assert.ok(!exists("old"));
-  assert.ok(exists("recent"));
-  createAged("old", 31);
+  assert.ok(!exists("flags-old.jsonl"));
+  assert.ok(exists("flags-recent.jsonl"));
+  createAged("flags-old.jsonl", 31);
   await save(cache);
-  assert.ok(exists("old"));
+  assert.ok(exists("flags-old.jsonl"));
 });
 
 test("the default directory keeps the newest 100 files", async () => {
-  for (let number = 1; number <= 105; number++) createAged(`file${number}`, number / 10);
+  for (let number = 1; number <= 105; number++) createAged(`flags-${number}.jsonl`, number / 10);
   await save(cacheWith(1, DEFAULT));
   assert.equal(fs.readdirSync(cacheDir).length, 100);
-  assert.ok(exists("file99"));
+  assert.ok(exists("flags-99.jsonl"));
   assert.equal(await savedTag(DEFAULT), "1-a");
+});
+
+test("other files in the default directory stay", async () => {
+  createAged("notes.txt", 31);
+  createAged("watch-of-python.json", 31);
+  await save(cacheWith(1, DEFAULT));
+  assert.ok(exists("notes.txt"));
+  assert.ok(exists("watch-of-python.json"));
 });
