@@ -1,0 +1,69 @@
+"""A flag that consists of overrides can be turned off, and stays off when they expire."""
+
+import json
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.flags.controls import is_off_in
+from tests.support.features.page_node import JSON, ON_OFF, RULES, PageNode
+
+NAV = {"enabled": True, "enabled_for": {"percent": 10}}
+PATH = ("shop", "nav")
+TRIAL_S = 60
+KILLS = (
+    (NAV, False),
+    (NAV, {"enabled": False}),
+    ({**NAV, "enabled": False}, False),
+    (ON_OFF, False),
+    (ON_OFF, {"defaultVariant": "off"}),
+    (RULES, False),
+)
+
+
+def node_with_trial(flag, beneath=None):
+    node = PageNode({"shop": {"rps": 1} if beneath is None else {"nav": beneath}})
+    node.write("PATCH", {"shop": {"nav": flag}}, headers={"If-Match": "*"}, author="ann", **{"for": TRIAL_S})
+    return node
+
+
+class TemporaryFlagTests(SynchronousTestCase):
+    def test_a_permanent_kill_outlasts_the_overrides(self):
+        for flag, kill in KILLS:
+            for beneath in (None, True):
+                node = node_with_trial(flag, beneath)
+                node.write("PATCH", {"shop": {"nav": kill}})
+                assert is_off_in(node.value, PATH), (flag, kill)
+                assert node.overrides() == [], (flag, kill)
+
+    def test_a_kill_keeps_the_audience(self):
+        node = node_with_trial(NAV)
+        node.write("PATCH", {"shop": {"nav": False}})
+        assert node.store.current.view.permanent["shop"]["nav"] == {**NAV, "enabled": False}
+
+    def test_a_longer_temporary_kill_gives_all_fields_its_ttl(self):
+        for flag, kill in KILLS:
+            node = node_with_trial(flag)
+            node.write("PATCH", {"shop": {"nav": kill}}, author="bob", **{"for": 2 * TRIAL_S})
+            assert {for_s for _, for_s in node.overrides()} == {2 * TRIAL_S}, (flag, kill)
+            assert node.store.current.view.permanent == {"shop": {"rps": 1}}
+
+    def test_a_shorter_kill_leaves_the_other_fields_alone(self):
+        node = node_with_trial(NAV)
+        node.write("PATCH", {"shop": {"nav": False}}, author="bob", **{"for": 10})
+        overrides = node.store.current.context.overrides
+        assert {each.path for each in overrides if each.stamp.author == "bob"} == {(*PATH, "enabled")}
+
+    def test_a_kill_leaves_the_trials_of_a_permanent_flag_temporary(self):
+        node = PageNode({"shop": {"nav": NAV}})
+        node.override({"shop": {"nav": {"enabled_for": {"percent": 50}}}})
+        node.write("PATCH", {"shop": {"nav": False}})
+        assert node.store.current.view.permanent["shop"]["nav"] == {**NAV, "enabled": False}
+
+    def test_another_field_of_a_flag_that_is_off_makes_nothing_else_permanent(self):
+        node = node_with_trial({**NAV, "enabled": False})
+        node.write("PATCH", {"shop": {"nav": {"owner": "ann"}}})
+        assert node.store.current.view.permanent["shop"]["nav"] == {"owner": "ann"}
+
+    def test_turning_it_on_permanently_is_refused(self):
+        node = node_with_trial({**NAV, "enabled": False})
+        assert node.request("PATCH", "/v1/value", json.dumps({"shop": {"nav": True}}).encode(), JSON).status == 422
