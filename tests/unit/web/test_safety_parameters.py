@@ -4,8 +4,9 @@ import re
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.flags.controls import is_off_in
 from onevalue.web.watch.watchers import STALENESS_CHECK_INTERVAL_S
-from tests.support.features.page_node import JSON, PageNode
+from tests.support.features.page_node import JSON, ON_OFF, RULES, PageNode
 
 DOCUMENT = {"shop": {"checkout": True, "limit": 5}, "billing": {"invoices": False}}
 STREAMS = ("GET /v1/watch", "POST /v1/watch", "POST /v1/flags", "GET /v1/live", "GET /ofrep/v1/events")
@@ -70,6 +71,13 @@ class SafetyParameterTests(SynchronousTestCase):
         for _ in range(2):
             self.node.write("PATCH", {"shop": {"checkout": False}}, max_stale=60)
         assert self.node.value["shop"]["checkout"] is False
+
+    def test_false_in_place_of_a_flag_is_accepted_with_a_parameter_for_reads(self):
+        for flag in ({"enabled": True, "enabled_for": {"percent": 10}}, ON_OFF, RULES):
+            node = PageNode({"shop": {"nav": flag}})
+            for _ in range(2):
+                node.write("PATCH", {"shop": {"nav": False}}, max_stale=60)
+            assert is_off_in(node.value, ("shop", "nav"))
 
     def test_a_parameter_that_only_bypasses_a_cache_is_ignored(self):
         assert self.node.get("/v1/value.json?_=123").status == 200
