@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.membership.members import QueryResult
 from onevalue.common.net.addresses import HttpAddress, http_at
-from onevalue.common.security.tokens import Tokens, parse_tokens
+from onevalue.common.security.tokens import DIGEST_PREFIX, Tokens, digest_of, parse_tokens
 from onevalue.web.access import REALM, Access, http_exposure
 from onevalue.web.router import Level
 from onevalue.web.security import Guard
@@ -51,6 +51,12 @@ class RouteTests(SynchronousTestCase):
         routes = WebNode(options=("--ofrep", "--task-voters=n2")).router.routes.values()
         unusual = [each for each in routes if each.level != (Level.READ if each.method == "GET" else Level.ADMIN)]
         check_wording("\n".join(sorted(f"{each.level.name} {each.line}" for each in unusual)))
+
+    def test_a_digest_in_place_of_its_token_is_refused_with_its_own_remedy(self) -> None:
+        digest = DIGEST_PREFIX + digest_of(READ.encode()).hex()
+        response = send_request(with_tokens(BOTH), "GET", "/v1/value", f"Bearer {digest}")
+        assert response.status == 401
+        assert "send the token itself" in response.json["detail"]
 
     def test_an_undeclared_handler_never_runs(self) -> None:
         node, calls = with_tokens(None), []
