@@ -21,7 +21,8 @@ from tools.bench.deadlines import Deadline
 pytestmark = pytest.mark.timed
 
 WITHIN_S = 60.0
-LEAD_S = 15  # for the commands that schedule the steps
+LEAD_MIN_S = 15  # for the three commands that schedule the steps
+LEAD_COMMANDS = 8  # on a slow machine, they get the time of this many commands
 SALE_S = 6
 DEATH_LEAD_S = 0.3  # too short for the other nodes to notice
 NODE_SCRIPT = Path(__file__).parents[2] / "support/client/flag_changes.mjs"
@@ -74,7 +75,9 @@ async def test_steps_from_the_command_and_from_a_file_arrive_although_a_node_die
         command = start("onevalue", [sys.executable, "-m", "onevalue.cli.main", *words], WRITE)
         assert await command.ended() == 0, command.output
 
+    began_s = time.monotonic()
     await onevalue("set", ".shop.rps=1", "--ack", "all")
+    lead_s = max(LEAD_MIN_S, LEAD_COMMANDS * (time.monotonic() - began_s))
     programs = []
     try:
         for flag in ("shop.by_command", "shop.by_file"):
@@ -82,7 +85,7 @@ async def test_steps_from_the_command_and_from_a_file_arrive_although_a_node_die
             programs.append(start(f"Node.js, {flag}", [*provider_command(NODE_SCRIPT), flag], READ))
         await at_once(*(times_of(program, r"false ([\d.]+)\n") for program in programs))
 
-        launch_s = round(time.time() + LEAD_S)
+        launch_s = round(time.time() + lead_s)
         end_s = launch_s + SALE_S
         launch, end = (datetime.fromtimestamp(seconds).astimezone().isoformat() for seconds in (launch_s, end_s))
         flag = {"enabled": True, "enabled_for": {"percent": 0}, "schedule": {launch: 100, end: False}}
