@@ -15,6 +15,8 @@ from onevalue.client.responses import Document
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.features.audit.records import Query
 from onevalue.store.state import generation_of
+from onevalue.store.transition import Transition
+from onevalue.store.writing.kinds import is_restore
 
 OTHER_NODES_MAX = 3  # The most further nodes whose history `apply` reads.
 OTHER_NODE_TIMEOUT_S = 2.0  # the file may also have a kill switch, which must not wait for a node that is down
@@ -70,5 +72,13 @@ def _history_of(nodes: Nodes) -> KnownHistory | None:
             entries += entries_of_transition(reading, transition, None, Query())
             states.append({"tag": reading.tag, "time": state.time, "message": state.message})
             start_s = state.time if state.count > 1 else 0
+            if _restores_lost_writes(transition):
+                break
         return KnownHistory(entries, states, start_s, is_full=history.length >= history.history_max > 0)
     return None
+
+
+def _restores_lost_writes(transition: Transition) -> bool:
+    """The states before such a restore are those of the emptied cluster, and do not lead to the backup."""
+    old = transition.old
+    return is_restore(transition.new.message) and old is not None and transition.new.count - old.count > 1
