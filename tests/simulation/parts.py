@@ -6,7 +6,7 @@ Every acknowledged change must therefore be in the final value, whatever the par
 from onevalue.document.paths import Path
 from onevalue.document.values import Value, canonical
 from onevalue.replication.anti_entropy.patch_responses import PATCHED_SIZE_MIN
-from onevalue.replication.events.rumours import EVENT_SIZE_MAX
+from onevalue.replication.events.payloads import EVENT_SIZE_MAX
 from onevalue.simulation.cluster import Host, SimNode
 from onevalue.store.crdt.registers import overlay, value_at
 from tests.simulation.upgrade import UpgradingCluster

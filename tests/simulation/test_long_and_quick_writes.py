@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from onevalue.gossip.settings import LAN, ReplicationSettings
-from onevalue.replication.events.rumours import ATTACHMENT_SIZE_MAX, EVENT_SIZE_MAX
+from onevalue.replication.events.payloads import ATTACHMENT_SIZE_MAX, EVENT_SIZE_MAX
 from onevalue.simulation.cluster import Cluster, Settings, known_to_all
 from onevalue.simulation.key_change import flag_document
 from onevalue.simulation.network import Latency, Link

@@ -1,5 +1,5 @@
 """Spread each write as a gossip event, also called a rumour.
 
-Start with rumours.py, which encodes and sends the events. replication/dissemination.py decides what a node does with
-them.
+Start with rumours.py, which sends the events, and payloads.py, which encodes them. replication/dissemination.py decides
+what a node does with them.
 """

@@ -13,7 +13,7 @@ from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import encode_message
 from onevalue.gossip.wire.serf_messages import JoinIntent, LeaveIntent, UserEventMessage, encode_serf
 from onevalue.replication.dissemination import PULL_PAUSE_S
-from onevalue.replication.events.rumours import encode_event
+from onevalue.replication.events.payloads import encode_event
 from onevalue.store.state import State
 from onevalue.web.server.connection import LINGER_TIME_MAX_S, REQUEST_TIME_MAX_S
 from onevalue.web.server.factory import BODY_SIZE_MAX, SWEEP_INTERVAL_S

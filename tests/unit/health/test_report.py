@@ -7,7 +7,7 @@ from onevalue.common.monitoring.problems import Problem
 from onevalue.common.types import Generation
 from onevalue.health.checks import ObservedProblem
 from onevalue.health.report import ISOLATED_AFTER_S, MISSED_AFTER_S, RESTART_SHOWN_S
-from onevalue.replication.events.rumours import encode_event
+from onevalue.replication.events.payloads import encode_event
 from onevalue.store.state import State
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording

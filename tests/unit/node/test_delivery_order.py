@@ -8,7 +8,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import NotDurableError
 from onevalue.common.membership.members import EVENT_NAME, UserEvent
 from onevalue.common.scheduling.scheduler import DELIVERY_TIME_S, DONE_PER_TURN
-from onevalue.replication.events.rumours import OutgoingRumour, decode_event, encode_event
+from onevalue.replication.events.payloads import decode_event, encode_event
+from onevalue.replication.events.rumours import OutgoingRumour
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.opening import memory_journal
 from onevalue.store.store import Source

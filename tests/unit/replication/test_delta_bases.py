@@ -10,7 +10,7 @@ from onevalue.common.types import Generation
 from onevalue.document.values import DENSE_CONTAINERS, Value
 from onevalue.replication.anti_entropy.fetching import CONTEXT_TIMEOUT_S
 from onevalue.replication.delta_bases import KNOWN_DENSE_MAX, KNOWN_MAX, DeltaBase, KnownBases
-from onevalue.replication.events.rumours import FullState, decode_event, encode_event
+from onevalue.replication.events.payloads import FullState, decode_event, encode_event
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.crdt.stamps import Stamp

@@ -7,7 +7,8 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.membership.members import EVENT_NAME, Member, Status, UserEvent
-from onevalue.replication.events.rumours import encode_event, slices, targets_of_head, targets_of_origin
+from onevalue.replication.events.payloads import encode_event
+from onevalue.replication.events.rumours import slices, targets_of_head, targets_of_origin
 from tests.support.replication.node import Node, member, members, state
 
 MAX = 1000

@@ -18,7 +18,7 @@ from onevalue.replication.anti_entropy.fetching import (
     Missed,
 )
 from onevalue.replication.delta_bases import DeltaBase
-from onevalue.replication.events.rumours import OWN_EVENT_SIZE_MAX, Announced, FullState, decode_event, encode_event
+from onevalue.replication.events.payloads import OWN_EVENT_SIZE_MAX, Announced, FullState, decode_event, encode_event
 from onevalue.replication.sync_messages import (
     STATE_SENT_SIZE_MAX,
     SyncMessage,

@@ -14,7 +14,8 @@ from onevalue.document.paths import with_key
 from onevalue.document.values import VALUE_DEPTH_MAX, WHOLE_SIZE_MAX, Value, canonical
 from onevalue.replication.anti_entropy.fetching import REORDER_S, WAIT_MAX_S
 from onevalue.replication.events.incoming_patches import PATCHES_KEPT_MAX, Patched
-from onevalue.replication.events.rumours import DIRECT_COPIES_BURST, Announced, decode_event, slices
+from onevalue.replication.events.payloads import Announced, decode_event
+from onevalue.replication.events.rumours import DIRECT_COPIES_BURST, slices
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.rollout_stage import Stage, staged

@@ -8,7 +8,7 @@ from onevalue.common.membership.members import EVENT_NAME, Status, UserEvent
 from onevalue.common.protocol.limits import WAIT_MAX_S
 from onevalue.common.scheduling.scheduler import DONE_PER_TURN
 from onevalue.common.types import Generation
-from onevalue.replication.events.rumours import encode_event
+from onevalue.replication.events.payloads import encode_event
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.store.writing.ids import WriteId
