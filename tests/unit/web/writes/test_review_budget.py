@@ -8,6 +8,7 @@ from tests.support.cli.command_in_memory import CommandTestCase
 from tests.support.features.costly_requests import numbered
 from tests.support.features.page_node import JSON, RULES, PageNode
 from tests.support.flags.examples import on_for
+from tests.support.web.secured_node import ADMIN, READER, SecuredNode
 
 DOCUMENT = {
     "nav": on_for(percent=50, segments={"staff": True}),
@@ -78,6 +79,22 @@ class DryRunTests(BudgetTestCase):
         assert is_unfinished(self.send("/v1/value/dry-run", LAUNCH))
         assert self.send("/v1/value", LAUNCH).status == 422
         assert self.send("/v1/value", {"nav": {"enabled": False}}).status == 200
+
+
+class UndoTests(BudgetTestCase):
+    def setUp(self):
+        super().setUp()
+        self.node = SecuredNode(cpu_clock=self.meter)
+        for patch in ({"pay": {"rps": 20}}, {"shop": {"checkout": False}}):
+            assert self.node.call(ADMIN, "PATCH /v1/value", patch).status == 200
+
+    def test_a_reader_gets_the_flags_that_come_on_or_a_refusal(self):
+        assert self.node.call(READER, "GET /v1/undo").status == 413
+        self.meter.checks_max = 10_000
+        assert self.node.call(READER, "GET /v1/undo").json["revives"] == [".shop.checkout"]
+
+    def test_a_writer_has_no_budget(self):
+        assert self.node.call(ADMIN, "GET /v1/undo").json["revives"] == [".shop.checkout"]
 
 
 class CommandTests(BudgetTestCase):
