@@ -14,6 +14,7 @@ from onevalue.flags.controls import flag_around
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.partial_documents import around_key
 from onevalue.flags.kills import off_keys
+from onevalue.flags.review.effects import has_switch
 from onevalue.flags.shapes import is_flag
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.crdt.registers import is_within
@@ -44,4 +45,4 @@ def _is_temporary_flag(state: State, path: Path) -> bool:
 
 def _turns_off(document: Value, path: Path, named: set[Path]) -> bool:
     flag = export(around_key(document, path)).at(path)
-    return flag is not None and not named.isdisjoint(off_keys(flag))
+    return flag is not None and has_switch(flag) and not named.isdisjoint(off_keys(flag))

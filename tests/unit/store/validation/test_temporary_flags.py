@@ -67,3 +67,8 @@ class TemporaryFlagTests(SynchronousTestCase):
     def test_turning_it_on_permanently_is_refused(self):
         node = node_with_trial({**NAV, "enabled": False})
         assert node.request("PATCH", "/v1/value", json.dumps({"shop": {"nav": True}}).encode(), JSON).status == 422
+
+    def test_a_plain_value_can_replace_it(self):
+        node = node_with_trial(NAV)
+        node.write("PATCH", {"shop": {"nav": "text"}}, headers={"If-Match": "*"})
+        assert node.value["shop"]["nav"] == "text"
