@@ -20,6 +20,7 @@ STEPS = row(SALE, ".steps")
 YEAR = datetime.now(UTC).year + 2
 INDIA = timezone(timedelta(hours=5, minutes=30))
 LEADS_S = (4, 15, 60)  # A busy machine may miss the first.
+CLEAR_PROBLEM = "document.getElementById('change-problem').textContent = ''"
 SET_DATE = """
     const field = document.getElementById("change-from");
     field.value = arguments[0];
@@ -39,6 +40,7 @@ class SchedulePage(RulesPage):
     async def schedule_soon(self):
         """Confirm the open dialog for a few seconds from now, in India. Return that time."""
         for lead_s in LEADS_S:
+            self.browser.script(CLEAR_PROBLEM)  # the refusal of an earlier time stays until the next preview arrives
             at = int(time.time()) + lead_s
             self.enter_start(f"{datetime.fromtimestamp(at, INDIA):%Y-%m-%dT%H:%M:%S}")
             has_passed = "document.getElementById('change-problem').innerText.includes('has passed')"
