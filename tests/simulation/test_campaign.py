@@ -18,6 +18,7 @@ from tests.simulation.__main__ import main
 from tests.simulation.campaign import campaign, simulate
 from tests.simulation.run import Run
 from tests.simulation.scenario import FAULTS, draw
+from tests.simulation.tiers import seeds_by_tier
 from tests.simulation.upgrade import is_old
 from tests.support.simulation.campaign_seeds import SEEDS, SMOKE_SEEDS
 
@@ -27,10 +28,7 @@ EXTENDED_SEEDS = (0, 1, 3, 5, 11, 12, 15, 17)
 
 @pytest.mark.parametrize(
     "seed",
-    [
-        *(seed for seed in SEEDS if seed not in SMOKE_SEEDS),
-        *(pytest.param(seed, marks=pytest.mark.extended) for seed in EXTENDED_SEEDS),
-    ],
+    seeds_by_tier(in_ci=[seed for seed in SEEDS if seed not in SMOKE_SEEDS], extended=EXTENDED_SEEDS),
 )
 def test_no_invariant_is_violated(seed: int) -> None:
     verdict = simulate(seed)
@@ -110,6 +108,7 @@ def test_a_seed_is_deterministic_across_processes() -> None:
     assert " n00000 " in seen[0]
 
 
+@pytest.mark.extended
 def test_a_campaign_reports_what_failed_and_how_to_reproduce_it(capsys: pytest.CaptureFixture[str]) -> None:
     out = io.StringIO()
     assert campaign((8, 18), 2, out) == []

@@ -6,12 +6,14 @@ import pytest
 
 from onevalue.replication.dissemination import Dissemination
 from tests.simulation.delivery import DELIVERY_MAX_S, PAUSE_S, Run, simulate
+from tests.simulation.tiers import seeds_by_tier
 
 SEEDS_WITH_VANISHED_TAGS = (111, 202, 214)  # a holder merges the state before it is fetched
 SEED_WITH_AN_EVICTED_BASE = 131601718
+CI_SEEDS = (*range(5), *SEEDS_WITH_VANISHED_TAGS, SEED_WITH_AN_EVICTED_BASE)
 
 
-@pytest.mark.parametrize("seed", [*range(15), *SEEDS_WITH_VANISHED_TAGS, SEED_WITH_AN_EVICTED_BASE])
+@pytest.mark.parametrize("seed", seeds_by_tier(in_ci=CI_SEEDS, extended=range(5, 15)))
 def test_concurrent_writes_arrive_without_anti_entropy(seed):
     assert simulate(seed)[1] is None
 
@@ -29,6 +31,7 @@ def test_twenty_writes_that_must_all_be_fetched_arrive_too():
     run.await_delivery(writes, 3 * DELIVERY_MAX_S)
 
 
+@pytest.mark.extended
 def test_the_checker_detects_a_dropped_state_that_sorts_lower():
     fetch_context = Dissemination._fetch_context
 

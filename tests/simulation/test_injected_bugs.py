@@ -44,7 +44,7 @@ SIMULATED = [draw(seed) for seed in SEEDS]
 SCENARIOS = [
     scenario for scenario in dict.fromkeys(starmap(injected.scenario_of, KNOWN.items())) if scenario not in SIMULATED
 ]
-CI_SEEDS = {1, 2, 8, 13, 121}
+CI_SEEDS = {2, 8, 13, 121}
 """Seeds of small clusters. Most find several bugs, or are run by test_campaign.py anyway."""
 
 

@@ -5,15 +5,17 @@ from unittest.mock import patch
 
 import pytest
 
+from tests.simulation.tiers import seeds_by_tier
 from tests.simulation.tokens import simulate
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds_by_tier(in_ci=range(2), extended=range(2, 5)))
 def test_no_revoked_token_returns(seed):
     _, violation, tokens, revocations = simulate(seed)
     assert (violation, bool(tokens), bool(revocations)) == (None, True, True)
 
 
+@pytest.mark.extended
 def test_the_checker_detects_a_revived_token():
     """If the entry that arrives last won, so that a grant could replace its revocation."""
     with patch("onevalue.features.tokens.ledger._rank", side_effect=count()):

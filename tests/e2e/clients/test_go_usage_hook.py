@@ -134,6 +134,7 @@ def test_a_script_reports_types_defaults_and_attributes(script_facts):
     assert script_facts["shop.title"] == {"type:number"}
 
 
+@pytest.mark.extended
 def test_only_ten_missing_flags_are_reported(script_facts):
     missing = script_facts.keys() - {"shop.checkout", "shop.limit", "shop.title"}
     assert missing == {"shop.nav.variant", *(f"shop.typo{number}" for number in range(9))}

@@ -218,6 +218,7 @@ async def test_keys_merge_at_any_depth_and_a_new_host_joins_by_key(sandbox: Sand
         await eventually(lambda at=at: fleet.command(at, "status", "--check"), 10, f"web-{at} has no conflict")
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_ambiguous_generation_is_not_undone(sandbox: Sandbox, network: Network) -> None:
     """Both sides of a partition used the number. Only a tag identifies one write."""

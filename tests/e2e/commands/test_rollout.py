@@ -211,6 +211,7 @@ async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten
     await eventually(partial(read, both, *nodes), 10, "all hosts have the kill switch and the release")
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_repeated_check_ends_a_long_stage_early(sandbox: Sandbox) -> None:
     fails_the_second_time = """sh -c 'echo "$ONEVALUE_CANARIES" >> checked; test $(wc -l < checked) -lt 2'"""

@@ -118,6 +118,7 @@ def test_the_audit_files_have_every_acknowledged_write_despite_rotations_and_kil
     assert broken_by("audit") == []
 
 
+@pytest.mark.extended
 def test_an_interrupted_drill_leaves_nothing_behind(tmp_path: Path) -> None:
     environ = {**os.environ, "TMPDIR": str(tmp_path)}
     command = [sys.executable, "-u", "-m", "tests.drills", "--quick", "stop"]

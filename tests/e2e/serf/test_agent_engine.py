@@ -178,6 +178,7 @@ async def test_a_node_switches_to_the_embedded_engine_and_back(sandbox: Sandbox)
     assert await moved.get() == "401"
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_agent_is_notified_when_its_node_stops(sandbox: Sandbox) -> None:
     node = await beside(sandbox, "a1")
@@ -185,6 +186,7 @@ async def test_the_agent_is_notified_when_its_node_stops(sandbox: Sandbox) -> No
     assert (await node.agent.members())["a1"]["tags"] == {"kind": "agent"}
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_missing_rpc_key_and_a_wrong_name_are_reported_clearly(sandbox: Sandbox) -> None:
     config = sandbox.directory / "agent.json"

@@ -139,6 +139,7 @@ async def test_a_tie_that_our_nodes_win_is_resolved_by_raising_the_generation(
     assert state["origin"] in {"n1", "n2"}
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_our_nodes_accept_a_tie_that_the_original_wins(
     sandbox: Sandbox, original: Callable[[str], Original]

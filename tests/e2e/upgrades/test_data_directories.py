@@ -28,6 +28,7 @@ async def test_a_host_from_an_image_learns_the_value(sandbox: Sandbox) -> None:
     assert "this data directory was last used by image: " in host.output
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_copy_under_another_name_joins_only_when_told_to(sandbox: Sandbox) -> None:
     production, original = await sandbox.cluster(2)

@@ -146,6 +146,7 @@ async def test_forcing_applies_only_to_the_refused_text(sandbox: Sandbox, browse
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_failed_fetch_of_a_large_value_is_retried(sandbox: Sandbox, browser: Browser) -> None:
     node = await sandbox.node("n1").start()
@@ -159,6 +160,7 @@ async def test_a_failed_fetch_of_a_large_value_is_retried(sandbox: Sandbox, brow
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_value_that_is_being_fetched_cannot_be_copied_yet(sandbox: Sandbox, browser: Browser) -> None:
     """Neither the copy button nor a search brings back the previous value."""
@@ -226,6 +228,7 @@ async def test_saving_an_invalid_flag_shows_a_warning(sandbox: Sandbox, browser:
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_host_that_returns_with_another_key_is_listed_first(sandbox: Sandbox, browser: Browser) -> None:
     two = await sandbox.node("n2").start()

@@ -131,6 +131,7 @@ async def test_a_plain_switch_gets_trials_that_end_one_by_one(sandbox, browser):
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_preview_does_not_move_the_form_above_it(sandbox, browser):
     node, page = await sandbox.node("n1").start(), Switchboard(browser)
@@ -157,6 +158,7 @@ async def test_the_first_flag_replaces_the_initial_value(sandbox, browser):
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_new_cluster_can_start_with_the_segment_of_its_first_flag(sandbox, browser):
     node, page = await sandbox.node("n1").start(), Switchboard(browser)
@@ -189,6 +191,7 @@ document.getElementById(arguments[0]).dispatchEvent(new ClipboardEvent("paste", 
 """
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_pasted_column_is_shown_and_written_as_separate_names(sandbox, browser):
     node = await secured(sandbox, f"write {ADMIN} ann\n")

@@ -116,6 +116,7 @@ async def test_each_kind_of_key_can_be_changed(sandbox: Sandbox, browser: Browse
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_other_writers_do_not_get_in_the_way(sandbox: Sandbox, browser: Browser) -> None:
     """Someone writes 10 times a second. Text, focus and errors survive, and a change and its undo touch one key."""
@@ -255,6 +256,7 @@ async def test_while_a_node_is_down_the_history_of_a_key_leads_to_the_latest_cha
     await page.shows("#history li")
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_page_recovers_from_failed_requests(sandbox: Sandbox, browser: Browser) -> None:
     [node], page = await shop(sandbox), Switchboard(browser)

@@ -50,6 +50,7 @@ async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> N
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest.mark.slow
 @pytest_twisted.ensureDeferred
 async def test_end_uncovers_a_colleagues_kill(sandbox: Sandbox, browser: Browser) -> None:

@@ -184,6 +184,7 @@ async def test_a_write_that_reverts_a_missed_write_says_so(sandbox: Sandbox, bro
     await browser.wait_for_text("history", "missed earlier writes")
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_impossible_undo_offers_earlier_states(sandbox: Sandbox, browser: Browser) -> None:
     """A later write changed the same key. The page says so, and reverts only on request."""
@@ -219,6 +220,7 @@ async def write_to_paused_node(sandbox: Sandbox, browser: Browser) -> tuple[Node
     return node, node.process
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_late_response_does_not_affect_a_reopened_dialog(sandbox: Sandbox, browser: Browser) -> None:
     """The dialog keeps its text, and reports that the value has changed."""
@@ -235,6 +237,7 @@ async def test_a_late_response_does_not_affect_a_reopened_dialog(sandbox: Sandbo
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_busy_button_keeps_the_focus(sandbox: Sandbox, browser: Browser) -> None:
     """Keyboard users keep their place while the node is stalled or stopped."""

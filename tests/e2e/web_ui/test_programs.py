@@ -141,6 +141,7 @@ async def test_a_receipt_is_pending_before_it_is_overdue(sandbox, browser):
         await program.kill()
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_under_steady_writes_the_last_full_count_is_shown(sandbox, browser):
     nodes, page, numbers = await shop(sandbox, 2), Switchboard(browser), count()

@@ -59,6 +59,7 @@ async def test_a_kill_switch_takes_three_taps_on_a_phone(sandbox: Sandbox, brows
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_keys_are_changed_by_keyboard_alone(sandbox: Sandbox, browser: Browser) -> None:
     [node], page = await shop(sandbox), Switchboard(browser)
@@ -170,6 +171,7 @@ async def with_2000_keys(sandbox: Sandbox) -> Node:
     return node
 
 
+@pytest.mark.extended
 @pytest.mark.without("value-dir")  # 2,000 files take seconds to write
 @pytest_twisted.ensureDeferred
 async def test_a_change_touches_only_its_row(sandbox: Sandbox, browser: Browser) -> None:
