@@ -22,14 +22,18 @@ from onevalue.gossip.settings import LAN, LOCAL, SwimSettings
 from onevalue.replication.admission import GENERATION_LEAP_MAX
 from onevalue.simulation.cluster import Host, Settings
 from onevalue.simulation.network import LATENCIES, Link
+from onevalue.store.journal.journal import STALL_S
 from onevalue.store.state import State
 from tests.support.simulation.checked_cluster import CheckedCluster
 from tests.support.strategies import LONG_PROPERTY
 
 LIVES = settings(LONG_PROPERTY, stateful_step_count=20)
-"""The same examples in every run. The simulator's campaigns explore more."""
+"""The simulator's campaigns explore more."""
 
 HOSTS_MAX = 5
+
+RESUME_S = 1.0
+"""After a repair, a journal refuses writes until its stalled transaction has ended."""
 
 hosts = st.integers(0, HOSTS_MAX - 1)
 """Taken modulo how many there are."""
@@ -252,6 +256,10 @@ class ClusterMachine(RuleBasedStateMachine):
         if self.checked is not None:
             self.checked.check()
 
+    def _stalled_disk(self) -> str | None:
+        refusals = [node.parts.journal.refusal for node in self._now.cluster.nodes]
+        return next(filter(None, refusals), None)
+
     def teardown(self) -> None:
         checked = self.checked
         if checked is None:
@@ -259,6 +267,7 @@ class ClusterMachine(RuleBasedStateMachine):
         try:
             if checked.violation is None:
                 checked.stop_faults()
+                checked.wait_until(self._stalled_disk, RESUME_S)
                 checked.settle()
         finally:
             globalLogPublisher.removeObserver(checked.observe)
@@ -293,6 +302,18 @@ class ClusterMachineTests(SynchronousTestCase):
         assert host.node.current == write.state
         life.no_violation()
         life.teardown()
+
+    def test_a_disk_that_stalled_without_a_waiting_write_takes_writes_after_its_repair(self) -> None:
+        life, link = ClusterMachine(), Link(LATENCIES["lan"])
+        life.begin(seed=0, size=3, join=1, swim=LAN, link=link, disk_s=0.1, calm_s=3.0, newcomer=False)
+        host = life.checked.cluster.hosts[2]
+        host.disk.hangs = True
+        journal = host.node.parts.journal
+        journal.probe()
+        life.time_passes(hundredths=int(100 * STALL_S) + 1)
+        assert journal.refusal is not None
+        life.teardown()
+        assert journal.durable == life.checked.clients.last.state
 
     def test_runs_are_deterministic(self) -> None:
         one, same, other = _outcome(7), _outcome(7), _outcome(8)
