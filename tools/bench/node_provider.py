@@ -201,6 +201,7 @@ class _FlagStream:
 @contextmanager
 def _flag_streams(node: Server) -> Iterator[selectors.BaseSelector]:
     headers = f"Host: {node.host}\r\nOneValue-Program: bench\r\nOneValue-Select: shop\r\nContent-Length: 0"
+    headers += "\r\nOneValue-Shared-Rules: 1"
     with selectors.DefaultSelector() as selector, ExitStack() as stack:
         for _ in range(STREAMS):
             connection = stack.enter_context(socket.create_connection((node.host, HTTP_PORT), TIMEOUT_S))

@@ -1,8 +1,12 @@
-// Give flagd's evaluator the program's flags, each compiled at its first check.
+// Give flagd's evaluator the program's flags, each compiled at its first check. A segment is compiled only once.
 import { FeatureFlag, type Flag, MemoryStorage } from "@openfeature/flagd-core";
 import { DefaultLogger, type EvaluationContext, type FlagMetadata, type Logger } from "@openfeature/server-sdk";
 import { type Fields, fieldsReadBy, plainContext } from "./contexts";
+import type { SharedRule } from "./protocol";
 import type { FlagStore } from "./store";
+
+/** The evaluator nests the code for each operand of `or` in that of the last, and thousands overflow the stack. */
+const ALTERNATIVES_MAX = 100;
 
 const USER_LENGTH = 64;
 const PADDING = ".".repeat(USER_LENGTH);
@@ -15,11 +19,14 @@ const BUCKET_INPUT = new RegExp(
   "g",
 );
 
+const BOOLEAN = { state: "ENABLED", variants: { on: true, off: false }, defaultVariant: "off" };
+
 const logger = new DefaultLogger();
 
 export class CompiledFlags extends MemoryStorage {
   readonly #store: FlagStore;
   readonly #compiled = new Map<string, FeatureFlag>();
+  readonly #tests = new WeakMap<SharedRule, FeatureFlag>();
 
   constructor(store: FlagStore) {
     super(logger);
@@ -31,7 +38,10 @@ export class CompiledFlags extends MemoryStorage {
     if (known) return known;
     const entry = this.#store.get(name);
     if (!entry) return undefined;
-    const flag = compile(name, entry.definition, this.getFlagSetMetadata());
+    const { definition } = entry;
+    const variants = structuredClone(definition.variants); // callers get these objects, and the store edits its own
+    const metadata = { ...this.getFlagSetMetadata(), ...definition.metadata };
+    const flag = this.#compile(name, { ...definition, variants, metadata }, entry.uses);
     this.#compiled.set(name, flag);
     return flag;
   }
@@ -43,6 +53,43 @@ export class CompiledFlags extends MemoryStorage {
   forget(names: string[]): void {
     for (const name of names) this.#compiled.delete(name);
   }
+
+  #compile(name: string, definition: Flag, uses: string[] = []): FeatureFlag {
+    if (!definition.targeting) return new FeatureFlag(name, definition, logger);
+    const rules = this.#store.rulesUsedBy([{ uses }]);
+    const flag = { ...definition, targeting: compilable(definition.targeting, rules) as Flag["targeting"] };
+    const shared: SharedTest | undefined = uses.length
+      ? (id, context) => this.#matches(rules.get(id), context)
+      : undefined;
+    const inputs = bucketInputsOf(flag);
+    return inputs.length ? new PercentageFlag(name, flag, shared, inputs) : new RuleFlag(name, flag, shared);
+  }
+
+  /** Evaluates a shared rule as a flag of its own. Its errors become those of the flag that uses it. */
+  #matches(shared: SharedRule | undefined, context: EvaluationContext): boolean | undefined {
+    if (!shared) return undefined;
+    let test = this.#tests.get(shared);
+    if (!test) {
+      const targeting: unknown = { if: [shared.rule, "on", "off"] };
+      test = this.#compile("shared rule", { ...BOOLEAN, targeting } as Flag, shared.uses);
+      this.#tests.set(shared, test);
+    }
+    const result = test.evaluate(context);
+    if (result.value === undefined) throw new Error(result.errorMessage);
+    return result.value === true;
+  }
+}
+
+/** Returns a rule in which each `$ref` is replaced, and no `or` has too many operands. */
+function compilable(rule: unknown, rules: Map<string, SharedRule>): unknown {
+  if (Array.isArray(rule)) return rule.map((item) => compilable(item, rules));
+  if (typeof rule !== "object" || rule === null) return rule;
+  if ("$ref" in rule) return compilable(rules.get(rule.$ref as string)?.rule, rules);
+  if ("or" in rule && Array.isArray(rule.or) && rule.or.length > ALTERNATIVES_MAX) {
+    const middle = rule.or.length >> 1;
+    return compilable({ or: [{ or: rule.or.slice(0, middle) }, { or: rule.or.slice(middle) }] }, rules);
+  }
+  return Object.fromEntries(Object.entries(rule).map(([name, operands]) => [name, compilable(operands, rules)]));
 }
 
 interface BucketInput {
@@ -50,36 +97,35 @@ interface BucketInput {
   attribute: string[];
 }
 
-function compile(name: string, definition: Flag, common: FlagMetadata): FeatureFlag {
-  const flag = {
-    ...definition,
-    variants: structuredClone(definition.variants), // callers get these objects, and the store edits its own
-    metadata: { ...common, ...definition.metadata },
-  };
-  const inputs = Array.from(
-    JSON.stringify(flag.targeting ?? {}).matchAll(BUCKET_INPUT),
-    ([, seed = "", , quoted = ""]) => ({
-      seed,
-      attribute: (JSON.parse(quoted) as string).split("."),
-    }),
-  );
-  if (inputs.length) return new PercentageFlag(name, flag, inputs);
-  return flag.targeting ? new RuleFlag(name, flag) : new FeatureFlag(name, flag, logger);
+function bucketInputsOf(flag: Flag): BucketInput[] {
+  return Array.from(JSON.stringify(flag.targeting).matchAll(BUCKET_INPUT), ([, seed = "", , quoted = ""]) => ({
+    seed,
+    attribute: (JSON.parse(quoted) as string).split("."),
+  }));
 }
+
+/** Returns whether a context matches the shared rule with some id. */
+type SharedTest = (id: string, context: EvaluationContext) => boolean | undefined;
 
 type Evaluation = ReturnType<FeatureFlag["evaluate"]>;
 
 /** A flag that depends on the context. */
 class RuleFlag extends FeatureFlag {
   readonly #fields: Fields;
+  readonly #shared: SharedTest | undefined;
 
-  constructor(name: string, flag: Flag) {
+  constructor(name: string, flag: Flag, shared: SharedTest | undefined) {
     super(name, flag, logger);
     this.#fields = fieldsReadBy(flag.targeting);
+    this.#shared = shared;
   }
 
   override evaluate(context: EvaluationContext, log?: Logger): Evaluation {
-    return this.evaluatePlain(plainContext(context, this.#fields), log);
+    const plain = plainContext(context, this.#fields);
+    const shared = this.#shared;
+    if (!shared) return this.evaluatePlain(plain, log);
+    const $shared = new Proxy({}, { get: (_, id: string) => shared(id, context) }); // evaluates only what the rule reads
+    return this.evaluatePlain({ ...plain, $shared }, log);
   }
 
   protected evaluatePlain(context: EvaluationContext, log?: Logger): Evaluation {
@@ -105,9 +151,9 @@ class PercentageFlag extends RuleFlag {
   readonly #inputs: BucketInput[];
   #forAnyId: FeatureFlag | undefined;
 
-  constructor(name: string, flag: Flag, inputs: BucketInput[]) {
+  constructor(name: string, flag: Flag, shared: SharedTest | undefined, inputs: BucketInput[]) {
     const forAscii = withInputs(flag, (seed, user) => `{"cat":["xH${seed}",${user}]}`);
-    super(name, forAscii);
+    super(name, forAscii, shared);
     this.#flag = flag;
     this.#inputs = inputs;
   }

@@ -146,6 +146,7 @@ export class Follower {
       Pid: String(process.pid),
       Place: "new",
       Deflate: "1",
+      "Shared-Rules": "1",
     };
     if (this.#place) {
       about.Host = this.#place.member;
@@ -223,7 +224,9 @@ export class Follower {
     }
 
     const oversized = firstFew(event.oversized);
-    this.#troubles.oversized.report(oversized && `these flags are too large, and so false or missing: ${oversized}`);
+    this.#troubles.oversized.report(
+      oversized && `these flags are too large for ${url}, and so false or missing: ${oversized}. Upgrade that node`,
+    );
     this.#troubles.kept.report(
       kept && `the node lacks newer writes; keeping ${kept}. If they are lost, write these keys again`,
     );

@@ -4,7 +4,7 @@ import type { Flag } from "@openfeature/flagd-core";
 import type { FlagMetadata, JsonValue } from "@openfeature/server-sdk";
 
 const CURSOR_SIZE_MAX = 512 * 1024;
-const INFLATED_SIZE_MAX = 64 * 1024 * 1024;
+const INFLATED_SIZE_MAX = 500 * 1024 * 1024; // about the longest string that V8 allows
 
 export type Path = string[];
 
@@ -17,8 +17,20 @@ export type Switch = [Path, JsonValue];
 /** A path within a group and its new value, which is missing after a removal. */
 export type Edit = [Path, JsonValue?];
 
+/**
+ * A segment or another rule that many flags use. Its id is a hash of its content. A rule reads whether it matches as
+ * `{"var": "$shared.ID"}`, or has `{"$ref": ID}` where it belongs.
+ */
+export interface SharedRule {
+  rule: JsonValue;
+  /** The ids of the shared rules to which it refers. */
+  uses: string[];
+}
+
 export interface Entry {
   definition: Flag;
+  /** The ids of the shared rules to which the definition refers. */
+  uses?: string[];
   key: Path;
   /** The keys that decide the flag's values. */
   sources: Path[];
@@ -35,12 +47,14 @@ export interface FlagsEvent {
   /** What has changed outside any rollout since the stream's last event. Null removes a flag. */
   flags: Record<string, Entry | null>;
   groups: Record<string, Edit[]>;
+  /** The rules that `flags` and `stage` use, by id, except those that the node's last flags used. 0.14 sends none. */
+  shared?: Record<string, SharedRule>;
   /** The changed fields of the node's cursor. Null removes a field. */
   cursor: Cursor;
   /** All flags that a rollout changes for this program. */
   stage: Record<string, Entry | null>;
   metadata: FlagMetadata;
-  /** The flags that are false or missing, because they exceed the size limit. */
+  /** The flags that are false or missing, because they exceed the size limit of a node with 0.14. */
   oversized: string[];
   /** Each switch that has an override, and whether it is on beneath that. */
   overridden: [Path, boolean][];
@@ -66,12 +80,21 @@ export interface Place {
   is_remote: boolean;
 }
 
-/** Parses an event. A large one has `deflated_flags` instead of `flags`: their JSON in zlib's format, as base64. */
+/** What a large event has instead of `flags` or `shared`: their JSON in zlib's format, as base64. */
+interface Deflated {
+  deflated_flags?: string;
+  deflated_shared?: string;
+}
+
 export function parseFlagsEvent(data: string): FlagsEvent {
-  const { deflated_flags: deflated, ...event } = JSON.parse(data) as FlagsEvent & { deflated_flags?: string };
-  if (deflated === undefined) return event;
-  const text = inflateSync(Buffer.from(deflated, "base64"), { maxOutputLength: INFLATED_SIZE_MAX }).toString();
-  return { ...event, flags: JSON.parse(text) as FlagsEvent["flags"] };
+  const { deflated_flags: flags, deflated_shared: shared, ...event } = JSON.parse(data) as FlagsEvent & Deflated;
+  if (flags !== undefined) event.flags = inflated(flags) as FlagsEvent["flags"];
+  if (shared !== undefined) event.shared = inflated(shared) as FlagsEvent["shared"];
+  return event;
+}
+
+function inflated(deflated: string): unknown {
+  return JSON.parse(inflateSync(Buffer.from(deflated, "base64"), { maxOutputLength: INFLATED_SIZE_MAX }).toString());
 }
 
 /** Many overrides make a cursor too long for nodes. They then order states by the field `state` alone. */

@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { FlagMetadata } from "@openfeature/server-sdk";
 import { choose, isTouched, offPosition, switchedOff } from "./kept";
 import { applyEdit, idOf, Writes } from "./paths";
-import type { Behind, Cursor, Entry, FlagsEvent, Path } from "./protocol";
+import type { Behind, Cursor, Entry, FlagsEvent, Path, SharedRule } from "./protocol";
 
 /**
  * How long a program remembers writes that its node lacks, once their flags agree. Agreement alone proves too little:
@@ -25,6 +25,8 @@ export interface Facts {
 /** The content of the cache file. It has no rollout's values, because they may be what crashed the last process. */
 export interface Saved extends Facts {
   flags: [string, Entry][];
+  /** The rules that those flags use, by id. Files of 0.14 and earlier have none. */
+  shared?: [string, SharedRule][];
 }
 
 /** What the node of one stream has. */
@@ -53,19 +55,36 @@ export class FlagStore {
   /** The node's own map, once that has all of the program's writes. */
   #flags = new Map<string, Entry>();
   #stage = new Map<string, Entry | null>();
+  /** By id. It has at least those that the node's flags, the program's and the stage use. */
+  #shared = new Map<string, SharedRule>();
 
   get(name: string): Entry | undefined {
     const staged = this.#stage.get(name);
     return staged === undefined ? this.#flags.get(name) : (staged ?? undefined);
   }
 
-  restore({ flags, ...facts }: Saved): void {
+  /** Returns the shared rules that these entries or rules use, directly or through others, by id. */
+  rulesUsedBy(users: Iterable<{ uses?: string[] } | null>, found = new Map<string, SharedRule>()): typeof found {
+    for (const user of users) {
+      for (const id of user?.uses ?? []) {
+        const rule = this.#shared.get(id);
+        if (!rule || found.has(id)) continue;
+        found.set(id, rule);
+        this.rulesUsedBy([rule], found);
+      }
+    }
+    return found;
+  }
+
+  restore({ flags, shared, ...facts }: Saved): void {
     this.#flags = new Map(flags);
+    this.#shared = new Map(shared);
     this.facts = facts;
   }
 
   saved(): Saved | undefined {
-    return this.facts?.isWritten ? { ...this.facts, flags: [...this.#flags] } : undefined;
+    if (!this.facts?.isWritten) return undefined;
+    return { ...this.facts, flags: [...this.#flags], shared: [...this.rulesUsedBy(this.#flags.values())] };
   }
 
   beginStream(): void {
@@ -88,9 +107,17 @@ export class FlagStore {
       const agrees = event.behind.cursor && !this.kept.length;
       node.agreesSinceMs = agrees ? Math.min(node.agreesSinceMs, nowMs) : Infinity;
     }
+    this.#takeRules(Object.entries(event.shared ?? {}));
     const changed = isFollowing ? changedAtNode : differing(flagsBefore, this.#flags);
     const relabelled = isDeepStrictEqual(facts?.metadata, this.facts?.metadata) ? [] : this.#flags.keys();
     return [...new Set([...changed, ...differing(stageBefore, this.#stage), ...relabelled])];
+  }
+
+  /** Adds rules, and drops those that have lost their last use. A known rule stays, since it may be compiled. */
+  #takeRules(rules: [string, SharedRule][]): void {
+    if (!rules.length) return;
+    this.#shared = new Map([...rules, ...this.#shared]);
+    this.#shared = this.rulesUsedBy([...this.#node.flags.values(), ...this.#flags.values(), ...this.#stage.values()]);
   }
 
   #takeAll({ tag, time, is_written: isWritten, metadata, overridden, stage }: FlagsEvent): void {

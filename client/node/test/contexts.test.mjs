@@ -19,7 +19,7 @@ class Id {
 function matches(test, context) {
   const targeting = { if: [test, "on", "off"] };
   const definition = { state: "ENABLED", variants: { on: true, off: false }, defaultVariant: "off", targeting };
-  const flags = new CompiledFlags({ get: () => ({ definition }) });
+  const flags = new CompiledFlags({ get: () => ({ definition }), rulesUsedBy: () => new Map() });
   return flags.getFlag("nav").evaluate(Object.freeze(context)).value;
 }
 

@@ -2,15 +2,25 @@
 
 An entry has a flag's definition in flagd's format, and names the keys that it was made from. With those, a program that
 is ahead of its node can tell which flags a write concerns (client/node/src/kept.ts).
+
+A definition refers to segments and other shared rules by id, and a stream sends each of those once. So the flags grow
+in proportion to the document, and need no size limit of their own.
 """
 # ruff: noqa: SLF001  # one version reads another
 
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
+from typing import NamedTuple
+
+from onevalue.common.caching import cached_property
 from onevalue.document.diffs import differences
 from onevalue.document.paths import ABSENT, Path
 from onevalue.document.values import Value, object_text
-from onevalue.flags.export.exported_document import export
+from onevalue.flags.export.exported_document import Export, export
 from onevalue.flags.export.exported_flag import ExportedFlag, VariantFlag, ascii_json
+from onevalue.flags.export.flagd_document import FlagdDocument
 from onevalue.flags.export.key_tree import replaced_keys
+from onevalue.flags.flagd.shared_rules import SharedRule, with_their_uses
 from onevalue.flags.shapes import (
     AUDIENCE,
     DISABLED_FOR,
@@ -23,16 +33,54 @@ from onevalue.flags.shapes import (
     segment_path,
 )
 
+SEGMENT_SOURCES_MAX = 50
+"""With more segments, a flag's source is the `segments` around them. Each setting with an exception repeats these."""
+
+
+class Changes(NamedTuple):
+    """Some fields of an event, and the shared rules that their entries need, by id."""
+
+    fields: dict[str, bytes]
+    rules: dict[str, SharedRule]
+
 
 class Entries:
-    """The flags that a selector matches in one document, within the size limit of flagd's providers."""
+    """The flags that a selector matches in one document.
+
+    Attributes:
+        oversized: the names that are false or missing for their size.
+    """
+
+    oversized: frozenset[str] = frozenset()
 
     def __init__(self, value: Value, selector: str) -> None:
-        self.document = export(value).flagd_document(selector)
+        exported = export(value)
+        self.metadata = exported.metadata
         self._value = value
-        self._flags = self.document.served
+        self._flags = self._select(exported, selector)
+        self._segment_sources: dict[Path, list[Path]] = {}
 
-    def changes_since(self, old: "Entries | None") -> dict[str, bytes]:
+    def _select(self, exported: Export, selector: str) -> Mapping[str, ExportedFlag]:
+        return exported.flags_for(selector)
+
+    def _definition(self, name: str) -> str:
+        return self._flags[name].shared_text
+
+    def _uses(self, flag: ExportedFlag) -> Sequence[SharedRule]:
+        return flag.shared_rules
+
+    def _rules_of(self, flags: Iterable[ExportedFlag | None]) -> dict[str, SharedRule]:
+        return with_their_uses(chain.from_iterable(map(self._uses, filter(None, flags))))
+
+    @cached_property
+    def _rules(self) -> dict[str, SharedRule]:
+        return self._rules_of(self._flags.values())
+
+    def lacking(self, rules: dict[str, SharedRule]) -> dict[str, SharedRule]:
+        """Return the rules that a program with these entries may not have."""
+        return {rule.id: rule for rule in rules.values() if rule.id not in self._rules}
+
+    def changes_since(self, old: "Entries | None") -> Changes:
         """Return an event's fields `flags` and `groups`.
 
         A group's value repeats all of its keys, so `groups` has only the paths within it that have changed.
@@ -47,20 +95,18 @@ class Entries:
             entry = self._entry(name)
             if old is None or entry != old._entry(name):
                 flags[name] = entry
-        return {"flags": object_text(flags), "groups": ascii_json(groups).encode()}
+        fields = {"flags": object_text(flags), "groups": ascii_json(groups).encode()}
+        return Changes(fields, self._rules_of(map(self._flags.get, flags)))
 
-    def differing_from(self, other: "Entries") -> bytes:
-        """Return the whole entry of each flag that differs, or null for one that only `other` has."""
+    def stage_above(self, other: "Entries") -> Changes:
+        """Return the field `stage`: the entry of each flag that differs, or null for one that only `other` has."""
         entries = {name: self._entry(name) for name in self._suspects(other)}
-        return object_text({name: entry for name, entry in entries.items() if entry != other._entry(name)})
+        differing = {name: entry for name, entry in entries.items() if entry != other._entry(name)}
+        return Changes({"stage": object_text(differing)}, self._rules_of(map(self._flags.get, differing)))
 
     def _suspects(self, other: "Entries | None") -> set[str]:
         """Return the names whose entries may differ. Exports share the flags that have not changed."""
-        if other is None:
-            return set(self._flags)
-        oversized = self.document.oversized ^ other.document.oversized
-        shortened = self.document.shortened ^ other.document.shortened
-        return {*replaced_keys(other._flags, self._flags), *oversized, *shortened}
+        return set(self._flags if other is None else replaced_keys(other._flags, self._flags))
 
     def _is_same_group(self, other: "Entries", name: str) -> bool:
         ours = self._flags.get(name)
@@ -78,7 +124,9 @@ class Entries:
         facts: dict[str, object] = {"key": flag.path, "sources": self._sources(flag), "switches": _switches(flag)}
         if flag.kind is GROUP:
             facts["is_group"] = True
-        return f'{{"definition":{self.document.definition_text(name)},{ascii_json(facts)[1:]}'.encode()
+        if uses := self._uses(flag):
+            facts["uses"] = _ids(uses)
+        return f'{{"definition":{self._definition(name)},{ascii_json(facts)[1:]}'.encode()
 
     def _sources(self, flag: ExportedFlag) -> list[Path]:
         """Return the keys that decide a flag's values. Its description and its owner are not among them."""
@@ -89,14 +137,57 @@ class Entries:
             return sources
         if flag.kind is AUDIENCE:
             sources = [(*flag.path, field) for field in ("enabled", ENABLED_FOR, DISABLED_FOR, SPLIT)]
-            sources += filter(None, (segment_path(self._value, flag.path, name) for name in sorted(flag.segments)))
-            return sources
+            return sources + self._segments_of(flag)
         sources = [flag.path]
         if flag.exceptions:
             sources.append((*flag.path[:-1], EXCEPTIONS, flag.path[-1]))
         for exception in flag.exceptions:
             sources += self._sources(exception.flag)
         return sources
+
+    def _segments_of(self, flag: ExportedFlag) -> list[Path]:
+        if flag.path not in self._segment_sources:
+            paths = [*filter(None, (segment_path(self._value, flag.path, name) for name in sorted(flag.segments)))]
+            if len(paths) > SEGMENT_SOURCES_MAX:
+                paths = sorted({path[:-1] for path in paths})
+            self._segment_sources[flag.path] = paths
+        return self._segment_sources[flag.path]
+
+
+class InlinedEntries(Entries):
+    """For 0.14's provider, which knows no shared rules. It gets flagd's document, with its size limit."""
+
+    document: FlagdDocument
+
+    def _select(self, exported: Export, selector: str) -> Mapping[str, ExportedFlag]:
+        self.document = exported.flagd_document(selector)
+        self.oversized = self.document.oversized
+        return self.document.served
+
+    def _definition(self, name: str) -> str:
+        return self.document.definition_text(name)
+
+    def _uses(self, _flag: ExportedFlag) -> Sequence[SharedRule]:
+        return ()
+
+    def _suspects(self, other: Entries | None) -> set[str]:
+        suspects = super()._suspects(other)
+        if isinstance(other, InlinedEntries):
+            suspects |= self.document.oversized ^ other.document.oversized
+            suspects |= self.document.shortened ^ other.document.shortened
+        return suspects
+
+
+def rules_text(rules: Mapping[str, SharedRule]) -> bytes:
+    """Return an event's field `shared`."""
+    texts = {
+        rule.id: f'{{"rule":{rule.text},"uses":{ascii_json(_ids(rule.uses))}}}'.encode() for rule in rules.values()
+    }
+    return object_text(texts)
+
+
+def _ids(rules: Iterable[SharedRule]) -> list[str]:
+    return sorted({rule.id for rule in rules})
 
 
 def _switches(flag: ExportedFlag) -> list[tuple[Path, Value]]:

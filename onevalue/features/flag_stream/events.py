@@ -12,9 +12,9 @@ from weakref import WeakKeyDictionary
 
 from onevalue.client.streams.held_state import Held, foreign_state, supersedes
 from onevalue.common.caching import cached_property
-from onevalue.document.values import object_text
+from onevalue.document.values import Value, object_text
 from onevalue.features.flag_stream.cursors import NewWrites, held_of, new_writes, overridden_switches, state_field
-from onevalue.features.flag_stream.entries import Entries
+from onevalue.features.flag_stream.entries import Changes, Entries, InlinedEntries, rules_text
 from onevalue.flags.export.exported_flag import ascii_json
 from onevalue.flags.export.selectors import selects_all
 from onevalue.store.crdt.cursor import Cursor
@@ -28,9 +28,10 @@ from onevalue.web.watch.state_events import Snapshot, StateTopic
 _IGNORED: Final = b'{"written":[],"resumed":[],"stage":"keep","cursor":null,"reaches_all":false}'
 """The field `behind` for a program that takes nothing from the node's state."""
 
+_NO_STAGE: Final = Changes({"stage": b"{}"}, {})
 
 DEFLATED_SIZE_MIN = 64 * 1024
-"""From this size on, an event's flags are compressed. Their rules repeat segments, and much else, many times."""
+"""From this size on, an event's `flags` or `shared` is compressed. Their JSON is very repetitive."""
 
 
 class _Variant(NamedTuple):
@@ -38,7 +39,7 @@ class _Variant(NamedTuple):
 
     Attributes:
         behind: the JSON of that field.
-        may_deflate: whether the program can read `deflated_flags`.
+        may_deflate: whether the program can read `deflated_flags` and `deflated_shared`.
     """
 
     behind: bytes
@@ -49,26 +50,26 @@ class _Variant(NamedTuple):
 class Version:
     """A selector's flags in one state. A stream keeps the last one that it sent, so this does not keep the state."""
 
-    def __init__(self, snapshot: Snapshot, selector: str, cluster_name: str) -> None:
+    def __init__(self, snapshot: Snapshot, entries_of: Callable[[Value], Entries], cluster_name: str) -> None:
         state = snapshot.state
-        self.entries = Entries(state.value, selector)
+        self.entries = entries_of(state.value)
         self.cursor = snapshot.cursor
-        self._selector = selector
+        self._entries_of = entries_of
         self._staged_value = state.newest
         self._state_field = state_field(state, cluster_name)
         self._facts = {
             "tag": _json(state.tag),
             "time": _json(state.time),
             "is_written": _json(state.count > 0),
-            "metadata": _json(self.entries.document.metadata),
-            "oversized": _json(sorted(self.entries.document.oversized)),
+            "metadata": _json(self.entries.metadata),
+            "oversized": _json(sorted(self.entries.oversized)),
             "overridden": _json(overridden_switches(state, self.cursor)),
         }
         self._events: WeakKeyDictionary[Version, dict[_Variant, bytes]] = WeakKeyDictionary()
 
     @cached_property
-    def _stage(self) -> bytes:
-        return Entries(self._staged_value, self._selector).differing_from(self.entries)
+    def _stage(self) -> Changes:
+        return self._entries_of(self._staged_value).stage_above(self.entries)
 
     def event_since(self, sent: "Version", variant: _Variant) -> bytes:
         events = self._events.setdefault(sent, {})
@@ -77,41 +78,59 @@ class Version:
         return events[variant]
 
     def encode(self, sent: "Version | None", variant: _Variant) -> bytes:
+        stage = self._stage if variant.is_in_stage else _NO_STAGE
+        changes = self.entries.changes_since(None if sent is None else sent.entries)
+        fields = changes.fields | stage.fields
+        rules = changes.rules | stage.rules
         if sent is None:
-            fields = self.entries.changes_since(None)
             cursor = self.cursor.fields
         else:
-            fields = self.entries.changes_since(sent.entries)
+            rules = sent.entries.lacking(rules)
             cursor = sent.cursor.changes_to(self.cursor)
         fields["cursor"] = _json({**cursor, "state": self._state_field})
-        fields["stage"] = self._stage if variant.is_in_stage else b"{}"
+        fields["shared"] = rules_text(rules)
         fields["behind"] = variant.behind
-        if variant.may_deflate and len(fields["flags"]) >= DEFLATED_SIZE_MIN:
-            fields["deflated_flags"] = b'"%b"' % b64encode(zlib.compress(fields.pop("flags"), zlib.Z_BEST_SPEED))
+        for name in ("flags", "shared"):
+            if variant.may_deflate and len(fields[name]) >= DEFLATED_SIZE_MIN:
+                fields[f"deflated_{name}"] = b'"%b"' % b64encode(zlib.compress(fields.pop(name), zlib.Z_BEST_SPEED))
         return named_event("flags", object_text(fields | self._facts))
+
+
+class FeedKey(NamedTuple):
+    """What the streams of one `Feed` have in common.
+
+    Attributes:
+        is_inlined: whether their programs cannot read shared rules, like 0.14's provider.
+    """
+
+    selector: str
+    is_inlined: bool
+
+    def entries_of(self, value: Value) -> Entries:
+        return (InlinedEntries if self.is_inlined else Entries)(value, self.selector)
 
 
 class Feed:
     """The newest `Version` of one selector.
 
     Args:
-        record_selectorless: notes that all flags are served in one document, which scoped tokens must then not
+        record_selectorless: notes that all flags are served in flagd's document, which scoped tokens must then not
             overfill.
     """
 
-    def __init__(self, selector: str, cluster_name: str, record_selectorless: Callable[[], None]) -> None:
-        self.selector = selector
+    def __init__(self, key: FeedKey, cluster_name: str, record_selectorless: Callable[[], None]) -> None:
+        self.key = key
         self.cluster_name = cluster_name
         self.newest: Version | None = None
         self._record_selectorless = record_selectorless
 
     def note_use(self) -> None:
-        if selects_all(self.selector):
+        if self.key.is_inlined and selects_all(self.key.selector):
             self._record_selectorless()
 
     def at(self, snapshot: Snapshot) -> Version:
         if self.newest is None or self.newest.cursor is not snapshot.cursor:  # each snapshot has a cursor of its own
-            self.newest = Version(snapshot, self.selector, self.cluster_name)
+            self.newest = Version(snapshot, self.key.entries_of, self.cluster_name)
         return self.newest
 
 

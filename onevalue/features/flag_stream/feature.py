@@ -8,7 +8,8 @@ from klein import Klein
 from twisted.internet.defer import Deferred
 
 from onevalue.common.monitoring.problems import Problem
-from onevalue.features.flag_stream.events import Feed, FlagEvents
+from onevalue.features.flag_stream.entries import InlinedEntries
+from onevalue.features.flag_stream.events import Feed, FeedKey, FlagEvents
 from onevalue.flags.export.flagd_document import room_problems
 from onevalue.node.assembly import Parts
 from onevalue.node.feature import Feature
@@ -35,29 +36,30 @@ class FlagStreams:
 
     def __init__(self, parts: Parts) -> None:
         self._selectorless_readers = parts.selectorless_readers
-        self._feeds: dict[str, Feed] = {}
-        self._stream_counts: Counter[str] = Counter()
+        self._feeds: dict[FeedKey, Feed] = {}
+        self._stream_counts: Counter[FeedKey] = Counter()
 
     def problems(self) -> Iterator[Problem]:
         for feed in self._feeds.values():
-            if feed.newest is not None:
-                yield from room_problems(feed.newest.entries.document, "Node.js programs", "narrow their `select`")
+            if feed.newest is not None and isinstance(feed.newest.entries, InlinedEntries):
+                document = feed.newest.entries.document
+                yield from room_problems(document, "Node.js programs with 0.14's provider", "upgrade onevalue-provider")
 
     def open(self, cursors: Cursors, request: LimitedRequest, states: StateTopic, *, is_rebuilt: bool) -> FlagEvents:
-        selector = selector_of(request)
-        feed = self._feeds.get(selector) or Feed(selector, cursors.cluster_name, self._selectorless_readers.record)
+        key = FeedKey(selector_of(request), is_inlined=request.getHeader(b"OneValue-Shared-Rules") != b"1")
+        feed = self._feeds.get(key) or Feed(key, cursors.cluster_name, self._selectorless_readers.record)
         events = FlagEvents(cursors, states, feed, request, is_rebuilt=is_rebuilt)
-        self._feeds[selector] = feed
-        self._stream_counts[selector] += 1
+        self._feeds[key] = feed
+        self._stream_counts[key] += 1
         feed.note_use()
-        request.notifyFinish().addBoth(events.release).addBoth(self._close, selector)
+        request.notifyFinish().addBoth(events.release).addBoth(self._close, key)
         return events
 
-    def _close(self, _reason: object, selector: str) -> None:
-        self._stream_counts[selector] -= 1
-        if not self._stream_counts[selector]:
-            del self._stream_counts[selector]
-            del self._feeds[selector]
+    def _close(self, _reason: object, key: FeedKey) -> None:
+        self._stream_counts[key] -= 1
+        if not self._stream_counts[key]:
+            del self._stream_counts[key]
+            del self._feeds[key]
 
 
 class FlagStreamRoutes:

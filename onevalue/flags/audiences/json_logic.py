@@ -12,11 +12,20 @@ So each type is compared with literals of its own type. The name "7" matches the
 import math
 import re
 from collections.abc import Collection, Iterator
+from enum import Enum, auto
 
 from onevalue.document.values import Value
 
 _ELEMENT: Value = {"var": ""}  # inside `some`
 _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,19}")  # 20 digits hold any 64-bit id
+
+
+class Form(Enum):
+    """How an audience is written as JsonLogic."""
+
+    FULL = auto()
+    SHORT = auto()  # for a flag that has no room for FULL. Providers need agree only for string attributes
+    SHARED = auto()  # like FULL, but it refers to segments instead of repeating them. Only our provider reads that
 
 
 def any_element_listed(attribute: str, names: Collection[str]) -> Value:

@@ -132,7 +132,7 @@ class FlagdDocument:
 
     @cached_property
     def shortened(self) -> frozenset[str]:
-        """The names that have room only for `Condition.short_tests`."""
+        """The names that have room only for `Form.SHORT`."""
         return frozenset(() if self._entries is None else self._entries.shortened)
 
     @cached_property

@@ -18,10 +18,11 @@ def labels(metadata: Value) -> dict[str, Value]:
     return {name: value for name, value in scalars.items() if name and not is_long_key(name)}
 
 
-def definition_of(flag: Mapping[str, Value], rules: Rules) -> dict[str, Value]:
+def definition_of(flag: Mapping[str, Value], rules: Rules, *, inlines: bool = True) -> dict[str, Value]:
     """Return a valid flag in the form that all providers accept. They reject unknown fields."""
     found = {"state": flag["state"], "variants": flag["variants"], "defaultVariant": default_variant(flag)}
-    optional = {"targeting": rules.portable(flag.get("targeting")), "metadata": labels(flag.get("metadata"))}
+    targeting = rules.portable(flag.get("targeting"), inlines=inlines)
+    optional = {"targeting": targeting, "metadata": labels(flag.get("metadata"))}
     return found | {name: value for name, value in optional.items() if value}
 
 

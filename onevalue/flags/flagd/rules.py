@@ -14,6 +14,7 @@ from onevalue.common.scheduling.work_budget import check_budget
 from onevalue.common.text.escaping import ellipsized
 from onevalue.document.values import Value, canonical
 from onevalue.flags.flagd.rule_cost import CONTEXT, NO_CONTEXT, Estimator
+from onevalue.flags.flagd.shared_rules import SharedRule
 
 SHOWN_LENGTH_MAX = 40
 NAME_SHOWN_MAX = 240
@@ -61,6 +62,7 @@ class Rules:
         self.loading = Estimator(shared, NO_CONTEXT)
         self._nesting: dict[str, int] = {}  # of each shared rule
         self._portable: dict[str, tuple[Value, int]] = {}  # each shared rule for providers, and its size
+        self._by_name: dict[str, SharedRule] = {}
         self._cache: dict[tuple[str, bool], tuple[str, frozenset[str]]] = {}  # error and outcomes of each shared rule
 
     def fault(self, rule: Value, *, fatal: bool = False) -> str:
@@ -111,24 +113,42 @@ class Rules:
                 outcomes = frozenset(("true", "false") if name in _TESTS else ())
         return outcomes
 
-    def portable(self, rule: Value) -> Value:
+    def portable(self, rule: Value, *, inlines: bool = True) -> Value:
         """Rewrite a valid rule so that all providers evaluate it alike.
 
         `$ref` is inlined, because Python's provider rejects the document if a shared rule needs an escape. A weight
         such as 10.0 becomes 10. A missing attribute is neither before nor after a string: Python would compare "null".
+
+        Args:
+            inlines: if False, each `$ref` stays, with the id of its `SharedRule` in place of the name.
         """
         match rule:
             case {"$ref": str(name)}:
-                return self._portable_shared(name)[0]
+                return self._portable_shared(name)[0] if inlines else {"$ref": self._named(name).id}
             case dict():
-                found: Value = {name: self.portable(arguments) for name, arguments in rule.items()}
+                found: Value = {name: self.portable(arguments, inlines=inlines) for name, arguments in rule.items()}
                 present: list[Value] = [{"!==": [attribute, None]} for attribute in _compared_with_string(rule)]
                 return {"and": [*present, found]} if present else found
             case list():
-                return [self.portable(item) for item in rule]
+                return [self.portable(item, inlines=inlines) for item in rule]
             case float() if rule.is_integer() and abs(rule) < WHOLE_MAX:
                 return int(rule)
         return rule
+
+    def used_by(self, rule: Value) -> list[SharedRule]:
+        """Return the shared rules to which a valid rule refers."""
+        name = rule.get("$ref") if isinstance(rule, dict) else None
+        if isinstance(name, str):
+            return [self._named(name)]
+        if not self.shared or not isinstance(rule, dict | list):
+            return []
+        operands = rule.values() if isinstance(rule, dict) else rule
+        return [used for operand in operands for used in self.used_by(operand)]
+
+    def _named(self, name: str) -> SharedRule:
+        if name not in self._by_name:
+            self._by_name[name] = SharedRule(self._portable_shared(name)[0])
+        return self._by_name[name]
 
     def repeated_size(self, rule: Value) -> int:
         """Return the number of bytes that `portable` inlines in a valid rule."""

@@ -9,8 +9,9 @@ from typing import Final, NamedTuple
 from onevalue.common.caching import cached_property
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import Path, text_at
-from onevalue.document.values import Value, canonical, tag_of
+from onevalue.document.values import Value, canonical, is_same, tag_of
 from onevalue.flags.export.exported_document import Export, export
+from onevalue.flags.export.key_tree import replaced_keys
 from onevalue.flags.export.selectors import selections
 from onevalue.flags.shapes import name_of
 from onevalue.programs.streams.records import Stream
@@ -62,9 +63,13 @@ class JudgedChange:
             if selection.root and any(selection.covers(name_of(path)) for path in self._paths):
                 return True
         old, new = self._exports  # a flag also changes with its segments
-        old_document = old.flagd_document(selector)
-        new_document = new.flagd_document(selector)
-        return not old_document.is_same(new_document) and old_document.text != new_document.text
+        old_flags = old.flags_for(selector)
+        new_flags = new.flags_for(selector)
+        if old_flags.keys() != new_flags.keys() or not is_same(old.metadata, new.metadata):
+            return True
+        return any(
+            old_flags[name].shared_text != new_flags[name].shared_text for name in replaced_keys(old_flags, new_flags)
+        )
 
     @cached_property
     def _exports(self) -> tuple[Export, Export]:

@@ -16,7 +16,8 @@ class FlagStream:
 
     def __init__(self, node, cursor=None, **headers):
         self.node = node
-        named = {f"OneValue-{name}": text for name, text in {"Program": "shop", "Select": "shop", **headers}.items()}
+        headers = {"Program": "shop", "Select": "shop", "Shared-Rules": "1", **headers}
+        named = {f"OneValue-{name}": text for name, text in headers.items()}
         body = cursor if isinstance(cursor, bytes) else json.dumps(cursor or {}).encode()
         self.wire = node.start_request("POST", "/v1/flags", body, {"Content-Type": "application/json", **named})
         head, _, self._unread = self.wire.take_bytes().partition(b"\r\n\r\n")

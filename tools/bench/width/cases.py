@@ -98,7 +98,8 @@ class Operator:
         raise ConnectionError(f"{path} has ended without the event {kind}")
 
     def start_nodejs_program(self) -> bytes:
-        return self.first_event("POST", "/v1/flags", "flags", {"OneValue-Program": "bench", "OneValue-Deflate": "1"})
+        headers = {"OneValue-Program": "bench", "OneValue-Deflate": "1", "OneValue-Shared-Rules": "1"}
+        return self.first_event("POST", "/v1/flags", "flags", headers)
 
     def open_web_ui(self) -> None:
         for path in ("/v1/page/keys?since=", "/v1/page/usage"):

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.features.flag_stream.entries import Entries
-from onevalue.features.flag_stream.events import _held_in
+from onevalue.features.flag_stream.entries import SEGMENT_SOURCES_MAX, Entries
+from onevalue.features.flag_stream.events import DEFLATED_SIZE_MIN, _held_in
 from onevalue.flags.audiences.buckets import seed_of
 from onevalue.flags.export import flagd_document
 from onevalue.flags.export.exported_document import export
@@ -29,6 +29,7 @@ SHOP = shop(
     exceptions={"upload_mb": {"nav": 500}},
 )
 OTHERS = {"ads": {"slot": 1}, "segments": {"staff": {"users": ["ann"]}}, "$evaluators": {"is_pro": {"var": "pro"}}}
+AS_IN_0_14 = {"Shared-Rules": ""}
 FIRST = write(EMPTY, SHOP | OTHERS, "first")
 
 
@@ -51,6 +52,11 @@ class CompressionTests(SynchronousTestCase):
         assert len(event["deflated_flags"]) < 2 * len(state.text)
         assert json.loads(zlib.decompress(b64decode(event["deflated_flags"]))) == first_event(state)["flags"]
 
+    def test_a_large_segment_is_deflated(self):
+        state = write(FIRST, {"segments": {"staff": {"users": ["x" * DEFLATED_SIZE_MIN]}}})
+        deflated = first_event(state, Deflate="1")["deflated_shared"]
+        assert json.loads(zlib.decompress(b64decode(deflated))) == first_event(state)["shared"]
+
     def test_a_few_flags_are_not(self):
         assert first_event(FIRST, Deflate="1") == first_event(FIRST)
 
@@ -72,8 +78,9 @@ class ChangeTests(SynchronousTestCase):
         self.stream.merge(write(FIRST, patch))
         return self.stream.event()
 
-    def test_the_first_event_has_the_definitions_that_flagds_providers_get(self):
-        definitions = {name: entry["definition"] for name, entry in self.flags.items()}
+    def test_the_provider_of_0_14_gets_the_definitions_that_flagds_providers_get(self):
+        flags = FlagStream(self.node, **AS_IN_0_14).event()["flags"]
+        definitions = {name: entry["definition"] for name, entry in flags.items()}
         assert definitions == json.loads(export(FIRST.value).flagd_json("shop"))["flags"]
 
     def test_a_change_sends_its_flag_and_one_path_of_the_group(self):
@@ -120,6 +127,61 @@ class ChangeTests(SynchronousTestCase):
         assert json.dumps({"cat": [probe, seed_of("shop.nav"), user]}) in json.dumps(self.flags["shop.nav"])
 
 
+class SharedRuleTests(SynchronousTestCase):
+    def test_a_segment_is_sent_once(self):
+        rule = {"segments": ["staff"], "plan": "pro"}
+        flags = shop(
+            listed=audience(segments=["staff"]),
+            in_rule=audience(rules={"pro": rule}),
+            excluded={**audience(percent=100), "disabled_for": {"segments": ["staff"]}},
+        )
+        assert json.dumps(first_event(write(FIRST, flags))).count('"ann"') == 1
+
+    def test_settings_share_the_audience_of_their_exception(self):
+        settings = {f"limit{number}": 1 for number in range(10)}
+        exceptions = {name: {"big": 2} for name in settings}
+        state = write(FIRST, shop(big=audience(users=["acme"]), exceptions=exceptions, **settings))
+        assert json.dumps(first_event(state)).count('"acme"') == 2  # the flag has the other
+
+    def test_an_entry_of_evaluators_is_sent_once(self):
+        state = write(FIRST, shop(other_sale=SHOP["shop"]["sale"]))
+        assert json.dumps(first_event(state)).count('"pro"') == 1
+
+    def test_a_later_event_has_only_the_rules_that_are_new(self):
+        stream = FlagStream(WebNode(state=FIRST))
+        known = stream.event()["shared"]
+        second = write(FIRST, shop(new=audience(segments=["staff"])))
+        stream.merge(second)
+        event = stream.event()
+        assert event["shared"] == {}
+        assert event["flags"]["shop.new"]["uses"][0] in known
+        stream.merge(write(second, {"segments": {"staff": {"users": ["bob"]}}}))
+        assert json.dumps(stream.event()).count('"bob"') == 1
+
+    def test_a_rule_is_sent_again_after_a_time_without_use(self):
+        stream = FlagStream(WebNode(state=FIRST))
+        stream.event()
+        killed = write(FIRST, shop(nav={"enabled": False}))
+        stream.merge(killed)
+        stream.event()
+        stream.merge(write(killed, shop(nav={"enabled": True})))
+        assert '"ann"' in json.dumps(stream.event()["shared"])
+
+    def test_a_setting_does_not_repeat_the_paths_of_many_segments(self):
+        segments = {f"s{number}": {"users": ["ann"]} for number in range(SEGMENT_SOURCES_MAX + 1)}
+        state = write(FIRST, {"segments": segments, **shop(nav=audience(segments=[*segments]))})
+        sources = first_event(state)["flags"]["shop.upload_mb"]["sources"]
+        assert [path for path in sources if path[0] == "segments"] == [["segments"]]
+
+    def test_flagds_size_limit_does_not_apply(self):
+        self.patch(flagd_document, "EXPORT_SIZE_MAX", 100)
+        node = WebNode(state=FIRST)
+        event = FlagStream(node, Select="").event()
+        assert event["flags"].keys() == export(FIRST.value).flags.keys()
+        assert event["oversized"] == []
+        assert not node.context.selectorless_readers.is_recent()
+
+
 class RequestTests(SynchronousTestCase):
     def test_a_program_must_name_itself(self):
         assert FlagStream(WebNode(), Program="").status == 400
@@ -129,23 +191,23 @@ class RequestTests(SynchronousTestCase):
         for cursor in (b"", b"\xff", b"[]", b"[" * 5000, b'{"state": [1]}', huge):
             assert first_event(FIRST, cursor)["behind"] is None
 
-    def test_a_program_without_a_selector_guards_the_whole_document(self):
+    def test_the_provider_of_0_14_without_a_selector_guards_the_whole_document(self):
         node = WebNode(state=FIRST)
-        FlagStream(node)
+        FlagStream(node, **AS_IN_0_14)
         assert not node.context.selectorless_readers.is_recent()
-        FlagStream(node, Select="")
+        FlagStream(node, Select="", **AS_IN_0_14)
         node.clock.advance(3 * 86400)
         node.clock.advance(1)
         assert node.context.selectorless_readers.is_recent()
 
-    def test_flags_that_do_not_fit_are_reported_while_a_program_lacks_them(self):
+    def test_flags_that_do_not_fit_are_reported_while_the_provider_of_0_14_lacks_them(self):
         self.patch(flagd_document, "EXPORT_SIZE_MAX", 1000)
         node = WebNode(state=write(EMPTY, shop(nav=audience(users=[f"user{number}" for number in range(200)]))))
 
         def is_reported():
             return any("too large for Node.js" in str(problem) for check in node.health.checks for problem in check())
 
-        streams = [FlagStream(node), FlagStream(node)]
+        streams = [FlagStream(node, **AS_IN_0_14), FlagStream(node, **AS_IN_0_14)]
         assert streams[0].event()["oversized"] == ["shop.nav"]
         streams[0].wire.lose()
         assert is_reported()

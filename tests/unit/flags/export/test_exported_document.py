@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.document.values import VALUE_SIZE_MAX, canonical
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.buckets import murmur3
+from onevalue.flags.audiences.json_logic import Form
 from onevalue.flags.export.exported_document import Export, export
 from onevalue.flags.export.flagd_document import EXPORT_SIZE_MAX
 from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP, PLAIN
@@ -187,7 +188,7 @@ class AudienceTests(SynchronousTestCase):
             for attribute in [*matching, *others]:
                 expected = any(attribute is candidate for candidate in matching)
                 assert audience.matches(None, {"x": attribute}) is expected, (name, attribute)
-                rule = {"or": audience.tests(is_short=False)}
+                rule = {"or": audience.tests(Form.FULL)}
                 assert jsonLogic(rule, {"x": attribute}) is expected, (
                     name,
                     attribute,
