@@ -14,11 +14,15 @@ Learning ends when one of these holds:
 A node that started empty would then serve no flags beside a cluster that has them. So while it knows a *holder*, a live
 member with a document that it lacks, it waits for that member, up to OVERTIME_MAX_S beyond the timeout. The link
 may be slow, so in overtime it runs one exchange at a time.
+
+Gossip replays old events to a node that joins, such as the "on" before a kill switch. So the node holds all value
+events until the sync has ended. No reader can then get a state that the cluster has left behind from such an event.
 """
 
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Sequence
 
+from onevalue.common.membership.members import EVENT_NAME, UserEvent
 from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.peers import Contact
 
@@ -39,11 +43,17 @@ OVERTIME_MAX_S = 60.0
 
 DOCUMENT_TRANSFER_SIZE_MIN = 16 * 1024  # an exchange that has moved this many bytes is carrying a document
 
+HELD_EVENTS_MAX = 512  # on overflow the oldest are dropped, and anti-entropy brings their writes
+
 
 class Learning:
-    """Runs the initial sync ("learning"): decides which members to ask for the value, and when to stop."""
+    """Runs the initial sync ("learning"): decides which members to ask for the value, and when to stop.
 
-    def __init__(self, settings: ReplicationSettings, ended: Callable[[], None]) -> None:
+    Args:
+        ended: called at the end, with the events that were held, and the time.
+    """
+
+    def __init__(self, settings: ReplicationSettings, ended: Callable[[Sequence[UserEvent], float], None]) -> None:
         self._timeout_s = settings.join_timeout_s
         self._ended = ended
         self._until: float | None = None
@@ -54,6 +64,7 @@ class Learning:
         self._started_empty = False
         self._holders: set[str] = set()
         self._transferred: Counter[str] = Counter()  # the bytes of the running exchange with each member
+        self._held_events: deque[UserEvent] = deque(maxlen=HELD_EVENTS_MAX)
         self._has_timed_out = False
         self.is_overtime = False
         self.ended_because: str = "there is no other node to learn from"
@@ -87,29 +98,32 @@ class Learning:
     def start(self, now: float, *, is_empty: bool) -> None:
         """Start the initial sync, during which the node rejects writes."""
         self._until = now + self._timeout_s
-        self._started_empty = is_empty  # a replayed event may bring an old state, which must not end the wait
+        self._started_empty = is_empty  # a starting member may bring an old state, which must not end the wait
 
-    def compared(self, name: str, *, is_holder: bool) -> None:
+    def hold(self, events: Sequence[UserEvent]) -> None:
+        self._held_events.extend(event for event in events if event.name == EVENT_NAME)
+
+    def compared(self, name: str, now: float, *, is_holder: bool) -> None:
         """Record whether a member has a document that this node lacks."""
         if is_holder and self.active and self._started_empty:
             self._holders.add(name)
         elif self.is_overtime and self._holders == {name}:
-            self._end(f"this node has the same document as {name}")
+            self._end(f"this node has the same document as {name}", now)
         else:
             self._holders.discard(name)
 
     def transferred(self, name: str, size: int) -> None:
         """Record that the running exchange with a member has moved `size` more bytes."""
-        if self.active:
+        if self.active and self._started_empty:
             self._transferred[name] += size
             if self._transferred[name] >= DOCUMENT_TRANSFER_SIZE_MIN:
-                self.compared(name, is_holder=True)
+                self._holders.add(name)
 
-    def addresses_tried(self, *, no_peers: bool) -> None:
+    def addresses_tried(self, now: float, *, no_peers: bool) -> None:
         """Record that every join address has been dialled. `no_peers` means that they all lead to this node."""
         self._addresses_tried = True
         if no_peers and self.active:
-            self._end("all join addresses are this node's own")
+            self._end("all join addresses are this node's own", now)
 
     def choose_targets(self, contacts: Sequence[Contact], in_flight: int, now: float) -> list[Contact]:
         """Choose which of these idle members to query now, given `in_flight` queries in progress."""
@@ -136,7 +150,7 @@ class Learning:
         del self._transferred[contact.name]
         lacks_awaited_document = is_empty and bool(self._holders)
         if not learning and not lacks_awaited_document:
-            self._end(f"{contact.name} responded")
+            self._end(f"{contact.name} responded", now)
         else:
             self._responses[contact.name] = self._responses.get(contact.name, 0) + 1
             self._not_before[contact.name] = now + PAUSE_S
@@ -160,15 +174,15 @@ class Learning:
             self.is_overtime = now >= self._until
             if now >= self._until + OVERTIME_MAX_S:
                 self._has_timed_out = True
-                self._end(f"the document of {self.holder} did not arrive in time, so this node starts without it")
+                self._end(f"the document of {self.holder} did not arrive in time, so this node starts without it", now)
             return
         reachable = [c for c in contacts if self._silent.get(c.name, 0) < ROUNDS]
         all_learning = reachable and all(self._responses.get(c.name, 0) >= ROUNDS for c in reachable)
         if self._addresses_tried and all_learning and not others:
-            self._end("all reachable members are starting too")
+            self._end("all reachable members are starting too", now)
         elif now >= self._until:
             self._has_timed_out = True
-            self._end("no member that knows the value responded in time, so this node starts its own cluster")
+            self._end("no member that knows the value responded in time, so this node starts its own cluster", now)
 
     @property
     def _parallel_max(self) -> int:
@@ -179,7 +193,7 @@ class Learning:
             return True
         return contact.name in self._silent or self._responses.get(contact.name, 0) < ROUNDS
 
-    def _end(self, why: str) -> None:
+    def _end(self, why: str, now: float) -> None:
         self._until = None
         self.ended_because = why
         self.is_overtime = False
@@ -188,4 +202,6 @@ class Learning:
         self._responses.clear()
         self._silent.clear()
         self._not_before.clear()
-        self._ended()
+        held_events = list(self._held_events)
+        self._held_events.clear()
+        self._ended(held_events, now)
