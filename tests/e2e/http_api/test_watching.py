@@ -6,19 +6,20 @@ import time
 import pytest
 import pytest_twisted
 
-from onevalue.web.watch.event_stream import BEHIND_TIME_MAX_S
+from onevalue.web.watch.event_stream import BEHIND_TIME_MAX_S, SEND_BUFFER_SIZE, UNSENT_SIZE_MAX
 from tests.lab.http_client import HTTP_PORT
 from tests.lab.sandbox import Node, Sandbox
-from tests.support.load.raw import WATCH, Raw, connect, resident_mb, watch
+from tests.support.load.raw import WATCH, Raw, connect, watch
 from tests.support.waiting import at_once, eventually, pause
 
 WAIT_S = 30
 STALLED = 20
 CHANGES = 200
 LONG = b"x" * 5000
-"""Padding for a value. Buffering every event for clients that do not read would take 20 MB."""
+"""Padding for a value. Buffering every event for clients that do not read would take 1 MB each."""
 
-GROWTH_MAX_MB = 2.5
+BUFFERED_SIZE_MAX = UNSENT_SIZE_MAX + 2 * SEND_BUFFER_SIZE + 6 * len(LONG)
+"""The node's buffer and the kernel's, which Linux doubles. The rest is the client's buffer, and events that overshoot."""
 
 
 async def write_often(host: str, count: int, watcher: Raw) -> bytes:
@@ -78,9 +79,8 @@ async def test_a_long_poll_sees_a_write_on_another_node(sandbox: Sandbox) -> Non
 
 @pytest.mark.without("value-file", "value-dir", "flags-file")  # hundreds of changes would mostly write files
 @pytest_twisted.ensureDeferred
-async def test_stalled_readers_use_bounded_memory(sandbox: Sandbox) -> None:
+async def test_the_node_buffers_a_bounded_number_of_bytes_for_a_stalled_reader(sandbox: Sandbox) -> None:
     node = await sandbox.node("n1", keep=False).start()
-    assert node.process is not None
     clients = [stalled(node.host) for _ in range(STALLED)]
     quick = await watch(node.host)
 
@@ -89,10 +89,7 @@ async def test_stalled_readers_use_bounded_memory(sandbox: Sandbox) -> None:
         return bool(http["watchers"] == STALLED + 1)
 
     await eventually(all_watch, 10, "all watch")
-    before_mb = resident_mb(node.process.pid)
     latest = await write_often(node.host, CHANGES, quick)
-    growth_mb = resident_mb(node.process.pid) - before_mb
-    assert growth_mb < GROWTH_MAX_MB, f"{growth_mb:.1f} MB more"
     received = dict.fromkeys(clients, b"")
 
     async def all_have_the_latest() -> bool:
@@ -101,7 +98,7 @@ async def test_stalled_readers_use_bounded_memory(sandbox: Sandbox) -> None:
         return all(latest in data for data in received.values())
 
     await eventually(all_have_the_latest, 30, "all have the latest")
-    assert max(data.count(b"data: ") for data in received.values()) < CHANGES / 2, "they got every event"
+    assert max(map(len, received.values())) < BUFFERED_SIZE_MAX  # all of it has waited in a buffer
     quick.abort()
     for client in clients:
         client.close()
