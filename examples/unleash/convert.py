@@ -1,6 +1,7 @@
 """Convert one environment of Unleash to YAML for `onevalue apply`. See README.md.
 
-This is an example to copy and adapt, and not a promised interface. It needs only PyYAML.
+This is an example to copy and adapt, and not a promised interface. It needs only ruamel.yaml, which
+OneValue installs.
 
 Each strategy becomes one rule. A user needs any strategy, but all of its constraints. So leaving out a whole strategy
 can only narrow a flag, whereas leaving out one constraint would widen it.
@@ -19,8 +20,8 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import NamedTuple
 
-import yaml
 from export_formats import FormatError, Object, features_of, naming
+from ruamel.yaml import YAML, RoundTripRepresenter, ScalarNode
 
 Condition = list[str] | Object
 
@@ -36,6 +37,7 @@ STICKINESS_OF_OLDER_ROLLOUTS = {
 }
 REMEDY = "Pass the JSON response of /api/client/features, which has the environment of your token"
 NUMBER = re.compile(r"-?(0|[1-9][0-9]{0,14})(\.[0-9]+)?")
+BARE_STRING = re.compile(r"(?!(y|n|yes|no|on|off)$)[a-z][a-z0-9_ ]*", re.IGNORECASE)
 AFFIXES = {"STR_STARTS_WITH": "starts_with", "STR_ENDS_WITH": "ends_with"}
 VERSIONS = {"SEMVER_GTE": "version_at_least", "SEMVER_LT": "version_below"}
 OPPOSITES = {"IN": "NOT_IN", "NUM_LT": "NUM_GTE", "NUM_GT": "NUM_LTE", "SEMVER_LT": "SEMVER_GTE"}
@@ -272,9 +274,12 @@ class Converter:
         if reserved := RESERVED_KEYS & {project, feature["name"]}:
             self.notes.append(f"{name}: left out, so programs use their default: the name {min(reserved)} is reserved")
             return
-        if not isinstance(feature["enabled"], bool):
+        if "enabled" not in feature:
+            self.notes.append(f"{name}: off: it lacks the field enabled, which Unleash's SDKs also read as false")
+        enabled = feature.get("enabled", False)
+        if not isinstance(enabled, bool):
             raise TypeError("'enabled' must be true or false")
-        flag: Object = {"enabled": feature["enabled"]}
+        flag: Object = {"enabled": enabled}
         if feature.get("description"):
             flag["description"] = feature["description"]
         # A flag for nobody is still written, because a program's default for a missing flag may be true.
@@ -393,14 +398,14 @@ def add_rule(audience: Object, name: str, entries: Object) -> None:
         raise InexpressibleError(f"more than {RULES_MAX} strategies")
 
 
-class Dumper(yaml.SafeDumper):
-    """Quotes every string that may be a number. PyYAML leaves the user 1e3 bare, which YAML 1.2 reads as 1000."""
+class Representer(RoundTripRepresenter):
+    """Quotes each string that some version of YAML reads as another type, like the country NO or the user 1e3."""
 
-    def represent_text(self, text: str) -> yaml.ScalarNode:
-        return self.represent_scalar("tag:yaml.org,2002:str", text, style=None if text[:1].isalpha() else '"')
+    def represent_text(self, text: str) -> ScalarNode:
+        return self.represent_scalar("tag:yaml.org,2002:str", text, style=None if BARE_STRING.fullmatch(text) else '"')
 
 
-Dumper.add_representer(str, Dumper.represent_text)
+Representer.add_representer(str, Representer.represent_text)
 
 
 def main() -> None:
@@ -426,7 +431,10 @@ def main() -> None:
         sys.exit(f"cannot convert {path}: it is not valid JSON ({error}). {REMEDY}")
     except OSError as error:
         sys.exit(f"cannot read {path}: {error.strerror}")
-    yaml.dump(converter.document, sys.stdout.buffer, Dumper, encoding="utf-8", allow_unicode=True, sort_keys=False)
+    yaml = YAML()
+    yaml.Representer = Representer
+    yaml.width = sys.maxsize  # a changed description is then one changed line
+    yaml.dump(converter.document, sys.stdout.buffer)
     sys.stderr.writelines(f"{note}\n" for note in converter.notes)
 
 

@@ -7,6 +7,8 @@ from typing import Any
 
 Object = dict[str, Any]
 
+UNKNOWN_STRATEGY = {"name": "(not in the export)"}  # it admits nobody
+
 
 class FormatError(Exception):
     """The file is not an export that this script can read."""
@@ -31,6 +33,11 @@ def features_of(export: Object) -> list[Object]:
     features = [feature for feature in features if not (feature.get("archived") or feature.get("archivedAt"))]
     if not features:  # `apply --prune` would remove all that were converted earlier
         raise FormatError("it has no flags")
+    if not any("enabled" in feature for feature in features):  # as in the admin API's list. All would be turned off
+        raise FormatError("no flag has the field 'enabled'")
+    for feature in features:
+        if not feature.get("enabled"):
+            feature.setdefault("strategies", [UNKNOWN_STRATEGY])
     return features
 
 
@@ -45,8 +52,11 @@ def joined_tables(export: Object) -> list[Object]:
     # An export of the whole state may have rows for archived flags, without the flags.
     for state in states:
         if feature := features.get(state["featureName"]):
-            with naming(feature):
-                feature.update(enabled=state["enabled"], variants=state.get("variants") or feature.get("variants"))
+            feature["variants"] = state.get("variants") or feature.get("variants")
+            if "enabled" in state:
+                feature["enabled"] = state["enabled"]
+            else:
+                feature.pop("enabled", None)
     segment_ids = defaultdict(list)
     for link in export.get("featureStrategySegments") or []:
         segment_ids[link["featureStrategyId"]].append(link["segmentId"])
@@ -59,5 +69,5 @@ def joined_tables(export: Object) -> list[Object]:
         features[child["feature"]]["dependencies"] = child["dependencies"]
     for feature in features.values():
         # Only in what SDKs get is the lack of strategies known to mean everyone.
-        feature["strategies"] = feature["strategies"] or [{"name": "(not in the export)"}]
+        feature["strategies"] = feature["strategies"] or [UNKNOWN_STRATEGY]
     return list(features.values())

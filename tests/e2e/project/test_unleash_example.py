@@ -168,6 +168,31 @@ def test_both_formats_give_the_same_flags(sample, tmp_path):
     assert from_tables.value == from_api.value
 
 
+def test_a_flag_without_enabled_is_off_as_in_unleash(sample, tmp_path):
+    del sample["features"][0]["enabled"]
+    sample["features"].append({"name": "bare"})
+    flags, notes = convert(sample, tmp_path)
+    assert not flags.enabled("shop.checkout", default=True)
+    assert not flags.enabled("default.bare", default=True)
+    assert flags.enabled("shop.wallet", user="ann")
+    assert "shop.checkout: off: " in notes
+
+
+def test_so_is_one_from_the_export_button(sample, tmp_path):
+    tables = as_tables(deepcopy(sample))
+    del tables["featureEnvironments"][0]["enabled"]
+    del sample["features"][0]["enabled"]
+    assert convert(tables, tmp_path)[0].value == convert(sample, tmp_path)[0].value
+
+
+def test_strings_stay_strings_in_each_version_of_yaml(tmp_path):
+    users = ["NO", "on", "y", "null", "True", "1e3", "0x1F", "012", "~", "a: b", "x ", "<<", "Grüße", "two\nlines"]
+    done = run_script(export_of(a=[constrained(("userId", "IN", users))]), tmp_path)
+    for version in ("1.1", "1.2"):
+        document = YAML(typ="safe", pure=True).load(f"%YAML {version}\n---\n{done.stdout}")
+        assert document["default"]["a"]["enabled_for"]["rules"]["strategy_1"]["users"] == users
+
+
 def test_a_segment_that_is_only_named_admits_nobody(sample, tmp_path):
     del sample["segments"][0]["constraints"]
     flags, notes = convert(as_tables(sample), tmp_path)
@@ -249,7 +274,8 @@ def test_an_export_of_the_whole_state_keeps_its_segments(sample, tmp_path):
 @pytest.mark.parametrize(
     ("export", "words"),
     [
-        ({"features": [{"name": "nav", "strategies": []}]}, "'nav' lacks the field 'enabled'"),
+        ({"features": [{"name": "nav", "strategies": []}]}, "no flag has the field 'enabled'"),
+        ({"features": [{"name": "nav", "enabled": True}]}, "'nav' lacks the field 'strategies'"),
         ({"features": [{"name": "nav", "enabled": "true", "strategies": []}]}, "'nav' is malformed"),
         ({"features": []}, "no flags"),
         ({"events": []}, "delta API"),
