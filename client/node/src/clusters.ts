@@ -8,11 +8,20 @@ const REMEMBERED_MS = 60_000;
 export class ClusterNames {
   /** If the cache file has not set it, the first named node does. */
   own = "";
+  /** Whether the program has flags from its only URL, which then cannot change the name. */
+  isKept = false;
   readonly #sightings = new Map<string, { name: string; seenMs: number }>();
   readonly #troubles: Map<string, Trouble>; // one for each distinct URL
 
   constructor(urls: string[]) {
     this.#troubles = new Map(urls.map((url) => [url, new Trouble()]));
+  }
+
+  /** Records the cluster whose flags the program uses, or "" if it has no name. */
+  keep(name: string): void {
+    if (this.#troubles.size > 1) return;
+    this.own = name;
+    this.isKept = true;
   }
 
   /** Records the name in a node's response, or "" if it has none. Adopts a name that most URLs have. */
@@ -21,7 +30,8 @@ export class ClusterNames {
     if (!name) return;
     const recent = [...this.#sightings.values()].filter(({ seenMs }) => nowMs - seenMs < REMEMBERED_MS);
     const agreeing = recent.filter((sighting) => sighting.name === name);
-    if (!this.own || 2 * agreeing.length > this.#troubles.size) this.own = name;
+    const hasMajority = 2 * agreeing.length > this.#troubles.size;
+    if (!this.own || (hasMajority && !this.isKept)) this.own = name;
   }
 
   /** Whether the last response from this URL named another cluster. An unnamed node matches. */
@@ -40,6 +50,7 @@ export class ClusterNames {
 
   #reason(url: string): string {
     const name = this.#sightings.get(url)?.name;
-    return `it belongs to the cluster ${JSON.stringify(name)}, not to ${JSON.stringify(this.own)}`;
+    const reason = `it belongs to the cluster ${JSON.stringify(name)}, not to ${JSON.stringify(this.own)}`;
+    return this.isKept ? `${reason}. If that is intended, restart this program` : reason;
   }
 }

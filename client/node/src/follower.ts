@@ -220,6 +220,7 @@ export class Follower {
     } else {
       receipts?.confirm(event.tag, kept);
       this.#cacheAgeMs = undefined;
+      this.#keepCluster();
       this.#cache?.saveSoon();
     }
 
@@ -239,8 +240,15 @@ export class Follower {
     this.#endStart();
   }
 
+  /** Stays with the cluster of the program's flags. Those of a cache file count once it runs on them. */
+  #keepCluster(): void {
+    const { facts } = this.store;
+    if (facts?.isWritten) this.#nodes.names.keep(clusterOf(facts.cursor).name);
+  }
+
   #reportOutage(reason: string): void {
     if (this.#isStopped()) return;
+    this.#keepCluster();
     const isNew = !this.outage;
     this.outage = `using ${this.#fallback()}, because no node sends flags: ${reason}`;
     this.#troubles.outage.report(this.outage);

@@ -108,9 +108,12 @@ export class Nodes {
    * @param needsFlags is false for a first attempt: the next one would begin while many flags are still arriving.
    */
   async open(url: string, request: Request, signal: AbortSignal, needsFlags = false): Promise<Stream> {
-    const stream = new Stream(url, await this.#send(url, request, signal));
+    const stream = new Stream(
+      url,
+      await this.#send(url, this.names.isKept ? askingForName(request) : request, signal),
+    );
     try {
-      if (this.hasSeveralUrls) this.requireOwnCluster(url, await clusterNameIn(stream));
+      if (this.hasSeveralUrls || this.names.isKept) this.requireOwnCluster(url, await clusterNameIn(stream));
       if (needsFlags) await stream.peek("flags");
       else await stream.peek("receipts", "flags");
       return stream;
@@ -145,6 +148,11 @@ export class Nodes {
     const onConnection = (ms: number) => this.#connectionTimesMs.set(url, ms);
     return send(this.settings, url, { ...request, order: this.#orders.get(url), onConnection }, signal);
   }
+}
+
+/** The fitness has the cluster's name, which then precedes the flags. */
+function askingForName(request: Request): Request {
+  return { ...request, headers: { ...request.headers, [FITNESS_HEADER]: "true" } };
 }
 
 /** A proxy may remove the header with the fitness. The first flags have the name too. */

@@ -17,6 +17,9 @@ class _Sighting(NamedTuple):
 class ClusterNames:
     """Keeps a client at its cluster if one URL comes to lead elsewhere, and follows a cluster that is renamed.
 
+    Only several URLs can show a renaming. A single URL that changes its name may as well lead to staging, so a program
+    that has flags from it refuses the new name (`keep`).
+
     Several threads may use one instance.
 
     Args:
@@ -31,10 +34,23 @@ class ClusterNames:
         self, urls: Iterable[str], seconds: Callable[[], float], warn: Callable[[str], object] = lambda _: None
     ) -> None:
         self.own = ""
+        self._is_kept = False
         self._seconds = seconds
         self._warn = warn
         self._reported: dict[str, str] = {}  # for each foreign URL, the reason that the user knows
         self._sightings = dict.fromkeys(urls, _Sighting("", 0.0))
+
+    def for_watch(self) -> "ClusterNames":
+        """Return the names for one watch. Requests to a single URL learn no name, and would erase what it has seen."""
+        if len(self._sightings) > 1:
+            return self
+        return ClusterNames(self._sightings, self._seconds, self._warn)
+
+    def keep(self, name: str) -> None:
+        """Record the cluster whose flags the program uses, or "" if it has no name."""
+        if len(self._sightings) == 1:
+            self.own = name
+            self._is_kept = True
 
     def note(self, url: str, name: str) -> None:
         """Record the cluster name in a node's response, or "" if it has none. Adopt a name that most URLs have."""
@@ -43,7 +59,8 @@ class ClusterNames:
         if not name:
             return
         recent = [seen.name for seen in list(self._sightings.values()) if now_s - seen.seen_s < REMEMBERED_S]
-        if not self.own or 2 * recent.count(name) > len(self._sightings):
+        has_majority = 2 * recent.count(name) > len(self._sightings)
+        if not self.own or (has_majority and not self._is_kept):
             self.own = name
 
     def is_foreign(self, url: str) -> bool:
@@ -53,7 +70,8 @@ class ClusterNames:
 
     def reason(self, url: str) -> str:
         """Say why a foreign URL is skipped."""
-        return f"it belongs to the cluster {self._sightings[url].name!r}, not to {self.own!r}"
+        reason = f"it belongs to the cluster {self._sightings[url].name!r}, not to {self.own!r}"
+        return f"{reason}. If that is intended, restart this program" if self._is_kept else reason
 
     def warn_of_foreign(self) -> None:
         """Log each URL that has become foreign since the last call."""

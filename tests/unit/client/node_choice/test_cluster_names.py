@@ -53,10 +53,20 @@ class ClusterNamesTests(SynchronousTestCase):
         names.note("b", "staging")
         assert names.is_foreign("b")
 
-    def test_a_single_url_is_never_foreign(self):
+    def test_a_single_url_may_change_its_name_until_the_program_has_flags(self):
         names = self.in_production("a")
         names.note("a", "staging")
         assert not names.is_foreign("a")
+        names.keep("staging")
+        names.note("a", "production")
+        assert names.is_foreign("a")
+
+    def test_several_urls_outvote_the_cluster_of_the_flags(self):
+        names = self.in_production("a", "b")
+        names.keep("production")
+        names.note("a", "renamed")
+        names.note("b", "renamed")
+        assert names.own == "renamed"
 
     def test_a_url_that_was_wrong_long_ago_does_not_count(self):
         names = self.in_production("a", "b", "c")
