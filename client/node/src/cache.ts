@@ -1,13 +1,13 @@
 // The file from which a program starts while no node responds.
 //
 // There is one for each selector and set of URLs, which any number of processes may share. In the default directory,
-// there is also one for each token. It has a line of header and a line of flags, and is replaced atomically. Its
-// modification time says when a process last knew it to be current.
+// there is also one for each token and user. It has a line of header and a line of flags, and is replaced atomically.
+// Its modification time says when a process last knew it to be current.
 import { createHash, randomUUID } from "node:crypto";
 import { constants, type Stats } from "node:fs";
 import * as fs from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
-import { prune, requireOwnDirectory } from "./default_directory";
+import { makeDirectoryLikeParent, prune, userSuffix, WITHOUT_DEFAULT_FILE } from "./default_directory";
 import { reasonOf, Trouble, warn } from "./log";
 import type { Settings } from "./options";
 import { generationOf } from "./protocol";
@@ -19,6 +19,7 @@ const HEADER_SIZE_MAX = 256;
 const ABANDONED_AFTER_MS = 3_600_000; // the age at which the temporary file of a killed process is removed
 const REFRESH_INTERVAL_MS = 60_000; // how often a connected process marks the file as current
 const SAVED_BYTES_PER_MS = 4096; // frequent changes are saved together, so that they cost at most this much
+const WITHOUT_NAMED_FILE = "A process that starts while no node responds will use older flags, or its defaults";
 
 interface Header {
   format: number;
@@ -32,9 +33,11 @@ export interface Loaded {
   ageMs: number;
 }
 
-/** No method throws, because a program must run without its cache too. Failures in the default directory are silent. */
+/** No method throws, because a program must run without its cache too. */
 export class CacheFile {
-  readonly path: string;
+  /** Why `load` has ignored a file of the default directory, which matters only in an outage. */
+  whyIgnored = "";
+  readonly #stem: string;
   readonly #isDefault: boolean;
   readonly #content: () => Saved | undefined;
   readonly #trouble = new Trouble();
@@ -46,14 +49,20 @@ export class CacheFile {
   #timer: NodeJS.Timeout | undefined;
   #isQueued = false;
   #hasPruned = false;
+  /** Known after `load`, because finding it needs the disk. */
+  #userSuffix = "";
   #saving: Promise<unknown> = Promise.resolve();
 
   constructor({ cacheDir, isDefaultCache, urls, select, token }: Settings, content: () => Saved | undefined) {
     const owner = [select, [...urls].sort()];
     if (isDefaultCache) owner.push(token);
-    this.path = join(cacheDir, `flags-${hashOf(JSON.stringify(owner))}.jsonl`);
+    this.#stem = join(cacheDir, `flags-${hashOf(JSON.stringify(owner))}`);
     this.#isDefault = isDefaultCache;
     this.#content = content;
+  }
+
+  get path(): string {
+    return `${this.#stem}${this.#userSuffix}.jsonl`;
   }
 
   /** Saves wait for this, since a node may respond sooner than the disk. */
@@ -65,7 +74,7 @@ export class CacheFile {
 
   async #load(): Promise<Loaded | undefined> {
     try {
-      if (this.#isDefault) await requireOwnDirectory(dirname(this.path));
+      if (this.#isDefault) this.#userSuffix = await userSuffix(dirname(this.path));
       await this.#removeAbandoned().catch(() => undefined); // the directory is new, or another process was faster
       const { header, body, modifiedMs } = await this.#read(FILE_SIZE_MAX);
       this.#checksum = header.checksum; // also of a damaged file, so that any flags replace it
@@ -73,8 +82,10 @@ export class CacheFile {
       this.#currentAtMs ||= modifiedMs;
       return { saved: JSON.parse(body) as Saved, ageMs: Math.max(0, Date.now() - modifiedMs) };
     } catch (error) {
-      const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
-      if (!isMissing && !this.#isDefault) warn(`ignoring the cache file ${this.path}: ${reasonOf(error)}`);
+      if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
+      const message = `ignoring the cache file ${this.path}: ${reasonOf(error)}`;
+      if (this.#isDefault) this.whyIgnored = message;
+      else warn(message);
       return undefined;
     }
   }
@@ -110,17 +121,15 @@ export class CacheFile {
     this.#savedAtMs = performance.now();
     this.#pauseMs = body.length / SAVED_BYTES_PER_MS;
     try {
-      await makeDirectory(resolve(dirname(this.path)));
-      if (this.#isDefault) await requireOwnDirectory(dirname(this.path));
+      await makeDirectory(resolve(dirname(this.path)), this.#isDefault);
       if (await this.#hasNewerThan(header)) return;
       await this.#replace(`${JSON.stringify(header)}\n${body}`);
       this.#checksum = header.checksum;
       this.#trouble.report("");
       await this.#pruneOnce();
     } catch (error) {
-      if (this.#isDefault) return;
       const reason = (error as NodeJS.ErrnoException).code ?? reasonOf(error);
-      const effect = "A process that starts while no node responds will use older flags, or its defaults";
+      const effect = this.#isDefault ? WITHOUT_DEFAULT_FILE : WITHOUT_NAMED_FILE;
       this.#trouble.report(`cannot write the cache file ${this.path}: ${reason}. ${effect}`);
     }
   }
@@ -128,7 +137,7 @@ export class CacheFile {
   async #pruneOnce(): Promise<void> {
     if (!this.#isDefault || this.#hasPruned) return;
     this.#hasPruned = true;
-    await prune(dirname(this.path));
+    await prune(dirname(this.path)).catch(() => undefined); // a writable directory may be unreadable
   }
 
   /** Returns whether another running process has saved a later write, as when this one's node is partitioned. */
@@ -192,8 +201,11 @@ async function createSynced(path: string, text: string, modified: Date): Promise
   }
 }
 
-async function makeDirectory(absolute: string): Promise<void> {
-  const outermost = await fs.mkdir(absolute, { recursive: true, mode: 0o700 });
+async function makeDirectory(absolute: string, isDefault: boolean): Promise<void> {
+  const outermost =
+    isDefault && process.geteuid?.() === 0
+      ? await makeDirectoryLikeParent(absolute)
+      : await fs.mkdir(absolute, { recursive: true, mode: 0o700 });
   if (outermost === undefined) return;
   for (let path = absolute; path.startsWith(outermost); path = dirname(path)) await syncName(path);
 }

@@ -3,6 +3,7 @@ import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { addAbortSignal } from "node:stream";
 import { CacheFile } from "./cache";
+import { WITHOUT_DEFAULT_FILE } from "./default_directory";
 import { openStream } from "./failover";
 import { pause, type Request } from "./http";
 import { firstFew, reasonOf, Trouble, warn } from "./log";
@@ -13,7 +14,7 @@ import { UrlOrder } from "./order";
 import { clusterOf, cursorText, type FlagsEvent, parseFlagsEvent, type Place, wellFormed } from "./protocol";
 import { Receipts } from "./receipts";
 import type { Recorder } from "./recorder";
-import { RememberedKills } from "./remembered_kills";
+import { KillChanges, RememberedKills } from "./remembered_kills";
 import { Reports } from "./reports";
 import type { FlagStore } from "./store";
 
@@ -30,6 +31,12 @@ export interface Listener {
   onRecovery(): void;
 }
 
+const missingHome = new Trouble(); // once for all providers
+
+function warnOfMissingHome(): void {
+  missingHome.report(`cannot write a cache file: this user has no home directory. ${WITHOUT_DEFAULT_FILE}`);
+}
+
 export class Follower {
   /** Why no node is followed; empty while one is. */
   outage = "";
@@ -41,7 +48,9 @@ export class Follower {
   readonly #processId = randomUUID();
   readonly #nodes: Nodes;
   readonly #cache: CacheFile | undefined;
-  readonly #troubles = { outage: new Trouble(), kept: new Trouble(), oversized: new Trouble() };
+  /** Undefined unless the cache file is in the default directory. */
+  readonly #killChanges: KillChanges | undefined;
+  readonly #troubles = { outage: new Trouble(), kept: new Trouble(), oversized: new Trouble(), cache: new Trouble() };
   /** The age of the cache file at the start, until the program takes anything from a node. */
   #cacheAgeMs: number | undefined;
   #place: Place | undefined;
@@ -59,6 +68,8 @@ export class Follower {
   ) {
     this.#nodes = new Nodes(settings);
     if (settings.cacheDir) this.#cache = new CacheFile(settings, () => store.saved());
+    else if (settings.isDefaultCache) warnOfMissingHome();
+    if (this.#cache && settings.isDefaultCache) this.#killChanges = new KillChanges(store);
   }
 
   /** Returns once a node has sent flags, all have failed, or the time is up. It never throws. */
@@ -214,6 +225,7 @@ export class Follower {
     const keepsLostWrites = kept !== "" && event.behind?.reaches_all === true;
     this.#isCurrent = !isIgnored && !keepsLostWrites;
     this.#retryMs = RETRY_MIN_MS;
+    const affectsCache = this.#killChanges?.note(changed) ?? true;
     if (changed.length) this.listener.onChange(changed);
     if (isIgnored && store.facts) {
       receipts?.confirm(store.facts.tag, "");
@@ -221,7 +233,7 @@ export class Follower {
       receipts?.confirm(event.tag, kept);
       this.#cacheAgeMs = undefined;
       this.#keepCluster();
-      this.#cache?.saveSoon();
+      if (affectsCache) this.#cache?.saveSoon();
     }
 
     const oversized = firstFew(event.oversized);
@@ -249,6 +261,7 @@ export class Follower {
   #reportOutage(reason: string): void {
     if (this.#isStopped()) return;
     this.#keepCluster();
+    if (!this.store.facts?.isWritten) this.#troubles.cache.report(this.#cache?.whyIgnored ?? "");
     const isNew = !this.outage;
     this.outage = `using ${this.#fallback()}, because no node sends flags: ${reason}`;
     this.#troubles.outage.report(this.outage);

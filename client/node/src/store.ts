@@ -87,6 +87,11 @@ export class FlagStore {
     return { ...this.facts, flags: [...this.#flags], shared: [...this.rulesUsedBy(this.#flags.values())] };
   }
 
+  /** Returns a flag as `saved` has it. */
+  outsideRollout(name: string): Entry | undefined {
+    return this.#flags.get(name);
+  }
+
   beginStream(): void {
     this.#node = new NodeState();
   }

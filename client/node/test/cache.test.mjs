@@ -93,30 +93,62 @@ test("only in the default directory does a file belong to a token", async () => 
   assert.equal(await savedTag({ token: "two" }), "2-a");
 });
 
-const SHARINGS = {
-  "its group may write to": () => fs.chmodSync(cacheDir, 0o770),
-  "anyone may write to": () => fs.chmodSync(cacheDir, 0o1707),
-  "another user owns": (context) => context.mock.method(process, "geteuid", () => fs.statSync(cacheDir).uid + 1),
+test("the modes that Kubernetes sets for fsGroup are accepted", async () => {
+  const path = await save(cacheWith(1, DEFAULT));
+  fs.chmodSync(cacheDir, 0o2770);
+  fs.chmodSync(path, 0o660);
+  assert.equal(await savedTag(DEFAULT), "1-a");
+  await save(cacheWith(2, DEFAULT));
+  assert.equal(await savedTag(DEFAULT), "2-a");
+  assert.deepEqual(warnings, []);
+});
+
+const USER = 65534;
+const GROUP = 65533;
+const VOLUMES = {
+  "the home of a user": [USER, GROUP, 0o755],
+  "a volume of a user's group": [0, GROUP, 0o2775],
+  "a volume for everyone": [0, 0, 0o1777],
 };
 
-for (const [name, share] of Object.entries(SHARINGS)) {
-  test(`a default directory that ${name} is silently left alone`, async (context) => {
-    const path = await save(cacheWith(1, DEFAULT));
-    share(context);
-    assert.equal(await savedTag(DEFAULT), undefined);
-    fs.rmSync(path);
-    await save(cacheWith(2, DEFAULT));
-    assert.deepEqual(fs.readdirSync(cacheDir), []);
+async function asUser(action) {
+  process.setegid(GROUP);
+  process.seteuid(USER);
+  try {
+    return await action();
+  } finally {
+    process.seteuid(0);
+    process.setegid(0);
+  }
+}
+
+for (const [name, [uid, gid, mode]] of Object.entries(VOLUMES)) {
+  test(`root and the user each keep a file in ${name}`, { skip: process.geteuid?.() !== 0 }, async () => {
+    fs.chownSync(cacheDir, uid, gid);
+    fs.chmodSync(cacheDir, mode);
+    const settings = { ...DEFAULT, cacheDir: join(cacheDir, ".cache", "onevalue") };
+    const run = async (generation) => {
+      const cache = cacheWith(generation, settings);
+      await cache.load();
+      return save(cache);
+    };
+    const roots = await run(1);
+    await asUser(() => run(2));
+    await run(3);
+    assert.equal(await asUser(() => savedTag(settings)), "2-a");
+    assert.equal(await savedTag(settings), "3-a");
+    assert.equal(fs.statSync(roots).uid, 0); // the user may have no token
     assert.deepEqual(warnings, []);
   });
 }
 
-test("a damaged file or an impossible path in the default directory is not logged", async () => {
-  const path = await save(cacheWith(1, DEFAULT));
-  fs.truncateSync(path);
-  assert.equal(await savedTag(DEFAULT), undefined);
-  await save(cacheWith(1, { ...DEFAULT, cacheDir: join(path, "onevalue") }));
-  assert.deepEqual(warnings, []);
+test("an impossible default directory is logged once, with the remedy", async () => {
+  const cache = cacheWith(1, { ...DEFAULT, cacheDir: join(await save(cacheWith(1)), "onevalue") });
+  await cache.load();
+  await save(cache);
+  await save(cache);
+  assert.equal(warnings.length, 1);
+  assert.match(warnings[0], /cannot write the cache file .* Set XDG_CACHE_HOME/);
 });
 
 function createAged(name, days) {
@@ -155,4 +187,12 @@ test("other files in the default directory stay", async () => {
   await save(cacheWith(1, DEFAULT));
   assert.ok(exists("notes.txt"));
   assert.ok(exists("watch-of-python.json"));
+});
+
+test("no file is removed through a link", async () => {
+  createAged("flags-old.jsonl", 31);
+  fs.symlinkSync(cacheDir, join(cacheDir, "link"));
+  await save(cacheWith(1, { ...DEFAULT, cacheDir: join(cacheDir, "link") }));
+  assert.equal(await savedTag(DEFAULT), "1-a");
+  assert.ok(exists("flags-old.jsonl"));
 });

@@ -150,3 +150,36 @@ test("a program without a cache uses its default", async () => {
   await restart(refuse, { cacheDir: false });
   assert.equal(await client.getBooleanValue("killed", true), true);
 });
+
+function savedPath() {
+  const directory = join(base, "onevalue");
+  return join(directory, fs.readdirSync(directory)[0]);
+}
+
+test("a file that anyone can change is ignored, and an outage says so", async () => {
+  await OpenFeature.clearProviders();
+  fs.chmodSync(savedPath(), 0o666);
+  await restart(refuse);
+  assert.equal(await client.getBooleanValue("killed", true), true);
+  assert.match(warnings[0], /ignoring the cache file .*another user/);
+});
+
+const CHANGES = {
+  "a kill": [{ launched: constant(false) }, "8-a"],
+  "the end of a kill": [{ killed: constant(true) }, "8-a"],
+  "another audience": [{ nav: { ...FOR_ANN, targeting: { if: [false, "on", "off"] } } }, "8-a"],
+  "a setting": [{ limit: constant(0) }, "7-a"],
+  "a new switch that is on": [{ added: constant(true) }, "7-a"],
+};
+
+for (const [name, [definitions, tag]] of Object.entries(CHANGES)) {
+  test(`${name} is ${tag === "8-a" ? "saved" : "not saved"} at once`, async () => {
+    let stream;
+    await restart((response) => send((stream = response), SAVED));
+    send(stream, definitions, 8);
+    await next(ProviderEvents.ConfigurationChanged);
+    await OpenFeature.clearProviders();
+    const [, body] = fs.readFileSync(savedPath(), "utf8").split("\n");
+    assert.equal(JSON.parse(body).tag, tag);
+  });
+}

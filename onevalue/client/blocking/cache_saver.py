@@ -32,20 +32,23 @@ class CacheSaver:
         self._pid = os.getpid()
         self._worker = Worker(waiting_max=1)
         self._is_hurried = threading.Event()
-        self._saved: Held | None = None
+        self._last: Held | None = None
         self._saved_s = -math.inf
         _ALL.add(self)
 
     @property
     def has_begun(self) -> bool:
-        return self._saved is not None
+        return self._last is not None
 
     def save(self, held: Held, current_at: float | None = None) -> None:
-        """Save a new state, or mark the saved one as current. A node's initial value must not replace a document."""
-        is_due = held is not self._saved or time.monotonic() >= self._saved_s + REFRESH_INTERVAL_S
-        if is_due and held.reading.state.count:
-            delay_s = OBSERVERS_HEAD_START_S if self.has_begun else 0.0  # the first read may wait for the first save
-            self._saved = held
+        """Save a state that affects the file, and any other once a minute, which marks the file as current."""
+        if not held.reading.state.count:  # a node's initial value must not replace a document
+            return
+        last = self._last
+        self._last = held
+        is_refresh_due = time.monotonic() >= self._saved_s + REFRESH_INTERVAL_S
+        if last is None or is_refresh_due or self._cache.is_affected(last, held):
+            delay_s = 0.0 if last is None else OBSERVERS_HEAD_START_S  # the first read may wait for the first save
             self._saved_s = time.monotonic()
             self._worker.submit(partial(self._write, held, current_at, delay_s))
 

@@ -30,7 +30,7 @@ class LastKnownFlags(FlagReader):
         return document
 
     def _warn_of_default(self, name: str, error: UnusableFlagError) -> None:
-        """The watch has warned already."""
+        """The watch logs that itself."""
 
     def turning_off(self, default: Any, path: Path = ()) -> Any:
         """Return a program's default document, with False for each True that was last known to be off."""

@@ -4,6 +4,7 @@ Write a temporary file, sync it, rename it, and sync the directory. That blocks,
 """
 
 import os
+import stat
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -67,6 +68,52 @@ def make_directory(directory: Path, *, must_sync: bool = True) -> None:
     for path in new:
         with suppress(ignored):
             sync_directory(path.parent)
+
+
+def make_directory_like_parent(directory: Path) -> None:
+    """Like `make_directory`, but whoever can write to a parent can also use a directory that root creates in it."""
+    if not _is_root():
+        make_directory(directory, must_sync=False)
+        return
+    for path in reversed((directory, *directory.parents)):
+        if not path.exists():
+            _make_for_parents_users(path)
+
+
+def owner_after_making(directory: Path) -> int:
+    """Return the user who owns a directory, or will own it after `make_directory_like_parent`."""
+    nearest = next(path for path in (directory, *directory.parents) if path.exists())
+    return nearest.stat().st_uid if nearest == directory or _is_root() else os.geteuid()
+
+
+def _is_root() -> bool:
+    return hasattr(os, "geteuid") and os.geteuid() == 0
+
+
+def _make_for_parents_users(directory: Path) -> None:
+    """Prepare it under a random name. Then neither a crash nor a swapped link can give a directory the wrong owner."""
+    parent = directory.parent.stat()
+    temporary = unique_temporary(directory)
+    temporary.mkdir(PRIVATE_DIRECTORY_MODE)
+    try:
+        _admit_users_of(parent, temporary)
+        temporary.rename(directory)
+    except OSError:
+        temporary.rmdir()
+        if not directory.is_dir():  # or else another process was faster
+            raise
+    sync_name(directory)
+
+
+def _admit_users_of(parent: os.stat_result, directory: Path) -> None:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+    try:
+        if parent.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
+            os.fchmod(descriptor, stat.S_IMODE(parent.st_mode))
+        if parent.st_uid or parent.st_mode & stat.S_IWGRP:
+            os.fchown(descriptor, parent.st_uid, parent.st_gid)
+    finally:
+        os.close(descriptor)
 
 
 def sync_name(path: Path) -> None:

@@ -1,5 +1,6 @@
 """Without any option, a program that restarts in an outage keeps its kills, and nothing else."""
 
+import contextlib
 import os
 import stat
 import tempfile
@@ -23,6 +24,7 @@ from onevalue.openfeature import Provider
 from tests.lab.command_process import NOBODY
 from tests.support.client.blocking_client import PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
 from tests.support.client.scripted_node import Net, event, state_json
+from tests.support.skips import skip_if_missing
 
 EVERYONE = {"enabled": True, "enabled_for": {"percent": 100}}
 SAVED = {
@@ -49,6 +51,21 @@ RESULTS = [
     ("shop.rps", "ann", True, True),
     ("shop.missing", "ann", True, True),
 ]
+
+
+USER = 65534
+GROUP = 65533
+
+
+@contextlib.contextmanager
+def as_user():
+    os.setegid(GROUP)
+    os.seteuid(USER)
+    try:
+        yield
+    finally:
+        os.seteuid(0)
+        os.setegid(0)
 
 
 class HomeTestCase(BlockingClientTestCase):
@@ -95,6 +112,22 @@ class OutageTests(HomeTestCase):
 
         self.check_results(enabled)
 
+    def test_the_log_says_whether_the_file_or_the_default_gave_the_result(self):
+        self.save()
+        ways = (
+            lambda watched, name: watched.enabled(name, default=True),
+            lambda watched, name: watched.get(name, default=True),
+            lambda watched, name: Provider(watched).resolve_boolean_details(name, default_value=True),
+        )
+        for check in ways:
+            watched = self.watch(NOBODY)
+            for name in ("shop.checkout", "shop.sale") * 2:
+                with contextlib.suppress(ProviderNotReadyError):
+                    check(watched, name)
+            kept, defaulted = self.take_log()
+            assert kept.startswith("keeping flag 'shop.checkout' off, as in the cache file: http://")
+            assert defaulted.startswith("using the default of flag 'shop.sale'")
+
     def test_a_default_document(self):
         self.save()
         watched = self.watch(NOBODY, default={"shop": {"checkout": True, "sale": False, "rps": 1, "nav": EVERYONE}})
@@ -127,6 +160,69 @@ class OutageTests(HomeTestCase):
     def test_the_file_of_another_token_is_not_read(self):
         self.save(token="staging")
         assert self.watch(NOBODY).enabled("shop.checkout", default=True)
+
+
+class SavingTests(HomeTestCase):
+    def setUp(self):
+        super().setUp()
+        self.patch(cache_saver, "FLUSH_TIME_MAX_S", PATIENCE_S)
+        self.saver = cache_saver.CacheSaver(self.file())
+        self.addCleanup(self.saver.close)
+        self.receive(4)
+
+    def receive(self, generation, **changes):
+        """Return the generation that the file has afterwards."""
+        self.saver.save(Held(reading_of(state_json(generation, {"shop": {**SAVED["shop"], **changes}}))))
+        cache_saver._flush_all()
+        return self.file().load().held.reading.generation
+
+    def test_a_setting_is_not_saved_but_the_next_kill_is(self):
+        assert self.receive(5, rps=6) == 4
+        assert self.receive(6, rps=6, sale=False) == 6
+
+    def test_a_failed_save_is_repeated_at_the_next_refresh(self):
+        with mock.patch.object(cache_file, "creating", side_effect=OSError("full")):
+            assert self.receive(5, sale=False) == 4
+        self.patch(cache_saver, "REFRESH_INTERVAL_S", 0.0)
+        assert self.receive(5, sale=False) == 5
+
+
+class VolumeTests(HomeTestCase):
+    """A run as root, and a run as a user, each keep their kills on one volume."""
+
+    def share(self, uid, gid, mode):
+        skip_if_missing(None if os.geteuid() == 0 else "run as root")
+        os.chown(self.home, uid, gid)
+        self.home.chmod(mode)
+
+    def check_root_and_then_the_user(self):
+        roots = self.save().path
+        with as_user():
+            self.save()
+            assert self.file().load_document() == SAVED
+        assert self.file().load_document() == SAVED
+        assert roots.stat().st_uid == 0  # the user may have no token
+        assert stat.S_IMODE(roots.stat().st_mode) == 0o600
+        assert self.take_log() == []
+
+    def test_the_home_of_the_user(self):
+        self.share(USER, GROUP, 0o755)
+        self.check_root_and_then_the_user()
+        assert (self.home / ".cache").stat().st_uid == USER
+
+    def test_a_volume_of_the_users_group(self):
+        self.share(0, GROUP, 0o2775)
+        self.check_root_and_then_the_user()
+
+    def test_a_volume_for_everyone(self):
+        self.share(0, 0, 0o1777)
+        self.check_root_and_then_the_user()
+
+    def test_root_leaves_the_file_of_the_user_alone(self):
+        self.share(USER, GROUP, 0o755)
+        with as_user():
+            self.save()
+        self.check_root_and_then_the_user()
 
 
 class TwistedTests(HomeTestCase):
@@ -183,21 +279,44 @@ class LocationTests(HomeTestCase):
 
     def test_a_missing_home_is_not_created(self):
         os.environ["HOME"] = str(self.home / "nonexistent")
+        cache_location._warn_of_missing_home.cache_clear()
         assert self.file() is None
+        assert self.file() is None
+        [warning] = self.take_log()
+        assert "Set XDG_CACHE_HOME" in warning
 
-    def test_an_unusable_directory_stops_nothing_and_prints_nothing(self):
+    def test_an_unusable_directory_stops_nothing_and_is_logged_once(self):
         (self.home / ".cache").write_text("not a directory")
-        assert self.watch(self.member(stream_of(1, SAVED)).url).enabled("shop.sale")
+        member = self.member(stream_of(1, SAVED))
+        watched = self.watch(member.url)
+        assert watched.enabled("shop.sale")
+        assert "Set XDG_CACHE_HOME" in self.logged.get(timeout=PATIENCE_S)
+        member.send(event(2, {"shop": {"sale": False}}))
+        wait_until(lambda: not watched.enabled("shop.sale"))
         cache_saver._flush_all()
-        assert self.file().load() is None
         assert self.take_log() == []
 
-    def test_a_shared_directory_is_neither_read_nor_written(self):
+    def test_the_modes_that_kubernetes_sets_for_fs_group_are_accepted(self):
         file = self.save()
-        self.directory.chmod(0o777)
-        assert file.load() is None
+        self.directory.chmod(0o2770)
+        file.path.chmod(0o660)
+        assert file.load_document() == SAVED
         file.path.unlink()
-        assert not self.save().path.exists()
+        assert self.save().path.exists()
+
+    def test_a_file_that_anyone_can_change_is_ignored_with_the_reason(self):
+        file = self.save()
+        file.path.chmod(0o666)
+        assert file.load() is None
+        [warning] = self.take_log()
+        assert "another user" in warning
+
+    def test_no_file_is_removed_through_a_link(self):
+        old = self.save("http://n1").path
+        os.utime(old, (0, 0))
+        self.directory.symlink_to(self.directory.rename(self.home / "elsewhere"))
+        assert self.save().path.exists()
+        assert old.exists()
 
     def test_old_files_and_the_oldest_of_many_are_removed(self):
         self.patch(cache_location, "FILES_MAX", 3)
