@@ -17,7 +17,7 @@ CONSTANTS = {
     "size of all overrides": "store.crdt.causal.OVERRIDES_SIZE_MAX",
     "pending writes in each author's reserve": "store.crdt.overrides.TIMERS_RESERVED",
     # Flags
-    "size of one provider's flags, or of the flags file": "flags.export.flagd_document.EXPORT_SIZE_MAX",
+    "size of a flagd provider's flags, or of the flags file": "flags.export.flagd_document.EXPORT_SIZE_MAX",
     "names in a flag's path": "flags.export.key_tree.PATH_DEPTH_MAX",
     "characters of a flag's path": "flags.export.key_tree.PATH_LENGTH_MAX",
     "rules of an audience or segment": "flags.audiences.rules.RULES_MAX",

@@ -16,7 +16,6 @@ from onevalue.document.values import Value, object_text
 from onevalue.features.flag_stream.cursors import NewWrites, held_of, new_writes, overridden_switches, state_field
 from onevalue.features.flag_stream.entries import Changes, Entries, InlinedEntries, rules_text
 from onevalue.flags.export.exported_flag import ascii_json
-from onevalue.flags.export.selectors import selects_all
 from onevalue.store.crdt.cursor import Cursor
 from onevalue.store.crdt.stamps import Timer
 from onevalue.store.rollout_stage import Place
@@ -114,19 +113,18 @@ class Feed:
     """The newest `Version` of one selector.
 
     Args:
-        record_selectorless: notes that all flags are served in flagd's document, which scoped tokens must then not
-            overfill.
+        record_selector: notes that a selector's flags are served as flagd's document, which writes must not overfill.
     """
 
-    def __init__(self, key: FeedKey, cluster_name: str, record_selectorless: Callable[[], None]) -> None:
+    def __init__(self, key: FeedKey, cluster_name: str, record_selector: Callable[[str], None]) -> None:
         self.key = key
         self.cluster_name = cluster_name
         self.newest: Version | None = None
-        self._record_selectorless = record_selectorless
+        self._record_selector = record_selector
 
     def note_use(self) -> None:
-        if self.key.is_inlined and selects_all(self.key.selector):
-            self._record_selectorless()
+        if self.key.is_inlined:
+            self._record_selector(self.key.selector)
 
     def at(self, snapshot: Snapshot) -> Version:
         if self.newest is None or self.newest.cursor is not snapshot.cursor:  # each snapshot has a cursor of its own

@@ -35,7 +35,7 @@ class FlagStreams:
     """Keeps one `Feed` for each selector that has a stream."""
 
     def __init__(self, parts: Parts) -> None:
-        self._selectorless_readers = parts.selectorless_readers
+        self._flagd_selectors = parts.flagd_selectors
         self._feeds: dict[FeedKey, Feed] = {}
         self._stream_counts: Counter[FeedKey] = Counter()
 
@@ -47,7 +47,7 @@ class FlagStreams:
 
     def open(self, cursors: Cursors, request: LimitedRequest, states: StateTopic, *, is_rebuilt: bool) -> FlagEvents:
         key = FeedKey(selector_of(request), is_inlined=request.getHeader(b"OneValue-Shared-Rules") != b"1")
-        feed = self._feeds.get(key) or Feed(key, cursors.cluster_name, self._selectorless_readers.record)
+        feed = self._feeds.get(key) or Feed(key, cursors.cluster_name, self._flagd_selectors.record)
         events = FlagEvents(cursors, states, feed, request, is_rebuilt=is_rebuilt)
         self._feeds[key] = feed
         self._stream_counts[key] += 1

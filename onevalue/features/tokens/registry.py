@@ -46,7 +46,6 @@ class Registry(Service):
         journal: Journal,
         access: Access,
         pace: Pace,
-        is_room_shared: Callable[[], bool],
         is_enabled: bool,
         changed: Callable[[str], None],
     ) -> None:
@@ -60,7 +59,6 @@ class Registry(Service):
         self._journal = journal
         self._access = access
         self._pace = pace
-        self._is_room_shared = is_room_shared
         self._changed = changed
         self._tokens: dict[str, IssuedToken] = {}
         self._valid_from = -inf  # no token expires between these two times
@@ -123,7 +121,7 @@ class Registry(Service):
                 right = Right.WRITE if grant.write or grant.rollout else Right.READ
                 # Each token has its own limit, so that one cannot suppress the lines about another.
                 log = partial(_log_refusal, LimitedLog(self._log, self._reactor.seconds), grant.name)
-                scope = Scope(grant, self._pace, log, self._has_lapsed, self._all_scopes, self._is_room_shared)
+                scope = Scope(grant, self._pace, log, self._has_lapsed, self._all_scopes)
                 self._tokens[digest] = IssuedToken(right, grant.name, scope, log)
             elif (record := parse_record(text)) is not None:
                 self.history.append(record)

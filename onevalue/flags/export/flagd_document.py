@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from itertools import chain, islice, repeat
 from json.encoder import encode_basestring_ascii as _quoted
-from operator import attrgetter
+from operator import attrgetter, gt
 
 from onevalue.common.caching import cached_property
 from onevalue.common.monitoring.problems import NAMED_MAX, Problem
@@ -90,6 +90,14 @@ class FlagdDocument:
         return self.selected == other.selected and is_same(self.metadata, other.metadata)
 
     @property
+    def fits(self) -> bool:
+        return self._entries is None
+
+    def needs_more_room_than(self, other: "FlagdDocument") -> bool:
+        """Return whether the flags are larger in total, in their short or their full rules."""
+        return any(map(gt, _sizes(_without_private(self.selected)), _sizes(_without_private(other.selected))))
+
+    @property
     def names(self) -> list[str]:
         if self._entries is None:
             return [*self._wanted]
@@ -139,7 +147,7 @@ class FlagdDocument:
     def _wanted(self) -> dict[str, ExportedFlag]:
         if _fit(self.selected):
             return self.selected
-        return {name: flag for name, flag in self.selected.items() if not flag.is_private}
+        return _without_private(self.selected)
 
     @cached_property
     def _entries(self) -> _Entries | None:
@@ -163,10 +171,17 @@ def _listed(names: frozenset[str]) -> str:
     return first_few([shown(name) for name in sorted(names)], NAMED_MAX)
 
 
+def _without_private(flags: Mapping[str, ExportedFlag]) -> dict[str, ExportedFlag]:
+    return {name: flag for name, flag in flags.items() if not flag.is_private}
+
+
+def _sizes(flags: Mapping[str, ExportedFlag]) -> tuple[int, int]:
+    """Return the room for all flags with their short rules, and what their full rules add."""
+    short_size = len(ascii_json([*flags])) + len(flags) - 1 + sum(map(_size, flags.values()))
+    return short_size, sum(map(_extra_size, flags.values()))
+
+
 def _fit(flags: Mapping[str, ExportedFlag]) -> bool:
     """Return whether all flags fit with their full rules, by the measure of `_Entries`."""
-    short_size: int = len(ascii_json([*flags])) + len(flags) - 1 + sum(map(_size, flags.values()))
-    if short_size > EXPORT_SIZE_MAX:
-        return False
-    extra_size: int = sum(map(_extra_size, flags.values()))
-    return short_size + extra_size <= EXPORT_SIZE_MAX + EXTRA_SIZE_MAX
+    short_size, extra_size = _sizes(flags)
+    return short_size <= EXPORT_SIZE_MAX and short_size + extra_size <= EXPORT_SIZE_MAX + EXTRA_SIZE_MAX

@@ -4,7 +4,6 @@ Giving a flag to fewer users can take room too: at 100% it is a constant, but at
 That is how a team limits an incident, so such growth is never a reason to refuse a write.
 """
 
-from onevalue.document.paths import Path
 from onevalue.document.values import is_same
 from onevalue.flags.audiences.containment import audience_is_within
 from onevalue.flags.export.exported_document import Export
@@ -17,21 +16,15 @@ def growth_size(before: Export, after: Export) -> int:
     return sum(_size(after, name) - _size(before, name) for name in after.changed_names(before))
 
 
-def grown_flags(before: Export, after: Export) -> list[Path]:
-    """Return the flags that need more room, except those that a write only takes away from some users."""
+def grown_flags(before: Export, after: Export) -> set[str]:
+    """Return the names that need more room, except those that a write only takes away from some users."""
     narrowing = _Narrowing(before, after)
-    grown = []
+    grown = set()
     for name in after.changed_names(before):
         has_grown = _size(after, name) > _size(before, name) or _extra_size(after, name) > _extra_size(before, name)
         if has_grown and not narrowing.explains(after.flags[name]):
-            grown.append(after.flags[name].path)
+            grown.add(name)
     return grown
-
-
-def needs_more_room(before: Export, after: Export) -> bool:
-    """Return whether the flags have grown in total, in their short or their full rules."""
-    extra_size = sum(_extra_size(after, name) - _extra_size(before, name) for name in after.changed_names(before))
-    return extra_size > 0 or growth_size(before, after) > 0
 
 
 def _size(exported: Export, name: str) -> int:

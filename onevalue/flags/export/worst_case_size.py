@@ -13,6 +13,7 @@ from onevalue.document.paths import ABSENT, Path, find, patched
 from onevalue.document.sharing import Incremental
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.flags.controls import switch_boolean
+from onevalue.flags.export.exported_document import Export, export
 from onevalue.flags.export.key_tree import replaced_keys, rules_of
 from onevalue.flags.flagd.definitions import faults_of
 from onevalue.flags.flagd.rules import Rules
@@ -39,6 +40,20 @@ def largest_to_store(document: Value) -> Value:
 def largest_to_export(document: Value) -> Value:
     """Return the document with each switch in the position that takes the most room in flagd's document."""
     return _largest_to_export(document).result  # type: ignore[no-any-return]  # a document
+
+
+def largest_export(document: Value) -> Export:
+    """Return the export of `largest_to_export`."""
+    return _largest_export(document)
+
+
+def _export_largest(document: Value, before: Export | None) -> Export:
+    served = export(document)
+    before = before or served
+    largest = largest_to_export(document)
+    if largest is before.document:  # a switch was flipped
+        return before
+    return Export(largest, before, twin=served)
 
 
 def _for_storing(rules: Rules, item: Any, _path: Path, kind: Kind) -> Value:
@@ -129,3 +144,4 @@ def _part(conversion: _Conversion, step: str) -> _Conversion:
 
 _largest_to_store = Incremental[_Conversion](partial(_convert_document, _for_storing))
 _largest_to_export = Incremental[_Conversion](partial(_convert_document, _for_exporting))
+_largest_export = Incremental(_export_largest)

@@ -38,6 +38,5 @@ class SharedRule:
 def with_their_uses(rules: Iterable[SharedRule]) -> dict[str, SharedRule]:
     """Return some rules and all to which they refer, by id."""
     found = {rule.id: rule for rule in rules}
-    return found | {
-        used.id: used for rule in found.values() for used in rule.uses
-    }  # those are segments, which use none
+    segments = {used.id: used for rule in found.values() for used in rule.uses}  # a segment uses no other rule
+    return found | segments

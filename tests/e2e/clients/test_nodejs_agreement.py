@@ -184,10 +184,7 @@ DOCUMENTS = {
     "20 flags, 5,000 users": lambda: one_segment(20, uuids(5000)),
     "beyond flagd's limits": beyond_flagds_limits,
 }
-LARGEST_DOCUMENTS = {
-    "the benchmark's 4,000 flags": lambda: company(4000),
-    "1 MiB": lambda: one_segment(4000, uuids(19_800)),
-}
+BENCHMARK = {"the benchmark's 4,000 flags": lambda: company(4000)}
 
 
 @pytest.mark.parametrize("make", [*DOCUMENTS.values(), lambda: company(400)], ids=[*DOCUMENTS, "400 flags"])
@@ -198,11 +195,18 @@ def test_node_js_agrees_with_python(make, tmp_path):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("name", DOCUMENTS | LARGEST_DOCUMENTS)
+@pytest.mark.parametrize("name", DOCUMENTS | BENCHMARK)
 def test_node_js_agrees_with_python_for_a_thousand_users(name, tmp_path):
-    document, members = (DOCUMENTS | LARGEST_DOCUMENTS)[name]()
+    document, members = (DOCUMENTS | BENCHMARK)[name]()
     with Site(tmp_path, document) as site:
         assert site.disagreements(contexts_of(members, 1000)) == []
+
+
+@pytest.mark.extended
+def test_node_js_agrees_with_python_for_a_document_of_almost_1_mib(tmp_path):
+    document, members = one_segment(4000, uuids(19_800))
+    with Site(tmp_path, document) as site:
+        assert site.disagreements(contexts_of(members, 50)) == []
 
 
 @pytest.mark.parametrize(

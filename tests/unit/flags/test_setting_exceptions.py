@@ -129,7 +129,7 @@ class GuardTests(SynchronousTestCase):
 
     def test_a_lower_percentage_needs_no_room_for_the_setting(self):
         old, new = (export(shop(big=on_for(percent=percent))) for percent in (100, 10))
-        assert grown_flags(old, new) == []
+        assert grown_flags(old, new) == set()
 
 
 class PrivacyTests(SynchronousTestCase):

@@ -33,6 +33,7 @@ def sync_message_schemas() -> Part:
     }
     timing: Part = {
         "digests": mapped(TEXT),
+        "selectors": {**mapped({"type": "integer"}), "description": "flagd's, with the last hour of their use"},
         "clock": {**SECONDS, "description": "the sender's wall clock, in seconds since 1970"},
         "remainders": {"type": "object", "additionalProperties": SECONDS, "description": "of pending TTLs, by id"},
     }

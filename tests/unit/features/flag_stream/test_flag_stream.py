@@ -179,7 +179,7 @@ class SharedRuleTests(SynchronousTestCase):
         event = FlagStream(node, Select="").event()
         assert event["flags"].keys() == export(FIRST.value).flags.keys()
         assert event["oversized"] == []
-        assert not node.context.selectorless_readers.is_recent()
+        assert node.context.flagd_selectors.recent() == []
 
 
 class RequestTests(SynchronousTestCase):
@@ -191,14 +191,12 @@ class RequestTests(SynchronousTestCase):
         for cursor in (b"", b"\xff", b"[]", b"[" * 5000, b'{"state": [1]}', huge):
             assert first_event(FIRST, cursor)["behind"] is None
 
-    def test_the_provider_of_0_14_without_a_selector_guards_the_whole_document(self):
+    def test_the_provider_of_0_14_guards_its_document_while_it_is_connected(self):
         node = WebNode(state=FIRST)
         FlagStream(node, **AS_IN_0_14)
-        assert not node.context.selectorless_readers.is_recent()
-        FlagStream(node, Select="", **AS_IN_0_14)
         node.clock.advance(3 * 86400)
         node.clock.advance(1)
-        assert node.context.selectorless_readers.is_recent()
+        assert node.context.flagd_selectors.recent() == ["shop"]
 
     def test_flags_that_do_not_fit_are_reported_while_the_provider_of_0_14_lacks_them(self):
         self.patch(flagd_document, "EXPORT_SIZE_MAX", 1000)

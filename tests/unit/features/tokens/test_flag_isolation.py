@@ -37,7 +37,7 @@ ANN = {"plan": "pro", "groups": ["beta"]}
 
 def node_with(value, **more):
     node = SecuredNode(hosts=4, state=State(Generation(1), value), **more)
-    node.context.selectorless_readers.record()
+    node.context.flagd_selectors.record("")
     return node
 
 
@@ -69,8 +69,8 @@ def switched(node, token, path, *, on):
     return patch(node, token, at(path, switch(flag, on=on)))
 
 
-def refusal(response):
-    assert response.status == 403, response.body[:300]
+def refusal(response, status=403):
+    assert response.status == status, response.body[:300]
     return response.json["detail"]
 
 
@@ -96,30 +96,32 @@ class RoomTests(SynchronousTestCase):
         team = segment_users(200, 10_000)
         node = node_with({"shop": team})
         ads = node.create("ads", write=[".ads"])
-        check_wording(refusal(patch(node, ads, {"ads": team})))
+        check_wording(refusal(patch(node, ads, {"ads": team}), 422))
         assert patch(node, ads, {"ads": segment_users(50, 10_000)}).status == 200
 
     def test_flags_that_are_off_count_as_if_they_were_on(self):
         node = node_with({"shop": segment_users(200, 10_000)})
         off = patched(segment_users(200, 10_000), {f"f{number}": {"enabled": False} for number in range(200)})
-        refusal(patch(node, node.create("ads", write=[".ads"]), {"ads": off}))
+        refusal(patch(node, node.create("ads", write=[".ads"]), {"ads": off}), 422)
 
     def test_room_is_checked_for_the_time_after_an_override(self):
         node = node_with({"shop": segment_users(200, 10_000), "ads": segment_users(1, 10_000)})
         ads = node.create("ads", write=[".ads"])
         assert patch(node, ads, {"ads": {"segments": {"s": {"users": "ann"}}}}, "?for=60").status == 200
-        refusal(patch(node, ads, {"ads": {f"f{number}": SWITCHES["nav"] for number in range(200)}}))
+        refusal(patch(node, ads, {"ads": {f"f{number}": SWITCHES["nav"] for number in range(200)}}), 422)
 
     def test_a_team_cannot_overfill_the_export_with_its_own_flags(self):
         node = node_with({})
-        check_wording(refusal(patch(node, node.create("ads", write=[".ads"]), {"ads": segment_users(400, 10_000)})))
+        refusal(
+            patch(node, node.create("ads", write=[".ads"]), {"ads": segment_users(400, 10_000)}, "?force=true"), 422
+        )
 
     def test_many_cheap_loops_from_a_segment_count_together(self):
         node = node_with({})
         attributes = {f"a{number}": ["x"] for number in range(100)}
         team = {**segment_users(100, 1), "segments": {"s": attributes}}
         assert len(export({"ads": team}).flagd_json()) < 2_000_000
-        refusal(patch(node, node.create("ads", write=[".ads"]), {"ads": team}))
+        refusal(patch(node, node.create("ads", write=[".ads"]), {"ads": team}), 422)
 
     def test_an_overfull_export_allows_switching_and_shrinking(self):
         node = node_with({"shop": segment_users(200, 10_000), "ads": segment_users(200, 10_000)})
@@ -129,7 +131,7 @@ class RoomTests(SynchronousTestCase):
 
     def test_a_flag_can_be_turned_off_and_on_in_a_full_document(self):
         # With the highest limit, flagd's document is full first.
-        for size_max, refusal in ((VALUE_SIZE_DEFAULT, 413), (VALUE_SIZE_MAX, 403)):
+        for size_max, refusal in ((VALUE_SIZE_DEFAULT, 413), (VALUE_SIZE_MAX, 422)):
             node = node_with({"shop": SWITCHES}, value_size_max=size_max)
             ads = node.create("ads", write=[".ads"])
             shop = node.create("shop", write=[".shop"])
