@@ -102,7 +102,7 @@ class NodeProcess:
 
     def variables(self) -> dict[str, str]:
         variables = environment(self.directory)
-        if self.machine is not LOCAL:  # its address is not loopback. The previous release has no --insecure
+        if self.machine is not LOCAL:  # its address is not loopback
             variables["ONEVALUE_INSECURE"] = "yes"
         return variables | self.environ
 

@@ -71,7 +71,6 @@ a cluster that is running, see docs/operations/security.md.
         metavar="NAME[,NAME...]",
         help="with --service: further DNS names by which clients reach the nodes",
     )
-    parser.add_argument("--digests", "--read-token", action="store_true", help=argparse.SUPPRESS)  # always in effect
     parser.add_argument(
         "--certificate",
         action="store_true",
@@ -146,14 +145,14 @@ def _init_secrets(options: argparse.Namespace, name: str, out: TextIO, err: Text
 
 
 def _missing_read_token(files: Files, err: TextIO) -> dict[Path, bool]:
-    """Create a read token for a kept token file that has none. Adding it to the file would lock programs out."""
+    """Create a read token for a kept token file that has none. Programs need it before the nodes do."""
     from onevalue.common.security.tokens import Right, token_file  # noqa: PLC0415  # it loads Twisted
 
     if token_file(files.tokens).read().count(Right.READ):
         return {}
     made = {files.read_token: create_token(files.read_token)}
     err.write(
-        f"warning: {files.tokens} was kept, and lets anyone read. Once all programs send the token in"
+        f"warning: {files.tokens} was kept, and has no `read` line. Once all programs send the token in"
         f" {files.read_token.name}, add this line on every node: read {digest_entry(files.read_token)}\n"
     )
     return made

@@ -19,7 +19,7 @@ TOKENS = """\
 # This token allows writing any key, sending events and removing nodes. A name at the end of its line
 # is recorded as the author of each write.
 write {write}
-# This token is for programs. Without a `read` line, anyone could read.
+# This token is for programs. It allows only reading.
 read {read}
 """
 

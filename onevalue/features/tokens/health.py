@@ -14,7 +14,7 @@ from onevalue.web.access import Access
 
 TOKEN_FILE = "token-file"  # noqa: S105  # the name of a digest
 NO_FILE = "none"
-OPEN = "open"  # sent with the digests by a node at which other hosts can write without a token
+OPEN = "open"  # sent with the digests by a node that serves other hosts without a token
 
 _ADD_FILE = "copy the token file there, and restart the node. Without the systemd service, add --token-file"
 
@@ -26,7 +26,7 @@ class TokenHealth:
     """Compares the digests of the token files, which hosts include in their responses to status queries.
 
     Attributes:
-        serves_other_hosts: whether other hosts can reach one of the ports at which this node accepts writes.
+        serves_other_hosts: whether other hosts can reach one of this node's client ports.
     """
 
     name: str

@@ -54,9 +54,6 @@ class InitTests(CommandTestCase):
         assert [len(key) for key in key_file(self.key).read()] == [32]
         assert self.key.read_text().strip() not in out
 
-    def test_the_options_of_earlier_scripts_are_accepted(self) -> None:
-        self.init("--digests", "--read-token")
-
     def test_the_write_token_is_only_in_a_file_that_is_not_copied(self):
         out = self.init("--join", "192.0.2.77")
         own = self.directory / "onevalue-admin.token"

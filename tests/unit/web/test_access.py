@@ -25,8 +25,8 @@ ROUTES = {
 ANY_METHOD = ("GET", "HEAD", "POST", "PUT", "DELETE", "PATCH", "OPTIONS", "BREW")
 
 
-def with_tokens(tokens: Tokens | None) -> WebNode:
-    node = WebNode()
+def with_tokens(tokens: Tokens | None, *, is_insecure: bool = False) -> WebNode:
+    node = WebNode(access=Access(is_insecure=is_insecure))
     node.context.access.tokens = tokens
     return node
 
@@ -83,12 +83,21 @@ class RouteTests(SynchronousTestCase):
                 }[need]
                 assert statuses == expected, (each, rule)
 
-    def test_anonymous_reads_are_allowed_without_a_read_token(self) -> None:
+    def assert_anonymous_clients_reach(self, level: Level, tokens: Tokens, *, is_insecure: bool) -> None:
         for (method, rule), need in ROUTES.items():
-            node = with_tokens(WRITE_ONLY)
+            node = with_tokens(tokens, is_insecure=is_insecure)
             for authorization in ((), (f"Bearer {WRONG}",)):
                 response = send_request(node, "GET" if method == "any" else method, path_of(rule), *authorization)
-                assert (response.status == 401) == (need > Level.READ), rule
+                assert (response.status == 401) == (need > level), rule
+
+    def test_reads_need_a_token_even_without_a_read_token(self) -> None:
+        self.assert_anonymous_clients_reach(Level.OPEN, WRITE_ONLY, is_insecure=False)
+
+    def test_an_insecure_node_without_a_read_token_lets_anyone_read(self) -> None:
+        self.assert_anonymous_clients_reach(Level.READ, WRITE_ONLY, is_insecure=True)
+
+    def test_an_insecure_node_with_a_read_token_requires_a_token(self) -> None:
+        self.assert_anonymous_clients_reach(Level.OPEN, BOTH, is_insecure=True)
 
     def test_without_tokens_every_route_is_open(self) -> None:
         for method, rule in ROUTES:
@@ -186,13 +195,11 @@ class ChallengeTests(SynchronousTestCase):
         assert len(lines) == node.site.traffic.requests_denied == 3
 
     def test_an_error_in_the_check_denies_access(self) -> None:
-        class Broken:
-            def count(self, *_: object) -> int:
+        class Broken(Tokens):
+            def permits(self, *_: object) -> bool:
                 raise ZeroDivisionError
 
-            right_of = permits = count
-
-        node = WebNode(access=Access(cast("Tokens", Broken())))
+        node = with_tokens(Broken(BOTH.rights))
         assert send_request(node, "GET", "/set/7", f"Bearer {WRITE}").status == 500
         assert node.store.current.value == 42
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
@@ -244,15 +251,17 @@ class CrossSiteTests(SynchronousTestCase):
 class ExposureTests(SynchronousTestCase):
     def test_exposure_descriptions(self) -> None:
         tls = HttpAddress("ssl:8443:privateKey=k:certKey=c", "https", "0.0.0.0", 8443)
+        open_reads = Access(WRITE_ONLY, is_insecure=True).tokens
         for http, tokens, nodes_sign, words in [
             (OPEN_HTTP, None, False, ["can read and write"]),
             (OPEN_HTTP, None, True, ["can read and write the document. To secure it"]),
             (CLOSED_HTTP, None, False, []),
-            (OPEN_HTTP, WRITE_ONLY, True, ["anonymous reads", "can read the tokens"]),
+            (OPEN_HTTP, open_reads, True, ["anonymous reads", "can read the tokens"]),
             (OPEN_HTTP, BOTH, True, ["can read the tokens"]),
             (OPEN_HTTP, BOTH, False, ["/notify", "can read the tokens"]),
             (tls, None, True, ["can read and write"]),
-            (tls, WRITE_ONLY, True, ["anonymous reads"]),
+            (tls, open_reads, True, ["anonymous reads"]),
+            (tls, WRITE_ONLY, True, []),
             (tls, BOTH, True, []),
             (tls, BOTH, False, ["--key-file"]),
             (CLOSED_HTTP, BOTH, True, []),

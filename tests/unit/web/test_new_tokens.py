@@ -11,8 +11,8 @@ BOTH = f"write {ANN}\nread {BOB}"
 
 
 class NewTokenTests(SynchronousTestCase):
-    def serve(self, tokens: str) -> None:
-        self.node = WebNode(access=Access(parse_tokens(tokens)))
+    def serve(self, tokens: str, *, is_insecure: bool = False) -> None:
+        self.node = WebNode(access=Access(parse_tokens(tokens), is_insecure=is_insecure))
         self.service = start_service(self.node)
 
     def watch(self, token: str = "", path: str = "/v1/watch") -> Wire:
@@ -36,8 +36,16 @@ class NewTokenTests(SynchronousTestCase):
         self.change(f"read {ANN}")
         assert self.node.site.traffic.watchers == 0
 
+    def test_removing_the_last_read_token_ends_its_stream_and_admits_nobody(self) -> None:
+        self.serve(BOTH)
+        bob = self.watch(BOB)
+        self.change(f"write {ANN}")
+        assert bob.take_bytes().endswith(b"0\r\n\r\n")
+        assert self.node.get("/v1/value", Authorization=f"Bearer {BOB}").status == 401
+        assert self.node.get("/v1/value").status == 401
+
     def test_a_client_without_a_token_stays_until_it_needs_one(self) -> None:
-        self.serve(f"write {ANN}")
+        self.serve(f"write {ANN}", is_insecure=True)
         anonymous = self.watch()
         self.change(f"write {BOB}")
         assert anonymous.take_bytes() == b""

@@ -162,9 +162,9 @@ class ShutdownTests(RedisTestCase):
         self.tokens = parse_tokens(f"{ann}\n{bob}\n{eve}")
         self.service.tokens_changed()
         assert end_by(ann, bob, eve) == [False] * 4
-        assert end_by(eve, "write " + "b" * 16, ann) == [False, True, False, True]
+        assert end_by(eve, "write " + "b" * 16, ann) == [False, True, False, False]
         assert end_by(ann + " ann", "write " + "b" * 16, eve) == [True, False, False, False]
-        assert end_by(ann + " ann", bob) == [False, True, True, True]
+        assert end_by(ann + " ann", bob) == [False, True, True, False]
 
     def test_shutdown_waits_for_the_reply_to_a_write(self) -> None:
         journal = SlowJournal()

@@ -521,7 +521,7 @@ class InvalidInputTests(SyncTestCase):
 
 class TokenTests(SyncTestCase):
     def start_with(self, tokens, *options, **more):
-        self.access = Access(parse_tokens(tokens))
+        self.access = Access(parse_tokens(tokens), is_insecure="--insecure" in options)
         self.start(*options, access=self.access, **more)
 
     def test_a_stream_needs_a_token_if_reads_do(self):
@@ -562,7 +562,7 @@ class TokenTests(SyncTestCase):
         assert self.problems() == []
 
     def test_a_provider_that_is_cut_off_is_known_until_it_may_read_again(self):
-        self.start_with(f"write {READER}")
+        self.start_with(f"write {READER}", "--insecure")
         self.stream()
         self.access.tokens = parse_tokens(f"read {READER}")
         self.stream()
@@ -576,12 +576,20 @@ class TokenTests(SyncTestCase):
         assert self.stream().documents() == [FLAGS]
 
     def test_a_revocation_ends_only_the_streams_that_may_no_longer_read(self):
-        self.start_with(f"write {READER}\nwrite {OTHER}")
+        self.start_with(f"write {READER}\nwrite {OTHER}", "--insecure")
         clients = [self.stream(), *(self.stream(authorization=f"Bearer {each}") for each in (READER, OTHER))]
         self.access.tokens = parse_tokens(f"read {OTHER}")
         self.write({"search": False})
         found = [(len(each.documents()), each.status()) for each in clients]
         assert found == [(1, Status.UNAUTHENTICATED), (1, Status.UNAUTHENTICATED), (2, None)]
+
+    def test_removing_the_last_read_token_ends_its_stream_and_admits_nobody(self):
+        self.start_with(f"read {READER}")
+        client = self.stream(authorization=f"Bearer {READER}")
+        self.access.tokens = parse_tokens(f"write {OTHER}")
+        self.write({"search": False})
+        assert client.status() is Status.UNAUTHENTICATED
+        assert self.stream().documents() == []
 
     def test_a_port_for_other_hosts_causes_a_warning(self):
         for address, options, expected in [

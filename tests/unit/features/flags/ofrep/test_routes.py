@@ -359,7 +359,8 @@ class AccessTests(SynchronousTestCase):
         response = evaluate_flag(node, "", "", Authorization=f"Bearer {READ}")
         assert (response.status, response.json["eventStreams"]) == (200, [])
         node.context.access.tokens = parse_tokens(f"write {WRITE}")
-        assert len(evaluate_flag(node).json["eventStreams"]) == 1
+        assert evaluate_flag(node).status == 401
+        assert evaluate_flag(node, "", "", Authorization=f"Bearer {WRITE}").json["eventStreams"] == []
 
     def test_a_token_may_come_as_an_api_key(self) -> None:
         node = node_with({"sale": True})
