@@ -1,7 +1,8 @@
 """For preinst: exit with 3 if the new release would refuse to start with the service's settings.
 
-The new files are not unpacked yet, so this runs on the installed release, and uses that release's parser. It applies the
-rules of onevalue/node/protection.py that the previous release lacks. tests/e2e/deployment/test_debian.py compares the two.
+The new files are not unpacked yet, so this runs on the installed release, and uses that release's parser.
+It applies the rules of onevalue/node/protection.py that the previous release lacks.
+tests/e2e/deployment/test_debian.py compares the two.
 """
 
 import os
@@ -116,8 +117,8 @@ def is_agent_open(agent: Address, auth_key: str | None) -> bool:
 
 
 def reasons_not_to_start(config: NodeConfig) -> Iterator[str]:
-    flagd_ports = [] if config.flagd_anonymous else [config.flagd, config.flagd_proxied and http_at(*config.flagd_proxied)]
-    is_flagd_reachable = any(port and port.open_to_others for port in flagd_ports)
+    flagd_ports = [config.flagd, config.flagd_proxied and http_at(*config.flagd_proxied)]
+    is_flagd_reachable = not config.flagd_anonymous and any(port and port.open_to_others for port in flagd_ports)
     is_gossip_reachable = config.agent is None and not is_loopback(config.bind[0])
     is_reachable = is_gossip_reachable or any(client_ports_open_to_others(config))
     # Without secrets, the installed release runs a reachable node only as the original program's, which stays exempt.

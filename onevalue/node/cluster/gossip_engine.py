@@ -43,6 +43,7 @@ def make_gossip(config: NodeConfig, runtime: Runtime) -> IEngine:
         http_tag=config.http.tag,
         peers=remembered(runtime.journal.contents.peers),
         clocks=(0, 0, 0) if kept is None else (kept.member, kept.event, kept.query),
+        is_insecure=config.insecure,
     )
 
 

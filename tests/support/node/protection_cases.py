@@ -18,7 +18,10 @@ READER_CASES: Cases = {
     "no read token": (SECURED | WITHOUT_READ_TOKEN, ["`read`"]),
     "no read token, declared open": (SECURED | WITHOUT_READ_TOKEN | {"ONEVALUE_INSECURE": "yes"}, []),
     "no read token on loopback": (WITHOUT_READ_TOKEN, []),
-    "no read token for local programs": (SECURED | WITHOUT_READ_TOKEN | {"ONEVALUE_HTTP": "127.0.0.1:8080"}, ["`read`"]),
+    "no read token, HTTP on loopback": (
+        SECURED | WITHOUT_READ_TOKEN | {"ONEVALUE_HTTP": "127.0.0.1:8080"},
+        ["`read`"],
+    ),
     "no read token for Redis": (WITHOUT_READ_TOKEN | {"ONEVALUE_REDIS": "0.0.0.0:6379"}, ["`read`"]),
     "no read token for flagd": (WITHOUT_READ_TOKEN | FLAGD, ["`read`"]),
     "flagd": (FLAGD, ["onevalue.tokens"]),

@@ -3,6 +3,7 @@
 import shutil
 import tempfile
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from zope.interface.verify import verifyObject
@@ -90,6 +91,7 @@ class ConnectTests(EngineTestCase):
         assert self.engine.problem() is None
 
     def test_an_insecure_agent_is_reported(self) -> None:
+        self.engine = self.make(is_insecure=True)
         assert self.engine.exposure() == []
         self.agent.stats["encrypted"] = "false"
         self.start()
@@ -98,6 +100,23 @@ class ConnectTests(EngineTestCase):
         self.agent.stats["encrypted"] = "true"
         self.wait(2 * POLL_S)
         assert self.engine.exposure() == []
+
+    def test_an_unencrypted_agent_is_not_used_until_it_has_a_key(self) -> None:
+        self.agent.stats["encrypted"] = "false"
+        self.engine.startService()
+        self.turn()
+        assert "-encrypt" in str(self.engine.problem())
+        assert "stream" not in self.agent.commands()
+        assert list(self.statuses()) == ["n1"]
+        self.agent.stats["encrypted"] = "true"
+        self.wait(PAUSE_MAX_S)
+        assert self.engine.problem() is None
+
+    def test_an_agent_on_loopback_needs_no_key(self) -> None:
+        self.agent.stats["encrypted"] = "false"
+        self.agent.members[0] = replace(self.agent.members[0], addr=bytes([127, 0, 0, 1]))
+        self.start()
+        assert self.engine.problem() is None
 
     def test_the_auth_key_is_sent_to_the_agent(self) -> None:
         self.agent.auth_key = "secret"
