@@ -4,7 +4,7 @@
 # It rolls nothing back. To continue, repeat the command: hosts that have the version are only checked. Always use the
 # same copy of the script, because its lock against a second run covers only that copy.
 #
-# If reads need a token, set ONEVALUE_TOKEN for root's ssh sessions on each host. With TLS, also set ONEVALUE_CA_FILE
+# If the nodes have tokens, set ONEVALUE_TOKEN for root's ssh sessions on each host. With TLS, also set ONEVALUE_CA_FILE
 # there, and set ONEVALUE_URL to that host's node alone, such as https://n1.flags.example:8080.
 #
 # To change the times below, set their variables in this script's environment, in seconds.

@@ -100,7 +100,7 @@ class OneValueCluster(Cluster):
         self.environ["PYTHONPATH"] = str(code)
 
     def start(self) -> None:
-        for name, text in {"key": KEY, "tokens": f"write {TOKEN}\n"}.items():
+        for name, text in {"key": KEY, "tokens": f"write {TOKEN}\nread read-token-of-benchmarks\n"}.items():
             (self.directory / name).touch(0o600)
             (self.directory / name).write_text(text, "ascii")
         for number, host in enumerate(self.hosts, 1):

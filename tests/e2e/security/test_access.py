@@ -60,8 +60,8 @@ async def test_tokens_are_reloaded_on_sighup(sandbox: Sandbox) -> None:
     path.write_text(f"write {WRITE}\n")
     node.process.signal("HUP")
     await shown(node, "reloaded the tokens: 1 write and 0 read")
-    assert await statuses() == [200, 200, 200, 200]
-    [sentence] = (await node.call("GET", "/v1/status")).json()["exposure"]
+    assert await statuses() == [401, 401, 200, 401]
+    [sentence] = (await node.call("GET", "/v1/status", headers=bearer(WRITE))).json()["exposure"]
     assert "/strict/tasks are unauthenticated" in sentence
     assert "--key-file" in sentence
     assert sentence in node.output

@@ -16,6 +16,7 @@ from onevalue.programs.reports.records import REASON_SIZE_MAX, Report
 from onevalue.store.rollout_stage import ROLLOUT, Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
+from onevalue.web.access import Access
 from tests.support.features.rollout_node import NEXT, OLD, RolloutTestCase
 from tests.support.store.journals import SlowJournal
 from tests.support.web.node import WebNode
@@ -186,9 +187,9 @@ class ReportTests(RolloutTestCase):
         assert ROLLOUT in self.value
 
     def test_with_tokens_only_an_authenticated_reason_enters_the_history(self) -> None:
-        """A report without a token still aborts the rollout: pods and `watch --exec` often have none."""
+        """Where anyone may read, a report without a token still aborts the rollout."""
         token, report = "w" * 16, {"etag": tag_of(canonical(dict(NEXT))), "ok": False, "reason": "call 555"}
-        self.node.context.access.tokens = parse_tokens(f"write {token}")
+        self.setUp(access=Access(parse_tokens(f"write {token}"), is_insecure=True))
         valid = {"Authorization": f"Bearer {token}"}
         for headers, is_recorded in (({}, False), ({"Authorization": "Bearer wrong"}, False), (valid, True)):
             self.report(NEXT, ok=True)

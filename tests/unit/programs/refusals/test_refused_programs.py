@@ -9,6 +9,7 @@ from onevalue.programs.dismissals import Dismissal
 from onevalue.programs.refusals import refused_programs as refusals
 from onevalue.programs.refusals.dismissed import DISMISSED_S
 from onevalue.programs.streams.records import REMEMBERED_S
+from onevalue.web.access import Access
 from tests.support.web.secured_node import ADMIN, READER, SecuredNode
 
 WRONG = "a-token-that-never-was"
@@ -57,8 +58,8 @@ class RefusalTests(SynchronousTestCase):
         assert self.problems() == ["n1 refuses program api on web-1: its token was removed from the token file"]
 
     def test_a_process_that_needed_no_token_stays_known_and_counts_once(self):
-        access = self.node.context.access
-        access.tokens = parse_tokens(f"write {ADMIN}")
+        access = Access(parse_tokens(f"write {ADMIN}"), is_insecure=True)
+        self.node = SecuredNode(access=access)
         self.node.follow(None)
         access.tokens = parse_tokens(f"read {READER}")
         self.retry(None)
