@@ -100,6 +100,10 @@ class Learning:
         self._until = now + self._timeout_s
         self._started_empty = is_empty  # a starting member may bring an old state, which must not end the wait
 
+    def postpone(self, now: float) -> None:
+        """Restart the timeout of the running initial sync."""
+        self._until = now + self._timeout_s
+
     def hold(self, events: Sequence[UserEvent]) -> None:
         self._held_events.extend(event for event in events if event.name == EVENT_NAME)
 
