@@ -68,7 +68,7 @@ def require_no_rollout(state: State) -> None:
     stage = state.stage
     if stage is None:
         return
-    author = stage.start.author if stage.id else state.author
+    author = stage.start.author
     keys = ", ".join(path_text(difference.path) for difference in state.pending[:NAMED_MAX])
     keys += and_more(len(state.pending) - NAMED_MAX, " and {} more keys")
     raise CommandError(

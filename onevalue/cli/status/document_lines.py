@@ -45,8 +45,7 @@ def rollout_lines(document: Document, fleet: FleetReport) -> list[str]:
     on = (document.get("rollout") or {}).get("on")
     if on is None:
         return []
-    # Without an id, the stage is the last write, whose message is already on the line above.
-    since = changed_text(document["rollout"].get("started") or {**document["state"], "message": None})
+    since = changed_text(document["rollout"]["started"])
     command = "To roll it back: onevalue rollout --back"
     replicas = and_replicas(document["rollout"].get("replicas", 0))
     return [f"on {len(on)} of {fleet.expected} nodes{replicas} since {since}. {command}"]

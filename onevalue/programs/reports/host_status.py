@@ -52,8 +52,8 @@ class Applied:
         self._read = store.here.value_tag  # tag of the value that programs here read
         self._since_s = seconds()
         self._unreported_since_s: float | None = None  # the first change after the last report
-        self._stage_key = ""
-        self._rollout = RolloutReports(self._since_s)  # the last one, while there is no `_stage_key`
+        self._running_id = ""
+        self._rollout = RolloutReports(self._since_s)  # the last one, while there is no `_running_id`
         self._steps: dict[str, RolloutReports] = {}
         self._failed_steps: deque[_FailedStep] = deque(maxlen=FAILED_STEPS_MAX)
         self._follow_steps()
@@ -74,7 +74,7 @@ class Applied:
     def verdict(self) -> Report | None:
         """The first failure with the rollout's new value, or else a success once every watcher has succeeded."""
         rollout = self._rollout
-        if not self._stage_key or rollout.failure is not None:
+        if not self._running_id or rollout.failure is not None:
             return rollout.failure
         if rollout.awaited(self._watchers):
             return None
@@ -96,7 +96,7 @@ class Applied:
 
     def watcher_statuses(self, change_id: str) -> list[WatcherStatus]:
         """Return the watchers of the step with this id, or else of the rollout. Without either, none is awaited."""
-        rollout = self._rollout if self._stage_key else None
+        rollout = self._rollout if self._running_id else None
         if is_step_id(change_id):
             rollout = self._steps.get(change_id)
         since_s = self._seconds()
@@ -110,8 +110,8 @@ class Applied:
         return sorted(statuses)
 
     def failure_of(self, key: str) -> Report | None:
-        """Return the posted failure of the running rollout with this `Stage.key`, or of the step with this id."""
-        rollout = self._rollout if key == self._stage_key else self._steps.get(key)
+        """Return the posted failure of the running rollout or step with this id."""
+        rollout = self._rollout if key == self._running_id else self._steps.get(key)
         return None if rollout is None else rollout.failure
 
     def observe(self, observer: Callable[[], object]) -> None:
@@ -122,7 +122,7 @@ class Applied:
         """Store a program's new report, replacing the previous one, and count it for the rollout."""
         self._last = report
         self._unreported_since_s = None
-        if self._stage_key:
+        if self._running_id:
             self._rollout.take(report)
         self._reported.send()
 
@@ -153,10 +153,10 @@ class Applied:
         if stage is None or self._store.host not in stage.on:
             if self._rollout.failure is None:  # a failure is kept, so the command can name the host
                 self.rollout_id = ""
-            self._stage_key = ""
+            self._running_id = ""
             return
-        if stage.key != self._stage_key:
-            self._stage_key = stage.key
+        if stage.id != self._running_id:
+            self._running_id = stage.id
             self._rollout = RolloutReports(self._seconds())
             self.rollout_id = stage.id
             if self._last is not None and not self._last.binds_later_rollouts:

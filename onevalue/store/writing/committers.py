@@ -103,7 +103,7 @@ class ConsensusCommitter:
         if write.options.authorizer is not None:
             return await self._replace_within_scope(write)
         current = self._store.current
-        if current.stage is not None and current.stage.id:
+        if current.stage is not None:
             with suppress(ConflictError):  # the rollout ends if every attempt to keep it loses a race
                 return await self._change(write)
         return await self._voters.write(self._proposal(write, current.without_stage), write.options.condition)

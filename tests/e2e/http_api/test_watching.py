@@ -19,7 +19,7 @@ LONG = b"x" * 5000
 """Padding for a value. Buffering every event for clients that do not read would take 1 MB each."""
 
 BUFFERED_SIZE_MAX = UNSENT_SIZE_MAX + 2 * SEND_BUFFER_SIZE + 6 * len(LONG)
-"""The node's buffer and the kernel's, which Linux doubles. The rest is the client's buffer, and events that overshoot."""
+"""The node's buffer and the kernel's, which Linux doubles. The rest is the client's, and events that overshoot."""
 
 
 async def write_often(host: str, count: int, watcher: Raw) -> bytes:

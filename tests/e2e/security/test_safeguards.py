@@ -1,4 +1,4 @@
-"""Mistakes that must not open a secured cluster. Nodes have the key, tokens and certificate of `init`, and own hosts."""
+"""Mistakes that must not open a secured cluster. Each node has its own host, and the secrets of `init`."""
 
 import shutil
 

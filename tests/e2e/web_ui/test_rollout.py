@@ -6,7 +6,6 @@ import pytest
 import pytest_twisted
 from selenium.webdriver.common.keys import Keys
 
-from tests.lab.releases import PREVIOUS, code_of
 from tests.lab.sandbox import Node, Sandbox
 from tests.support.browser.actions import NEEDS_BROWSER, RECENTLY, hosts_are, replace, violations, write
 from tests.support.browser.chromium import JSON_VIEW, Browser
@@ -17,18 +16,12 @@ OLD, NEXT = {"release": "v1.2", "percent": 10}, {"release": "v1.3", "percent": 1
 
 
 async def begin(sandbox: Sandbox, *hosts: str) -> Node:
-    """Start a rollout without an id in the previous release, and upgrade its node."""
-    node = await sandbox.node("n1", environ={"PYTHONPATH": code_of(PREVIOUS)}).start()
+    node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json=OLD)
-    await stage(node, *hosts)
-    await node.stop()
-    node.environ = {}
-    return await node.start()
-
-
-async def stage(node: Node, *hosts: str) -> None:
-    response = await node.call("PUT", "/v1/rollout?author=ann&message=INC-412", json={"on": hosts, "next": NEXT})
+    stage = {"id": "r1", "on": hosts, "next": NEXT}
+    response = await node.call("PUT", "/v1/rollout?author=ann&message=INC-412", json=stage)
     assert response.status == 200
+    return node
 
 
 @pytest.mark.extended
@@ -40,7 +33,7 @@ async def test_a_rollout_is_shown_and_rolled_back(sandbox: Sandbox, browser: Bro
     await browser.wait_for_text("history", "rollout: on 1 host")
     await hosts_are(browser, {"n1": "new value"})
     assert browser.text("rollout-changes") == 'release: "v1.2" → "v1.3"'
-    assert re.fullmatch(f"This stage was started {RECENTLY} by ann: “INC-412”", browser.text("rollout-by"))
+    assert re.fullmatch(f"Started {RECENTLY} by ann", browser.text("rollout-by"))
     assert '"v1.2"' in browser.text("value")
     assert "$rollout" not in browser.text("all")
     assert (violations(browser), browser.overflow()) == ([], 0)
@@ -63,13 +56,13 @@ async def test_a_write_that_would_end_a_rollout_warns_first(sandbox: Sandbox, br
     browser.open(node.url + JSON_VIEW)
     await browser.wait_for_text("value", "v1.2")
     browser.press("e")
-    replace(browser, '"percent": 10', '"percent": 25')
+    replace(browser, '"v1.2"', '"v1.1"')
     assert browser.text("writing-ends").startswith("A rollout is in progress. This write ends it")
     assert browser.text("writing-go") == "End the rollout and save"
-    assert '-   "percent": 10,\n+   "percent": 25,' in browser.text("diff")
+    assert '+   "release": "v1.1"' in browser.text("diff")
     await write(browser)
-    await browser.wait_for_text("value", "25")
-    assert (await node.value())["value"] == {**OLD, "percent": 25}
+    await browser.wait_for_text("value", "v1.1")
+    assert (await node.value())["value"] == {**OLD, "release": "v1.1"}
     assert browser.console_errors() == []
 
 
@@ -77,12 +70,12 @@ async def test_a_write_that_would_end_a_rollout_warns_first(sandbox: Sandbox, br
 async def test_a_rollout_may_advance_while_the_rollback_dialog_is_open(sandbox: Sandbox, browser: Browser) -> None:
     """The rollback covers the next stage too, and is disabled once the rollout has ended."""
     node = await begin(sandbox, "n1")
-    old_node = await sandbox.node("n2", join=[node], environ={"PYTHONPATH": code_of(PREVIOUS)}).start()
+    await sandbox.node("n2", join=[node]).start()
     browser.open(node.url + JSON_VIEW)
     await browser.wait_for_text("value", "v1.2")
     browser.press("u")
     await browser.wait_for_text("diff", "v1.3")
-    await stage(old_node, "n1", "n2")
+    await node.call("PATCH", "/v1/rollout?author=ann", json={"id": "r1", "on": ["n1", "n2"]})
     await browser.wait_for_text("writing-news", "changed by ann in the meantime")
     assert browser.text("writing-go") == "Roll back"
     await node.call("PUT", "/v1/value?author=ann", json=NEXT)

@@ -69,11 +69,9 @@ def test_a_shrunken_schedule_fails_without_its_fix(name, monkeypatch):
 
 
 @pytest.mark.parametrize("kind", sorted(set(KINDS)))
-@pytest.mark.parametrize("has_ids", [False, True])
-def test_a_replay_reaches_the_recorded_states(kind, has_ids):
+def test_a_replay_reaches_the_recorded_states(kind):
     with bounds(kind):
         recorder = Recorder(Random(kind), "ABC", kind, clocks=False)
-        recorder.has_ids = has_ids
         for _ in range(150):
             recorder.step()
         run = Replay(recorder.schedule)

@@ -10,7 +10,7 @@ from onevalue.store.crdt.causal import CONFLICTS_MAX
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.stamps import Stamp
-from onevalue.store.rollout_stage import Stage, staged
+from onevalue.store.rollout_stage import Stage
 from onevalue.store.state import State, context_of, with_context
 from tests.support.cli.command_in_memory import CommandTestCase, json_response
 from tests.support.web.node import WebNode
@@ -75,17 +75,6 @@ class DismissTests(CommandTestCase):
         tag = self.node.store.current.tag
         assert self.run_("dismiss")[0] == 0
         assert self.node.store.current.tag == tag
-
-    def test_a_rollout_without_an_id_is_not_aborted(self):
-        current = self.node.store.current
-        whole = staged(current.value, Stage(("n1",), {**current.value, "release": 2}))
-        self.node = WebNode(
-            state=apply_write(current, State(Generation(current.generation + 1), whole, "n1", 3.0), "n1")
-        )
-        before = self.node.store.current
-        assert before.stage is not None
-        status, _, err = self.run_("dismiss")
-        assert (status, "rollout" in err, self.node.store.current) == (1, True, before)
 
     def test_a_rollout_with_an_id_keeps_running(self):
         stage = Stage(

@@ -5,7 +5,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.types import Generation
 from onevalue.document.values import SMALL_SIZE_MAX
 from onevalue.store.crdt.local_writes import SETS_STAGE, apply_write
-from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.stamps import TICK_S
 from onevalue.store.rollout_stage import Stage, staged
@@ -26,12 +25,6 @@ class EndingTests(SynchronousTestCase):
         old = {"x": 1, "y": 1}
         assert not ends_rollout(stage, old, {"x": 1, "y": 2})
         assert not ends_rollout(stage, old, old, named=[("y",)])
-
-    def test_the_end_of_a_rollout_without_an_id_beats_concurrent_stages(self):
-        started = rolled_out(FIRST, "a")
-        advanced = rolled_out(rolled_out(started, "a", "b"), "a", "b", "c")
-        assert advanced.stage is not None
-        assert merge(write(started, {}), advanced).stage is None
 
     def test_a_rollback_and_a_promotion_are_backdated_by_fixed_amounts(self):
         # Each receiver derives these stamps itself, so all releases must agree on them.

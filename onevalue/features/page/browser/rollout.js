@@ -25,8 +25,7 @@ export class RolloutView {
     byId("rollout").hidden = rollout === undefined || hosts === null || !concernsView(rollout);
     if (byId("rollout").hidden) return;
     setText("rollout-where", describeStage(rollout, hosts.expected));
-    if (rollout.started) showAttribution("rollout-by", "Started", rollout.started, page.now());
-    else showAttribution("rollout-by", "This stage was started", state, page.now());
+    showAttribution("rollout-by", "Started", rollout.started, page.now());
     enable(byId("roll-back"), writable && page.access.write);
     if (rollout === this.rendered) return;
     this.rendered = rollout;

@@ -74,9 +74,8 @@ export class ValueView {
     byId("value").replaceChildren(...(shown === null ? [nothing] : lines(shown, "", depth)));
   }
 
-  /** Who wrote the value. During a rollout without an id, the last write is its stage, which the rollout shows. */
+  /** Who wrote the value. */
   by(state, now) {
-    byId("by").hidden = state.rollout !== undefined && state.rollout.id === undefined;
     if (state.generation === 0) setText("by", "Never changed.");
     else showAttribution("by", "Changed", state, now);
   }

@@ -2,7 +2,7 @@
 
 The checksums have their own table, because journals from before 0.10 have the rows without such a column. Triggers give
 each row an entry there, whose checksum is NULL until it is known. A flipped bit fires no trigger, so a row without any
-entry has a damaged key. After a rollback, 0.13 relies on the triggers too.
+entry has a damaged key.
 """
 
 import re

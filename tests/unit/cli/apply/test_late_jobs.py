@@ -10,12 +10,10 @@ from onevalue.cli.apply import stale_base
 from onevalue.cli.audit import past_writes, trail
 from onevalue.document.paths import patched, path_of
 from onevalue.features.audit.coverage import last_write
-from onevalue.store.rollout_stage import Stage
 from onevalue.store.state import generation_of
 from tests.support.cli.applying import BASE, FASTER, FLAG, ApplyTestCase
 from tests.support.cli.command_in_memory import json_response
 from tests.support.golden import check_wording
-from tests.support.store.rollouts_without_id import receive_stage_without_id
 from tests.support.web.secured_node import ADMIN, SecuredNode
 
 OFF = {
@@ -278,12 +276,10 @@ class ReturnTests(LaunchTestCase):
 
     def test_a_job_succeeds_even_if_its_return_cannot_be_recorded(self):
         self.launch_and_kill()
-        stage = Stage(("n1",), {**self.value, "release": "v2"})
-        receive_stage_without_id(self.node, stage)
+        self.node.context.writer.blockers.append(lambda: "this node accepts no writes")
         status, _, err = self.job({"wallet": False})
         assert status == 0
         assert "not recorded" in err
-        assert self.node.store.current.stage is not None
 
     def test_a_retry_after_a_temporary_kill_is_still_a_conflict(self):
         self.cancelled_job(WALLET)

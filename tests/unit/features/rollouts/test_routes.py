@@ -15,7 +15,6 @@ from onevalue.programs.reports.host_status import SILENT_S
 from onevalue.programs.reports.records import REASON_SIZE_MAX, Report
 from onevalue.store.rollout_stage import ROLLOUT, Stage, staged
 from onevalue.store.state import State
-from onevalue.store.store import Source
 from onevalue.web.access import Access
 from tests.support.features.rollout_node import NEXT, OLD, RolloutTestCase
 from tests.support.store.journals import SlowJournal
@@ -89,10 +88,31 @@ class StageTests(RolloutTestCase):
         assert (refused.status, refused.json["current"]["value"]) == (409, 43)
 
 
-class WithoutIdTests(RolloutTestCase):
-    """Only 0.13 starts a rollout without an id. Every other write ends it, and applies to all hosts at once."""
+class StoredWithoutIdTests(RolloutTestCase):
+    """Releases before 0.14 could store a rollout without an id."""
 
-    def test_a_new_one_is_refused(self) -> None:
+    def setUp(self) -> None:
+        stage = {"on": ["n1"], "next": NEXT, "from": tag_of(canonical(OLD))}
+        self.node = WebNode(state=State(Generation(5), {**OLD, ROLLOUT: stage}, "n2", 12.5, "ann")).start_features()
+        self.rollout = self.node.get("/v1/status").json["rollout"]
+
+    def test_it_is_still_running(self) -> None:
+        assert self.rollout["started"]["author"] == "ann"
+        assert self.node.store.current.on("n1").value == NEXT
+        assert self.node.store.current.on("n2").value == OLD
+
+    def test_it_can_be_finished_after_another_write(self) -> None:
+        assert self.send("PATCH", "/v1/value", {"checkout": False}).status == 200
+        assert self.send("POST", "/v1/rollout/promote", {"id": self.rollout["id"]}).status == 200
+        assert self.value == {**NEXT, "checkout": False}
+
+    def test_it_can_be_rolled_back(self) -> None:
+        assert self.send("DELETE", "/v1/rollout").status == 200
+        assert self.value == OLD
+
+
+class OrdinaryWriteTests(RolloutTestCase):
+    def test_a_rollout_without_an_id_is_refused(self) -> None:
         for path in ("/v1/rollout", "/v1/rollout/dry-run"):
             refused = self.send("PUT", path, {"on": ["n1"], "next": NEXT})
             assert refused.status == 400
@@ -100,28 +120,18 @@ class WithoutIdTests(RolloutTestCase):
         assert self.node.store.current.generation == 5
 
     def test_writing_its_new_value_completes_it(self) -> None:
-        self.begin_without_id("n1")
+        self.begin("n1")
         assert self.node.put(json.dumps(NEXT).encode()).status == 200
         assert self.value == NEXT
 
-    def test_delete_rolls_it_back(self) -> None:
-        self.begin_without_id("n1")
-        assert self.send("DELETE", "/v1/rollout").status == 200
-        assert self.value == OLD
-
-    def test_a_patch_changes_the_old_value(self) -> None:
-        self.begin_without_id("n1")
-        changed = self.send("PATCH", "/v1/value", {"checkout": False})
-        assert changed.json["value"] == self.value == {**OLD, "checkout": False}
-
     def test_nobody_can_write_a_stage_as_a_value(self) -> None:
         """An old editor sends back the whole value that it read."""
-        self.begin_without_id("n1")
+        self.begin("n1")
         whole = self.value
-        self.node.put(json.dumps({**whole, "checkout": False}).encode())
-        assert self.value == {**OLD, "checkout": False}
+        self.node.put(json.dumps({**whole, "release": "v1.1"}).encode())
+        assert self.value == {"release": "v1.1"}
         self.send("PATCH", "/v1/value", {ROLLOUT: whole[ROLLOUT]})
-        assert self.value == {**OLD, "checkout": False}
+        assert self.value == {"release": "v1.1"}
 
     def test_the_reserved_key_is_rejected_without_a_rollout(self) -> None:
         for ours in (7, None, {}, {"on": "n1", "next": {}, "from": ""}):
@@ -133,12 +143,12 @@ class WithoutIdTests(RolloutTestCase):
         assert self.send("PUT", "/v1/value?force=true", {"a": 1, ROLLOUT: 7}).json["value"] == {"a": 1}
 
     def test_a_program_cannot_give_the_new_value_to_all_hosts(self) -> None:
-        self.begin_without_id("n1")
+        self.begin("n1")
         assert self.node.put(b"{}", If_Match=f'"{self.node.store.here.tag}"').status == 412
 
     def test_an_undo_rolls_back_the_whole_rollout(self) -> None:
-        self.begin_without_id("n1")
-        self.begin_without_id("n1", "n2")
+        self.begin("n1")
+        self.add_hosts("n2")
         found = self.node.get("/v1/undo").json
         assert (found["value"], found["undoes"]["tag"]) == (OLD, self.node.store.current.tag)
 
@@ -149,7 +159,7 @@ class WithoutIdTests(RolloutTestCase):
         assert b'"value": {"a":1,"b":1}}' in found
 
     def test_an_undo_never_restores_a_stage(self) -> None:
-        self.begin_without_id("n1")
+        self.begin("n1")
         self.node.put(json.dumps(NEXT).encode())
         assert self.node.get("/v1/undo").json["value"] == OLD
 
@@ -207,15 +217,6 @@ class ReportTests(RolloutTestCase):
             assert self.report(value, ok=ok).status == 200
             self.node.clock.advance(0)
             assert ROLLOUT in self.value
-
-    def test_a_concurrent_stage_without_an_id_is_rolled_back_too(self) -> None:
-        self.begin_without_id("n1")
-        self.report(NEXT, ok=False)
-        self.node.clock.advance(0)
-        stage = staged(dict(OLD), Stage(("n1", "n2"), NEXT))
-        self.node.store.merge(State(Generation(8), stage, "n2"), Source.EVENT)
-        self.node.clock.advance(0)
-        assert (self.value, self.node.store.current.generation) == (OLD, 9)
 
     def test_a_rollback_is_retried_while_the_disk_fails(self) -> None:
         journal = SlowJournal()

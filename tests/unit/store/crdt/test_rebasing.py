@@ -114,11 +114,6 @@ class MergeTests(SynchronousTestCase):
         written = self.set(self.before, "b", {"large": "x" * (SMALL_SIZE_MAX // 2)})
         assert self.merged(self.rolling, written).whole == written.value
 
-    def test_a_stage_without_an_id_ends_in_a_merge(self) -> None:
-        rolling = self.write(self.before, "a", staged(OLD, Stage(("a",), {**OLD, "release": 2})))
-        written = self.set(self.before, "b", {"checkout": False})
-        assert self.merged(rolling, written).whole == written.value
-
     def test_a_promotion_loses_to_a_concurrent_write_from_before_any_stage(self) -> None:
         written = self.set(self.before, "b", {"release": 3})
         rolling = self.add(self.start(self.set(self.before, "a", {"checkout": False}), "a", {"release": 2}), "c")
