@@ -34,7 +34,7 @@ class Quorum:
     """The nodes that must acknowledge a write before the client gets its response.
 
     Attributes:
-        by_all: all alive members must acknowledge, regardless of `nodes`.
+        by_all: all alive members must acknowledge, even if they are more than `nodes`.
     """
 
     nodes: int

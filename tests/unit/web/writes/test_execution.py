@@ -56,6 +56,20 @@ class AckTests(SynchronousTestCase):
         cluster.respond()
         assert only(wire).json["acks"]["needed"] == 3
 
+    def test_all_needs_at_least_a_majority(self) -> None:
+        cluster = Cluster(cluster_size=3)
+        wire = cluster.put("?ack=all&timeout=2")
+        cluster.wait(2.1)
+        response = only(wire)
+        assert response.status == 504
+        assert response.json["acks"] == {"needed": 2, "held": 1}
+
+    def test_all_does_not_wait_for_a_minority_that_is_down(self) -> None:
+        cluster = Cluster("n2", cluster_size=3)
+        wire = cluster.put("?ack=all")
+        cluster.respond()
+        assert only(wire).json["acks"] == {"needed": 2, "held": 2}
+
     def test_too_few_acks_is_504_and_the_write_is_committed(self) -> None:
         cluster = Cluster("n2")
         wire = cluster.put("?ack=3&timeout=2")
