@@ -23,7 +23,10 @@ def error_schemas() -> Part:
         },
         {
             "error_id": {**TEXT, "description": "with 500: the id of the error in the log"},
-            "reason": {**TEXT, "description": "for status 422: `detail` without the advice to force the write"},
+            "reason": {**TEXT, "description": "for status 422 and 428: `detail` without the advice to insist"},
+            "findings": {**listed(ref("Finding")), "description": "of a dry run that stopped: `unfinished_review`"},
+            "warnings": listed(TEXT),
+            "scope": OBJECT,
             "excerpt": {**TEXT, "description": "for invalid JSON: the line, with a caret under the error"},
             "write_id": {**TEXT, "description": "with `written`: the id of that write, for `after_write`"},
             "current": described(ref("State"), "this node's state, if it does not satisfy the request"),

@@ -97,9 +97,7 @@ def state_schemas(value_size_max: int) -> Part:
             description="the keys whose TTL the write changes",
         ),
         "DryRun": record(
-            {"warnings": listed(TEXT), "findings": listed(ref("Finding")), "scope": OBJECT},
-            {"value": ref("Value")},
-            description="`value` is missing only if the node has stopped validating the write (`unfinished_review`)",
+            {"value": ref("Value"), "warnings": listed(TEXT), "findings": listed(ref("Finding")), "scope": OBJECT}
         ),
         "Finding": finding_schema(),
         "Dismissed": record(conflicts(), dict.fromkeys(("cleared", "refused", "unconfirmed"), listed(TEXT))),

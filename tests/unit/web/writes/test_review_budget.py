@@ -33,7 +33,7 @@ class Meter:
 
 
 def is_unfinished(response):
-    return any(finding["code"] == "unfinished_review" for finding in response.json["findings"])
+    return any(finding["code"] == "unfinished_review" for finding in response.json.get("findings", ()))
 
 
 class BudgetTestCase(CommandTestCase):
@@ -47,7 +47,7 @@ class BudgetTestCase(CommandTestCase):
         stopped = []
         for self.meter.checks_max in count(0, 5):
             response = request()
-            if response.status != 200 or not is_unfinished(response):
+            if not is_unfinished(response):
                 assert len(stopped) > 3, response.body
                 return stopped, response
             stopped.append(response)
@@ -58,10 +58,10 @@ class BudgetTestCase(CommandTestCase):
 
 
 class DryRunTests(BudgetTestCase):
-    def test_a_stopped_dry_run_warns_and_leaves_no_partial_result_behind(self):
+    def test_a_stopped_dry_run_fails_and_leaves_no_partial_result_behind(self):
         patch = {"segments": {"staff": {"users": {"eve": True}}}}
         stopped, complete = self.stopped_responses(lambda: self.send("/v1/value/dry-run", patch))
-        assert all(response.json["warnings"] for response in stopped)
+        assert {response.status for response in stopped} == {413}
         self.node = PageNode(DOCUMENT)
         assert complete.json == self.send("/v1/value/dry-run", patch).json
 
@@ -116,6 +116,19 @@ class CommandTests(BudgetTestCase):
         ):
             status, _, err = self.run_(*words, "--warnings-as-errors")
             assert status == 0, err
+
+    def test_a_stopped_dry_run_fails_unless_yes_accepts_it(self):
+        file = json.dumps({**DOCUMENT, "new": True}).encode()
+        for words in (("flag", ".nav", "60%", "--dry-run"), ("apply", "-", "--dry-run")):
+            status, _, err = self.run_(*words, stdin=file)
+            assert status == 1
+            assert "did not finish" in err
+            assert self.run_(*words, "--yes", stdin=file)[0] == 0
+
+    def test_a_stopped_dry_run_of_a_kill_succeeds(self):
+        file = json.dumps({**DOCUMENT, "n0": False}).encode()
+        assert self.run_("apply", "-", "--overwrite", ".n0", "--dry-run", stdin=file)[0] == 0
+        assert self.run_("flag", ".nav", "off", "--dry-run")[0] == 0
 
     def test_the_warning_does_not_fail_a_job_that_only_kills(self):
         file = json.dumps({**DOCUMENT, "n0": False}).encode()
