@@ -136,7 +136,8 @@ class BlindWriteError(WriteRefusedError):
     """A write without a condition would remove keys that it does not name, or turn a flag on. `reason` says which."""
 
     def __init__(self, reason: str) -> None:
-        super().__init__(f"{reason}. To replace it on purpose, send `If-Match: *`, or add --yes to `onevalue set`")
+        remedy = "send If-Match with the tag that you have read, or else `*`. For `onevalue set`, add --yes"
+        super().__init__(f"{reason}. To replace it on purpose, {remedy}")
         self.reason = reason
 
 

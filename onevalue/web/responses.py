@@ -133,7 +133,6 @@ _STATUS: dict[type, int] = {
     NoJsonError: 400,
     ForbiddenError: 403,
     TooLargeError: 413,
-    BlindWriteError: 428,
     ExhaustedError: 409,
     NotDurableError: 503,
     InDoubtError: 504,  # not 503: clients would write the value again elsewhere
@@ -242,6 +241,8 @@ def problem_of_error(error: BaseException | None, store: Store) -> ProblemError 
             return ProblemError(503, str(error), {"Retry-After": str(max(1, math.ceil(error.retry_after_s)))})
         case PatchError():
             return ProblemError(409, str(error), extras={"current": store.current})
+        case BlindWriteError():
+            return ProblemError(428, str(error), extras={"reason": error.reason})
         case ConflictError() | SchemaError():
             return _rejected_write(error, store.current)
         case _:

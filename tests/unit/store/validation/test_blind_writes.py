@@ -96,6 +96,11 @@ class BlindTestCase(OneNodeTestCase):
 class WholeRules:
     """`replace` writes a whole document without a condition, unless it is `on_purpose`."""
 
+    remedy = "if_match"
+
+    def test_its_refusal_names_the_callers_own_remedy(self):
+        assert self.remedy in self.refusal(self.replace, 1)
+
     def test_it_may_neither_remove_a_key_nor_turn_a_flag_on(self):
         for document, harm in REFUSED_DOCUMENTS:
             assert harm in self.refusal(self.replace, document)
@@ -170,6 +175,8 @@ class PatchRules:
 
 
 class HttpTests(WholeRules, PatchRules, BlindTestCase):
+    remedy = "If-Match with the tag that you have read"
+
     def replace(self, value, *, on_purpose=False):
         self.send("PUT /v1/value", value, {"If-Match": "*"} if on_purpose else BLIND)
 
@@ -211,6 +218,8 @@ class HttpTests(WholeRules, PatchRules, BlindTestCase):
 
 
 class CommandTests(WholeRules, PatchRules, BlindTestCase):
+    remedy = "--yes"
+
     def replace(self, value, *, on_purpose=False):
         self.command("set", json.dumps(value), *(["--yes"] if on_purpose else []))
 
@@ -320,6 +329,8 @@ class EmbeddedTests(WholeRules, PatchRules, BlindTestCase):
 
 
 class RedisTests(WholeRules, BlindTestCase):
+    remedy = "IFEQ"
+
     def replace(self, value, *, on_purpose=False):
         client = connect(make_service(TurnReactor(), self.node, lambda: self.node.context.access.tokens))
         client.call("AUTH", ADMIN)
