@@ -11,16 +11,25 @@ from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
 from onevalue.flags.flagd.rules import PERCENT, shown
 from onevalue.flags.lint.misspellings import AUDIENCE_FIELDS, ENTRIES, audience_field_like, fold, resembles
-from onevalue.flags.shapes import ENABLED_FOR, GROUP, LABELS, RULES, kind_of, rules_in
+from onevalue.flags.schedules.steps import parsed_time
+from onevalue.flags.shapes import ENABLED_FOR, GROUP, LABELS, RULES, SCHEDULE, kind_of, rules_in
 
 FIELDS_MAX = 100  # a group with more keys was not meant as one flag
 
 
 def near_misses(item: Any, path: Path) -> list[str]:
     """Return why the key at a path is not the flag that it seems to be, with the right form. Empty for most keys."""
-    if kind_of(item, path) is GROUP and path not in {(), ("flags",)} and is_almost_flag(item):
-        return [not_a_flag(item)]
-    return []
+    if kind_of(item, path) is not GROUP or path in {(), ("flags",)}:
+        return []
+    if _has_steps(item):
+        return [f'without {ENABLED_FOR}, its {SCHEDULE} never runs. Add one, such as "{ENABLED_FOR}": {{"percent": 0}}']
+    return [not_a_flag(item)] if is_almost_flag(item) else []
+
+
+def _has_steps(group: Mapping[str, Value]) -> bool:
+    """`{"enabled": true, "schedule": "0 3 * * *"}` is an ordinary setting."""
+    schedule = group.get(SCHEDULE)
+    return "enabled" in group and isinstance(schedule, dict) and any(map(parsed_time, schedule))
 
 
 def is_almost_flag(group: Mapping[str, Value]) -> bool:

@@ -43,6 +43,16 @@ class MistakeTests(SynchronousTestCase):
         self.check(Level.WARNING, with_fields(NAV, parent="menu", **fields) + with_fields(SALE, startsAt=1900000000))
         self.check(Level.WARNING, with_entries(after="2030-01-31", until="31.1.2030", starts_at=1900000000))
 
+    def test_from_and_needs_get_a_warning(self):
+        self.check(Level.WARNING, with_fields(NAV, **{"from": "2030-01-31", "needs": "menu"}))
+
+    def test_a_schedule_without_an_audience_gets_a_warning(self):
+        self.check(Level.WARNING, [{"nav": {"enabled": True, "schedule": {"2030-01-31T09:00+01:00": False}}}])
+
+    def test_the_schedule_of_an_ordinary_setting_is_no_mistake(self):
+        for schedule in ("0 3 * * *", {"monday": "03:00"}):
+            assert flag_findings({"backup": {"enabled": True, "schedule": schedule}}) == []
+
     def test_an_exclusion_that_keeps_nobody_out_gets_a_warning(self):
         entries = [{"os_version": [17.0]}, {"coun\u200btry": ["DE"]}, {"rules": {"old": {"os_version": 17.0}}}]
         documents = [{"nav": {**NAV, "disabled_for": entry}} for entry in entries]
