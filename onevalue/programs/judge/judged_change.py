@@ -103,6 +103,10 @@ class JudgedStep(JudgedChange):
     def _change_text(self, path: Path) -> bytes:
         return canonical([*path])  # another percentage is the same feature, and no fix
 
+    def may_fix(self, digest: str) -> bool:
+        """Return True only for another attempt at the same ramp. Raising another flag repairs nothing."""
+        return digest == self.digest
+
     def stage_size(self, _stage: Stage) -> int:
         return 0  # a step names no hosts or canaries
 

@@ -6,6 +6,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.features.rollouts.node_judge import UNWATCHED_AFTER_S
 from onevalue.features.rollouts.stream_updates import UpdateQuery
 from onevalue.features.rollouts.wording import stage_text
+from onevalue.programs.judge.exemptions import Exemption
+from onevalue.programs.judge.judged_change import JudgedStep
 from onevalue.programs.judge.proof import Doubt
 from onevalue.programs.streams.records import Application, Traits
 from tests.support.cli.fleet_command import FleetCommand, RespondingProgram
@@ -219,6 +221,14 @@ class VerdictTests(FleetTestCase):
             self.command.roll_back()
             assert not self.roll_out(new=OLD | change, has_checks=True).watch(22)
             assert self.command.missing_proof() == missing
+
+    def test_a_script_that_ended_in_a_rollout_does_not_hold_the_ramp_of_another_flag(self):
+        self.canary_of(1).exit()
+        self.command.roll_back()
+        self.command.watch(120)
+        raised = OLD | {"shop": {**OLD["shop"], "nav": {"enabled": True, "enabled_for": {"percent": 10}}}}
+        judge = FleetCommand(self.cluster, raised, kind=JudgedStep).judge
+        assert judge.verdicts[Application("api", None)].exemption is Exemption.ABSENT
 
     def test_the_crashes_of_a_first_attempt_do_not_excuse_the_second(self):
         canary = self.canary_of(1)
