@@ -37,7 +37,7 @@ class ProofTests(SynchronousTestCase):
         assert not ID.is_in(state)
 
     def test_a_state_without_a_context_is_no_proof(self):
-        assert not ID.is_in(merge(WRITTEN, State(9, 42)))
+        assert not ID.is_in(merge(WRITTEN, State(9, {"y": 1})))
 
     def test_a_strict_cluster_compares_generations(self):
         decided = WriteId(EPOCH_SIZE + 5, "a~1")

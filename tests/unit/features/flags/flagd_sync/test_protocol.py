@@ -588,7 +588,7 @@ class TokenTests(SyncTestCase):
         client = self.stream(authorization=f"Bearer {READER}")
         self.access.tokens = parse_tokens(f"write {OTHER}")
         self.write({"search": False})
-        assert client.status() is Status.UNAUTHENTICATED
+        assert client.status() == Status.UNAUTHENTICATED
         assert self.stream().documents() == []
 
     def test_a_port_for_other_hosts_causes_a_warning(self):
