@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from onevalue.cli.apply.cluster import Live
 from onevalue.cli.apply.plan import Action, Step, replaces_group, result_of, writing
-from onevalue.document.paths import ABSENT, Path, with_key, with_keys
+from onevalue.document.paths import ABSENT, Path, is_within, with_key, with_keys
 from onevalue.document.values import Value, is_same
 from onevalue.flags.controls import flag_around
 from onevalue.flags.export.partial_documents import around_changes, flag_alone
@@ -13,7 +13,7 @@ from onevalue.flags.kills import gives_feature, only_takes_away, revived_flags
 from onevalue.flags.review.change_review import Review
 from onevalue.flags.shapes import is_audience_flag, segment_around
 from onevalue.store.crdt.rebasing import overlaps
-from onevalue.store.crdt.registers import is_within, value_at
+from onevalue.store.crdt.registers import value_at
 
 
 def by_flag(live: Value, steps: Iterable[Step]) -> dict[Path, list[Step]]:

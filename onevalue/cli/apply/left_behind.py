@@ -3,11 +3,10 @@
 import shlex
 
 from onevalue.common.text.escaping import escape_controls
-from onevalue.document.paths import ABSENT, Path, find, path_text
+from onevalue.document.paths import ABSENT, Path, find, is_within, path_text
 from onevalue.document.values import Value, canonical
 from onevalue.flags.browser_flags import browser_list_path, is_listed
 from onevalue.flags.related_keys import exceptions_of, segments_of
-from onevalue.store.crdt.registers import is_within
 
 
 def left_behind_note(file_name: str, file: Value, result: Value, at: Path) -> str:

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from onevalue.cli.subcommand import seconds
+from onevalue.store.writing.kinds import WriteKind
 
 
 class RunOptions(NamedTuple):
@@ -16,6 +17,7 @@ class RunOptions(NamedTuple):
     ignored: Sequence[str]
     message: str | None
     as_json: bool
+    kind: WriteKind = WriteKind.PLAIN
 
 
 def add_check_options(parser: "argparse._ActionsContainer", stage: str, check_every_default: str = "") -> None:

@@ -146,7 +146,7 @@ def prepare(
     except OneValueError as error:
         raise CommandError(f"{error}. Nothing was written") from None
 
-    writes = RolloutWrites(nodes, before, new, force=force)
+    writes = RolloutWrites(nodes, before, new, options.kind, force=force)
     is_paced = _is_paced(nodes, writes, first_hosts)
     if is_paced:
         options = _paced(options, err)

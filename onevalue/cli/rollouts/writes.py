@@ -33,6 +33,7 @@ from onevalue.features.rollouts.selections import Selection
 from onevalue.store.crdt.rebasing import is_promoted, overlaps, owned_registers
 from onevalue.store.crdt.registers import changed_registers
 from onevalue.store.rollout_stage import Stage
+from onevalue.store.writing.kinds import WriteKind
 
 OUTCOME_TIME_MAX_S = 30.0  # how long to keep trying to learn the outcome of a write
 RETRY_PAUSE_S = 0.1
@@ -54,12 +55,15 @@ class RolloutWrites:
         base: the value that hosts outside the stage last read during the rollout.
     """
 
-    def __init__(self, nodes: Nodes, before: Reading, new: dict[str, Value], *, force: bool) -> None:
+    def __init__(
+        self, nodes: Nodes, before: Reading, new: dict[str, Value], kind: WriteKind = WriteKind.PLAIN, *, force: bool
+    ) -> None:
         self.run_id = secrets.token_hex(8)
         self.known = before
         self.base = before.value
         self.needs_rollback = False
         self._nodes = nodes
+        self._kind = kind
         self._force = force
         self._old = before.value
         self.new = new
@@ -122,7 +126,7 @@ class RolloutWrites:
 
     def _request(self, route: str, fields: Value, message: str) -> Request:
         force = self._force and not self._has_started
-        return write_request(route, canonical(fields), author=author(), message=message, force=force)
+        return write_request(route, canonical(fields), author=author(), message=message, kind=self._kind, force=force)
 
     def _start(self, request: Request) -> None:
         self.needs_rollback = True

@@ -23,6 +23,7 @@ from onevalue.store.countdown import Countdown, remainders_from_json, timer_id
 from onevalue.store.journal.journal import Journal
 from onevalue.store.state import State, context_of, state_from_json
 from onevalue.store.store import Condition, Store
+from onevalue.store.writing.kinds import WriteKind
 from onevalue.store.writing.options import WriteOptions
 from onevalue.store.writing.writer import Writer
 from onevalue.web.access import Access
@@ -130,7 +131,7 @@ class BackupRoutes:
             option = f"with --cluster-name {name}" if name else "without --cluster-name"
             raise ProblemError(409, f"the backup is not of this cluster ({ours}). Start the nodes {option}")
         self._require_synced()
-        client = with_client(request, self.access)
+        client = with_client(request, self.access, WriteOptions(kind=WriteKind.RESTORE))
         dry_run = body.optional("dry_run", (bool,), False)
         if body.has("state"):
             return respond_json(request, await self._restore_state(body, client, dry_run=dry_run))

@@ -18,10 +18,12 @@ from onevalue.common.scheduling.work_budget import WorkBudget
 from onevalue.document.paths import ABSENT, patched
 from onevalue.document.values import VALUE_SIZE_MAX, Value, is_same, parse_value
 from onevalue.features.page.rows.last_writes import READ_TIME_MAX_S
+from onevalue.flags.switching import with_switches
 from onevalue.store.countdown import timer_id
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_READ_SIZE_MAX
 from onevalue.store.state import State, context_of
+from onevalue.store.writing.kinds import without_marks
 
 STATES_SEARCHED_MAX = 50  # the generations after the one that the user had seen
 MESSAGE_COMPARED_LENGTH = 40  # the node truncates a long reason to append the duration
@@ -75,7 +77,7 @@ class LostWrite:
     def has_made(self, state: State) -> bool:
         if state.generation <= self.since or state.author != self.author:
             return False
-        if not state.message.startswith(self.message[:MESSAGE_COMPARED_LENGTH]):
+        if not without_marks(state.message).startswith(without_marks(self.message)[:MESSAGE_COMPARED_LENGTH]):
             return False
         if self.document is not ABSENT:
             return is_same(state.value, self.document)
@@ -126,4 +128,4 @@ def _parsed(text: str) -> Any:
 
 
 def _includes(document: Value, patch: Value) -> bool:
-    return is_same(patched(document, patch), document)
+    return is_same(patched(document, with_switches(patch, document, document)), document)

@@ -4,11 +4,8 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from onevalue.common.errors import OneValueError
 from onevalue.document.diffs import Difference
-from onevalue.document.paths import ABSENT, find, path_text
+from onevalue.document.paths import ABSENT, find, is_within, path_text
 from onevalue.document.values import Value, is_same
-from onevalue.store.crdt.registers import (
-    is_within,
-)
 from onevalue.store.state import State
 from onevalue.store.undo.later_writes import StandingKill
 

@@ -4,6 +4,7 @@ A write is blind if it has no condition on what it replaces. flags/blind_writes.
 """
 
 from onevalue.common.errors import BlindWriteError, SchemaError
+from onevalue.document.paths import find, with_key
 from onevalue.document.values import Value
 from onevalue.flags.blind_writes import group_refusal, launch_by_twin, replacement_refusal, unnamed_launch
 from onevalue.store.state import State
@@ -17,9 +18,14 @@ def check_blind_write(write: ClientWrite, base: State, draft: State) -> None:
         return
     if write.is_whole_value:
         check_replacement(base.value, draft.value)
-    elif refusal := group_refusal(base.value, draft.value):
+        return
+    old = base.value
+    for path in write.options.seen:  # only the other keys are judged
+        if isinstance(find(draft.value, path[:-1]), dict):
+            old = with_key(old, path, find(draft.value, path))
+    if refusal := group_refusal(old, draft.value):
         raise BlindWriteError(refusal)
-    elif not write.options.force and (refusal := unnamed_launch(base.value, draft.value, write.intent.named)):
+    if not write.options.force and (refusal := unnamed_launch(old, draft.value, write.intent.named)):
         raise SchemaError(refusal, may_force=False)
 
 

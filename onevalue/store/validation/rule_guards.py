@@ -6,13 +6,13 @@ by key, so a rule that lets users in must not consist of overrides alone.
 
 from collections.abc import Iterable, Iterator
 
-from onevalue.document.paths import Path, path_text
+from onevalue.document.paths import Path, is_within, path_text
 from onevalue.document.values import Value
 from onevalue.flags.audiences.comparisons import COMPARISONS
 from onevalue.flags.shapes import DISABLED_FOR, rule_around
 from onevalue.store.crdt.overrides import Layers
 from onevalue.store.crdt.rebasing import overlaps
-from onevalue.store.crdt.registers import diff, is_within, value_at
+from onevalue.store.crdt.registers import diff, value_at
 from onevalue.store.state import State, context_of
 
 

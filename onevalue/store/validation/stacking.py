@@ -93,6 +93,7 @@ class _Stack:
     def __init__(self, base: State, replacing: State, for_s: float, remaining_s: RemainingTime) -> None:
         before, after = context_of(base).overrides, context_of(replacing).overrides
         self._author = replacing.author
+        self._covered = Layers.of(base).covered
         self._for_s = for_s
         self._remaining_s = remaining_s
         self._written = {override.path: override.text for override in after - before}
@@ -140,9 +141,9 @@ class _Stack:
         return bool(self._author) and override.stamp.author == self._author
 
     def _is_replaced(self, override: Override) -> bool:
-        """Return whether the write only gives its author's earlier override a new deadline, or renews it."""
+        """Return whether the write only gives its author's topmost override a new deadline, or renews an override."""
         is_repeated = self._written.get(override.path) == override.text
-        if is_repeated and self._is_own(override):
+        if is_repeated and self._is_own(override) and override not in self._covered:
             return True
         # A job that writes a new number every minute must not pile up layers. But a team may share one token, so an
         # "off" stays beneath an "on".

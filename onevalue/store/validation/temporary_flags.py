@@ -1,48 +1,64 @@
-"""Let a kill switch outlast a flag that exists only through overrides.
+"""Keep flag objects permanent, so that any kill switch of theirs can outlast an override.
 
-Ann creates .nav at 10% for an hour, and Bob turns it off. After that hour only his `{"enabled": false}` would remain,
-which is not a flag, so programs would use their defaults. The guards refuse such a write. So his kill also counts as a
-write of the flag's other fields, and they last as long as it does.
+If all of .nav expired, a permanent `{"enabled": false}` would remain alone. That is not a flag, so programs would use
+their defaults. A write with a TTL therefore creates a missing flag permanently and off, and overrides only its switch.
+A flag that exists only through overrides, as one may that has replaced a plain value, gets that form when it is killed.
 """
 
+from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
-from math import inf
 
-from onevalue.document.paths import Path, find
+from onevalue.common.errors import InputError
+from onevalue.document.paths import ABSENT, Path, find, is_within, patched, with_keys
 from onevalue.document.values import Value
-from onevalue.flags.controls import flag_around
-from onevalue.flags.export.exported_document import export
+from onevalue.flags.controls import flag_around, is_off_in
+from onevalue.flags.edits import Edit, plan_edit
 from onevalue.flags.export.partial_documents import around_key
-from onevalue.flags.kills import off_keys
-from onevalue.flags.review.effects import has_switch
+from onevalue.flags.kills import only_takes_away
 from onevalue.flags.shapes import is_flag
 from onevalue.store.crdt.local_writes import Intent
-from onevalue.store.crdt.registers import is_within
+from onevalue.store.crdt.overrides import Layers, written_leaves
 from onevalue.store.state import State, context_of
 
 
-def with_fields_of_killed_flags(base: State, draft: State, intent: Intent) -> Intent:
-    """Return the intent of a write that also names the fields that would expire before its kills do."""
-    overrides = context_of(base).overrides
-    if not overrides:
+def with_permanent_flags(base: State, draft: State, intent: Intent) -> Intent:
+    """Return the intent of a write that first stores its temporary flags permanently, turned off."""
+    if not (intent.for_s or context_of(base).overrides) or intent.sets_layers:
         return intent
-    named = set(intent.named)
-    killed = set()
-    for path in dict.fromkeys(flag_around(base.value, key) for key in intent.named):
-        if _is_temporary_flag(base, path) and _turns_off(draft.value, path, named):
-            killed.add(path)
-    if not killed:
+    flags = dict(_flags_to_store(base, draft, intent))
+    if not flags:
         return intent
-    end = draft.time + intent.for_s if intent.for_s else inf
-    fields = {override.path for override in overrides if is_within(override.path, killed)}
-    lasting = {override.path for override in overrides if override.until >= end}
-    return replace(intent, named=[*intent.named, *sorted(fields - lasting - named)])
+    layers = Layers.of(base)
+    switches = {(*path, "enabled") for path in flags}
+
+    def stays(key: Path) -> bool:
+        return key in switches or not is_within(key, flags)
+
+    overrides = frozenset(override for override in layers.overrides if stays(override.path))
+    first = Layers(with_keys(layers.permanent, flags.items()), overrides)
+    return replace(intent, named=[*filter(stays, intent.named)], first=first)
 
 
-def _is_temporary_flag(state: State, path: Path) -> bool:
-    return is_flag(find(state.value, path), path) and not is_flag(find(state.view.permanent, path), path)
+def _flags_to_store(base: State, draft: State, intent: Intent) -> Iterator[tuple[Path, Value]]:
+    written = written_leaves(base.value, draft.value, intent.named)
+    for path in dict.fromkeys(flag_around(draft.value, key) for key in written):
+        stored = find(base.view.permanent, path)
+        if is_flag(stored, path) or not is_flag(find(draft.value, path), path):
+            continue
+        with suppress(InputError):  # the guards refuse an invalid flag
+            if is_flag(find(base.value, path), path):
+                if is_off_in(draft.value, path) or only_takes_away(base.value, draft.value):
+                    yield path, _turned_off(base.value, path)
+            elif intent.for_s and stored is ABSENT and _has_only_objects_above(base.view.permanent, path):
+                yield path, _turned_off(draft.value, path)
 
 
-def _turns_off(document: Value, path: Path, named: set[Path]) -> bool:
-    flag = export(around_key(document, path)).at(path)
-    return flag is not None and has_switch(flag) and not named.isdisjoint(off_keys(flag))
+def _has_only_objects_above(document: Value, path: Path) -> bool:
+    """A write with a TTL must not permanently replace a plain value with a group."""
+    parents = (find(document, path[:end], {}) for end in range(len(path)))
+    return all(isinstance(parent, dict) for parent in parents)
+
+
+def _turned_off(document: Value, path: Path) -> Value:
+    return patched(find(document, path), plan_edit(around_key(document, path), path, Edit(on=False)).patch)

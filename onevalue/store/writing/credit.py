@@ -6,7 +6,7 @@ A node refuses other strings, so all our callers come here first. The web UI has
 import re
 
 from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX, shortened
-from onevalue.store.writing.kinds import without_marks
+from onevalue.store.writing.kinds import UNDO_NOTE, WriteKind, is_undo, without_marks
 
 CONTROL_CHARACTERS = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]+")
 """Unicode's categories Cc, Zl and Zp. Emoji and Japanese need Cf and Zs, which `str.isprintable` rejects too."""
@@ -20,9 +20,14 @@ def fitted_message(message: object) -> str:
     return _one_line(message, MESSAGE_SIZE_MAX)
 
 
-def users_message(message: object) -> str:
-    """Fit a message that a person or a program has given, before we add marks of our own."""
-    return without_marks(fitted_message(message))
+def recorded_message(message: str, kind: WriteKind = WriteKind.PLAIN) -> str:
+    """Return what the node records for a client's message."""
+    text = without_marks(message, but=kind)
+    return with_note(text, UNDO_NOTE) if kind is WriteKind.UNDO and not is_undo(text) else text
+
+
+def with_note(message: str, note: str) -> str:
+    return f"{shortened(message, MESSAGE_SIZE_MAX - len(note) - 1)} {note}".strip()
 
 
 def _one_line(given: object, size_max: int) -> str:

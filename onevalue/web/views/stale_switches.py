@@ -8,9 +8,8 @@ from twisted.internet.defer import TimeoutError as LateError
 from twisted.internet.interfaces import IReactorTime
 
 from onevalue.common.errors import JournalError
-from onevalue.document.paths import path_text
+from onevalue.document.paths import is_within, path_text
 from onevalue.health.document.stale_switches import FalseKeys, SwitchOff, switch_offs
-from onevalue.store.crdt.registers import is_within
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.journal.journal import Journal
 from onevalue.store.state import context_of

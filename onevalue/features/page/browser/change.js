@@ -302,7 +302,6 @@ export class Change {
   effectOnOverride() {
     const { forS, override, page, request } = this;
     if (Number.isNaN(forS)) return this.duration.remedy;
-    if (this.preview?.override_note !== undefined) return sentence(this.preview.override_note);
     if (override === undefined || ["end", "add", "paste"].includes(request.action)) return "";
     const author = override.author || override.origin;
     const ends = ({ until }) => endTime(until, page.now());

@@ -19,14 +19,8 @@ function oneLine(text, size) {
   return fitted(lines.filter(Boolean).join(" "), size);
 }
 
-/** Respell the marks that `apply` would misread, as store/writing/kinds.py does. */
-function withoutMarks(text) {
-  if (text === "override expired") return "Override expired";
-  return text.replace(/\((apply [0-9a-f]{8}\.\.[0-9a-f]{8})\)/g, "[$1]");
-}
-
 export const fittedAuthor = (text) => oneLine(text, AUTHOR_SIZE_MAX);
-export const fittedMessage = (text) => withoutMarks(oneLine(text, MESSAGE_SIZE_MAX));
+export const fittedMessage = (text) => oneLine(text, MESSAGE_SIZE_MAX);
 
 /** Keep a dialog's reason and author within the node's limits. */
 export function limitAttribution(reasonId, authorId) {

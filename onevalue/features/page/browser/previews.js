@@ -25,7 +25,7 @@ export function effectLines({ effects = [] }) {
 export function isSamePreview(one, other) {
   const shown = (preview) => {
     const findings = preview?.findings?.filter(({ level }) => level !== "note");
-    const conditions = { if_match: undefined, if_key: undefined, resumption: undefined, generation: undefined };
+    const conditions = { if_match: undefined, if_key: undefined, generation: undefined };
     return JSON.stringify({ ...preview, findings, notes: undefined, ...conditions });
   };
   return shown(one) === shown(other);
@@ -47,9 +47,7 @@ export async function writeReviewed(change, reviewed, parameters, attempt) {
   let preview = reviewed;
   for (let count = 1; ; count += 1) {
     try {
-      const { resumption } = preview;
-      const written = await writeConditionally({ ...preview, ...resumption?.off }, about);
-      return resumption === undefined ? written : await resume(resumption, written, about);
+      return await writeConditionally(preview, about);
     } catch (error) {
       if (error.status !== 412) throw error;
     }
@@ -60,21 +58,12 @@ export async function writeReviewed(change, reviewed, parameters, attempt) {
 
 async function writeConditionally(preview, about) {
   const condition = { "If-Match": `"${preview.if_match}"` };
-  const conditional = { ...about, if_key: preview.if_key };
+  const conditional = { ...about, if_key: preview.if_key, literal: "true" };
   if (!about.for || preview.steps === undefined) return patch(preview.patch, conditional, condition);
   // Only the change itself may expire, and the conversion must stay.
   const [conversion, change] = preview.steps;
   await patch(conversion, { ...conditional, for: "" }, condition);
   return patch(change, { ...about, if_key: preview.rules ?? "" });
-}
-
-/** A switch that was on temporarily has become an object that is off. Turn it on for the time that it had left. */
-async function resume({ on, if_key, until }, written, about) {
-  try {
-    return await patch(on, { ...about, if_key, for: Math.max(1, Math.floor(until - written.time)) });
-  } catch (error) {
-    return { ...written, unfinished: `the flag may be off, because turning it on again failed: ${error.message}` };
-  }
 }
 
 function patch(body, about, condition = {}) {

@@ -152,6 +152,7 @@ export class Undo extends Proposal {
 
   send(query, attempt) {
     query.set("force", "true"); // an undo bypasses the schema
+    query.set("kind", "undo");
     if (this.byNode === undefined) return super.send(query, attempt);
     const { isFixed, body } = this.byNode;
     return attempt.send(`v1/undo?${query}`, { method: "POST", headers: this.headers(!isFixed), body }, {});

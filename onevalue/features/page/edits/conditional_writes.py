@@ -1,11 +1,10 @@
 """Say on what the web UI's write of a plan must be conditional, and which requests it takes."""
 
 from onevalue.document.key_tags import key_tags
-from onevalue.document.paths import Path, patch_at, patched, with_key
+from onevalue.document.paths import Path, patched
 from onevalue.document.values import Value, canonical
 from onevalue.features.page.edits.plans import Plan
 from onevalue.flags.blind_writes import group_refusal, unnamed_launch
-from onevalue.flags.overridden_switches import OverriddenSwitch
 from onevalue.flags.switching import with_switches
 from onevalue.store.state import State
 
@@ -25,23 +24,6 @@ def conditions_of(state: State, plan: Plan) -> dict[str, object]:
     fields: dict[str, object] = {"if_match": state.tag, "if_key": key_tags(state.value, plan.read)}
     if plan.rules:
         fields["rules"] = key_tags(patched(state.value, plan.base or {}), plan.rules)
-    if plan.base:
-        fields["steps"] = [canonical(step).decode() for step in (plan.base, plan.patch)]
-    if plan.overridden is not None:
-        fields["override_note"] = plan.overridden.note
-        if plan.overridden.on_until is not None:
-            fields["resumption"] = _resumption(state, plan, plan.overridden)
+    if plan.base and plan.patch:
+        fields["steps"] = [canonical(step).decode() for step in (plan.sent.base, plan.patch)]
     return fields
-
-
-def _resumption(state: State, plan: Plan, overridden: OverriddenSwitch) -> dict[str, object]:
-    """Return the patches that write a flag off, and the write that turns it on for the rest of its override."""
-    switch = (*overridden.path, "enabled")
-    off = plan._replace(base=with_key(plan.base, switch, False))
-    steps = [canonical(step).decode() for step in (off.base, off.patch)]
-    return {
-        "off": {"patch": canonical(off.whole).decode(), "steps": steps},
-        "on": canonical(patch_at(switch, True)).decode(),
-        "if_key": key_tags(patched(state.value, off.whole), [overridden.path]),
-        "until": overridden.on_until,
-    }

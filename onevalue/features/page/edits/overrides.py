@@ -3,13 +3,13 @@
 from typing import Any
 
 from onevalue.common.errors import InputError
-from onevalue.document.paths import ABSENT, Path, path_text
+from onevalue.document.paths import ABSENT, Path, is_within, path_text
 from onevalue.document.values import Value
 from onevalue.features.page.edits.key_edits import checked_patch, patched_leaves
 from onevalue.features.page.edits.plans import rule_at
 from onevalue.store.countdown import timer_id
 from onevalue.store.crdt.overrides import Layers, precedence
-from onevalue.store.crdt.registers import has_object, is_within, overlay, value_at
+from onevalue.store.crdt.registers import has_object, overlay, value_at
 from onevalue.store.crdt.stamps import Override
 from onevalue.store.state import State, context_of
 
