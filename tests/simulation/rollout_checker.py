@@ -116,7 +116,7 @@ class RolloutChecker:
             if len(fails_on(new.value)) == len(self._cluster.hosts):
                 self._report_violation(f"{node.name} gives a value to all hosts that fails on each")
             return
-        if before is not None and before.key == stage.key:
+        if before is not None and before.id == stage.id:
             dropped = [name for name in before.on if name not in stage.on]
             if dropped:
                 self._report_violation(f"the next stage takes the new value away from {' '.join(dropped)}")

@@ -1,9 +1,11 @@
 """Find the later writes that an undo would overwrite, although the values do not show them.
 
-Ann turns .x off, and then Bob does too. Bob's write changes only the key's stamp, but an undo of Ann's must respect it.
+Ann turns .x off, and then Bob does too, perhaps after someone has turned it on. The value is still Ann's, but an undo
+of her write must respect his. A write that was undone or rolled back does not count, so writes can be undone in reverse
+order.
 """
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Sequence
 from itertools import chain
 from typing import NamedTuple
 
@@ -18,6 +20,7 @@ from onevalue.store.crdt.registers import changed_registers, register_of, regist
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State, context_of
 from onevalue.store.undo.write_search import stamps_by_key
+from onevalue.store.writing.kinds import is_reversal
 
 
 class StandingKill(NamedTuple):
@@ -37,52 +40,77 @@ class StandingKill(NamedTuple):
 
 
 class LaterWrites:
-    """The writes after `write` that `current` still has.
+    """The writes after `write` that still stand. `history` has this node's states, beginning with the current one."""
 
-    Args:
-        states_until: reads the last few states up to a generation.
-    """
-
-    def __init__(self, write: State, current: State, states_until: Callable[[int], Awaitable[list[State]]]) -> None:
+    def __init__(self, write: State, history: Sequence[State]) -> None:
         self._write = write
-        self._current = current
-        self._states_until = states_until
-        self._predecessors: dict[int, State] = {}
+        self._current = history[0]
+        self._later = sorted(state for state in history if state.generation > write.generation)
+        self._by_origin = {(state.origin, state.generation): state for state in self._later}
 
-    async def objection(self, undone: Layers, reverted: Iterable[Path], key: Path) -> str:
+    def objection(self, undone: Layers, key: Path) -> str:
         """Say which later write forbids an undo, or return "". The user wants only the changes of `key`."""
-        for kill in await self.standing_kills(undone):
+        for kill in self.standing_kills(undone):
             if overlaps([key], kill.keys):
                 return f"{self._describe(kill.flag, kill.stamp)}, to keep it from users. Ask them before you change it"
-        path = await self._reasserted_key(reverted)
-        return "" if path is None else self._describe(path, self._current.view.stamp(path))
+        for path, stamp in self.overwritten_by(undone).items():
+            if overlaps([key], [path]):
+                return self._describe(path, stamp)
+        return ""
 
     def _describe(self, path: Path, stamp: Stamp) -> str:
-        return f"{stamp.author or 'someone'} wrote {path_text(path)} again after {self._write.tag}"
+        later = self._by_origin.get((stamp.host, stamp.generation))
+        reason = f" ({later.message})" if later is not None and later.message else ""
+        return f"{stamp.author or 'someone'} wrote {path_text(path)} again after {self._write.tag}{reason}"
 
-    async def _reasserted_key(self, paths: Iterable[Path]) -> Path | None:
-        """Return one of these keys that a later write has named without changing it.
+    def overwritten_by(self, undone: Layers) -> dict[Path, Stamp]:
+        """Return the later writes that writing `undone` would overwrite or end, by key."""
+        now = Layers.of(self._current)
+        ended = sorted(now.overrides - undone.overrides)
+        found = {override.path: override.stamp for override in ended if self._is_later(override.stamp)}
+        for key in changed_registers(now.permanent, undone.permanent):
+            if stamp := self._standing_write_of(key):
+                found.setdefault(key, stamp)
+        return found
 
-        A write that changed the key back has undone the one before it, so writes can be undone in reverse order.
-        Neither a rollback counts, nor rewriting a document that is a single value: some programs do that every minute.
-        """
-        for path in paths:
-            stamp = self._current.view.stamp(path)
-            if not path or stamp.clock or not self._is_later(stamp):
+    def _standing_write_of(self, key: Path) -> Stamp | None:
+        stamp = self._current.view.stamp(key)
+        if not self._is_later(stamp):
+            return None
+        last = self._by_origin.get((stamp.host, stamp.generation))
+        # A rollback's stamp is backdated. Some programs rewrite a document that is a single value every minute.
+        may_not_count = not key or stamp.clock or (last is not None and is_reversal(last.message))
+        if not may_not_count:
+            return stamp
+        changes = self._unreverted_changes(key)
+        if not changes:
+            return None
+        return Stamp(changes[-1].time, changes[-1].generation, changes[-1].origin, changes[-1].author)
+
+    def _unreverted_changes(self, key: Path) -> list[State]:
+        changes: list[State] = []
+        texts = [register_text(self._write.view.permanent, key)]  # before each change, and after the last
+        for state in self._later:
+            text = register_text(state.view.permanent, key)
+            if text == texts[-1]:
                 continue
-            if self._is_as_in(await self._predecessor(stamp), path):
-                return path
-        return None
+            if is_reversal(state.message) and changes and text == texts[-2]:
+                changes.pop()
+                texts.pop()
+            else:
+                changes.append(state)
+                texts.append(text)
+        return changes
 
-    async def standing_kills(self, undone: Layers) -> list[StandingKill]:
+    def standing_kills(self, undone: Layers) -> list[StandingKill]:
         """Return the kills that writing `undone` would end, at once or when the overrides expire."""
         now = Layers.of(self._current)
-        kills = await self._kills_between(now.visible, undone.visible, undone)
+        kills = self._kills_between(now.visible, undone.visible, undone)
         if now.overrides or undone.overrides:
-            kills += await self._kills_between(now.permanent, undone.permanent, undone)
+            kills += self._kills_between(now.permanent, undone.permanent, undone)
         return kills
 
-    async def _kills_between(self, old: Value, new: Value, undone: Layers) -> list[StandingKill]:
+    def _kills_between(self, old: Value, new: Value, undone: Layers) -> list[StandingKill]:
         contested = self._contested_keys(old, new)
         all_keys = [*chain.from_iterable(contested.values())]
         segment_keys = [*filter(is_inside_segment, all_keys)]
@@ -91,7 +119,7 @@ class LaterWrites:
         for flag in revived_flags(old, reverted):
             keys = contested.get(flag.name, segment_keys)
             switches = [register_of(old, key) for key in off_keys(flag)]
-            if stamp := await self._standing_write([*switches, *keys], undone):
+            if stamp := self._standing_write([*switches, *keys], undone):
                 kills.append(StandingKill(flag.path, stamp, keys))
         return kills
 
@@ -108,13 +136,13 @@ class LaterWrites:
                 contested.setdefault(name, []).append(key)
         return contested
 
-    async def _standing_write(self, keys: Sequence[Path], undone: Layers) -> Stamp | None:
+    def _standing_write(self, keys: Sequence[Path], undone: Layers) -> Stamp | None:
         for override in sorted(context_of(self._current).overrides - undone.overrides):
             if self._is_later(override.stamp) and overlaps([override.path], keys):
                 return override.stamp
         for key in keys:
             stamp = self._current.view.stamp(key)
-            if self._is_later(stamp) and (not self._is_as_in(self._write, key) or await self._reasserted_key([key])):
+            if self._is_later(stamp) and (not self._is_as_in(self._write, key) or self._standing_write_of(key)):
                 return stamp
         return None
 
@@ -123,10 +151,3 @@ class LaterWrites:
 
     def _is_as_in(self, earlier: State, path: Path) -> bool:
         return register_text(earlier.view.permanent, path) == register_text(self._current.view.permanent, path)
-
-    async def _predecessor(self, stamp: Stamp) -> State:
-        if stamp.generation not in self._predecessors:
-            earlier = await self._states_until(stamp.generation - 1)
-            since = [state for state in earlier if state.generation > self._write.generation]
-            self._predecessors[stamp.generation] = max(since, default=self._write)
-        return self._predecessors[stamp.generation]

@@ -1,10 +1,10 @@
 """Why an undo is refused, and what the user can write instead."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from onevalue.common.errors import OneValueError
 from onevalue.document.diffs import Difference
-from onevalue.document.paths import ABSENT, find, is_within, path_text
+from onevalue.document.paths import ABSENT, Path, find, is_within, path_text
 from onevalue.document.values import Value, is_same
 from onevalue.store.state import State
 from onevalue.store.undo.later_writes import StandingKill
@@ -48,12 +48,11 @@ class CannotUndoError(OneValueError):
         self.candidates = sorted(harmless, reverse=True)[:CANDIDATES_MAX]
 
 
-def untouched_keys(written: Iterable[Difference], current: Value, kills: Iterable[StandingKill]) -> dict[str, Value]:
-    """Return the previous value of each key that a write changed and no later write changed or killed, by path."""
-    killed = {key for kill in kills for key in kill.keys}
-    parents = {key[:end] for key in killed for end in range(len(key))}
+def untouched_keys(written: Iterable[Difference], current: Value, standing: Collection[Path]) -> dict[str, Value]:
+    """Return the previous value of each key that a write changed and no later write changed or repeated, by path."""
+    parents = {key[:end] for key in standing for end in range(len(key))}
     untouched = {}
     for path, old, new in written:
-        if is_same(find(current, path), new) and not (path in parents or is_within(path, killed)):
+        if is_same(find(current, path), new) and not (path in parents or is_within(path, standing)):
             untouched[path_text(path)] = None if old is ABSENT else old
     return untouched

@@ -229,7 +229,8 @@ class StatusTests(CommandTestCase):
             "author": "ann@n1",
             "message": "INC-412",
         }
-        changed = {"state": state, "rollout": {"on": ["n1", "n2"]}}
+        started = {"time": when, "origin": "n1", "author": "ann@n1"}
+        changed = {"state": state, "rollout": {"on": ["n1", "n2"], "started": started}}
         found = self.lines(fleet={"expected": 12, "have": 11}, **changed)
         assert found["value"] == '{"a": 1}'
         since = f"on 2 of 12 nodes since {utc(when)} (5 min ago) by ann@n1"

@@ -9,6 +9,7 @@ from onevalue.common.errors import TooLargeError
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_DEPTH_MAX, WHOLE_SIZE_MAX, Value
 from onevalue.programs.reports.records import Report, fails_on, report_from_json
+from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.rollout_stage import ROLLOUT, Stage, UnfitRolloutError, plain, stage_of, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
@@ -16,7 +17,7 @@ from onevalue.store.transition import Transition
 from tests.support.strategies import PROPERTY, strings, values
 
 OLD: Value = {"release": "v1.2", "checkout": True}
-STAGE = Stage(("web-1", "web-9"), {"release": "v1.3", "checkout": True})
+STAGE = Stage(("web-1", "web-9"), {"release": "v1.3", "checkout": True}, "r1", Stamp(12.5, 6, "n1", "ann"))
 
 
 def state(value: Value, generation: int = 5) -> State:

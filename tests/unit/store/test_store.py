@@ -6,7 +6,7 @@ import random
 from itertools import pairwise
 
 import pytest
-from hypothesis import given
+from hypothesis import assume, given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -107,6 +107,8 @@ class MergeTests(SynchronousTestCase):
     @PROPERTY
     @given(st.lists(any_states, min_size=1, max_size=6), st.randoms(use_true_random=False))
     def test_merge_is_commutative_and_idempotent(self, seen: list[State], chance: random.Random) -> None:
+        has_keys = any(isinstance(one.value, dict) and one.value for one in seen)
+        assume(not (has_keys and any(one.is_integer for one in seen)))  # then the keys win, whichever is newer
         again = seen + chance.choices(seen, k=5)
         chance.shuffle(again)
         for order in (seen, again):

@@ -58,7 +58,7 @@ class WatcherReportTests(RolloutTestCase):
         self.begin_and_finish_shop()
         self.finish("search", failure="no database")
         assert self.node.applied.verdict is None
-        assert self.node.applied.failure_of(self.node.store.current.stage.key) is None
+        assert self.node.applied.failure_of(self.node.store.current.stage.id) is None
 
     def test_a_watcher_that_has_succeeded_may_then_fail_for_another_key(self):
         self.send("PUT", "/v1/rollout", {"id": "r1", "on": ["n1"], "next": NEXT})

@@ -67,7 +67,14 @@ class PatchResponseTests(SynchronousTestCase):
 
     def test_the_start_of_a_rollout_does_not_send_its_copy_of_the_document(self):
         new = patched(DOCUMENT, {"shop": {"on": False}})
-        self.change({"$rollout": {"on": ["ahead"], "next": new, "from": encoded(DOCUMENT).tag}})
+        stage = {
+            "on": ["ahead"],
+            "next": new,
+            "from": encoded(DOCUMENT).tag,
+            "id": "r1",
+            "start": [1.0, 2, "ahead", ""],
+        }
+        self.change({"$rollout": stage})
         self.assert_patched()
         assert self.behind.store.current.newest == new
 

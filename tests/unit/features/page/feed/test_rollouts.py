@@ -34,13 +34,13 @@ class RolloutTests(LiveTestCase):
         state = self.events_after(OLD, staged(OLD, Stage(("n1", "n2"), NEXT)))["state"]
         assert state["text"] == '{"release":"v1.2"}'
         rollout = {"on": ["n1", "n2"], "text": '{"release":"v1.3"}', "differences": CHANGED, "differences_count": 1}
-        assert state["rollout"] == rollout
+        assert {name: state["rollout"][name] for name in rollout} == rollout
 
     def test_only_the_diff_of_a_large_value_is_sent(self) -> None:
         large: dict[str, Value] = {"a": "x" * VALUE_SENT_SIZE_MAX}
         state = self.events_after({**NEXT, **large}, staged(OLD, Stage(("n1",), {**NEXT, **large})))["state"]
         assert "text" not in state
-        assert state["rollout"].keys() == {"on", "differences", "differences_count"}
+        assert state["rollout"].keys() == {"id", "started", "on", "differences", "differences_count"}
 
     def test_hosts_of_the_stage_are_marked(self) -> None:
         hosts = self.events_after(OLD, staged(OLD, Stage(("n1", "n2"), NEXT)))["hosts"]
