@@ -46,7 +46,9 @@ class LaterWrites:
         self._write = write
         self._current = history[0]
         self._later = sorted(state for state in history if state.generation > write.generation)
-        self._by_origin = {(state.origin, state.generation): state for state in self._later}
+        self._by_origin: dict[tuple[str, int], State] = {
+            (state.origin, state.generation): state for state in self._later
+        }
 
     def objection(self, undone: Layers, key: Path) -> str:
         """Say which later write forbids an undo, or return "". The user wants only the changes of `key`."""

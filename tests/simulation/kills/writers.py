@@ -87,5 +87,6 @@ class Writers(RampTestCase):
         headers = {}
         if "if_match" in preview:
             headers["If-Match"] = f'"{preview["if_match"]}"'
+            query["literal"] = "true"
         written = self.request("PATCH", f"/v1/value?{urlencode(query, doseq=True)}", preview["patch"], headers)
         return written and written["tag"]
