@@ -13,8 +13,6 @@ from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.ramp_steps import RAISE_DELAY_S, ROLLBACK_DELAY_S, percent_path
 from onevalue.store.state import State
 from onevalue.store.store import Store
-from onevalue.store.writing.kinds import WriteKind
-from onevalue.store.writing.options import WriteOptions
 from onevalue.store.writing.writer import Writer
 from onevalue.web.access import Access
 from onevalue.web.openapi.builders import CREDIT, OBJECT, TEXT, response
@@ -102,7 +100,7 @@ class RampRoutes:
     async def withdraw(self, request: IRequest) -> bytes:
         """End a step as its expiry would, so that no concurrent write loses. Do nothing if it has ended already."""
         flag = _flag_in(request)
-        options = with_client(request, self._access, WriteOptions(kind=WriteKind.ROLLBACK))
+        options = with_client(request, self._access)
         reach = reach_of(request)
         written = None
         if text(request.args, "trial") in self._position(self._store.current, flag).trials:

@@ -41,16 +41,17 @@ def with_permanent_flags(base: State, draft: State, intent: Intent) -> Intent:
 
 
 def _flags_to_store(base: State, draft: State, intent: Intent) -> Iterator[tuple[Path, Value]]:
+    permanent = {} if base.is_placeholder else base.view.permanent
     written = written_leaves(base.value, draft.value, intent.named)
     for path in dict.fromkeys(flag_around(draft.value, key) for key in written):
-        stored = find(base.view.permanent, path)
+        stored = find(permanent, path)
         if is_flag(stored, path) or not is_flag(find(draft.value, path), path):
             continue
         with suppress(InputError):  # the guards refuse an invalid flag
             if is_flag(find(base.value, path), path):
                 if is_off_in(draft.value, path) or only_takes_away(base.value, draft.value):
                     yield path, _turned_off(base.value, path)
-            elif intent.for_s and stored is ABSENT and _has_only_objects_above(base.view.permanent, path):
+            elif intent.for_s and stored is ABSENT and _has_only_objects_above(permanent, path):
                 yield path, _turned_off(draft.value, path)
 
 

@@ -11,7 +11,9 @@ class LocalVoters:
         self._store = store
 
     async def write(self, draft, _condition):
-        self._store.merge(draft.changed(generation=Generation(self._store.current.generation + 1)), Source.VOTE)
+        current = self._store.current
+        base = current if current.is_strict else current.in_next_strict_epoch()
+        self._store.merge(draft.changed(generation=Generation(base.generation + 1)), Source.VOTE)
         return self._store.current
 
     async def change(self, make, condition):

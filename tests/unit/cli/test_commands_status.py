@@ -229,7 +229,7 @@ class StatusTests(CommandTestCase):
             "author": "ann@n1",
             "message": "INC-412",
         }
-        started = {"time": when, "origin": "n1", "author": "ann@n1"}
+        started = {"time": when, "generation": 7, "origin": "n1", "author": "ann@n1"}
         changed = {"state": state, "rollout": {"on": ["n1", "n2"], "started": started}}
         found = self.lines(fleet={"expected": 12, "have": 11}, **changed)
         assert found["value"] == '{"a": 1}'

@@ -73,12 +73,12 @@ class SmallPageTests(HistoryTestCase):
         self.ok("undo", "--yes")
         assert self.value["counter"] == 29
 
-    def test_a_key_that_was_changed_and_changed_back_long_ago_can_be_undone(self):
+    def test_a_second_kill_long_ago_still_stands(self):
         self.write({"checkout": True})
         self.write({"checkout": False})
         self.count_up(30)
-        self.ok("undo", self.kill, "--yes")
-        assert self.value["checkout"] is True
+        assert self.run_("undo", self.kill, "--yes")[0] == 1
+        assert self.value["checkout"] is False
 
     def test_a_key_that_was_written_again_long_ago_is_not_undone(self):
         self.write({"checkout": False}, "?author=bob")

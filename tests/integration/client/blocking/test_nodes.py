@@ -37,10 +37,10 @@ class RequestTests(SynchronousTestCase):
             assert written.generation == 4
             asked.patch({"a": None}, if_match="*", author="")
         head, _, body = node.requests[0].partition(b"\r\n\r\n")
-        assert head.startswith(b"PUT /v1/value?ack=all&timeout=2&author=ann&message=INC+4 HTTP/1.1\r\n")
+        assert head.startswith(b"PUT /v1/value?ack=all&timeout=2&author=ann&message=INC+4&kind=plain HTTP/1.1\r\n")
         assert head.endswith(b'\r\nIf-Match: "3-00"')
         assert json.loads(body) == [1]
-        assert node.requests[1].startswith(b"PATCH /v1/value HTTP/1.1\r\n")
+        assert node.requests[1].startswith(b"PATCH /v1/value?literal=false HTTP/1.1\r\n")
         assert b"If-Match: *\r\n" in node.requests[1]
 
     def test_each_failure_has_its_exception(self) -> None:

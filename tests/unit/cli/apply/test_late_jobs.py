@@ -534,7 +534,7 @@ class OtherLaunchesTests(LaunchTestCase):
 
     def stage_from_git(self):
         body = json.dumps({"on": ["n1"], "next": patched(self.value, WALLET), "id": "r1"}).encode()
-        assert self.node.request("PUT", "/v1/rollout?message=(apply+00000000..11111111)", body).status == 200
+        assert self.node.request("PUT", "/v1/rollout?kind=apply&message=(apply+00000000..11111111)", body).status == 200
 
     def test_a_job_whose_rollout_a_kill_has_ended(self):
         self.stage_from_git()

@@ -101,7 +101,7 @@ class AudienceTests(FlagTestCase):
         for self.node in (WebNode(), PageNode({"a": 1})):
             self.flag(".shop.nav 25% --add users=acme --for 1h")
             assert self.nav == {"enabled": True, "enabled_for": {"percent": 25, "users": {"acme": True}}}
-            assert self.permanent == {"enabled": True, "enabled_for": {}}
+            assert self.permanent == {**self.nav, "enabled": False}
 
     def test_a_refused_override_creates_nothing(self):
         self.node = PageNode(
@@ -358,13 +358,15 @@ class BooleanTests(FlagTestCase):
     def test_an_override_is_not_made_permanent(self):
         self.hold(False)
         self.flag(".shop.nav on --for 1h")
-        assert "override" in self.refused(".shop.nav --owner shop --yes")
         self.flag(".shop.nav 25% --yes")
         assert self.nav == {"enabled": True, "enabled_for": {"percent": 25}}
         assert self.permanent["enabled"] is False
+
+    def test_on_keeps_the_audience_that_an_override_hides(self):
         self.hold(NAV)
         self.run_("set", '{"shop": {"nav": false}}', "--for", "1h")
-        assert "override" in self.refused(".shop.nav on")
+        self.flag(".shop.nav on")
+        assert self.nav == NAV
 
 
 class FlagdTests(FlagTestCase):

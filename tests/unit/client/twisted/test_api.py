@@ -173,7 +173,9 @@ class SetTests(ClientTestCase):
     def test_a_write_sends_its_author_and_message(self) -> None:
         setting = self.client.set(1, author="nightly job", message="INC-412 é")
         peer = self.net.accept()
-        assert peer.request.startswith(b"PUT /v1/value?author=nightly+job&message=INC-412+%C3%A9 HTTP/1.1\r\n")
+        assert peer.request.startswith(
+            b"PUT /v1/value?author=nightly+job&message=INC-412+%C3%A9&kind=plain HTTP/1.1\r\n"
+        )
         peer.respond(200, {**state_json(5, 1), "author": "nightly job"})
         assert self.successResultOf(setting).document["author"] == "nightly job"
 
@@ -181,7 +183,9 @@ class SetTests(ClientTestCase):
         """A patch that may have arrived is not retried, since its result depends on the node."""
         patching = self.client.patch({"a": None}, if_match=TAG, ack=2, author="", message="INC-4")
         peer = self.net.accept()
-        assert peer.request.startswith(b"PATCH /v1/value?ack=2&timeout=5.0&message=INC-4 HTTP/1.1\r\n")
+        assert peer.request.startswith(
+            b"PATCH /v1/value?ack=2&timeout=5.0&message=INC-4&kind=plain&literal=false HTTP/1.1\r\n"
+        )
         assert peer.request.endswith(b'{"a":null}')
         peer.respond(200, state_json(5, {"b": 1}))
         assert self.successResultOf(patching).value == {"b": 1}

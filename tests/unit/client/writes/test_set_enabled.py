@@ -128,9 +128,9 @@ class UnattendedRules:
             assert self.node.store.current.message == recorded
 
     def test_a_switch_does_not_drop_the_flag_that_its_override_hides(self):
-        self.write({"shop": {"nav": False}}, f"?for=600&if_key={self.tag_of_nav}")
-        with pytest.raises(FailureError, match="override"):
-            self.switch("shop.nav", enabled=True)
+        self.write({"shop": {"nav": False}}, f"?for=600&literal=true&if_key={self.tag_of_nav}")
+        assert self.value["shop"]["nav"] is False
+        self.switch("shop.nav", enabled=True)
         self.run_for(700)
         assert self.value["shop"]["nav"] == NAV
 
@@ -324,7 +324,7 @@ class FindingsTests(SwitchTestCase):
         return [(finding["code"], finding["path"]) for finding in written.get("findings", ())]
 
     def test_a_node_reports_a_dropped_audience(self):
-        written = self.write({"shop": {"nav": False}}, f"?if_key={self.tag_of_nav}")
+        written = self.write({"shop": {"nav": False}}, f"?literal=true&if_key={self.tag_of_nav}")
         assert [(found["code"], found["path"]) for found in written["findings"]] == [("replaced_flag", ".shop.nav")]
 
     def test_a_node_reports_each_way_to_hide_a_flag(self):

@@ -207,7 +207,10 @@ class FormTests(SynchronousTestCase):
     def test_a_conversion_does_not_make_an_override_permanent(self):
         node = PageNode({"plain": False, "listed": {"enabled": True, "enabled_for": {"users": ["a"]}}})
         node.override({"plain": True, "listed": {"enabled_for": {"users": ["a", "b"]}}})
-        assert [node.preview("include", path, "users=z").status for path in (".plain", ".listed")] == [400, 400]
+        assert node.preview("include", ".listed", "users=z").status == 400
+        node.write("PATCH", json.loads(node.preview("include", ".plain", "users=z").json["patch"]))
+        assert node.value["plain"]["enabled"] is True
+        assert node.store.current.view.permanent["plain"]["enabled"] is False
 
 
 class NewClusterTests(SynchronousTestCase):

@@ -78,11 +78,14 @@ class LaterKillTests(CommandTestCase):
         for row in KILLS[1:]:
             self.check_refusals(*row)
 
-    def test_an_undo_that_turns_a_switch_off_is_not_refused(self):
+    def test_a_repeated_on_stands_too(self):
+        """The switch may be `maintenance`."""
         for second in ("flag .wallet on", "flag .wallet on --for 1h"):
             self.start("flag .wallet on", second)
-            self.write("ann", "undo .wallet --yes")
-            assert self.value == DOCUMENT
+            status, _, err = self.run_("undo", ".wallet", "--yes")
+            assert status == 1
+            assert "bob@" in err
+            assert self.value["wallet"] is True
 
     def test_the_other_keys_of_the_write_can_be_undone(self):
         for second in ("flag .checkout off", "flag .checkout off --for 1h"):

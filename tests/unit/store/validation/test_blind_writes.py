@@ -189,8 +189,10 @@ class HttpTests(WholeRules, PatchRules, BlindTestCase):
         assert self.call("PUT /v1/value", 1, {"If-None-Match": '"1-0"'}).status == 428
         self.send("PUT /v1/value", 1, {"If-Match": f'"{self.node.store.current.tag}"'})
 
-    def test_a_conditional_patch_is_stored_as_it_is_given(self):
-        self.send("PATCH /v1/value", {"shop": {"nav": True}}, {"If-Match": f'"{self.node.store.current.tag}"'})
+    def test_a_literal_patch_is_stored_as_it_is_given(self):
+        self.send(
+            "PATCH /v1/value?literal=true", {"shop": {"nav": True}}, {"If-Match": f'"{self.node.store.current.tag}"'}
+        )
         assert self.value["shop"]["nav"] is True
 
     def test_a_temporary_false_keeps_the_audience_too(self):
@@ -345,7 +347,7 @@ class WebUiTests(BlindTestCase):
 
     def confirm(self, action, path, text="", query=""):
         preview = self.call("POST /v1/page/preview", {"action": action, "path": path, "text": text}).json
-        conditions = urlencode({"if_key": preview.get("if_key", [])}, doseq=True)
+        conditions = urlencode({"if_key": preview["if_key"], "literal": "true"} if "if_key" in preview else {}, True)
         self.send(f"PATCH /v1/value?{conditions}&{query}", json.loads(preview["patch"]))
         return preview
 

@@ -1,11 +1,11 @@
 """A flag that consists of overrides can be turned off, and stays off when they expire."""
 
-import json
+from itertools import product
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.flags.controls import is_off_in
-from tests.support.features.page_node import JSON, ON_OFF, RULES, PageNode
+from tests.support.features.page_node import ON_OFF, RULES, PageNode
 
 NAV = {"enabled": True, "enabled_for": {"percent": 10}}
 PATH = ("shop", "nav")
@@ -40,12 +40,20 @@ class TemporaryFlagTests(SynchronousTestCase):
         node.write("PATCH", {"shop": {"nav": False}})
         assert node.store.current.view.permanent["shop"]["nav"] == {**NAV, "enabled": False}
 
-    def test_a_longer_temporary_kill_gives_all_fields_its_ttl(self):
-        for flag, kill in KILLS:
-            node = node_with_trial(flag)
-            node.write("PATCH", {"shop": {"nav": kill}}, author="bob", **{"for": 2 * TRIAL_S})
-            assert {for_s for _, for_s in node.overrides()} == {2 * TRIAL_S}, (flag, kill)
-            assert node.store.current.view.permanent == {"shop": {"rps": 1}}
+    def test_a_temporary_kill_leaves_the_flag_off_when_everything_has_expired(self):
+        for (flag, kill), beneath, for_s in product(KILLS, (None, True), (10, 2 * TRIAL_S)):
+            node = node_with_trial(flag, beneath)
+            node.write("PATCH", {"shop": {"nav": kill}}, author="bob", **{"for": for_s})
+            assert is_off_in(node.value, PATH), (flag, kill)
+            assert is_off_in(node.store.current.view.permanent, PATH), (flag, kill)
+
+    def test_a_new_flag_is_stored_off_and_only_its_switch_expires(self):
+        node = node_with_trial(NAV)
+        assert node.value["shop"]["nav"] == NAV
+        assert node.store.current.view.permanent["shop"]["nav"] == {**NAV, "enabled": False}
+
+    def test_a_new_plain_value_disappears(self):
+        assert node_with_trial(True).store.current.view.permanent == {"shop": {"rps": 1}}
 
     def test_a_shorter_kill_leaves_the_other_fields_alone(self):
         node = node_with_trial(NAV)
@@ -59,14 +67,10 @@ class TemporaryFlagTests(SynchronousTestCase):
         node.write("PATCH", {"shop": {"nav": False}})
         assert node.store.current.view.permanent["shop"]["nav"] == {**NAV, "enabled": False}
 
-    def test_another_field_of_a_flag_that_is_off_makes_nothing_else_permanent(self):
-        node = node_with_trial({**NAV, "enabled": False})
-        node.write("PATCH", {"shop": {"nav": {"owner": "ann"}}})
-        assert node.store.current.view.permanent["shop"]["nav"] == {"owner": "ann"}
-
-    def test_turning_it_on_permanently_is_refused(self):
-        node = node_with_trial({**NAV, "enabled": False})
-        assert node.request("PATCH", "/v1/value", json.dumps({"shop": {"nav": True}}).encode(), JSON).status == 422
+    def test_a_new_flag_can_be_turned_on_permanently(self):
+        node = node_with_trial(NAV)
+        node.write("PATCH", {"shop": {"nav": True}})
+        assert node.store.current.view.permanent["shop"]["nav"] == NAV
 
     def test_a_plain_value_can_replace_it(self):
         node = node_with_trial(NAV)

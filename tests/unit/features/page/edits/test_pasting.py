@@ -131,7 +131,7 @@ class ContentTests(SynchronousTestCase):
             assert "not a flag" in refusal(node, text.replace(".shop.nav", key))
 
     def test_a_setting_and_a_temporary_flag_cannot_be_copied(self):
-        for node in (node_with({"nav": 5}), node_with({}, LAUNCH)):
+        for node in (node_with({"nav": 5}), node_with({}, True)):
             assert node.preview("copy", ".shop.nav").status == 400
 
     def test_the_token_must_cover_a_missing_segment(self):
