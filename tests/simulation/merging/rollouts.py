@@ -1,4 +1,4 @@
-"""Checks rollouts with an id: what a write does to one, and when one survives a merge."""
+"""Checks rollouts: what a write does to one, and when one survives a merge."""
 
 from collections.abc import Sequence
 from typing import Any

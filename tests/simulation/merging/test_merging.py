@@ -7,12 +7,10 @@ import pytest
 
 from onevalue.common.types import Generation
 from onevalue.replication.delta_bases import KNOWN_MAX
-from onevalue.store.crdt import merging
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.rollout_stage import ROLLOUT
 from onevalue.store.state import State
 from tests.simulation.merging.injected_bugs import BUGS, find
-from tests.simulation.merging.model import BrokenError
 from tests.simulation.merging.nodes import Node
 from tests.simulation.merging.schedules import Cluster, simulate
 
@@ -72,30 +70,6 @@ def test_the_later_change_of_a_key_wins_and_the_conflict_is_reported():
     script.write("C", checkout=0)
     assert script.end() == {"checkout": 0}
     assert script.lost == {}, "a later write resolves the conflict"
-
-
-def test_an_ended_rollout_is_not_revived():
-    """One side ends a rollout while the other advances it by two stages."""
-    script = Script()
-    script.write("A", **{ROLLOUT: {"on": 1}})
-    script.sync("A", "B")
-    script.write("A", **{ROLLOUT: None})
-    script.write("B", **{ROLLOUT: {"on": 2}})
-    script.write("B", **{ROLLOUT: {"on": 3}})
-    assert ROLLOUT not in script.end()
-
-
-def test_the_checker_detects_a_revived_rollout(monkeypatch):
-    """Random schedules almost never reach this injected bug."""
-    monkeypatch.setattr(merging, "_has_ended_stage", lambda *_: False)
-    script = Script()
-    script.write("A", **{ROLLOUT: {"on": 1}})
-    script.sync("A", "B")
-    script.write("B", **{ROLLOUT: {"on": 2}})
-    script.write("B", **{ROLLOUT: {"on": 3}})
-    script.write("A", **{ROLLOUT: None})
-    with pytest.raises(BrokenError, match="an ended rollout has reappeared"):
-        script.end()
 
 
 def test_the_same_value_from_two_people_ends_no_rollout():

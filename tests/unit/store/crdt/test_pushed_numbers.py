@@ -73,3 +73,7 @@ class PushedNumberTests(SynchronousTestCase):
 
     def test_it_replaces_an_initial_document(self):
         assert merge(with_context(State(Generation(0), KEYS)), PUSHED) == PUSHED
+
+    def test_a_number_that_has_replaced_the_initial_keys_wins_over_them(self):
+        initial = with_context(State(Generation(0), KEYS))
+        assert settled(write(initial, 1, "ann", time=9.0), write(initial, {"limit": 6}, "bob", time=5.0)).value == 1
