@@ -17,8 +17,8 @@ from unittest.mock import patch
 
 from twisted.internet.defer import succeed
 
-from onevalue.common.types import Incarnation, LamportTime
-from onevalue.features.rollouts import plan, selections, service
+from onevalue.common.types import Generation, Incarnation, LamportTime
+from onevalue.features.rollouts import plan, service, stages
 from onevalue.features.rollouts.service import AutoRollback
 from onevalue.features.rollouts.stages import end_rollout
 from onevalue.gossip.serf import members as serf_members
@@ -36,7 +36,9 @@ from onevalue.replication.sync_messages import SyncMessage
 from onevalue.simulation.clock import NodeClock
 from onevalue.store import store
 from onevalue.store.crdt import merging, rebasing
+from onevalue.store.crdt.local_writes import SETS_STAGE
 from onevalue.store.journal.journal import Journal
+from onevalue.store.rollout_stage import staged
 from onevalue.store.state import State, with_context
 from onevalue.store.store import Source, Store
 from onevalue.store.writing.ids import WriteId
@@ -59,7 +61,6 @@ _over = Dialler.over
 _response_to = Replicator.response_to
 _schedule = AutoRollback._schedule
 _problem = plan._problem
-_stages_of = selections.stages_of
 _set_current = Store._set_current
 
 
@@ -111,9 +112,13 @@ def _ignore_missing_reports(change_id, reporting, ignored, name, status):
     return "" if status.works is None else _problem(change_id, reporting, ignored, name, status)
 
 
-def _only_new_hosts(*arguments: Any) -> list[selections.Selection]:
-    stages = _stages_of(*arguments)
-    return [stage.without(before.on) for before, stage in zip([selections.Selection(), *stages], stages, strict=False)]
+async def _only_new_hosts(writer: Any, rollout_id: str, hosts: tuple[str, ...]) -> State:
+    def make(base: State) -> State:
+        stage = stages._running(base, rollout_id)
+        added = tuple(host for host in hosts if host not in stage.on)
+        return State(Generation(0), staged(base.value, replace(stage, on=added or hosts)))
+
+    return await writer.derive(make, WriteOptions(force=True), SETS_STAGE)
 
 
 def _end_any_rollout(writer: Writer, _next_tag: str | None, options: WriteOptions) -> Any:
@@ -131,7 +136,7 @@ def _keep_here(self: Store, state: State) -> None:
 OF_ROLLOUTS: dict[str, Sequence[_Patch]] = {
     "a return is tried once": [(AutoRollback, "_schedule", _check_once)],
     "silence means yes": [(plan, "_problem", _ignore_missing_reports)],
-    "a stage without the hosts of the one before": [(rollouts, "stages_of", _only_new_hosts)],
+    "a stage without the hosts of the one before": [(rollouts, "add_hosts", _only_new_hosts)],
     "a return ends any rollout": [(module, "end_rollout", _end_any_rollout) for module in (service, rollouts)],
     "canaries miss other writes": [(rebasing, "rebased", lambda stage, _old, _new: stage)],
     "an ended rollout returns": [

@@ -97,7 +97,7 @@ class RolloutChecker:
         before, stage = change.old.stage, change.new.stage
         if before is not None and (stage is None or stage.id != before.id):
             ended.add(before.id)
-        if stage is not None and stage.id:
+        if stage is not None:
             if stage.id in ended:
                 self._report_violation(f"the rollout {stage.id} returns to {node.name}, where it had ended")
             if stale := {path[0] for path in changed_paths(change.new.value, change.new.newest)} - {RELEASE, FAILS_ON}:

@@ -30,11 +30,11 @@ KNOWN = {
     "lives by the wall clock": 1851,
     "a return is tried once": 112,
     "silence means yes": 105,
-    "a stage without the hosts of the one before": 121,
+    "a stage without the hosts of the one before": 135,
     "a return ends any rollout": 38,
-    "canaries miss other writes": 121,
-    "an ended rollout returns": 121,
-    "programs never hear of the end": 121,
+    "canaries miss other writes": 135,
+    "an ended rollout returns": 135,
+    "programs never hear of the end": 135,
     "the larger value wins whole": 1,
     "a higher generation proves a write": 1,
     "takes a value whole during a partition": 25,
@@ -44,7 +44,7 @@ SIMULATED = [draw(seed) for seed in SEEDS]
 SCENARIOS = [
     scenario for scenario in dict.fromkeys(starmap(injected.scenario_of, KNOWN.items())) if scenario not in SIMULATED
 ]
-CI_SEEDS = {2, 8, 13, 121}
+CI_SEEDS = {2, 8, 13, 135}
 """Seeds of small clusters. Most find several bugs, or are run by test_campaign.py anyway."""
 
 
