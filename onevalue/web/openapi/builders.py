@@ -85,4 +85,4 @@ BASE64: Part = {
     "pattern": "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$",
 }
 
-CREDIT = ("author", "message")  # the parameters that say who writes, and why
+CREDIT = ("author", "message", "kind")  # the parameters that say who writes, and why
