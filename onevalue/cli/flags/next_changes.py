@@ -19,15 +19,15 @@ class NextChange(NamedTuple):
     def cell(self, now: float) -> str:
         what = "override expires"
         if self.step is not None:
-            what = "off" if self.step.is_end else f"{self.step.percent:g}%"
+            what = "off" if self.step.turns_off else f"{self.step.percent:g}%"
         return f"{what} {distance(self.at, now)}"
 
     def to_json(self) -> dict[str, object]:
         if self.step is None:
             return {"kind": "expiry", "time": self.at}
-        if self.step.is_end:
+        if self.step.turns_off:
             return {"kind": "end", "time": self.at}
-        return {"kind": "raise", "time": self.at, "percent": self.step.percent}
+        return {"kind": "end" if self.step.is_end else "raise", "time": self.at, "percent": self.step.percent}
 
 
 def next_changes(flags: Mapping[Path, Value], expiries: Iterable[Expiry]) -> dict[Path, NextChange]:

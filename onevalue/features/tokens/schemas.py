@@ -20,7 +20,8 @@ TOKEN_LIST = record(
     {"tokens": listed(record({**_GRANT, "expired": FLAG}, _USERS))}, {"file_tokens": listed(_IN_FILE), **_UNREPORTED}
 )
 NEW_TOKEN = record({**_GRANT, "token": TEXT, **_UNREACHED})
-REVOCATION = record({"name": _NAME, **_UNREACHED}, {**_USERS, **_UNREPORTED})
+_STEP = record({"names": listed(TEXT), "time": TEXT, "value": {"type": ["number", "boolean"]}})
+REVOCATION = record({"name": _NAME, **_UNREACHED}, {**_USERS, **_UNREPORTED, "steps": listed(_STEP)})
 
 
 def description() -> Description:

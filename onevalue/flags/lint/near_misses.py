@@ -11,7 +11,7 @@ from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
 from onevalue.flags.flagd.rules import PERCENT, shown
 from onevalue.flags.lint.misspellings import AUDIENCE_FIELDS, ENTRIES, audience_field_like, fold, resembles
-from onevalue.flags.schedules.steps import parsed_time
+from onevalue.flags.schedules.times import parsed_time
 from onevalue.flags.shapes import ENABLED_FOR, GROUP, LABELS, RULES, SCHEDULE, kind_of, rules_in
 
 FIELDS_MAX = 100  # a group with more keys was not meant as one flag

@@ -5,10 +5,13 @@ import { endTime } from "./words.js";
 
 const OVERDUE_AFTER_S = 5; // as in features/schedules/service.py
 
-/** @typedef {{time: string, at: number, percent: number}} Step `time` is its key. An end has the `percent` 0. */
+/** @typedef {{time: string, at: number, percent: number | null}} Step `time` is its key. "Off" has no `percent`. */
 
 /** @param {Step} step */
-const titleOf = ({ percent }) => (percent === 0 ? "the end" : `the raise to ${percent}%`);
+function titleOf({ percent }) {
+  if (percent === null) return "the end";
+  return percent === 0 ? "the return to 0%" : `the raise to ${percent}%`;
+}
 
 /**
  * "Goes to 100% Tue 12 Jan at 09:00".
@@ -18,8 +21,8 @@ const titleOf = ({ percent }) => (percent === 0 ? "the end" : `the raise to ${pe
 function describeStep({ at, percent }, now) {
   const when = endTime(at, now);
   if (now > at + OVERDUE_AFTER_S)
-    return `Overdue: was to ${percent === 0 ? "turn off" : `go to ${percent}%`} ${when}`;
-  return `${percent === 0 ? "Turns off" : `Goes to ${percent}%`} ${when}`;
+    return `Overdue: was to ${percent === null ? "turn off" : `go to ${percent}%`} ${when}`;
+  return `${percent === null ? "Turns off" : `Goes to ${percent}%`} ${when}`;
 }
 
 /**
@@ -29,8 +32,8 @@ function describeStep({ at, percent }, now) {
  */
 export function stepLines({ added_steps: added = [], cancelled_steps: cancelled = [] }, now) {
   const scheduling = added.map((step) => {
-    const what = step.percent === 0 ? "turns off" : `goes to ${step.percent}% of all users`;
-    const unless = step.percent === 0 ? "" : " Turning it off or lowering it before then cancels that.";
+    const what = step.percent === null ? "turns off" : `goes to ${step.percent}% of all users`;
+    const unless = step.percent ? " Turning it off or lowering it before then cancels that." : "";
     return element("p", { text: `The flag ${what} ${endTime(step.at, now)}, your local time.${unless}` });
   });
   const cancelling = cancelled.map((step) => {

@@ -70,8 +70,8 @@ def flag_state(path: Path, flags: Export) -> FlagState:
 
 
 def serialize_steps(steps: Iterable[ScheduledStep]) -> list[Row]:
-    """`time` is the step's key, and `at` the same in seconds. An end has the `percent` 0."""
-    return [{"time": step.time, "at": step.at, "percent": step.percent} for step in steps]
+    """`time` is the step's key, and `at` the same in seconds. A step that turns the flag off has no `percent`."""
+    return [{"time": step.time, "at": step.at, "percent": None if step.turns_off else step.percent} for step in steps]
 
 
 def describe_state(flag: ExportedFlag, *, is_brief: bool = True) -> str:

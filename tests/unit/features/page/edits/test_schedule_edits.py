@@ -36,8 +36,7 @@ class SchedulingTests(SynchronousTestCase):
             schema = {"properties": {name: schema}}
         node = node_with({}, schema=schema)
         for time, percent, problem in (
-            (LAUNCH, "0%", "cannot lower"),
-            (LAUNCH, "5%", "cannot lower"),
+            (LAUNCH, "5%", "only to 0%"),
             (LAUNCH, "60%", "at most 50"),
             ("1969-01-01T09:00Z", "20%", "has passed"),
             ("tomorrow", "20%", "a date and time"),
