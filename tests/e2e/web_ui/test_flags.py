@@ -246,7 +246,6 @@ async def test_a_switch_that_another_teams_key_hides_is_turned_off_and_names_tha
     hidden = {"shop": {"checkout": True}, "shop.checkout": True}
     assert (await node.call("PATCH", "/v1/value", json=hidden, headers=AS_ADMIN)).status == 200
     browser.open(node.url)
-    await page.click("#sign-in")
     await page.sign_in(await issue(node, "shop", write=[".shop"]))
     await page.shows("#user", "shop")
     await page.click(switch(".shop.checkout"))

@@ -49,7 +49,6 @@ async def test_signing_in_and_writing_need_no_site_data(sandbox, browser):
         browser.open_tab("about:blank")
         browser.driver.execute_cdp_cmd("Page.addScriptToEvaluateOnNewDocument", {"source": BLOCK_SITE_DATA})
         browser.driver.get(node.url)
-        await page.click("#sign-in")
         await page.sign_in(ADMIN)
         await page.click(switch(".shop.checkout"))
         page.fill("#change-author", "ann")

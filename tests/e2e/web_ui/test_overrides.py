@@ -97,7 +97,7 @@ async def test_keeping_a_user_out_leaves_a_temporary_on_its_deadline(sandbox: Sa
     await board.click("#flag-more")
     board.unfold("#kept-out")
     board.fill("#kept-out-name", "acme" + Keys.ENTER)
-    await board.shows("#change-override", "still turns off at its deadline")
+    await board.shows("#change-override", "The temporary change by ann stays, and ends")
     await board.confirm()
     await node.holds('{"sale":{"disabled_for":{"users":{"acme":true}},"enabled":true,"enabled_for":{"percent":100}}}')
     [override] = (await node.call("GET", "/v1/status")).json()["temporary"]

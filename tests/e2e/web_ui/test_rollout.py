@@ -58,7 +58,7 @@ async def test_a_write_that_would_end_a_rollout_warns_first(sandbox: Sandbox, br
     browser.press("e")
     replace(browser, '"v1.2"', '"v1.1"')
     assert browser.text("writing-ends").startswith("A rollout is in progress. This write ends it")
-    assert browser.text("writing-go") == "End the rollout and save"
+    assert browser.text("writing-go") == "Save"
     assert '+   "release": "v1.1"' in browser.text("diff")
     await write(browser)
     await browser.wait_for_text("value", "v1.1")
@@ -76,7 +76,8 @@ async def test_a_rollout_may_advance_while_the_rollback_dialog_is_open(sandbox: 
     browser.press("u")
     await browser.wait_for_text("diff", "v1.3")
     await node.call("PATCH", "/v1/rollout?author=ann", json={"id": "r1", "on": ["n1", "n2"]})
-    await browser.wait_for_text("writing-news", "changed by ann in the meantime")
+    await browser.wait_for_text("rollout-where", "2 of 2 nodes")
+    assert browser.usable("writing-go")
     assert browser.text("writing-go") == "Roll back"
     await node.call("PUT", "/v1/value?author=ann", json=NEXT)
     await browser.wait_for_text("writing-news", "The rollout was ended by ann in the meantime.")

@@ -98,7 +98,8 @@ async def shop(sandbox: Sandbox, hosts: int = 1, schema: Any = SCHEMA, options: 
         if hosts > 1
         else [await sandbox.node("n1", options=options).start()]
     )
-    assert (await nodes[0].call("PUT", "/v1/value?author=ci&message=PR-1&ack=all", json=SHOP)).status == 200
+    ack = "&ack=all" if hosts > 1 else ""  # a single node may be waiting for its seeds
+    assert (await nodes[0].call("PUT", f"/v1/value?author=ci&message=PR-1{ack}", json=SHOP)).status == 200
     return nodes
 
 

@@ -305,6 +305,7 @@ export class Change {
     if (override === undefined || ["end", "add", "paste"].includes(request.action)) return "";
     const author = override.author || override.origin;
     const ends = ({ until }) => endTime(until, page.now());
+    if (this.preview?.keeps_override) return `The temporary change by ${author} stays, and ends ${ends(override)}.`;
     if (forS === 0) {
       const { beneath } = override;
       const also = beneath === undefined ? "" : `, and one by ${beneath.author} that would end ${ends(beneath)}`;
