@@ -91,7 +91,7 @@ async def test_steps_from_the_command_and_from_a_file_arrive_although_a_node_die
         flag = {"enabled": True, "enabled_for": {"percent": 0}, "schedule": {launch: 100, end: False}}
         (sandbox.directory / "prod.json").write_text(json.dumps({"shop": {"by_file": flag}}))
         await onevalue("flag", ".shop.by_command", "100%", "--from", launch)
-        await onevalue("flag", ".shop.by_command", "off", "--from", end)
+        await onevalue("flag", ".shop.by_command", "0%", "--from", end)
         await onevalue("apply", "prod.json")
         await pause(max(0.0, launch_s - DEATH_LEAD_S - time.time()))
         await nodes[0].kill()

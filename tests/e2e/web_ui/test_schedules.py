@@ -103,6 +103,21 @@ async def test_a_launch_and_its_end_arrive_at_a_program(sandbox, browser, page):
     assert browser.console_errors() == []
 
 
+@pytest_twisted.ensureDeferred
+async def test_the_end_of_a_sale_names_who_keeps_the_flag(sandbox, browser, page):
+    node = await node_with(sandbox, shop_with({}))
+    await patch(node, {"shop": {"sale": {"enabled_for": {"users": {"qa": True}}}}})
+    page.set_zone("Europe/Berlin")
+    browser.open(f"{node.url}/?key={SALE}")
+    await page.press("#percent-steps :first-child")
+    page.enter_start(f"{YEAR}-01-17T23:59")
+    await page.shows("#change", "is still on for the user qa")
+    await page.confirm("The flag goes to 0% of all users")
+    await page.shows(STEPS, "Goes to 0%")
+    assert await schedule_of(node) == {f"{YEAR}-01-17T23:59+01:00": 0}
+    assert browser.console_errors() == []
+
+
 @pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_step_has_the_offset_of_its_own_day_and_can_be_cancelled(sandbox, browser, page):

@@ -25,6 +25,13 @@ function describeStep({ at, percent }, now) {
   return `${percent === null ? "Turns off" : `Goes to ${percent}%`} ${when}`;
 }
 
+/** @param {Step} step */
+function adviceFor({ percent }) {
+  if (percent === null) return "To end a sale that may repeat, schedule 0% instead.";
+  if (percent === 0) return "Its switch stays as it is, so a raise may follow.";
+  return "Turning it off or lowering it before then cancels that.";
+}
+
 /**
  * What a confirmation says about the steps that its change adds and cancels.
  * @param {{added_steps?: Step[], cancelled_steps?: Step[]}} preview
@@ -33,8 +40,7 @@ function describeStep({ at, percent }, now) {
 export function stepLines({ added_steps: added = [], cancelled_steps: cancelled = [] }, now) {
   const scheduling = added.map((step) => {
     const what = step.percent === null ? "turns off" : `goes to ${step.percent}% of all users`;
-    const unless = step.percent ? " Turning it off or lowering it before then cancels that." : "";
-    return element("p", { text: `The flag ${what} ${endTime(step.at, now)}, your local time.${unless}` });
+    return element("p", { text: `The flag ${what} ${endTime(step.at, now)}, your local time. ${adviceFor(step)}` });
   });
   const cancelling = cancelled.map((step) => {
     const text = `This cancels ${titleOf(step)} that is scheduled for ${endTime(step.at, now)}.`;

@@ -61,6 +61,17 @@ class CommandTests(TokenTestCase):
         assert status == 0
         assert err.endswith(": api on web-1\n")
 
+    def test_a_revocation_lists_the_steps_that_its_holder_has_scheduled(self):
+        token = self.create("shop", "--write", ".shop")
+        assert self.run_("flag", ".shop.nav", "100%", "--from", "2100-01-01T09:00Z")[0] == 0
+        self.environ["ONEVALUE_TOKEN"] = token
+        assert self.run_("flag", ".shop.sale", "100%", "--from", "2100-02-02T09:00Z")[0] == 0
+        self.environ["ONEVALUE_TOKEN"] = ADMIN
+        status, _, err = self.run_("token", "revoke", "shop")
+        assert status == 0
+        assert "a step of .shop.sale: the raise to 100% at 2100-02-02T09:00Z" in err
+        assert ".shop.nav" not in err
+
     def test_status_warns_of_tokens_that_expire_here_and_at_other_nodes(self):
         token = self.create("shop", "--expires", "100d")
         self.node.clock.advance(96 * 86400)
