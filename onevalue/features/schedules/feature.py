@@ -6,12 +6,13 @@ from onevalue.node.assembly import Parts
 from onevalue.node.feature import Feature
 from onevalue.node.options.config import NodeConfig
 from onevalue.node.runtime import Runtime
+from onevalue.store.state import State
 
 
 def feature(_config: NodeConfig, _runtime: Runtime, parts: Parts) -> Feature:
     scheduler = Scheduler(parts)
-    return Feature(
-        services=[scheduler],
-        checks=[scheduler.problems],
-        write_guards=[lambda base, state: ignored_step(parts.fleet.members(), base, state)],
-    )
+
+    def step_for_old_member(base: State, state: State) -> str | None:
+        return ignored_step(parts.fleet.members(), base, state)
+
+    return Feature(services=[scheduler], checks=[scheduler.problems], write_guards=[step_for_old_member])
