@@ -7,7 +7,7 @@ import pytest_twisted
 from selenium.webdriver.common.keys import Keys
 
 from tests.lab.sandbox import Node, Sandbox
-from tests.support.browser.actions import NEEDS_BROWSER, RECENTLY, hosts_are, replace, violations, write
+from tests.support.browser.actions import NEEDS_BROWSER, RECENTLY, hosts_are, may_write, replace, violations, write
 from tests.support.browser.chromium import JSON_VIEW, Browser
 from tests.support.browser.switchboard import Switchboard
 
@@ -77,7 +77,7 @@ async def test_a_rollout_may_advance_while_the_rollback_dialog_is_open(sandbox: 
     await browser.wait_for_text("diff", "v1.3")
     await node.call("PATCH", "/v1/rollout?author=ann", json={"id": "r1", "on": ["n1", "n2"]})
     await browser.wait_for_text("rollout-where", "2 of 2 nodes")
-    assert browser.usable("writing-go")
+    await may_write(browser)
     assert browser.text("writing-go") == "Roll back"
     await node.call("PUT", "/v1/value?author=ann", json=NEXT)
     await browser.wait_for_text("writing-news", "The rollout was ended by ann in the meantime.")

@@ -77,13 +77,16 @@ def replace(browser: Browser, old: str, new: str) -> None:
     browser.press(Keys.ENTER)
 
 
-async def write(browser: Browser) -> None:
-    """Confirm the reviewed change as soon as the button is enabled."""
-
-    async def may_write() -> bool:
+async def may_write(browser: Browser) -> None:
+    async def is_enabled() -> bool:
         return browser.usable("writing-go")
 
-    await eventually(may_write, 5, "it may be written")
+    await eventually(is_enabled, 5, "it may be written")
+
+
+async def write(browser: Browser) -> None:
+    """Confirm the reviewed change as soon as the button is enabled."""
+    await may_write(browser)
     browser.tab_to("writing-go")
     browser.press(Keys.ENTER)
 
