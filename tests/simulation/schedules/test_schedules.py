@@ -9,17 +9,24 @@ pytestmark = pytest.mark.slow
 
 SEEDS_MAX = 100
 DETECTIONS = {
-    "an off cancels nothing": (0, "off ends up as"),
+    "an off cancels nothing": (0, "although a majority had its kill"),
     "a lowering cancels nothing": (0, "briefly_lowered"),
-    "a raise is not backdated": (5, "briefly_off ends up as"),
-    "a cancellation loses to a raise": (5, "briefly_off ends up as"),
-    "a raise can lower": (0, "raised ends up as"),
+    "a raise is not backdated": (0, "off_and_on ends up as"),
+    "a kill loses to three raises": (90, "climbing_and_off ends up as"),
+    "a raise overtakes a cancellation": (71, "off ends up as"),
+    "a late cancellation keeps a raise": (257, "climbing_and_off ends up as"),
+    "a removed step still happens": (0, "cancelled_raise ends up as"),
+    "a return to 0% cancels the next raise": (0, "repeating ends up as"),
+    "an end loses to an earlier write": (8, "ending_and_on ends up as"),
+    "a cancellation loses to a raise": (0, "off_and_on ends up as"),
+    "a raise can lower": (7, "raised ends up as"),
     "an override does not hold a raise": (2, "although an override held it"),
     "a raise needs no majority": (0, "without a majority"),
     "a raise trusts one clock": (2, "s early"),
-    "an end trusts one clock": (2, "s early"),
-    "an end overrules a later on": (2, "ending_and_on ends up as"),
-    "a restore brings back passed steps": (0, "the restore has made"),
+    "an end needs no majority": (0, "without a majority"),
+    "an end overrules a later on": (0, "ending_and_on ends up as"),
+    "a restore brings back passed steps": (0, "the restore has made untouched"),
+    "a restore repeats an end": (0, "the restore has made ending_and_on"),
 }
 
 
