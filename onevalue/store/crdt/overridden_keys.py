@@ -7,6 +7,7 @@ and so do the values that they hide.
 from functools import lru_cache
 from typing import Any
 
+from onevalue.common.caching import cached_property
 from onevalue.document.diffs import differing_names
 from onevalue.document.paths import ABSENT, Path
 from onevalue.store.crdt.registers import has_object
@@ -25,6 +26,21 @@ class OverriddenKeys:
     def __init__(self, overrides: frozenset[Override]) -> None:
         self.paths = {override.path for override in overrides}
         self.ancestors = {path[:end] for path in self.paths for end in range(len(path))}
+        self._overrides = overrides
+
+    @cached_property
+    def _within(self) -> dict[Path, list[Override]]:
+        found: dict[Path, list[Override]] = {}
+        for override in self._overrides:
+            for end in range(len(override.path) + 1):
+                found.setdefault(override.path[:end], []).append(override)
+        return found
+
+    def around(self, key: Path) -> list[Override]:
+        """Return the overrides at, above or below a key, sorted."""
+        above = [key[:end] for end in range(len(key)) if key[:end] in self.paths]
+        outer = [override for path in above for override in self._within[path] if override.path == path]
+        return sorted([*outer, *self._within.get(key, ())])
 
     def is_beside(self, leaf: Path, view: View) -> bool:
         """Return whether a leaf branches off from the overridden keys in an object that both documents have."""
