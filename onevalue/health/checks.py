@@ -149,6 +149,11 @@ def _staleness(here: LocalHealth, hosts: Hosts) -> Iterator[Problem]:
         )
 
 
+def _are_unseen(hosts: Hosts) -> str:
+    """A node that crashed before this one joined is unknown here, just like one that never started."""
+    return counted(hosts.never_seen, "node is down or has not joined", "nodes are down or have not joined")
+
+
 def _missing(hosts: Hosts, *, asked: bool) -> Iterator[Problem]:
     replaced = hosts.cluster_size is not None and hosts.up >= hosts.cluster_size  # then absent hosts were replaced
     if not replaced:
@@ -163,7 +168,7 @@ def _missing(hosts: Hosts, *, asked: bool) -> Iterator[Problem]:
         fixes = [_fix_mismatch(why) for why in hosts.absent.values() if why not in _ABSENT]
         yield from _summarized(absent, "{} nodes that --join names are missing", fixes[0] if fixes else remedy)
     if hosts.never_seen:
-        who = f"{counted(hosts.never_seen, 'node has', 'nodes have')} not joined yet"
+        who = _are_unseen(hosts)
         remedy = "check whether all nodes are running and reachable, or correct --cluster-size"
         yield Problem(who, remedy, waits=True)
     silent = _silent(hosts) if asked else []
@@ -281,7 +286,7 @@ def _more(hosts: Hosts) -> list[str]:
         verb = plural(len(hosts.suspect), "is", "are")
         sentences.append(f"{_named(hosts.suspect)} {verb} not responding, and may be down.")
     if hosts.never_seen:
-        sentences.append(f"{counted(hosts.never_seen, 'node has', 'nodes have')} not joined yet.")
+        sentences.append(f"{_are_unseen(hosts)}.")
     if hosts.behind:
         sentences.append(f"{_named(hosts.behind)} {plural(len(hosts.behind), 'is', 'are')} behind.")
     if hosts.ahead:

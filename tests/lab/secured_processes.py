@@ -68,11 +68,11 @@ def key_file(sandbox: Sandbox, *keys: str, mode: int = 0o600) -> str:
     return str(path)
 
 
-async def secured(sandbox: Sandbox, tokens: str) -> Node:
+async def secured(sandbox: Sandbox, tokens: str, *options: str) -> Node:
     file = sandbox.directory / "tokens"
     file.touch(mode=0o600)
     file.write_text(tokens, encoding="ascii")
-    node = await sandbox.node("n1", options=["--token-file", str(file)]).start()
+    node = await sandbox.node("n1", options=["--token-file", str(file), *options]).start()
     await node.call("PUT", "/v1/value", json=SHOP, headers=AS_ADMIN)
     return node
 

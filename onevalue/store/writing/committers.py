@@ -122,17 +122,18 @@ class ConsensusCommitter:
 
 
 class DryRunCommitter:
-    """Validates each write against this node's current state, and returns the result without committing it."""
+    """Validates each write against `base` or this node's current state, and returns the result uncommitted."""
 
-    def __init__(self, store: Store, validator: Validator) -> None:
+    def __init__(self, store: Store, validator: Validator, base: State | None) -> None:
         self._store = store
+        self._base = base
         self._validator = validator
 
     def commit(self, write: ClientWrite) -> Deferred[State]:
         return execute(self._validated, write)
 
     def _validated(self, write: ClientWrite) -> State:
-        current = self._store.current
+        current = self._base or self._store.current
         return self._validator.validate(write, _replaced_by(write, current), is_for_voters=current.is_strict)
 
 

@@ -15,6 +15,7 @@ from onevalue.store.state import State, with_context
 from tests.lab.sandbox import Sandbox
 from tests.support.browser.actions import NEEDS_BROWSER, violations, write
 from tests.support.browser.chromium import JSON_VIEW, Browser
+from tests.support.browser.switchboard import Switchboard, row
 from tests.support.store import writes
 
 pytestmark = NEEDS_BROWSER
@@ -44,9 +45,9 @@ async def test_an_overwritten_change_can_be_restored(sandbox: Sandbox, browser: 
     browser.driver.find_element("css selector", "#conflicts button").send_keys(Keys.ENTER)
     await browser.wait_for_text("diff", '"release": "v1.5"')
     lines = '  {\n-   "release": "v1.4",\n+   "release": "v1.5",\n    "retries": 3\n  }'
-    expiry, diff = browser.text("diff").split("\n", 1)
-    assert re.fullmatch(r"This change will expire in 60 min, .+ at \d\d:\d\d\.", expiry)
-    assert diff == lines
+    assert browser.text("diff") == lines
+    await browser.wait_for_text("writing-effects", "After")
+    assert re.search(r'After\s+"v1.5" until .+ at \d\d:\d\d.*, then "v1.4"', browser.text("writing-effects"))
     await write(browser)
     await browser.wait_for_text("by", "Changed")
     await browser.wait_for_text("value", "v1.5")
@@ -78,3 +79,24 @@ async def test_a_hidden_long_change_is_shown_as_a_diff_and_restored(sandbox: San
     await browser.wait_for_text("value", "101")
     assert not browser.shown("conflicts")
     assert (await node.call("GET", "/v1/status")).json()["temporary"] == []
+
+
+@pytest.mark.extended
+@pytest.mark.without("key-file")  # the test speaks as another node does
+@pytest_twisted.ensureDeferred
+async def test_a_restored_kill_keeps_its_reason(sandbox: Sandbox, browser: Browser) -> None:
+    one = await sandbox.node("n1").start()
+    two = await sandbox.node("n2").start()
+    await one.call("PUT", "/v1/value?author=bob&message=INC-412", json={"sale": False})
+    await two.call("PUT", "/v1/value?author=ann&message=launch", json={"sale": "soon"})
+    await two.stop()
+    two = await sandbox.node("n2", join=[one]).start()
+    browser.open(one.url)
+    page = Switchboard(browser)
+    await page.shows("#conflicts", "by bob", within_s=20)
+    await page.click("#conflicts button")
+    await page.shows("#writing-effects", "Restores bob: INC-412")
+    await page.shows("#writing-effects", "Overwrites ann: launch")
+    await page.click("#writing-go")
+    await page.shows(row(".sale"), "INC-412")
+    await two.holds('{"sale":false}')

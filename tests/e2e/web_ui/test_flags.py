@@ -26,7 +26,6 @@ async def test_an_audience_is_edited_and_evaluated_without_json(sandbox, browser
 
     await write(nav=NAV, broken={**ON_OFF, "state": "on"})
     browser.open(node.url)
-    await page.click("#sign-in")
     await page.sign_in(await issue(node, "sales", write=[".shop.nav.enabled_for"]))
     await page.shows("#user", "sales")
     await page.shows(row(".shop.broken", ".badge"), "invalid")
@@ -111,7 +110,7 @@ async def test_a_plain_switch_gets_trials_that_end_one_by_one(sandbox, browser):
     await page.shows("#change-diff", "programs that read raw JSON")
     page.choose("#change-for", "Other…")
     page.fill("#change-count", "32")
-    await page.shows("#change-override", "from 1 second to 31 days")
+    await page.shows("#change-obstacle", "from 1 second to 31 days")
     assert not browser.usable("change-go")
     page.fill("#change-count", "3")
     await page.confirm()
@@ -119,7 +118,7 @@ async def test_a_plain_switch_gets_trials_that_end_one_by_one(sandbox, browser):
     page.fill("#included-name", "globex")
     await page.click("#included-trial")
     await page.shows("#change-diff", "acme, globex")
-    assert not browser.shown("change-override")  # acme's trial is not affected
+    assert not browser.shown("change-obstacle")  # acme's trial is not affected
     await page.confirm()
     await page.shows("#temporary", "globex's trial ends")
     await page.click("[aria-label='End trial now: shop.checkout.enabled_for.users.globex']")
@@ -198,7 +197,6 @@ async def test_a_pasted_column_is_shown_and_written_as_separate_names(sandbox, b
     page = Switchboard(browser)
     assert (await node.call("PATCH", "/v1/value", json={"shop": {"nav": NAV}}, headers=AS_ADMIN)).status == 200
     browser.open(node.url)
-    await page.click("#sign-in")
     await page.sign_in(ADMIN)
     await page.shows("#user", "ann")
     await page.click(row(".shop.nav", ".name"))

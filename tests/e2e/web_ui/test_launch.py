@@ -90,7 +90,7 @@ async def launch_it(page):
     await page.shows("#included .badge", "trial")
 
     await page.click("#percent-steps :last-child")
-    await page.confirm("On: everyone")
+    await page.confirm("On for everyone")
     await page.program_has([1000], globex=True)
 
     page.unfold("#kept-out")

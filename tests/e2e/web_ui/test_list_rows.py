@@ -33,7 +33,6 @@ async def test_a_tap_outside_the_scope_says_so(sandbox: Sandbox, browser: Browse
     page = Switchboard(browser)
     await node.call("PATCH", "/v1/value?for=600", json={"pay": {"refunds": False}}, headers=AS_ADMIN)
     browser.open(node.url, 390, touch=True)
-    await page.click("#sign-in")
     await page.sign_in(await issue(node, "ann", write=[".shop"]))
     await page.shows("#user", "ann")
     for control in (switch(".pay.refunds"), row(".pay.retries", "input"), "#temporary button"):

@@ -130,7 +130,7 @@ async def test_a_phone_turns_a_flag_off_until_monday_morning(sandbox, browser_in
     await page.tap(switch(WALLET))
     page.choose("#change-for", "Until a date…")
     browser.script(ENTER_DATE, "2020-01-06T09:00")  # a phone's date picker is not a part of the page
-    await page.shows("#change-override", "in the next 31 days")
+    await page.shows("#change-obstacle", "in the next 31 days")
     browser.script(ENTER_DATE, f"{monday:%Y-%m-%dT%H:%M}")
     await page.shows("#change-end", f"The flag turns on again Mon {monday.day} ")
     page.check_accessibility("a date as the duration")

@@ -241,7 +241,7 @@ async def test_a_new_segment_takes_a_rule_and_ignores_other_overrides(sandbox, b
     await page.shows(row(".sale"))
     await page.press("#add-segment")
     await page.shows("#change-diff", "Enter a name")
-    assert not browser.shown("change-override")
+    assert not browser.shown("change-obstacle")
     page.fill("#new-name", "staff")
     await page.press("#new-who [value=rule]")
     await page.enter_rule(("email", "ends with", "@shop.example"), form="#new-flag")

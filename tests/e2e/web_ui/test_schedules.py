@@ -1,14 +1,15 @@
 """Steps are scheduled and cancelled in Chromium, in a time zone that the nodes do not have."""
 
 import time
-from datetime import UTC, datetime, timedelta, timezone
+from datetime import UTC, datetime
 
 import pytest
 import pytest_twisted
 
 import onevalue
 from tests.support.browser.actions import NEEDS_BROWSER, patch, value_of
-from tests.support.browser.rules_page import RulesPage, node_with
+from tests.support.browser.rules_page import node_with
+from tests.support.browser.schedule_page import SchedulePage
 from tests.support.browser.switchboard import row, switch
 from tests.support.flags.examples import on_for
 from tests.support.waiting import eventually
@@ -18,41 +19,6 @@ pytestmark = NEEDS_BROWSER
 SALE = ".shop.sale"
 STEPS = row(SALE, ".steps")
 YEAR = datetime.now(UTC).year + 2
-INDIA = timezone(timedelta(hours=5, minutes=30))
-LEADS_S = (4, 15, 60)  # A busy machine may miss the first.
-CLEAR_PROBLEM = "document.getElementById('change-problem').textContent = ''"
-SET_DATE = """
-    const field = document.getElementById("change-from");
-    field.value = arguments[0];
-    field.dispatchEvent(new Event("input"));
-"""
-
-
-class SchedulePage(RulesPage):
-    def set_zone(self, name):
-        self.browser.driver.execute_cdp_cmd("Emulation.setTimezoneOverride", {"timezoneId": name})
-
-    def enter_start(self, local_time):
-        """The keys that a date field takes depend on the browser's language."""
-        self.choose("#change-when", "From…")
-        self.browser.script(SET_DATE, local_time)
-
-    async def schedule_soon(self):
-        """Confirm the open dialog for a few seconds from now, in India. Return that time."""
-        for lead_s in LEADS_S:
-            self.browser.script(CLEAR_PROBLEM)  # the refusal of an earlier time stays until the next preview arrives
-            at = int(time.time()) + lead_s
-            self.enter_start(f"{datetime.fromtimestamp(at, INDIA):%Y-%m-%dT%H:%M:%S}")
-            has_passed = "document.getElementById('change-problem').innerText.includes('has passed')"
-            await self.until(f"{has_passed} || document.querySelector('#change-go:not([aria-disabled])')")
-            self.browser.script("document.getElementById('change-go').click()")
-            await self.until(f"{has_passed} || !document.getElementById('change').open")
-            if not self.browser.shown("change"):
-                return at
-        raise AssertionError(self.browser.text("change-problem"))
-
-    def history(self):
-        return self.each("#audit-entries li p:not(.muted)", "textContent")
 
 
 @pytest.fixture
@@ -112,8 +78,8 @@ async def test_the_end_of_a_sale_names_who_keeps_the_flag(sandbox, browser, page
     await page.press("#percent-steps :first-child")
     page.enter_start(f"{YEAR}-01-17T23:59")
     await page.shows("#change", "is still on for the user qa")
-    await page.confirm("The flag goes to 0% of all users")
-    await page.shows(STEPS, "Goes to 0%")
+    await page.confirm("at 23:59, then on for the user qa")
+    await page.shows(STEPS, "Scheduled: the return to 0%")
     assert await schedule_of(node) == {f"{YEAR}-01-17T23:59+01:00": 0}
     assert browser.console_errors() == []
 
@@ -128,28 +94,29 @@ async def test_a_step_has_the_offset_of_its_own_day_and_can_be_cancelled(sandbox
     await page.press("#percent-steps :last-child")
     page.choose("#change-for", "1 hour")
     page.enter_start(f"{YEAR}-01-12T09:00")
-    await page.shows("#change-diff", f"12 Jan {YEAR} at 09:00, your local time")
+    await page.shows("#change-diff", f"12 Jan {YEAR} at 09:00, then on for everyone")
     assert not browser.shown("change-for")
     assert browser.text("change-go") == "Schedule"
     page.check_accessibility("the dialog")
     await page.confirm()
     await page.press(switch(SALE))
     page.enter_start(f"{YEAR}-07-17T23:59")
-    await page.confirm("The flag turns off")
+    await page.confirm("at 23:59, then off")
     assert await schedule_of(node) == {f"{YEAR}-01-12T09:00+01:00": 100, f"{YEAR}-07-17T23:59+02:00": False}
-    await page.shows(STEPS, "Turns off")
+    await page.shows(STEPS, "Scheduled: the end")
     assert page.get("#percent", "value") == "10"
     page.check_accessibility("the flag")
 
     page.set_zone("America/New_York")
     browser.open(node.url, 390, touch=True)
-    await page.shows(STEPS, f"12 Jan {YEAR} at 03:00, and 1 more")
+    await page.shows(row(SALE, ".future"), f"12 Jan {YEAR} at 03:00, then on for everyone")
     page.check_accessibility("the list")
-    await page.press(f"{STEPS} button")
+    await page.press(row(SALE, ".name"))
+    await page.press(f"{STEPS} [aria-label^=Cancel]")
     await page.confirm("This cancels the raise to 100%")
     await page.shows(STEPS, f"17 Jul {YEAR} at 17:59")
     assert await schedule_of(node) == {f"{YEAR}-07-17T23:59+02:00": False}
-    await page.shows("#history", "cancelled the raise to 100% that was scheduled for")
+    await page.shows("#audit-entries", "Cancelled the raise to 100% that was scheduled for")
 
 
 @pytest.mark.extended
@@ -181,13 +148,16 @@ async def test_a_step_that_cannot_happen_is_refused_and_now_still_works(sandbox,
     node = await node_with(sandbox, shop_with({}))
     await patch(node, {"shop": {"checkout": True}})
     browser.open(node.url)
-    for path, start, problem in ((".shop.checkout", YEAR, "plain switch"), (SALE, YEAR - 3, "has passed")):
-        await page.press(switch(path))
-        assert page.get("#change-when", "value") == "now"
-        page.enter_start(f"{start}-01-12T09:00")
-        await page.shows("#change-problem", problem)
-        assert not browser.usable("change-go")
-        page.choose("#change-when", "Now")
-        await page.confirm()
-        await page.shows(f"{switch(path)}[aria-checked=false]")
+    await page.press(switch(".shop.checkout"))
+    await page.shows("#change-go")
+    assert not browser.shown("change-when")  # a plain switch has no schedule
+    await page.confirm()
+    await page.press(switch(SALE))
+    assert page.get("#change-when", "value") == "now"
+    page.enter_start(f"{YEAR - 3}-01-12T09:00")
+    await page.shows("#change-problem", "has passed")
+    assert not browser.usable("change-go")
+    page.choose("#change-when", "Now")
+    await page.confirm()
+    await page.shows(f"{switch(SALE)}[aria-checked=false]")
     assert await schedule_of(node) == {}

@@ -88,7 +88,7 @@ async def test_the_history_offers_to_undo_only_changes_within_the_scope(sandbox:
 @pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_tabs_share_a_sign_in(sandbox: Sandbox, browser: Browser) -> None:
-    node, page = await secured(sandbox, f"write {ADMIN} ann\n"), Switchboard(browser)
+    node, page = await secured(sandbox, f"write {ADMIN} ann\n", "--insecure"), Switchboard(browser)
     scoped = await issue(node, "storefront", write=[".shop"])
     browser.open(node.url)
     await page.shows(switch(".shop.checkout"))

@@ -49,3 +49,33 @@ async def test_a_tab_whose_token_is_revoked_shows_no_flags(sandbox, browser):
     await page.lacks(row(".shop.checkout"))
     await page.sign_in(ADMIN)
     await page.shows(row(".shop.checkout"))
+
+
+@pytest.mark.parametrize("stays_signed_in", [True, False])
+@pytest_twisted.ensureDeferred
+async def test_back_does_not_return_to_a_page_that_has_missed_a_sign_out(sandbox, browser, stays_signed_in):
+    node = await secured(sandbox, f"write {ADMIN} ann")
+    page = Switchboard(browser)
+
+    async def sign_in():
+        await page.shows("#gate")
+        browser.script("document.getElementById('gate-stay').checked = arguments[0]", stays_signed_in)
+        await page.sign_in(ADMIN)
+
+    browser.open(node.url)
+    await sign_in()
+    await page.shows(row(".shop.checkout"))
+    first = browser.driver.current_window_handle
+    browser.driver.get(f"{node.url}/healthz")
+    try:
+        browser.open_tab(node.url)
+        if not stays_signed_in:
+            await sign_in()
+        await page.click("#sign-out")
+        await page.shows("#gate")
+        browser.show_tab(first)
+        browser.driver.back()
+        await page.shows("#gate")
+        await page.lacks(row(".shop.checkout"))
+    finally:
+        browser.close_tabs()

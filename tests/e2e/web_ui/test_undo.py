@@ -93,7 +93,6 @@ async def test_a_scoped_token_is_offered_only_its_own_changes(sandbox: Sandbox, 
     await patch_as_admin(node, {"shop": {"checkout": False}})
     await patch_as_admin(node, {"pay": {"refunds": False}})
     browser.open(f"{node.url}/?view=history")
-    await page.click("#sign-in")
     await page.sign_in(scoped)
     await page.shows("#user", "storefront")
     for undo in (NEWEST_UNDO, "#history li:first-child > button"):
@@ -117,7 +116,8 @@ async def test_a_scoped_token_is_offered_only_its_own_changes(sandbox: Sandbox, 
     await page.shows("#diff", '"checkout": true')
     await page.click("#writing-go")
     await page.lacks("#writing")
-    assert await value_of(node) == {**SHOP, "pay": {**SHOP["pay"], "refunds": False}}
+    stored = (await node.call("GET", "/v1/value", headers=AS_ADMIN)).json()["value"]
+    assert stored == {**SHOP, "pay": {**SHOP["pay"], "refunds": False}}
     assert browser.console_errors() == []
 
 
@@ -163,5 +163,5 @@ async def test_the_reason_of_an_undo_omits_the_ttl_of_the_undone_write(sandbox: 
     browser.open(node.url)
     await page.shows("#history li", "INC-9")
     await page.click("#history li:first-child > button")
-    await page.shows("#diff", "checkout")  # the reason is filled in first
+    await page.shows("#writing-effects", "checkout")  # the reason is filled in first
     assert page.get("#message", "value") == "undo of INC-9"

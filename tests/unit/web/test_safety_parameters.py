@@ -26,7 +26,7 @@ HONOURED_BY = {
     "dry-run=true": set(),
     "dryRun=All": set(),
     "ttl=60": set(),
-    "for=60": {*WRITES, *DRY_RUNS, "PUT /v1/ramp"},
+    "for=60": {*WRITES, *DRY_RUNS, "PUT /v1/ramp", "POST /v1/page/preview"},
     "ack=1": {*WRITES, *DRY_RUNS, *ROLLOUTS, "POST /v1/undo"},
     "if_key=.x": {"PATCH /v1/value", "PATCH /v1/value/dry-run"},
 }

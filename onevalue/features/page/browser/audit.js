@@ -172,7 +172,7 @@ export class AuditView {
 function trailOfRoute(now) {
   const { author, days, key: path, q } = route;
   const since = Number(days) > 0 ? String(Math.max(0, Math.floor(now - days * 86400))) : "";
-  const isOfKey = (entry) => hasWords(q, [entry.key, entry.old_text, entry.new_text]);
+  const isOfKey = (entry) => hasWords(q, [entry.key, entry.old_text, entry.new_text, entry.message, entry.author]);
   const isFound = (entry) => isOfKey(entry) && hasWords(author, [entry.author]);
   return new Trail({ path, since }, (entry) => entry.event === "lost" || isFound(entry));
 }
@@ -252,7 +252,8 @@ function summaryOf(entries) {
   const textOf = (names, end) => names.slice(0, end).map(quoted).join(".");
   const keys = [...new Set(paths.map((names) => textOf(names, depth + 1)))].sort();
   if (keys.length <= KEYS_NAMED_MAX) return `A large change of ${keys.join(" and ") || "the whole document"}`;
-  return `A large change of ${keys.length} keys in ${textOf(first, depth) || "the document"}`;
+  if (depth > 0) return `A large change of ${keys.length} keys in ${textOf(first, depth)}`;
+  return `A large change of ${keys.slice(0, KEYS_NAMED_MAX).join(", ")} and ${keys.length - KEYS_NAMED_MAX} more`;
 }
 
 function detailOf({ event, hosts_count: hosts }) {

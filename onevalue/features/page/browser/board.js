@@ -310,7 +310,7 @@ export class Board {
     const owner = data.path === route.key ? undefined : data.group.owner;
     row.render(data, { access, badges, locked, controlLocked, now, owner, isFullyNamed });
     const whyStepLocked = ({ time }) => whyLocked(access, [...data.names, "schedule", time]) || unavailable;
-    row.showSteps({ now, isComplete: isWithin(route.key, data.path), whyLocked: whyStepLocked });
+    row.showSteps(isWithin(route.key, data.path), { now, whyLocked: whyStepLocked });
     row.showReceipt(this.receiptFor(data), page);
     return row;
   }

@@ -1,20 +1,19 @@
 // The confirmation for a change of one key: before and after, a reason and a duration. The node turns the change into
 // a merge patch of that key, so the write never touches another.
 
-import { notesOf, revivesByDefault, showNotes } from "./check_notes.js";
+import { isDangerous, notesOf, showNotes } from "./check_notes.js";
 import { leaveOnEscape } from "./discarding.js";
-import { button, byId, element, enable, enabled, setText } from "./dom.js";
+import { button, byId, element, enable, enabled, refresh, setText } from "./dom.js";
 import { DurationField, FOR_MAX_S } from "./durations.js";
 import { fittedAuthor, fittedMessage, limitAttribution } from "./fields.js";
+import { forecastLines, nextFlip } from "./forecast.js";
 import { titleOf } from "./generated_names.js";
-import { labelsOf, positionAfter } from "./override_labels.js";
 import { previewLines } from "./preview_lines.js";
-import { isSamePreview, previewOf, writeReviewed } from "./previews.js";
+import { isSamePreview, previewOf, queryOf, writeReviewed } from "./previews.js";
 import { Refusal } from "./requests.js";
-import { overlap } from "./route.js";
 import { StartField } from "./start_time.js";
 import { AUTHOR, forDevice } from "./storage.js";
-import { endTime, sentence } from "./words.js";
+import { endTime, sentence, withLocalTimes } from "./words.js";
 import { WriteAttempt, isRefused } from "./write_attempt.js";
 
 const CONFIRM_DELAY_MS = 350; // so that a double tap on a switch cannot confirm it
@@ -22,6 +21,7 @@ const TYPING_PAUSE_MS = 250;
 const RETRY_MS = 1000;
 const CHANGED = "Someone has changed this key in the meantime.";
 const RETRY_HINT = " Retrying.";
+const DENIED = "Your token has expired or was revoked. Cancel, and sign in again.";
 
 /** The heading, the button, and another word for Cancel, by kind of change. A request may have its own `heading`. */
 const WORDS = {
@@ -36,6 +36,7 @@ const WORDS = {
   label: ["Change the description or owner of KEY?", "Save"],
   percent: ["Set KEY to NAME?", "Save"],
   schedule: ["", "Schedule"], // it keeps the heading of the change that it schedules
+  move_step: ["Move NAME of KEY?", "Move"],
   cancel_step: ["Cancel NAME of KEY?", "Cancel the step", "Keep it"],
   split: ["Change the variants of KEY?", "Save"],
   include: ["Add to KEY?", "Add"],
@@ -62,6 +63,7 @@ const ALWAYS_PERMANENT = [
   "label",
   "split",
   "cancel_step",
+  "move_step",
   "remove_exception",
   "publish",
   "unpublish",
@@ -74,9 +76,8 @@ const REVIEWED_AGAIN = ["paste", "keep", "extend"];
 const isLaunch = ({ code }) => code === "unlimited_rule";
 
 export class Change {
-  /** `onWritten(path, state)` is called after each write, and `overrides()` returns the temporary overrides. */
-  constructor(page, onWritten, overrides) {
-    this.overrides = overrides;
+  /** `onWritten(path, state)` is called after each write. */
+  constructor(page, onWritten) {
     this.page = page;
     this.onWritten = onWritten;
     this.dialog = byId("change");
@@ -90,9 +91,10 @@ export class Change {
     for (const id of ["change-path", "change-text", "change-fields", "new-flag"]) {
       byId(id).addEventListener("input", () => this.typed());
     }
-    byId("change-author").addEventListener("input", () => this.ready());
+    this.future = element("div", { id: "change-future" });
+    byId("change-author").addEventListener("input", () => this.forecastAgain());
     limitAttribution("change-reason", "change-author");
-    this.duration = new DurationField(() => this.ready(), () => page.now());
+    this.duration = new DurationField(() => this.forecastAgain(), () => page.now());
     this.start = new StartField(() => this.startChanged(), () => page.now());
   }
 
@@ -100,7 +102,8 @@ export class Change {
    * `request` has `path`, `action`, and either a `text` or a `form` that supplies the path and the text. It may also
    * have a `name` for the heading, a `note`, a `summary` that replaces the JSON, an initial duration `forS`, and
    * `done(path)`, which is called after the write. A request that interrupts another has `back(path)` instead, which
-   * shows the other again. It gets no path if the user has cancelled. With `maySchedule`, it offers "From".
+   * shows the other again. It gets no path if the user has cancelled. With `maySchedule`, it offers "From", and with a
+   * `step`, it moves that step. The buttons of an override pass their `label`, and its `until`.
    * A form has `read()`, and its `nodes` or its `partIds` in dialogs.html. It may also have a `layout` and `isEdited`.
    */
   open(request) {
@@ -112,7 +115,7 @@ export class Change {
       label: isExtension ? "Extend by" : "Duration",
       initialS: isExtension ? 3600 : forS,
     });
-    this.start.reset(!strict && request.maySchedule === true);
+    this.start.reset(!strict && request.maySchedule === true, request.step);
     byId("change-author-field").hidden = this.page.access.author !== ""; // the token names the author
     byId("change-author").value = forDevice.get(AUTHOR);
     byId("change-reason").value = "";
@@ -165,6 +168,13 @@ export class Change {
     this.typing = setTimeout(() => this.check(), TYPING_PAUSE_MS);
   }
 
+  /** The duration or the author has changed. The button does not wait for the new forecast. */
+  forecastAgain() {
+    this.future.classList.add("outdated");
+    this.ready();
+    if (!this.busy) this.check();
+  }
+
   /** A step has no duration. */
   startChanged() {
     this.duration.show(!this.start.isLater);
@@ -175,7 +185,12 @@ export class Change {
   get current() {
     const { action, form, path, text } = this.request;
     if (this.start.isLater) return this.start.scheduling(path, text);
-    return { action, ...(form?.read() ?? { path, text }) };
+    const query = queryOf({ author: this.author, for: this.forS || "" });
+    return { action, query, ...(form?.read() ?? { path, text }) };
+  }
+
+  get author() {
+    return byId("change-author-field").hidden ? "" : fittedAuthor(byId("change-author").value);
   }
 
   /** Get the preview, and show it. The button waits until the user has had a moment to see anything new. */
@@ -200,7 +215,8 @@ export class Change {
     const failed = preview instanceof Error;
     const isSilent = failed && !(preview instanceof Refusal);
     if (isSilent) this.retryAt = performance.now() + RETRY_MS;
-    const reviewed = (each) => JSON.stringify([each?.differences, each?.rules, each?.cancelled_steps]);
+    const coming = (each) => each?.forecasts?.flatMap(({ now }) => now.slice(1).map(({ text }) => text));
+    const reviewed = (each) => JSON.stringify([each?.differences, each?.rules, coming(each)]);
     const isChanged = reviewed(this.preview) !== reviewed(preview);
     if (!failed && this.preview !== null && isChanged) setText("change-news", CHANGED);
     const isNew = failed || !isSamePreview(preview, this.preview);
@@ -208,14 +224,17 @@ export class Change {
     this.firstReviewed ??= this.preview;
     if (this.isOutdated) setText("change-news", `${CHANGED} Find out why before you press Review again.`);
     if (current.action === "paste") setText("change-heading", failed ? WORDS.paste[0] : this.pasteHeading());
+    this.future.classList.remove("outdated");
+    const isCompared = ({ now }) => now.length > 1 || this.start.isLater;
+    refresh(this.future, forecastLines(this.preview ?? {}, this.page.now(), isCompared));
     // Writes of other keys change nothing here, so they do not wipe out the error of a failed write.
     if (isNew) {
-      const problem = failed ? preview.message : (preview.refusal ?? "");
+      const problem = withLocalTimes(failed ? preview.message : (preview.refusal ?? ""));
       const problems = [unconfirmed?.problem, sentence(problem) + (isSilent ? RETRY_HINT : "")];
       setText("change-problem", isSilent && unconfirmed ? unconfirmed.problem : problems.filter(Boolean).join(" "));
       setText("change-place", preview.response?.excerpt ?? "");
       const diff = byId("change-diff");
-      diff.replaceChildren(...(failed ? [] : previewLines(preview, this.request, this.page.now())));
+      diff.replaceChildren(...(failed ? [] : previewLines(preview, this.request, this.future)));
       diff.tabIndex = diff.scrollHeight > diff.clientHeight ? 0 : -1; // so that a keyboard can scroll it
       byId("change-instead").replaceChildren(...this.alternatives(preview));
       this.shownAt = performance.now();
@@ -257,70 +276,35 @@ export class Change {
     const hasEffect = preview !== null && preview.patch !== "{}";
     const canSend = !busy && page.live && !Number.isNaN(this.duration.seconds);
     enable(byId("change-go"), hasEffect && waited && allowed && canSend && !this.isOutdated);
-    const action = this.start.isLater ? "schedule" : request.action;
-    let label = preview?.label ?? labelsOf(this.override)[action] ?? WORDS[action][1];
+    const action = this.start.isLater && request.step === undefined ? "schedule" : request.action;
+    let label = preview?.label ?? request.label ?? WORDS[action][1];
     const surprises = preview?.findings?.filter(({ level }) => level === "surprise") ?? [];
-    if ((forces && allowed) || !surprises.every(isLaunch) || revivesByDefault(preview)) label += " anyway";
+    if ((forces && allowed) || !surprises.every(isLaunch) || isDangerous(preview)) label += " anyway";
     else if (surprises.length > 0) label = "Include them all";
     setText("change-go", busy ? "Saving" : label);
     setText("change-end", this.ending());
-    setText("change-override", this.effectOnOverride());
-  }
-
-  /** The override that the change affects, if any. One of another field of the same flag is left alone. */
-  get override() {
-    if (this.start.isLater) return undefined;
-    const temporary = this.overrides();
-    const { action, form, path: key } = this.request;
-    const written = this.preview?.named ?? (form === undefined || action === "set" ? [key] : []);
-    const isWritten = ({ path }) => written.some((writtenPath) => overlap(path, writtenPath));
-    const affected = temporary.filter(isWritten);
-    return affected.find(({ path }) => path === key) ?? affected[0];
+    const remedy = Number.isNaN(this.duration.seconds) ? this.duration.remedy : "";
+    setText("change-obstacle", page.connection === "denied" ? DENIED : remedy);
   }
 
   /** The duration of the write in seconds; 0 if it is permanent. An extension adds to the time that is left. */
   get forS() {
     const chosen = this.duration.seconds;
-    if (this.request.action !== "extend" || this.override === undefined || this.duration.isDate) return chosen;
+    if (this.request.action !== "extend" || this.duration.isDate) return chosen;
     // The node writes the duration into the history, so a long one is rounded up to whole minutes.
     const stepS = chosen >= 3600 ? 60 : 1;
-    const leftS = Math.ceil(Math.max(0, this.override.until - this.page.now()) / stepS) * stepS;
+    const leftS = Math.ceil(Math.max(0, this.request.until - this.page.now()) / stepS) * stepS;
     return Math.min(chosen + leftS, FOR_MAX_S);
   }
 
-  /** What happens when the chosen duration is over, and when that is. */
+  /** When the chosen duration is over. If nothing else is pending, that is all of the flag's future. */
   ending() {
-    const { forS, override, page, preview, request } = this;
+    const { forS, page, preview } = this;
     if (!(forS > 0)) return "";
-    let position;
-    if (override === undefined && preview?.differences_count > 0) position = { on: "off", off: "on" }[request.action];
-    if (override !== undefined && request.action === "extend" && !override.beneath) position = positionAfter(override);
-    const what = position === undefined ? "This change ends" : `The flag turns ${position} again`;
+    const own = preview?.forecasts?.find(({ path, now }) => path === preview.path && now.length === 1);
+    const flip = nextFlip(own?.after);
+    const what = flip === undefined ? "This change ends" : `The flag turns ${flip.turns} again`;
     return `${what} ${endTime(page.now() + forS, page.now())}, your local time.`;
-  }
-
-  effectOnOverride() {
-    const { forS, override, page, request } = this;
-    if (Number.isNaN(forS)) return this.duration.remedy;
-    if (override === undefined || ["end", "add", "paste"].includes(request.action)) return "";
-    const author = override.author || override.origin;
-    const ends = ({ until }) => endTime(until, page.now());
-    if (this.preview?.keeps_override) return `The temporary change by ${author} stays, and ends ${ends(override)}.`;
-    if (forS === 0) {
-      const { beneath } = override;
-      const also = beneath === undefined ? "" : `, and one by ${beneath.author} that would end ${ends(beneath)}`;
-      const replaced = `This replaces a temporary change by ${author} that would end ${ends(override)}${also}.`;
-      return request.action === "keep" ? replaced : `${replaced} Without a duration, yours is permanent.`;
-    }
-    if (page.now() + forS >= override.until) return `That is instead of ${ends(override)}.`;
-    if (this.repeatsOwn(override)) return `This shortens your change, which would end ${ends(override)}.`;
-    return `Next comes the temporary change by ${author}, which ends ${ends(override)}.`;
-  }
-
-  /** Only an author who repeats their own value replaces its deadline. */
-  repeatsOwn(override) {
-    const author = this.page.access.author || fittedAuthor(byId("change-author").value);
-    return author !== "" && author === override.author && this.preview?.differences_count === 0;
   }
 
   /** Keep the preview up to date while the dialog is open. */
@@ -338,8 +322,7 @@ export class Change {
 
   async write() {
     if (Number.isNaN(this.forS)) return this.ready(); // the date has just passed
-    const { current, preview } = this;
-    const author = byId("change-author-field").hidden ? "" : fittedAuthor(byId("change-author").value);
+    const { author, current, preview } = this;
     if (author !== "") forDevice.set(AUTHOR, author);
     const about = {
       author,
@@ -367,7 +350,8 @@ export class Change {
       this.onWritten(preview.path, { unfinished: preview.unfinished, ...written, isNew: preview.is_new });
       if (isStillOpen) request.done?.(preview.path);
     } catch (error) {
-      const problem = sentence(`${isRefused(error) ? "Not saved" : "The outcome is unknown"}: ${error.message}`);
+      const outcome = isRefused(error) ? "Not saved" : "The outcome is unknown";
+      const problem = sentence(`${outcome}: ${withLocalTimes(error.message)}`);
       if (request === this.request) setText("change-problem", problem);
       byId("change-problem").scrollIntoView({ block: "nearest" }); // the buttons stay in view above a long review
       if (request === this.request && attempt.lost !== undefined) this.unconfirmed = { ...write, problem };

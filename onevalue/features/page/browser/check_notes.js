@@ -10,10 +10,10 @@ export function notesOf(review) {
 }
 
 /**
- * Whether a change removes a flag that is off, while a program's default is true.
- * @param {{findings?: Finding[]} | null} review
+ * Whether programs' reports show that a change does harm, such as removing a flag that is off, whose default is true.
+ * @param {{dangers?: string[]} | null} review
  */
-export const revivesByDefault = (review) => review?.findings?.some(({ code }) => code === "revived_by_default");
+export const isDangerous = (review) => Boolean(review?.dangers?.length);
 
 /** @param {Finding} finding */
 function itemFor({ code, text }) {

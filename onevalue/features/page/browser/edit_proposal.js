@@ -1,9 +1,14 @@
 // Proposals whose JSON the user can edit. Concurrent changes are merged into it.
 
-import { byId, setText } from "./dom.js";
+import { byId, element, setText } from "./dom.js";
+import { fittedMessage } from "./fields.js";
 import { indented, merged, parsed, syntaxErrorOf, withFloats, withKey } from "./json.js";
-import { Proposal } from "./proposal.js";
-import { duration, endTime } from "./words.js";
+import { effectLines } from "./previews.js";
+import { Proposal, writerOf } from "./proposal.js";
+import { Trail } from "./trail.js";
+import { reasonOf } from "./words.js";
+
+const SEARCHED_MAX = 50; // writes of a key, among which those of its conflict are looked for
 
 export class Edit extends Proposal {
   heading = "Change the document";
@@ -74,26 +79,37 @@ export class Edit extends Proposal {
   }
 }
 
-/** Restores an overwritten change, with its TTL. A key without a value is removed. */
+/** Restores an overwritten change, with its TTL and its reason. A key without a value is removed. */
 export class Restoration extends Edit {
   heading = "Restore this change?";
 
-  async start({ restore, for_s: forS }, who) {
-    this.forS = forS;
+  async start(conflict, who) {
+    this.forS = conflict.for_s;
     if (!(await this.load())) return;
     this.source = this.base.text;
-    const restored = restore.reduce((tree, { names, value }) => withKey(tree, names, value), parsed(this.source));
+    const restored = conflict.restore.reduce((all, key) => withKey(all, key.names, key.value), parsed(this.source));
     this.text.value = indented(restored);
     byId("message").value = `restore the change by ${who}`;
+    this.reasons = this.findReasons(conflict);
     this.review();
   }
 
-  timerNotes() {
-    const notes = super.timerNotes();
-    const { forS } = this;
-    const now = this.page.now();
-    if (forS !== undefined) notes.push(`This change will expire in ${duration(forS)}, ${endTime(now + forS, now)}.`);
-    return notes;
+  /** Only the audit trail has the messages of both writes. An urgent restore does not wait for it. */
+  async findReasons(lost) {
+    const proposed = byId("message").value;
+    const writes = await new Trail({ path: lost.path }).read(SEARCHED_MAX).catch(() => []);
+    const [own, other] = [lost, lost.by].map(({ origin, generation }) => {
+      const isIt = ({ host, tag, event }) => host === origin && parseInt(tag) === generation && event !== "lost";
+      return reasonOf(writes.flat().find(isIt) ?? {});
+    });
+    const isUntouched = this.isCurrent && byId("message").value === proposed;
+    if (own && isUntouched) byId("message").value = fittedMessage(`${proposed}: ${own}`);
+    return [own && `Restores ${writerOf(lost)}: ${own}`, other && `Overwrites ${writerOf(lost.by)}: ${other}`];
+  }
+
+  async describeEffects(review) {
+    const reasons = (await this.reasons).filter(Boolean).map((text) => element("p", { text }));
+    return [...reasons, ...effectLines(review)];
   }
 
   send(query, attempt) {

@@ -84,7 +84,7 @@ export class FlagView {
   setPercent(control, text) {
     const done = () => this.percent.show(String(parseFloat(text)), true);
     const heading = this.data.audience.rules && "Give KEY to NAME of all users, besides its rules?";
-    const maySchedule = this.data.control === "switch";
+    const maySchedule = this.data.control === "switch" && this.data.audience !== undefined;
     this.act(control, { action: "percent", heading, text, name: text, done, maySchedule });
   }
 

@@ -74,7 +74,8 @@ export function matcher({ access }, now, overrideOf, checks) {
   return (data) => {
     if (!inView(data.path) || !tests.every((test) => test(data))) return false;
     const exceptions = (data.exceptions ?? []).flatMap(({ name, text, who }) => [name, text, who]);
-    return matchesSearch([data.path, data.title, data.text, data.description, data.owner, ...exceptions]);
+    const credits = [data.by, data.off_by].flatMap((write) => [write?.author, write?.message]);
+    return matchesSearch([data.path, data.title, data.text, data.description, data.owner, ...exceptions, ...credits]);
   };
 }
 

@@ -99,7 +99,7 @@ const undoNewest = ifWritable(() => {
   return proposal.startOnceFound(newestChangeOf(route.key, page.state.rollout !== undefined));
 });
 const onWritten = (path, written) => board.onWritten(path, written);
-const change = new Change(page, onWritten, () => board.overrides);
+const change = new Change(page, onWritten);
 const changeKey = ifWritable((request) => change.open(request));
 const switchTo = (request) => change.show(request);
 const board = new Board(page, { change: changeKey, switchTo, undo, signIn: () => session.open(), redraw: draw });

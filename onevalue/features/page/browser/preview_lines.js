@@ -1,10 +1,10 @@
 // What the confirmation shows of a preview. The node's review supplies every sentence.
 
 import { element } from "./dom.js";
+import { terms } from "./forecast.js";
 import { changes } from "./history.js";
 import { effectLines } from "./previews.js";
-import { stepLines } from "./steps.js";
-import { sentence } from "./words.js";
+import { sentence, withLocalTimes } from "./words.js";
 
 /**
  * @typedef {{name: string, old: string, new: string}} Fact
@@ -14,19 +14,30 @@ import { sentence } from "./words.js";
 /**
  * @param {any} preview
  * @param {{note?: string, reasons?: HTMLElement, summary?: string}} request A `summary` replaces the JSON.
- * @param {number} now
+ * @param {HTMLElement} future has the forecasts
  * @returns {HTMLElement[]}
  */
-export function previewLines(preview, { note, reasons, summary }, now) {
+export function previewLines(preview, { note, reasons, summary }, future) {
   /** @type {string[]} */
-  const notes = preview.warnings.map(sentence);
+  const notes = preview.warnings.map(withLocalTimes).map(sentence);
   if (note) notes.push(note);
   if (preview.ends_rollout) notes.push("This ends the rollout that is in progress.");
   if (preview.differences.some((/** @type {any} */ difference) => difference.new === '"DISABLED"'))
     notes.push("While a flag is disabled, programs use the default in their code.");
   const news = notes.map((text) => element("p", { class: "news", text }));
-  const outcome = [...result(preview, summary), ...stepLines(preview, now)];
-  return [...outcome, ...news, ...(reasons ? [reasons] : []), ...effectLines(preview)];
+  const advice = preview.advice ? [element("p", { text: sentence(preview.advice) })] : [];
+  const outcome = isShownByForecast(preview) ? [] : result(preview, summary);
+  return [...outcome, future, ...advice, ...news, ...(reasons ? [reasons] : []), ...effectLines(preview)];
+}
+
+/**
+ * Whether the key's forecast has all that `result` would say. It lacks labels, and it only counts long lists.
+ * @param {any} preview
+ */
+function isShownByForecast({ path, forecasts = [], comparison = [], differences_count: count }) {
+  const own = forecasts.find((/** @type {any} */ each) => each.path === path);
+  if (own === undefined || (own.now.length === 1 && own.lost.length === 0)) return false;
+  return count === 0 || (comparison.length <= 1 && own.now[0].text !== own.after[0].text);
 }
 
 /**
@@ -43,15 +54,6 @@ function result(preview, summary) {
   const facts = preview.comparison ?? [];
   if (facts.length === 0) return preview.hides_json ? outcome : [...outcome, ...changes(preview)];
   return [terms(preview.is_new ? creation(preview.path, facts[0]) : facts.flatMap(beforeAndAfter))];
-}
-
-/** @param {Term[]} list */
-function terms(list) {
-  const items = list.flatMap(([name, text, isResult]) => [
-    element("dt", { class: !isResult && "before", text: name }),
-    element("dd", { class: isResult ? "after" : "before", text }),
-  ]);
-  return element("dl", { class: "comparison" }, ...items);
 }
 
 /**

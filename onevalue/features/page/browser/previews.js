@@ -2,6 +2,7 @@
 
 import { element } from "./dom.js";
 import { Refusal, fetchBody } from "./requests.js";
+import { withLocalTimes } from "./words.js";
 
 const JSON_BODY = { "Content-Type": "application/json" };
 const ATTEMPTS_MAX = 8; // of a conditional write, while others write the same flag
@@ -9,24 +10,27 @@ const CHANGED = "someone else was writing at the same time. Check the change, an
 
 /**
  * Ask the node what a change would do. Throws like `fetchBody`.
- * @param {{path: string, action: string, text?: string, base?: string, user?: string}} change
+ * @param {{path: string, action: string, text?: string, base?: string, user?: string, query?: string}} change
+ *   The `query` has the write's `author` and duration, on which its forecast depends.
  */
-export async function previewOf({ path, action, text, base, user }) {
+export async function previewOf({ path, action, text, base, user, query }) {
   const body = JSON.stringify({ path, action: action === "extend" ? "keep" : action, text, base, user });
-  return JSON.parse(await fetchBody("v1/page/preview", { method: "POST", headers: JSON_BODY, body }));
+  const route = query ? `v1/page/preview?${query}` : "v1/page/preview";
+  return JSON.parse(await fetchBody(route, { method: "POST", headers: JSON_BODY, body }));
 }
 
 /** A paragraph for each flag whose users a change affects. */
 export function effectLines({ effects = [] }) {
-  return effects.map((text) => element("p", { class: "effect", text }));
+  return effects.map((text) => element("p", { class: "effect", text: withLocalTimes(text) }));
 }
 
-/** Whether two previews show the same. Their conditions are not shown, and their notes change by themselves. */
+/** Whether two previews show the same. Their conditions are not shown, and notes and times change by themselves. */
 export function isSamePreview(one, other) {
   const shown = (preview) => {
     const findings = preview?.findings?.filter(({ level }) => level !== "note");
     const conditions = { if_match: undefined, if_key: undefined, generation: undefined };
-    return JSON.stringify({ ...preview, findings, notes: undefined, ...conditions });
+    const forecasts = preview?.forecasts?.flatMap(({ lost }) => lost.map(({ text }) => text));
+    return JSON.stringify({ ...preview, findings, forecasts, notes: undefined, ...conditions });
   };
   return shown(one) === shown(other);
 }
@@ -72,7 +76,11 @@ function patch(body, about, condition = {}) {
 }
 
 function send(route, options, { attempt, ...about }, effect) {
-  const pairs = Object.entries(about).flatMap(([name, given]) => [given].flat().map((text) => [name, text]));
-  const query = new URLSearchParams(pairs.filter(([, text]) => text !== ""));
-  return attempt.send(`${route}?${query}`, options, effect);
+  return attempt.send(`${route}?${queryOf(about)}`, options, effect);
+}
+
+/** A query without its empty parameters. A list repeats its name. */
+export function queryOf(parameters) {
+  const pairs = Object.entries(parameters).flatMap(([name, given]) => [given].flat().map((text) => [name, text]));
+  return String(new URLSearchParams(pairs.filter(([, text]) => text !== "")));
 }

@@ -1,13 +1,13 @@
 // One use of the dialog in writing.js: what would be written, compared with which state, and how to send it.
 
-import { notesOf, revivesByDefault, showNotes } from "./check_notes.js";
+import { isDangerous, notesOf, showNotes } from "./check_notes.js";
 import { diffLines } from "./diff.js";
 import { byId, element, setText } from "./dom.js";
+import { forecastLines } from "./forecast.js";
 import { indented, member, parsed, plain } from "./json.js";
-import { effectLines, previewOf } from "./previews.js";
+import { effectLines, previewOf, queryOf } from "./previews.js";
 import { fetchBody } from "./requests.js";
-import { endedBy, timerChange } from "./temporary.js";
-import { capitalized, sentence } from "./words.js";
+import { capitalized, sentence, withLocalTimes } from "./words.js";
 
 /** A state's author, for display. */
 export const writerOf = ({ author, origin }) => author || (origin ? `a client of ${origin}` : "an unknown client");
@@ -19,8 +19,10 @@ export class Proposal {
   isSame = false;
   isEditable = false;
   isEdited = false; // whether the user has changed its JSON
-  isRevivedByDefault = false; // whether a program's default would turn on a flag that is removed
+  isDangerous = false;
   mayEndRollout = true;
+  undoneTag; // of the write that it undoes, if that restores or ends overrides
+  forS; // its duration, if it is temporary
 
   constructor(dialog) {
     this.dialog = dialog;
@@ -70,8 +72,7 @@ export class Proposal {
     this.wanted = wanted;
     const lines = diffLines(this.base.text, indented(parsed(wanted)));
     this.isSame = !changesTimers && !lines.some((line) => line.matches("del, ins"));
-    const notes = this.timerNotes().map((note) => `${note}\n`);
-    byId("diff").replaceChildren(...(this.isSame ? ["Nothing would change."] : [...notes, ...lines]));
+    byId("diff").replaceChildren(...(this.isSame ? ["Nothing would change."] : lines));
     this.dialog.delayConfirm();
     this.showEffects();
   }
@@ -81,26 +82,25 @@ export class Proposal {
     const { base, wanted } = this;
     byId("writing-effects").replaceChildren();
     showNotes("writing-notes");
-    this.isRevivedByDefault = false;
-    const review = await previewOf({ path: ".", action: "review", text: wanted }).catch((error) => ({
+    this.isDangerous = false;
+    const query = queryOf({ for: this.forS ?? "" });
+    const question = { path: ".", action: "review", text: wanted, base: this.undoneTag, query };
+    const review = await previewOf(question).catch((error) => ({
       warnings: [`the effects on flags are unknown: ${error.message}`],
     }));
     const effects = await this.describeEffects(review);
     if (!this.isCurrent || base !== this.base || wanted !== this.wanted) return;
-    const warnings = review.warnings.map((text) => element("p", { class: "news", text: sentence(text) }));
-    byId("writing-effects").replaceChildren(...effects, ...warnings);
+    const texts = review.warnings.map(withLocalTimes).map(sentence);
+    const warnings = texts.map((text) => element("p", { class: "news", text }));
+    const future = forecastLines(review, this.page.now(), () => true);
+    byId("writing-effects").replaceChildren(...effects, ...future, ...warnings);
     showNotes("writing-notes", notesOf(review));
-    this.isRevivedByDefault = revivesByDefault(review);
-    if (this.isRevivedByDefault) this.dialog.delayConfirm(this.dialog.forced);
+    this.isDangerous = isDangerous(review);
+    if (this.isDangerous) this.dialog.delayConfirm(this.dialog.forced);
   }
 
   async describeEffects(review) {
     return effectLines(review);
-  }
-
-  timerNotes() {
-    const ended = endedBy(this.page.state.temporary ?? [], this.base.text, this.wanted);
-    return ended.map((timer) => timerChange(timer, this.page.now()));
   }
 
   async onConcurrentWrite(state) {

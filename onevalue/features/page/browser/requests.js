@@ -3,6 +3,7 @@
 import { forDevice, forTab } from "./storage.js";
 
 const KEY = `onevalue.token ${location.pathname}`; // a proxy may serve several clusters from one origin
+const SIGNED_OUT = `onevalue.sign-out ${location.pathname}`; // when any tab last signed out
 const PERSON = { "OneValue-Usage": "person" }; // or the node lists the page as a program that reports no checks
 const RESPONSE_TIME_MAX_MS = 15_000;
 const WORDS = {
@@ -19,10 +20,17 @@ const WORDS = {
 /** The token. It lasts until the user signs out, or else until the tab is closed. */
 export const token = {
   get text() {
-    return forTab.get(KEY) || forDevice.get(KEY);
+    const hasMissedSignOut = forTab.get(SIGNED_OUT) !== forDevice.get(SIGNED_OUT); // while it showed another page
+    return (hasMissedSignOut ? "" : forTab.get(KEY)) || forDevice.get(KEY);
+  },
+  /** Delete the tokens of all tabs. */
+  signOut() {
+    forDevice.set(SIGNED_OUT, String(Date.now()));
+    this.keep("");
   },
   /** Store a token, or delete it with "". `staySignedIn` shares it with other tabs, such as a runbook's links. */
   keep(text, staySignedIn = false) {
+    forTab.set(SIGNED_OUT, forDevice.get(SIGNED_OUT));
     forTab.set(KEY, staySignedIn ? "" : text);
     forDevice.set(KEY, staySignedIn ? text : "");
   },

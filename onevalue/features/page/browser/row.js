@@ -1,9 +1,9 @@
 // One key: its name, description and last change, and the switch, field or button that changes it.
 
 import { button, element, enable, enabled, refresh, setIfChanged } from "./dom.js";
+import { describePeriods, nextFlip } from "./forecast.js";
 import { JsonForm } from "./json_form.js";
 import { isSameWrite, turnedOff } from "./off_reasons.js";
-import { positionAfter } from "./override_labels.js";
 import { previewOf } from "./previews.js";
 import { linkTo } from "./route.js";
 import { StepList } from "./steps.js";
@@ -32,7 +32,8 @@ export class Row {
       this.reach = element("p", { class: "reach" });
       this.why = element("p", { class: "why" });
       this.owner = element("p", { class: "owner" });
-      this.who = element("div", { class: "who" }, this.reach, this.why);
+      this.future = element("p", { class: "future" });
+      this.who = element("div", { class: "who" }, this.reach, this.why, this.future);
       this.node.append(this.who, this.owner);
       this.lastCheck = element("p", { class: "last-check" });
     }
@@ -98,7 +99,9 @@ export class Row {
   }
 
   showFlag() {
-    const { on, owner, status } = this.data;
+    const { forecast = [], on, owner, status, steps } = this.data;
+    const needsForecast = forecast.length > (steps === undefined ? 2 : 1); // a badge shows a single expiry
+    setIfChanged(this.future, "text", needsForecast ? sentence(describePeriods(forecast, this.now)) : "");
     setIfChanged(this.control, "aria-label", this.data.title ?? this.data.path.slice(1));
     setIfChanged(this.control, "aria-checked", String(on));
     setIfChanged(this.node, "data-on", String(on));
@@ -112,8 +115,8 @@ export class Row {
   }
 
   /** `view` is as for `StepList.render`. Most rows never have a step, and get no element for one. */
-  showSteps(view) {
-    const { steps = [] } = this.data;
+  showSteps(isOpened, view) {
+    const steps = isOpened ? (this.data.steps ?? []) : [];
     if (steps.length === 0 && this.steps === undefined) return;
     if (this.steps === undefined) {
       this.steps = new StepList((request) => this.act(request, ""));
@@ -128,7 +131,8 @@ export class Row {
     this.reasons = on ? undefined : element("div", { class: "reasons" });
     this.showReasons();
     if (!on && this.controlLocked === "") this.board.lookUpKills(this.data);
-    this.act({ action: on ? "off" : "on", reasons: this.reasons, maySchedule: on }, this.controlLocked);
+    const maySchedule = on && this.data.audience !== undefined;
+    this.act({ action: on ? "off" : "on", reasons: this.reasons, maySchedule }, this.controlLocked);
   }
 
   /** The confirmation is open before the audit trail has responded, so its reasons are updated in place. */
@@ -248,7 +252,7 @@ export class Row {
     const [mark, words, undo] = this.receipt.children;
     const { have, expected, isSample, programs } = receipt;
     const hosts = counted(expected, isSample ? "sampled node" : "node");
-    const spread = expected === 1 ? "Saved" : `Saved on ${have} of ${hosts}`;
+    const spread = expected <= 1 ? "Saved" : `Saved on ${have} of ${hosts}`;
     const { total = 0, have: confirmed = 0, isIncomplete = false } = programs ?? {};
     let noun = isIncomplete ? "known program" : "program";
     if (isSample) noun = "sampled program";
@@ -294,11 +298,10 @@ function badgesOf(data, { override, conflict, stale }, now) {
 /** What expires, and when: "acme's trial ends in 14 days". */
 export function expiryOf(override, now) {
   if (override.ramp_percent !== undefined) return `ramp at ${override.ramp_percent}%`;
+  const flip = nextFlip(override.forecast);
+  if (flip !== undefined) return `turns ${flip.turns} in ${countdown({ ...flip, for_s: Infinity }, now)}`;
   const subject = override.expiry?.subject;
-  let what = subject === undefined ? "reverts" : `${brief(subject, 32)} ends`;
-  const position = positionAfter(override);
-  if (position !== undefined) what = `turns ${position}`;
-  return `${what} in ${countdown(override, now)}`;
+  return `${subject === undefined ? "reverts" : `${brief(subject, 32)} ends`} in ${countdown(override, now)}`;
 }
 
 function problemOf({ near_miss: isNearMiss, status }) {

@@ -91,11 +91,15 @@ class ConditionFields {
 export class RuleFields {
   /**
    * @param {Suggestions} suggestions
-   * @param {{rule?: Rule, keepsOut?: boolean, hasShare?: boolean}} options
+   * @param {{rule?: Rule, keepsOut?: boolean, isInSegment?: boolean, hasShare?: boolean}} options
    */
-  constructor(suggestions, { rule = { conditions: [EMPTY] }, keepsOut = false, hasShare = !keepsOut } = {}) {
+  constructor(
+    suggestions,
+    { rule = { conditions: [EMPTY] }, keepsOut = false, isInSegment, hasShare = !keepsOut } = {},
+  ) {
     this.suggestions = suggestions;
-    this.keepsOut = keepsOut;
+    this.ifMissing = `Users without an attribute ${keepsOut ? "count as meeting" : "fail"} its condition.`;
+    if (isInSegment) this.ifMissing += " But a flag that keeps this segment out keeps them out too.";
     this.suffix = randomSuffix();
     this.attributes = element("datalist", { id: `attributes-${++ids}` }, ...attributeOptions(suggestions));
     /** @type {ConditionFields[]} */
@@ -147,7 +151,7 @@ export class RuleFields {
     const named = [...this.conditions.map((fields) => fields.read().attribute), this.by.value.trim()];
     const { used, passed } = this.suggestions;
     const unknown = [...new Set(named)].filter((name) => name !== "" && !used.has(name) && !passed.includes(name));
-    const hints = [`Users without an attribute ${this.keepsOut ? "count as meeting" : "fail"} its condition.`];
+    const hints = [this.ifMissing];
     if (unknown.length > 0)
       hints.push(`No flag uses ${unknown.join(" or ")} yet, so ask a developer for the spelling.`);
     setIfChanged(this.hint, "text", hints.join(" "));

@@ -93,7 +93,8 @@ export class Rules {
   edit(control, rule) {
     const { field, keepsOut, view } = this;
     const { path } = view.data;
-    const fields = new RuleFields(view.board.suggestionsFor(path), { rule, keepsOut });
+    const isInSegment = view.data.control === "segment";
+    const fields = new RuleFields(view.board.suggestionsFor(path), { rule, keepsOut, isInSegment });
     const name = plainInput({ name: "rule-name", placeholder: "optional" });
     const naming = element("div", { class: "fields" }, element("label", {}, "Name of the rule", name));
     const read = () => {

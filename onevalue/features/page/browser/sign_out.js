@@ -21,6 +21,7 @@ function forgetToken() {
 /** @param {Hosts | null} hosts */
 export function signOut(hosts) {
   if (hosts !== null) forTab.set(NOTICE, JSON.stringify(otherNodes(hosts)));
+  token.signOut();
   tabs.postMessage("");
   forgetToken();
 }
@@ -41,6 +42,9 @@ function otherNodes(hosts) {
 /** Follow a sign-out in another tab, and show the notice about one in this tab. */
 export function followSignOuts() {
   tabs.addEventListener("message", forgetToken);
+  let hadToken = false; // when the browser put this page away, for its Back button
+  window.addEventListener("pagehide", () => (hadToken = token.text !== ""));
+  window.addEventListener("pageshow", () => hadToken && token.text === "" && location.reload());
   /** @type {{name: string, url: string}[]} */
   const nodes = JSON.parse(forTab.get(NOTICE) || "[]");
   forTab.set(NOTICE, "");

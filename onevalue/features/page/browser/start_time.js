@@ -3,6 +3,8 @@
 import { byId } from "./dom.js";
 import { tomorrowMorning } from "./durations.js";
 
+const OFFSET_LENGTH = "+01:00".length;
+
 export class StartField {
   /**
    * @param {() => void} onChange
@@ -19,11 +21,17 @@ export class StartField {
     });
   }
 
-  /** @param {boolean} isOffered */
-  reset(isOffered) {
+  /**
+   * @param {boolean} isOffered
+   * @param {{time: string, at: number}} [moved] a step that gets another time
+   */
+  reset(isOffered, moved) {
+    this.moved = moved;
     /** @type {HTMLElement} */ (byId("change-when-field")).hidden = !isOffered;
-    this.choice.value = "now";
-    this.date.value = tomorrowMorning(this.now());
+    this.choice.value = moved ? "from" : "now";
+    this.date.value = moved
+      ? withOffset(new Date(moved.at * 1000)).slice(0, -OFFSET_LENGTH)
+      : tomorrowMorning(this.now());
     this.showDate();
   }
 
@@ -43,7 +51,8 @@ export class StartField {
   scheduling(path, percent) {
     const date = new Date(this.date.value);
     if (Number.isNaN(date.getTime())) return { action: "schedule", missing: "Enter a date and time." };
-    return { action: "schedule", path, text: JSON.stringify({ time: withOffset(date), percent }) };
+    const form = { time: withOffset(date), percent, moves: this.moved?.time };
+    return { action: "schedule", path, text: JSON.stringify(form) };
   }
 }
 

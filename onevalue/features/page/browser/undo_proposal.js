@@ -4,7 +4,6 @@ import { button, byId, element, setText } from "./dom.js";
 import { indented, member, next, parsed, plain } from "./json.js";
 import { Proposal, writerOf } from "./proposal.js";
 import { Refusal } from "./requests.js";
-import { timerChange } from "./temporary.js";
 import {
   changedKeys,
   creditLine,
@@ -47,7 +46,7 @@ export class Undo extends Proposal {
     const lines = await describeChange(this.wanted, this.base.text, this.undone.message);
     if (!this.isCurrent) return;
     byId("undone").replaceChildren(...lines, creditLine(this.undone, this.page.now()));
-    foldDiff(this.timerNotes().length === 0);
+    foldDiff(true);
   }
 
   /** Undo the change that the promise `search` finds. */
@@ -76,6 +75,7 @@ export class Undo extends Proposal {
     const isRollback = before.generation === current.generation && current.value?.$rollout !== undefined;
     if (isRollback) return this.dialog.switchTo(Rollback).refresh();
     this.tag = undoes.tag;
+    this.undoneTag = timers && undoes.tag;
     this.undone = undoes;
     this.base = { tag: current.tag, text: indented(plain(member(member(tree, "current"), "value"))) };
     const what = reasonOf(undoes).slice(0, 90) || `the change by ${undoes.author || undoes.origin}`;
@@ -95,7 +95,7 @@ export class Undo extends Proposal {
 
   /** The change cannot be undone on its own. List the earlier states, unless a revert would change other keys too. */
   async offer({ text, response }) {
-    this.timers = this.byNode = undefined;
+    this.timers = this.byNode = this.undoneTag = undefined;
     if (response.killed) return setText("writing-news", `Cannot undo this change: ${response.detail}.`);
     if (this.page.state.has_keys)
       return setText("writing-news", `Cannot undo this change: ${response.detail}. ${SET_KEY_HINT}`);
@@ -124,7 +124,7 @@ export class Undo extends Proposal {
     const warning = paths === undefined ? "" : otherKeysWarning(keys, paths) || keptKeysWarning(keys, paths);
     this.locked = scopeProblem(access, keys, false) || this.revivalProblem();
     setText("undo-note", this.locked || warning);
-    const wordsSuffice = paths !== undefined && warning === "" && this.timerNotes().length === 0 && !this.isSame;
+    const wordsSuffice = paths !== undefined && warning === "" && !this.isSame;
     foldDiff(wordsSuffice && state.has_keys);
   }
 
@@ -139,10 +139,6 @@ export class Undo extends Proposal {
     const unchosen = this.revives.filter((path) => !this.mayRevive(path));
     if (unchosen.length === 0) return "";
     return `This would turn on ${unchosen.join(", ")}. To do that, press Undo beside the change in History.`;
-  }
-
-  timerNotes() {
-    return this.timers?.map((timer) => timerChange(timer, this.page.now())) ?? super.timerNotes();
   }
 
   async onConcurrentWrite(state) {
@@ -172,7 +168,6 @@ export class Rollback extends Proposal {
     const newest = next(whole);
     if (newest === undefined) return setText("writing-news", "The rollout has already ended.");
     this.base = { tag, text: indented(newest), rollout: value.$rollout.id };
-    byId("message").value ||= "undo of the rollout";
     this.compare(indented(plain(whole)));
     // Only a note: the node lets any token that can write end an abandoned rollout.
     setText("undo-note", scopeProblem(this.page.access, changedKeys(this.base.text, this.wanted), true));

@@ -111,7 +111,7 @@ export class Writing {
     if (this.step === "edit") return "Review changes";
     if (this.forced) return "Save anyway";
     if (endsRollout) return "End the rollout and save";
-    return this.proposal.isRevivedByDefault ? `${this.proposal.label} anyway` : this.proposal.label;
+    return this.proposal.isDangerous ? `${this.proposal.label} anyway` : this.proposal.label;
   }
 
   /** Handle changes that arrive while the dialog is open. */

@@ -26,6 +26,4 @@ def conditions_of(state: State, plan: Plan) -> dict[str, object]:
         fields["rules"] = key_tags(patched(state.value, plan.base or {}), plan.rules)
     if plan.base and plan.patch:
         fields["steps"] = [canonical(step).decode() for step in (plan.sent.base, plan.patch)]
-    if plan.unnamed:
-        fields["keeps_override"] = True
     return fields

@@ -17,7 +17,7 @@ _RULE = {
     "takes_alternative": bool,
 }
 _FORM = {
-    **dict.fromkeys(("description", "owner", "percent", "weights", "seen", "time"), str),
+    **dict.fromkeys(("description", "owner", "percent", "weights", "seen", "time", "moves"), str),
     **dict.fromkeys(("value", "flag", "name", "suffix"), str),
     "entries": [str],
     "rule": _RULE,

@@ -1,6 +1,6 @@
 """Say what a change does to a flag, for the web UI's confirmation."""
 
-from onevalue.document.paths import ABSENT, Path, path_text
+from onevalue.document.paths import ABSENT, Path
 from onevalue.document.values import Value
 from onevalue.features.page.edits.exception_edits import EXCEPTION_ACTIONS
 from onevalue.features.page.edits.flag_edits import FLAG_ACTIONS, comparison
@@ -14,17 +14,13 @@ from onevalue.flags.review.effects import has_switch
 from onevalue.flags.shapes import Kind, is_inside_segment
 from onevalue.store.crdt.registers import value_at
 
-NAMED_MAX = 2000  # keys that a preview lists as written
-NAMED_LENGTH_MAX = 200_000  # characters of all those
 
-
-def in_words(old: Value, new: Value, path: Path, named: list[Path], action: str) -> dict[str, object]:
+def in_words(old: Value, new: Value, path: Path, action: str) -> dict[str, object]:
     """Return what the confirmation shows instead of JSON, or above it."""
-    fields: dict[str, object] = {"named": _named_texts(path, named)}
     if action in {*PUBLISHING_ACTIONS, *SCHEDULE_ACTIONS}:  # the review or the steps say it all
-        return {**fields, "hides_json": True}
+        return {"hides_json": True}
     if action in {*FLAG_ACTIONS, *EXCEPTION_ACTIONS, "remove", "paste"}:
-        return {**fields, "comparison": comparison(old, new, path), "is_new": value_at(old, path) is ABSENT}
+        return {"comparison": comparison(old, new, path), "is_new": value_at(old, path) is ABSENT}
     if action == "keep":
         return outcome_of_override(old, new, path)
     if not isinstance(value_at(new, path), dict):
@@ -32,7 +28,7 @@ def in_words(old: Value, new: Value, path: Path, named: list[Path], action: str)
     flag = export(new).at(path)
     if flag is None or flag.kind is Kind.GROUP:
         return {}
-    return {**fields, "outcome": _outcome(flag, action), "hides_json": action in {"on", "off"}}
+    return {"outcome": _outcome(flag, action), "hides_json": action in {"on", "off"}}
 
 
 def outcome_of_override(old: Value, new: Value, key: Path) -> dict[str, object]:
@@ -47,10 +43,3 @@ def _outcome(flag: ExportedFlag, action: str) -> str:
     if action == "off" and is_boolean(flag):  # its audience does not matter to someone who is turning it off
         return "off for everyone"
     return describe_state(flag)
-
-
-def _named_texts(path: Path, named: list[Path]) -> list[str]:
-    """Return the keys that a patch writes. If they would fill a large response, the edited key stands for them."""
-    if len(named) > NAMED_MAX or sum(len(name) for key in named for name in key) > NAMED_LENGTH_MAX:
-        return [path_text(path)]
-    return [*map(path_text, named)]

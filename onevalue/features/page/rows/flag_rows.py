@@ -1,6 +1,6 @@
 """What a row says about a flag or a segment. The modules in `flags` decide what each one means."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 from onevalue.common.errors import InputError
@@ -57,7 +57,7 @@ def flag_fields(path: Path, flags: Export) -> Row:
     if flag.split is not None:
         audience["split"] = _variants_of(flag.split)
     if steps := steps_of(flag.source):
-        fields["steps"] = serialize_steps(steps)
+        fields["steps"] = [*map(_serialize_step, steps)]
     return fields | {"audience": audience} | context_fields(flag)
 
 
@@ -69,9 +69,9 @@ def flag_state(path: Path, flags: Export) -> FlagState:
         return FlagState.INVALID
 
 
-def serialize_steps(steps: Iterable[ScheduledStep]) -> list[Row]:
+def _serialize_step(step: ScheduledStep) -> Row:
     """`time` is the step's key, and `at` the same in seconds. A step that turns the flag off has no `percent`."""
-    return [{"time": step.time, "at": step.at, "percent": None if step.turns_off else step.percent} for step in steps]
+    return {"time": step.time, "at": step.at, "percent": None if step.turns_off else step.percent, "title": step.title}
 
 
 def describe_state(flag: ExportedFlag, *, is_brief: bool = True) -> str:

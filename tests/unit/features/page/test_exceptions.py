@@ -87,12 +87,23 @@ class ExceptionTests(SynchronousTestCase):
             assert self.node.preview_form("exception", path, **form).status == 400, form
 
     def test_removing_its_flag_or_its_setting_removes_it_too(self):
-        for path in (".big", ".mb"):
+        for path, removed, left in ((".big", ".exceptions.mb.big", {"mb": {}}), (".mb", ".exceptions.mb", {})):
             node = PageNode({"mb": 25, "big": on_for(plan="pro"), "exceptions": {"mb": {"big": 500}}})
             shown = {difference["path"] for difference in node.preview("remove", path).json["differences"]}
-            assert shown == {path, ".exceptions.mb.big"}
+            assert shown == {path, removed}
             node.change("remove", path)
-            assert node.value["exceptions"] == {"mb": {}}
+            assert node.value["exceptions"] == left
+
+    def test_a_removed_setting_takes_its_empty_table_along_but_nobody_s_data(self):
+        for table, left in (({}, {}), ({"note": "ask ann"}, {"mb": {"note": "ask ann"}})):
+            node = PageNode({"mb": 25, "exceptions": {"mb": table}})
+            node.change("remove", ".mb")
+            assert node.value["exceptions"] == left
+
+    def test_a_removed_setting_leaves_no_row(self):
+        node = PageNode({"mb": 25, "big": on_for(plan="pro"), "exceptions": {"mb": {"big": 500}}})
+        node.change("remove", ".mb")
+        assert [*node.rows()] == [".big"]
 
     def test_a_new_flag_does_not_revive_the_entry_of_a_removed_one(self):
         self.node.write("PATCH", {"exceptions": {"theme": {"mb_custom_999_3fa9c2": "dark"}}})

@@ -55,10 +55,10 @@ class FormTests(SynchronousTestCase):
         assert rules_of(node) == {"r": {"org": [7], "seats": {"at_least": 5}}}
 
     def test_an_unchanged_form_names_no_key(self):
-        """The dialog warns of each override at or below a named key."""
+        """Naming a key would make its override permanent."""
         node = PageNode({"nav": with_rule(plan="pro")})
         preview = node.preview_form("rule", ".nav", rule={"name": "r", "seen": form_of(node)["seen"], **PRO})
-        assert json.loads(preview.body)["named"] == []
+        assert json.loads(preview.body)["patch"] == "{}"
 
     def test_a_mistake_is_refused(self):
         node = PageNode({"nav": with_rule(**GERMANY)})

@@ -27,6 +27,8 @@ class PreviewTests(SynchronousTestCase):
             "effects": [],
             "warnings": [],
             "notes": [],
+            "dangers": [],
+            "forecasts": [],
             "ends_rollout": False,
         }
         assert self.node.store.current is before

@@ -18,8 +18,8 @@ def node_with(schedule, **more):
     return PageNode({"sale": on_for(percent=10) | {"schedule": schedule}}, **more)
 
 
-def times(preview, field):
-    return [step["time"] for step in preview.json.get(field, [])]
+def cancelled_times(preview):
+    return [loss["step"] for forecast in preview.json["forecasts"] for loss in forecast["lost"]]
 
 
 class SchedulingTests(SynchronousTestCase):
@@ -28,7 +28,18 @@ class SchedulingTests(SynchronousTestCase):
         node.submit("schedule", ".sale", time=LAUNCH, percent="100%")
         node.submit("schedule", ".sale", time=END)
         assert node.value == node_with(BOTH).value
-        assert node.rows()[".sale"]["steps"][0] == {"time": LAUNCH, "at": LAUNCH_AT, "percent": 100}
+        launch = {"time": LAUNCH, "at": LAUNCH_AT, "percent": 100, "title": "the raise to 100%"}
+        assert node.rows()[".sale"]["steps"][0] == launch
+
+    def test_a_step_moves_in_one_write(self):
+        node = node_with(BOTH)
+        later = "2100-01-13T09:00+01:00"
+        node.submit("schedule", ".sale", time=later, percent="100%", moves=LAUNCH)
+        assert node.value == node_with({later: 100, END: False}).value
+
+    def test_a_step_that_is_gone_does_not_come_back_by_a_move(self):
+        response = node_with({}).preview_form("schedule", ".sale", time=END, percent="100%", moves=LAUNCH)
+        assert "has happened" in response.json["detail"]
 
     def test_a_refusal_cannot_be_forced(self):
         schema = {"maximum": 50}
@@ -53,14 +64,14 @@ class SchedulingTests(SynchronousTestCase):
         request = {"path": ".sale", "action": "schedule", "text": json.dumps({"time": "2099-01-01T00:00Z"})}
         assert node.call(token, "POST /v1/page/preview", request).status == 403
         kill = node.call(token, "POST /v1/page/preview", {"path": ".sale", "action": "off"})
-        assert times(kill, "cancelled_steps") == [LAUNCH]
+        assert cancelled_times(kill) == [LAUNCH]
 
     def test_a_raise_does_not_create_a_removed_flag_again(self):
         assert node_with({}).preview_form("schedule", ".gone", time=LAUNCH, percent="100%").status == 400
 
     def test_a_step_at_the_same_time_is_named_as_cancelled(self):
         preview = node_with({LAUNCH: 100}).preview_form("schedule", ".sale", time=LAUNCH)
-        assert times(preview, "cancelled_steps") == [LAUNCH]
+        assert cancelled_times(preview) == [LAUNCH]
 
     def test_a_flag_with_a_step_is_not_ready_to_remove(self):
         node = PageNode({"done": on_for(percent=100), "sale": on_for(percent=100) | {"schedule": {END: False}}})
@@ -80,7 +91,7 @@ class CancellingTests(SynchronousTestCase):
         node = node_with(BOTH)
         for action, text, expected in (("off", None, [LAUNCH]), ("percent", "5%", [LAUNCH]), ("percent", "20%", [])):
             preview = node.preview(action, ".sale", text)
-            assert times(preview, "cancelled_steps") == expected
+            assert cancelled_times(preview) == expected
             assert preview.json["warnings"] == []
 
 

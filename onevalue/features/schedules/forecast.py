@@ -1,0 +1,151 @@
+"""Predict what becomes of a key as its overrides expire and its steps are carried out.
+
+The prediction makes the writes that nodes would make, on a state that has only this key. It assumes that a majority is
+up, that the schema accepts each raise, and that nobody else writes. So a ramp or a rollout goes no further.
+"""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from math import inf
+from typing import Any, Final, NamedTuple
+
+from onevalue.common.scheduling.work_budget import check_budget
+from onevalue.common.types import Generation
+from onevalue.document.paths import ABSENT, Path, with_key
+from onevalue.document.values import is_same
+from onevalue.features.schedules.step_writes import HELD_MAX_S, Clocks, StepWrite, correction, due_write, value_after
+from onevalue.features.schedules.timetable import Timetable, overrides_of
+from onevalue.flags.schedules.steps import ScheduledStep, steps_of
+from onevalue.store.crdt.local_writes import Intent, after_expiry, apply_write
+from onevalue.store.crdt.overrides import Layers
+from onevalue.store.crdt.registers import diff, value_at
+from onevalue.store.crdt.stamps import Override, Timer
+from onevalue.store.state import State, context_of
+from onevalue.store.writing.kinds import EXPIRY_MESSAGE
+from onevalue.store.writing.options import WriteOptions
+
+_WRITER: Final = "forecast"
+
+Deadlines = Callable[[Timer], float]
+"""Returns when a timer is due, in seconds since 1970."""
+
+
+class Period(NamedTuple):
+    """From `start` on, the key has `value`, which may be ABSENT. `overrides` are those that programs then read."""
+
+    start: float
+    value: Any
+    overrides: frozenset[Override]
+
+
+@dataclass(frozen=True)
+class Forecast:
+    """The future of a key.
+
+    Attributes:
+        periods: the first begins now, and the last never ends.
+        steps: those that will be carried out.
+        dropped: the raises that will be held for too long.
+    """
+
+    periods: list[Period]
+    steps: list[ScheduledStep]
+    dropped: list[ScheduledStep]
+
+    @property
+    def overrides(self) -> set[Override]:
+        """The overrides that programs will read at some time."""
+        return {override for period in self.periods for override in period.overrides}
+
+
+def has_future(state: State, key: Path) -> bool:
+    """Return whether a key may change without anyone writing."""
+    return not state.is_strict and bool(overrides_of(state, key) or steps_of(value_at(state.view.permanent, key)))
+
+
+def forecast(state: State, key: Path, deadlines: Deadlines, now: float, *, before: State | None = None) -> Forecast:
+    """`before` is the state that a planned write replaces with `state`. That write may cancel raises."""
+    node = _Node(_only(state, key), key, None if before is None else _only(before, key))
+    due = {timer: deadlines(timer) for timer in context_of(node.state).timers}
+    periods = [node.period(now)]
+    while now < inf:
+        check_budget()
+        for timer in sorted(due, key=lambda timer: (due[timer], timer)):
+            if due[timer] <= now and timer in context_of(node.state).timers:
+                node.expire(timer, now)
+        node.follow_schedule(now)
+        period = node.period(now)
+        if not is_same(period.value, periods[-1].value) or period.overrides != periods[-1].overrides:
+            periods.append(period)
+        now = min((time for time in (*due.values(), *node.step_times()) if time > now), default=inf)
+    return Forecast(periods, node.carried_out, node.dropped)
+
+
+def _only(state: State, key: Path) -> State:
+    """Return the state without its rollout and its other keys, so that their number does not matter."""
+    value = value_at(state.view.permanent, key)
+    permanent = {} if value is ABSENT else with_key({}, key, value)
+    layers = Layers(permanent, frozenset(overrides_of(state, key)))
+    visible = layers.visible
+    context = replace(
+        context_of(state),
+        overrides=layers.overrides,
+        hidden=diff(visible, permanent),
+        conflicts=frozenset(),
+        twins=frozenset(),
+    )
+    return replace(state, whole=visible, context=context)
+
+
+class _Node:
+    """Makes the writes of the services that expire overrides and follow schedules."""
+
+    def __init__(self, state: State, key: Path, before: State | None) -> None:
+        self.state = state
+        self.carried_out: list[ScheduledStep] = []
+        self.dropped: list[ScheduledStep] = []
+        self._key = key
+        self._timetable = Timetable(before or state)
+        if before is not None:
+            self._timetable.note(state, state, is_own=True)
+
+    @property
+    def _steps(self) -> list[ScheduledStep]:
+        return self._timetable.steps.get(self._key, [])
+
+    def period(self, start: float) -> Period:
+        layers = Layers.of(self.state)
+        return Period(start, value_at(self.state.value, self._key), layers.overrides - layers.covered)
+
+    def step_times(self) -> Iterator[float]:
+        for step in self._steps:
+            yield from (step.at, step.at + HELD_MAX_S)
+
+    def expire(self, timer: Timer, now: float) -> None:
+        draft = State(Generation(0), after_expiry(self.state, timer))
+        self._write(draft, Intent(expires=timer), WriteOptions(message=EXPIRY_MESSAGE), now)
+
+    def follow_schedule(self, now: float) -> None:
+        while self._timetable.flags:
+            steps = self._steps
+            if write := correction(self.state, self._key, self._timetable):
+                self._write_step(write, now)
+                continue
+            write = due_write(self.state, self._key, steps, Clocks(now, now, now)) if steps else None
+            if write is None:
+                return
+            self._write_step(write, now)
+            removed = [step for step in steps if step not in self._steps]
+            if write.options.is_scheduled:
+                self.carried_out.append(removed.pop())  # an end also removes the raises that were held until then
+            self.dropped += removed
+
+    def _write_step(self, write: StepWrite, now: float) -> None:
+        self._write(State(Generation(0), value_after(self.state, write.intent)), write.intent, write.options, now)
+
+    def _write(self, draft: State, intent: Intent, options: WriteOptions, now: float) -> None:
+        generation = Generation(self.state.generation + 1)
+        draft = draft.changed(generation=generation, time=now, author=options.author, message=options.message)
+        self.state = apply_write(self.state, draft, _WRITER, intent)
+        if self._timetable.flags:
+            self._timetable.note(self.state, self.state, is_own=True)
