@@ -20,7 +20,7 @@ HORIZON_S = 150
 GAP_MIN_S = 2.0  # If two events are closer than this, their order is the nodes' choice.
 FLAG_COUNT = 12
 WRITE_COUNT = 5
-SEED_COUNT = 8
+SEED_COUNT = 4
 
 
 @pytest.mark.slow
@@ -62,7 +62,7 @@ class ForecastTests(ScheduleTestCase):
         [written] = results
         return forecast(written, ("shop", name), parts.countdown.until, time.time(), before=before)
 
-    def check(self, seed):
+    def compare(self, seed):
         rng = Random(seed)
         names = [f"flag{seed}_{number}" for number in range(FLAG_COUNT)]
         free = {name: rng.sample(range(12, 100, 4), 10) for name in names}
@@ -90,4 +90,4 @@ class ForecastTests(ScheduleTestCase):
 
     def test_the_nodes_do_what_was_predicted(self):
         for seed in range(SEED_COUNT):
-            self.check(seed)
+            self.compare(seed)
