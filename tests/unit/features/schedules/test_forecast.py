@@ -9,13 +9,13 @@ from twisted.internet.defer import Deferred
 from onevalue.common.errors import WriteRefusedError
 from onevalue.document.paths import find, leaves, patched
 from onevalue.features.schedules import forecast as forecasts
-from onevalue.features.schedules import step_writes
+from onevalue.features.schedules import service, step_writes
 from onevalue.features.schedules.forecast import forecast
 from onevalue.flags.schedules.steps import steps_of
 from onevalue.store.writing.options import WriteOptions
 from tests.support.cli.scheduling import ScheduleTestCase, flag_with
 
-HELD_MAX_S = 45.0  # so that some raises are dropped within a run
+HELD_MAX_S = 14.0  # so that some raises are dropped within a run
 HORIZON_S = 150
 GAP_MIN_S = 2.0  # If two events are closer than this, their order is the nodes' choice.
 FLAG_COUNT = 12
@@ -27,7 +27,7 @@ SEED_COUNT = 4
 class ForecastTests(ScheduleTestCase):
     def setUp(self):
         super().setUp()
-        for module in (forecasts, step_writes):
+        for module in (forecasts, service, step_writes):
             self.patch(module, "HELD_MAX_S", HELD_MAX_S)
 
     def random_write(self, rng, times):
@@ -55,8 +55,11 @@ class ForecastTests(ScheduleTestCase):
         named = [key for key, _ in leaves(whole)]
         writing = Deferred.fromCoroutine(parts.writer.change(lambda value: patched(value, whole), options, named))
         results = []
+        ended = []
         writing.addCallbacks(results.append, lambda failure: failure.trap(WriteRefusedError))
-        self.cluster.run_for(0.02)
+        writing.addCallback(ended.append)
+        while not ended:
+            self.cluster.run_for(0.02)
         if not results:
             return None
         [written] = results
