@@ -88,8 +88,8 @@ class HandOffs:
     wall_clock: Callable[[], float]
     node_count: Callable[[], int]
 
-    def await_spread(self, written: State, reach: Reach, now: float, done: Callable[[bool], None]) -> None:
-        """Call `done` within SPREAD_TIME_S, with whether the client should hand this local write off."""
+    def await_spread(self, written: State, reach: Reach, until: float, done: Callable[[bool], None]) -> None:
+        """Call `done` by the time `until`, with whether the client should hand this local write off."""
         count = self.node_count()
         needed = min(count if reach is Reach.ALL else count // 2 + 1, COUNTED_MAX)
 
@@ -99,7 +99,7 @@ class HandOffs:
         if needed < 2 or written.is_strict or not context_of(written).founded:  # no node would accept it
             done(False)
         else:
-            self.replicator.await_spread(written, needed, now + SPREAD_TIME_S, counted)
+            self.replicator.await_spread(written, needed, until, counted)
 
     def sign(self, written: State, quorum: Quorum | None = None) -> str | None:
         """Return the signed state of a local write; None if it is too large for a request."""

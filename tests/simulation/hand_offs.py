@@ -4,7 +4,7 @@ from collections.abc import Callable
 from random import Random
 
 from onevalue.common.errors import NotReadyError
-from onevalue.common.protocol.hand_offs import Reach
+from onevalue.common.protocol.hand_offs import SPREAD_TIME_S, Reach
 from onevalue.replication.hand_offs import HandOffError
 from onevalue.simulation.cluster import Cluster, SimNode
 from onevalue.store.state import State
@@ -39,7 +39,8 @@ class HandingClients:
             if is_stranded:
                 node.clock.callLater(0, self._send, node, state)
 
-        node.parts.hand_offs.await_spread(state, self._rng.choice([*Reach]), node.clock.seconds(), hand_off)
+        until = node.clock.seconds() + SPREAD_TIME_S
+        node.parts.hand_offs.await_spread(state, self._rng.choice([*Reach]), until, hand_off)
 
     def _send(self, origin: SimNode, state: State) -> None:
         signed_state = origin.parts.hand_offs.sign(state)

@@ -28,7 +28,7 @@ from tools.bench.processes import POLL_S, TIMEOUT_S
 from tools.bench.tables import PREVIOUS_RELEASE, table
 
 ROUNDS = 3
-SETTLING_S = 1.0  # so that no node is still busy with its start
+SETTLING_S = 3.0  # so that no node is still busy with its start, and each watcher has its standby stream
 TYPED_AFTER_S = 0.2
 ALONE_S = 15.0  # by then, the survivor knows that it lacks a majority
 RETYPED_WITHIN_S = 0.1

@@ -115,6 +115,7 @@ class OneValueCluster(Cluster):
             until(lambda host=host: host.reaches(host.address, HTTP_PORT), TIMEOUT_S, "a node listens")
         self.environ["ONEVALUE_URL"] = ",".join(self._urls)
         self.environ["ONEVALUE_TOKEN"] = TOKEN
+        self.environ["ONEVALUE_CLUSTER_NAME"] = "production"  # as `init` prints it
         self.environ["ONEVALUE_CA_FILE"] = str(self._authority.file)
         self._until_success(*ONEVALUE, "set", ".shop.checkout=true", "--ack", str(NODE_COUNT))
 

@@ -6,7 +6,7 @@ import time
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from onevalue.common.protocol.fitness import FAST_HEARTBEATS_HEADER, FASTEST_HEARTBEATS
+from onevalue.common.protocol.fitness import FAST_HEARTBEATS_HEADER
 from onevalue.web.watch.watchers import FAST_STREAMS_MAX, PROGRAM_HEARTBEAT_INTERVAL_S
 from tests.lab.certificates import Authority
 from tests.lab.nodes import NodeProcess
@@ -20,7 +20,7 @@ HTTPS_PORT = 8443
 
 
 def heartbeats(directory: Path, *, quick: bool) -> str:
-    """The idle streams of programs with one URL, and with several."""
+    """The idle streams of programs, and their standbys."""
     time_s = PROGRAM_HEARTBEAT_INTERVAL_S * (1 if quick else 4)
     authority = Authority.new(directory / "ca")
     context = ssl.create_default_context(cafile=authority.file)
@@ -30,7 +30,7 @@ def heartbeats(directory: Path, *, quick: bool) -> str:
     with serving(host, node.spawn()) as server:
         until(lambda: _open_stream(host, context, "").close() or True, TIMEOUT_S, "the node serves streams")
         ordinary = _cpu_percent(server, context, "", time_s)
-        fast = _cpu_percent(server, context, f"{FAST_HEARTBEATS_HEADER}: {FASTEST_HEARTBEATS}\r\n", time_s)
+        fast = _cpu_percent(server, context, f"{FAST_HEARTBEATS_HEADER}: true\r\n", time_s)
     return table(HEADER, [("a heartbeat every 5 s", ordinary), ("with fast heartbeats", fast)])
 
 

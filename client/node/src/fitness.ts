@@ -22,7 +22,7 @@ export function isBlank(fitness: Fitness): boolean {
   return fitness.has_document === false && (fitness.has_majority === false || !fitness.can_write);
 }
 
-export function isReplaceableBy(ours: Fitness, other: Fitness): boolean {
+function isReplaceableBy(ours: Fitness, other: Fitness): boolean {
   if (!other.has_document) return false;
   if (ours.cluster_name && other.cluster_name) return ours.cluster_name === other.cluster_name;
   return !ours.has_document || ours.founded === other.founded;

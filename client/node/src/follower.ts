@@ -3,6 +3,7 @@ import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { addAbortSignal } from "node:stream";
 import { CacheFile } from "./cache";
+import { CatchUp } from "./catching_up";
 import { WITHOUT_DEFAULT_FILE } from "./default_directory";
 import { openStream } from "./failover";
 import { pause, type Request } from "./http";
@@ -16,6 +17,7 @@ import { Receipts } from "./receipts";
 import type { Recorder } from "./recorder";
 import { KillChanges, RememberedKills } from "./remembered_kills";
 import { Reports } from "./reports";
+import { Standby } from "./standby";
 import type { FlagStore } from "./store";
 
 const START_TIME_MAX_MS = 5000;
@@ -37,6 +39,13 @@ function warnOfMissingHome(): void {
   missingHome.report(`cannot write a cache file: this user has no home directory. ${WITHOUT_DEFAULT_FILE}`);
 }
 
+function headersOf(about: Record<string, string>): Record<string, string> {
+  const headers: Record<string, string> = { Accept: "text/event-stream" };
+  for (const [name, text] of Object.entries(about))
+    headers[`OneValue-${name}`] = encodeURIComponent(wellFormed(text));
+  return headers;
+}
+
 export class Follower {
   /** Why no node is followed; empty while one is. */
   outage = "";
@@ -47,6 +56,8 @@ export class Follower {
   readonly #stopped = new AbortController();
   readonly #processId = randomUUID();
   readonly #nodes: Nodes;
+  readonly #standby: Standby;
+  readonly #catchUp: CatchUp;
   readonly #cache: CacheFile | undefined;
   /** Undefined unless the cache file is in the default directory. */
   readonly #killChanges: KillChanges | undefined;
@@ -67,6 +78,9 @@ export class Follower {
     private readonly listener: Listener,
   ) {
     this.#nodes = new Nodes(settings);
+    const onNews = () => this.#takeFromStandby();
+    this.#standby = new Standby(this.#nodes, store, headersOf(this.#wanted()), onNews, this.#stopped.signal);
+    this.#catchUp = new CatchUp(store, this.#standby);
     if (settings.cacheDir) this.#cache = new CacheFile(settings, () => store.saved());
     else if (settings.isDefaultCache) warnOfMissingHome();
     if (this.#cache && settings.isDefaultCache) this.#killChanges = new KillChanges(store);
@@ -125,10 +139,11 @@ export class Follower {
       try {
         const stream = successor ?? (await openStream(this.#nodes, order.urls, this.#request(), signal));
         const ended = new AbortController();
-        const program = { request: () => this.#request(), facts: () => this.store.facts };
-        const mover = new Mover(this.#nodes, stream, program, ended.signal);
+        const mover = new Mover(this.#nodes, stream, () => this.#request(), ended.signal);
         const failure = await Promise.race([this.#follow(stream, mover, ended.signal), mover.moved]);
         ended.abort();
+        this.#standby.accompany(undefined);
+        this.#catchUp.accompany(undefined);
         successor = await mover.finish();
         order.noteLoss(stream.url, !failure);
         const isRepeated = broken.has(stream.url);
@@ -146,18 +161,21 @@ export class Follower {
     successor?.response.destroy();
   }
 
+  /** Which flags the program wants, and in which form. */
+  #wanted(): Record<string, string> {
+    return { Select: this.settings.select, Deflate: "1", "Shared-Rules": "1" };
+  }
+
   #request(): Request {
     const { facts } = this.store;
     const about: Record<string, string> = {
+      ...this.#wanted(),
       Program: this.settings.name,
-      Select: this.settings.select,
       "Entry-Point": this.settings.entryPoint,
       Process: this.#processId,
       Hostname: hostname(),
       Pid: String(process.pid),
       Place: "new",
-      Deflate: "1",
-      "Shared-Rules": "1",
     };
     if (this.#place) {
       about.Host = this.#place.member;
@@ -167,11 +185,7 @@ export class Follower {
     if (facts) about.Held = facts.tag;
     if (this.#cacheAgeMs !== undefined)
       about.Cache = this.#cacheAgeMs > CACHE_CURRENT_FOR_MS ? "outdated" : "current";
-    const headers: Record<string, string> = { Accept: "text/event-stream" };
-    for (const [name, text] of Object.entries(about)) {
-      headers[`OneValue-${name}`] = encodeURIComponent(wellFormed(text));
-    }
-    return { path: "/v1/flags", body: cursorText(facts?.cursor ?? {}), headers };
+    return { path: "/v1/flags", body: cursorText(facts?.cursor ?? {}), headers: headersOf(about), presented: facts };
   }
 
   /**
@@ -182,21 +196,22 @@ export class Follower {
     const { url, address, response } = stream;
     let hasFlags = false;
     let failure = "the response has no flags";
-    this.store.beginStream();
+    this.store.beginStream(stream.presented);
     try {
       addAbortSignal(this.#stopped.signal, response);
       if (!response.destroyed) response.setTimeout(SILENCE_MAX_MS);
       for await (const [kind, data] of stream.events()) {
         while (mover.handover) await mover.handover;
         if (mover.hasMoved) continue;
-        if (kind === "cursors") mover.noteAnnouncement(data);
         if (kind === "unfit") mover.noteUnfit(data);
         if (kind === "receipts") mover.receipts = new Receipts(this.settings, url, address, data, ended);
-        if (kind === "place") this.#place = JSON.parse(data) as Place;
+        if (kind === "place") this.#standby.notePlace((this.#place = JSON.parse(data) as Place));
         if (kind === "probe") mover.receipts?.repeat();
         if (kind === "flags") {
           this.#receive(parseFlagsEvent(data), url, mover.receipts);
           if (!hasFlags) this.#startReports(stream, ended);
+          if (!hasFlags) this.#standby.accompany(url);
+          this.#catchUp.accompany(mover);
           hasFlags = true;
         }
         if (hasFlags && this.#isCurrent) this.#cache?.markCurrent();
@@ -225,12 +240,12 @@ export class Follower {
     const keepsLostWrites = kept !== "" && event.behind?.reaches_all === true;
     this.#isCurrent = !isIgnored && !keepsLostWrites;
     this.#retryMs = RETRY_MIN_MS;
-    const affectsCache = this.#killChanges?.note(changed) ?? true;
-    if (changed.length) this.listener.onChange(changed);
+    const affectsCache = this.#announce(changed);
     if (isIgnored && store.facts) {
       receipts?.confirm(store.facts.tag, "");
     } else {
-      receipts?.confirm(event.tag, kept);
+      const isSkipped = store.isAhead && store.nodeVersion && store.lacks(store.nodeVersion);
+      if (!isSkipped) receipts?.confirm(event.tag, kept);
       this.#cacheAgeMs = undefined;
       this.#keepCluster();
       if (affectsCache) this.#cache?.saveSoon();
@@ -250,6 +265,20 @@ export class Follower {
       this.listener.onRecovery();
     }
     this.#endStart();
+  }
+
+  #takeFromStandby(): void {
+    const mayTake = this.#standby.version !== undefined && this.#cacheAgeMs === undefined;
+    const changed = mayTake ? this.store.takeFromStandby() : undefined;
+    if (changed && this.#announce(changed)) this.#cache?.saveSoon();
+    this.#catchUp.review();
+  }
+
+  /** Returns whether the cache file must be written again. */
+  #announce(changed: string[]): boolean {
+    const affectsCache = this.#killChanges?.note(changed) ?? true;
+    if (changed.length) this.listener.onChange(changed);
+    return affectsCache;
   }
 
   /** Stays with the cluster of the program's flags. Those of a cache file count once it runs on them. */

@@ -6,6 +6,7 @@ import { trustedIn } from "./authorities";
 import { lookupOption } from "./lookups";
 import type { Settings } from "./options";
 import type { AddressOrder } from "./order";
+import type { Facts } from "./store";
 
 const RESPONSE_TIME_MAX_MS = 10_000;
 const BODY_LENGTH_MAX = 65_536;
@@ -23,8 +24,8 @@ export interface Request {
   address?: string | undefined;
   /** Chooses among the addresses of the URL's host. By default, the resolver's order applies. */
   order?: AddressOrder | undefined;
-  /** Gets the time that TCP took to connect. */
-  onConnection?: (ms: number) => void;
+  /** For a stream: what the program had when it made the request. */
+  presented?: Facts | undefined;
   /** From `keepingAgent`, for a request that is safe to repeat. It applies only with TLS. */
   keeper?: https.Agent | undefined;
 }
@@ -39,6 +40,10 @@ export class StatusError extends Error {
   ) {
     super(`status ${status}${detail && ` (${detail})`}`);
   }
+}
+
+export function between(low: number, high: number): number {
+  return low + (high - low) * Math.random();
 }
 
 /** Waits for some time, or until the signal is aborted. */
@@ -104,10 +109,7 @@ export async function send(
     request.on("socket", (socket) => {
       socket.unref();
       if (request.reusedSocket) return;
-      let beganMs = performance.now();
-      socket.once("lookup", () => (beganMs = performance.now()));
       socket.once("connect", () => {
-        options.onConnection?.(performance.now() - beganMs);
         if (socket.remoteAddress) order?.noteUse(socket.remoteAddress);
       });
     });

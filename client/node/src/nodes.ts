@@ -3,25 +3,22 @@
 import type { IncomingMessage } from "node:http";
 import { ClusterNames } from "./clusters";
 import { type Fitness, FITNESS_HEADER, parseFitness } from "./fitness";
-import { eventsOf, type Request, send, StatusError, type StreamEvent, within } from "./http";
+import { eventsOf, type Request, send, type StreamEvent, within } from "./http";
 import type { Settings } from "./options";
 import { AddressOrder } from "./order";
 import { clusterOf, type FlagsEvent } from "./protocol";
+import type { Facts } from "./store";
 
 /** It opens no stream, so no node of any release counts it as a program. */
 const FITNESS_QUERY = { method: "HEAD", path: "/v1/watch", body: "", headers: { [FITNESS_HEADER]: "true" } };
 
 const OUTVOTING_URLS_MIN = 3; // with fewer URLs, the others cannot outvote the first
 const NAME_QUERY_TIME_MAX_MS = 500;
-const RESPONSE_TIME_MIN_MS = 250;
-export const RESPONSE_TIME_MAX_MS = 1000;
-const ROUND_TRIPS_PER_REQUEST = 4; // one for TCP, up to two for TLS, and one for HTTP
 const FIRST_EVENTS_MAX = 100;
 const HELD_BACK = "the response has begun, but no flags have arrived; a proxy may be buffering it";
 
 /** A response to FITNESS_QUERY. */
 export interface Answer {
-  status: number;
   fitness: Fitness;
   address?: string | undefined;
 }
@@ -39,6 +36,7 @@ export class Stream {
   constructor(
     readonly url: string,
     readonly response: IncomingMessage,
+    readonly presented?: Facts,
   ) {
     this.address = response.socket.remoteAddress;
   }
@@ -71,7 +69,6 @@ export class Nodes {
   readonly names: ClusterNames;
   readonly hasSeveralUrls: boolean;
   readonly #orders: Map<string, AddressOrder>;
-  readonly #connectionTimesMs = new Map<string, number>();
 
   constructor(readonly settings: Settings) {
     this.names = new ClusterNames(settings.urls);
@@ -79,26 +76,15 @@ export class Nodes {
     this.hasSeveralUrls = this.#orders.size > 1;
   }
 
-  /** Returns the time within which a healthy node at this distance responds on a new connection. */
-  responseTimeMs(url: string): number {
-    const networkMs = ROUND_TRIPS_PER_REQUEST * (this.#connectionTimesMs.get(url) ?? 0);
-    return Math.min(RESPONSE_TIME_MIN_MS + networkMs, RESPONSE_TIME_MAX_MS);
-  }
-
-  /** Returns undefined if no response comes in time. */
-  query(url: string, ms: number, outer: AbortSignal, address?: string): Promise<Answer | undefined> {
+  /** Returns undefined unless a node responds in time. */
+  query(url: string, ms: number, outer: AbortSignal): Promise<Answer | undefined> {
     return within(ms, outer, async (signal) => {
-      try {
-        const response = await this.#send(url, { ...FITNESS_QUERY, address }, signal);
-        const fitness = parseFitness(response.headers[FITNESS_HEADER]);
-        const answer = { status: 200, fitness, address: response.socket.remoteAddress };
-        response.destroy();
-        if (typeof fitness.cluster_name === "string") this.names.note(url, fitness.cluster_name);
-        return answer;
-      } catch (error) {
-        if (error instanceof StatusError) return { status: error.status, fitness: {} };
-        throw error;
-      }
+      const response = await this.#send(url, FITNESS_QUERY, signal);
+      const fitness = parseFitness(response.headers[FITNESS_HEADER]);
+      const answer = { fitness, address: response.socket.remoteAddress };
+      response.destroy();
+      if (typeof fitness.cluster_name === "string") this.names.note(url, fitness.cluster_name);
+      return answer;
     });
   }
 
@@ -111,6 +97,7 @@ export class Nodes {
     const stream = new Stream(
       url,
       await this.#send(url, this.names.isKept ? askingForName(request) : request, signal),
+      request.presented,
     );
     try {
       if (this.hasSeveralUrls || this.names.isKept) this.requireOwnCluster(url, await clusterNameIn(stream));
@@ -145,8 +132,7 @@ export class Nodes {
   }
 
   #send(url: string, request: Request, signal: AbortSignal): Promise<IncomingMessage> {
-    const onConnection = (ms: number) => this.#connectionTimesMs.set(url, ms);
-    return send(this.settings, url, { ...request, order: this.#orders.get(url), onConnection }, signal);
+    return send(this.settings, url, { ...request, order: this.#orders.get(url) }, signal);
   }
 }
 

@@ -4,6 +4,7 @@ import type { FlagMetadata } from "@openfeature/server-sdk";
 import { choose, isTouched, offPosition, switchedOff } from "./kept";
 import { applyEdit, idOf, Writes } from "./paths";
 import type { Behind, Cursor, Entry, FlagsEvent, Path, SharedRule } from "./protocol";
+import { hasAllWrites, type Version } from "./versions";
 
 /**
  * How long a program remembers writes that its node lacks, once their flags agree. Agreement alone proves too little:
@@ -33,6 +34,9 @@ export interface Saved extends Facts {
 class NodeState {
   readonly flags = new Map<string, Entry>();
   cursor: Cursor = {};
+  /** The newest event. Its `stage` and its facts are complete. */
+  event: FlagsEvent | undefined;
+  version: Version | undefined;
   agreesSinceMs = Infinity;
 
   /** Returns the names that the event changes. */
@@ -42,7 +46,13 @@ class NodeState {
       for (const edit of edits) applyEdit(this.flags.get(name)?.definition.variants.value, edit);
     }
     this.cursor = changedCursor(this.cursor, event.cursor);
+    this.event = { ...event, flags: {}, groups: {}, shared: {} };
+    this.version = { tag: event.tag, cursor: this.cursor };
     return [...Object.keys(event.flags), ...Object.keys(event.groups)];
+  }
+
+  get entries(): (Entry | null)[] {
+    return [...this.flags.values(), ...Object.values(this.event?.stage ?? {})];
   }
 }
 
@@ -51,11 +61,14 @@ export class FlagStore {
   facts: Facts | undefined;
   /** The flags in which the program has newer writes than its node. */
   kept: string[] = [];
+  /** Whether the program has taken flags from its standby, and its own stream has not caught up since. */
+  isAhead = false;
   #node = new NodeState();
+  #standby = new NodeState();
   /** The node's own map, once that has all of the program's writes. */
   #flags = new Map<string, Entry>();
   #stage = new Map<string, Entry | null>();
-  /** By id. It has at least those that the node's flags, the program's and the stage use. */
+  /** By id. It has at least those that the flags of both nodes, the program's and the stage use. */
   #shared = new Map<string, SharedRule>();
 
   get(name: string): Entry | undefined {
@@ -92,45 +105,94 @@ export class FlagStore {
     return this.#flags.get(name);
   }
 
-  beginStream(): void {
+  /** The newest state of the program's own node, whether or not the program has taken it. */
+  get nodeVersion(): Version | undefined {
+    return this.#node.version;
+  }
+
+  get standbyVersion(): Version | undefined {
+    return this.#standby.version;
+  }
+
+  /** Returns whether a state has writes that the program does not have. */
+  lacks(version: Version): boolean {
+    return this.facts !== undefined && this.facts.tag !== version.tag && !hasAllWrites(this.facts, version);
+  }
+
+  /** @param presented is what the program had when it made the request. */
+  beginStream(presented = this.facts): void {
     this.#node = new NodeState();
+    this.isAhead = presented !== this.facts;
+  }
+
+  beginStandby(): void {
+    this.#standby = new NodeState();
+  }
+
+  receiveFromStandby(event: FlagsEvent): void {
+    this.#standby.apply(event);
+    this.#takeRules(Object.entries(event.shared ?? {}));
+  }
+
+  /** Takes the standby's flags if they are newer in every way. Returns the names of those that have changed. */
+  takeFromStandby(): string[] | undefined {
+    const { facts } = this;
+    const { event, flags, version } = this.#standby;
+    if (!facts || !event || !version || !this.lacks(version) || !hasAllWrites(version, facts)) return undefined;
+    const before = { flags: this.#flags, stage: this.#stage, facts };
+    // Later events edit the standby's groups in place.
+    const copies = [...flags].map(
+      ([name, entry]) => [name, entry.is_group ? structuredClone(entry) : entry] as const,
+    );
+    this.#takeAll(event, new Map(copies), version.cursor);
+    this.isAhead = true;
+    return this.#changedSince(before, differing(before.flags, this.#flags));
   }
 
   /** Applies an event of the current stream, and returns the names of the flags that have changed. */
   receive(event: FlagsEvent, nowMs: number): string[] {
     const node = this.#node;
     const { facts } = this;
-    const flagsBefore = this.#flags;
-    const stageBefore = this.#stage;
+    const before = { flags: this.#flags, stage: this.#stage, facts };
     const changedAtNode = node.apply(event);
-    const isFollowing = flagsBefore === node.flags;
+    const isFollowing = before.flags === node.flags;
     const hasWaited = nowMs >= node.agreesSinceMs + CATCH_UP_TIME_MAX_MS;
-    if (!event.behind || !facts || isFollowing || hasWaited) {
-      this.#takeAll(event);
+    if (this.isAhead && facts) {
+      // The node has compared its state with an older cursor.
+      if (hasAllWrites({ tag: event.tag, cursor: node.cursor }, facts)) this.#takeAll(event, node.flags, node.cursor);
+    } else if (!event.behind || !facts || isFollowing || hasWaited) {
+      this.#takeAll(event, node.flags, node.cursor);
     } else {
       this.#takeNewWrites(event, event.behind, facts);
       const agrees = event.behind.cursor && !this.kept.length;
       node.agreesSinceMs = agrees ? Math.min(node.agreesSinceMs, nowMs) : Infinity;
     }
     this.#takeRules(Object.entries(event.shared ?? {}));
-    const changed = isFollowing ? changedAtNode : differing(flagsBefore, this.#flags);
-    const relabelled = isDeepStrictEqual(facts?.metadata, this.facts?.metadata) ? [] : this.#flags.keys();
-    return [...new Set([...changed, ...differing(stageBefore, this.#stage), ...relabelled])];
+    return this.#changedSince(before, isFollowing ? changedAtNode : differing(before.flags, this.#flags));
+  }
+
+  /** Adds the flags that a stage or new metadata has changed. */
+  #changedSince(before: { stage: Map<string, unknown>; facts: Facts | undefined }, changed: string[]): string[] {
+    const relabelled = isDeepStrictEqual(before.facts?.metadata, this.facts?.metadata) ? [] : this.#flags.keys();
+    return [...new Set([...changed, ...differing(before.stage, this.#stage), ...relabelled])];
   }
 
   /** Adds rules, and drops those that have lost their last use. A known rule stays, since it may be compiled. */
   #takeRules(rules: [string, SharedRule][]): void {
     if (!rules.length) return;
     this.#shared = new Map([...rules, ...this.#shared]);
-    this.#shared = this.rulesUsedBy([...this.#node.flags.values(), ...this.#flags.values(), ...this.#stage.values()]);
+    const ours = [...this.#flags.values(), ...this.#stage.values()];
+    this.#shared = this.rulesUsedBy([...this.#node.entries, ...this.#standby.entries, ...ours]);
   }
 
-  #takeAll({ tag, time, is_written: isWritten, metadata, overridden, stage }: FlagsEvent): void {
-    this.#flags = this.#node.flags;
+  #takeAll(event: FlagsEvent, flags: Map<string, Entry>, cursor: Cursor): void {
+    const { tag, time, is_written: isWritten, metadata, overridden, stage } = event;
+    this.isAhead = false;
+    this.#flags = flags;
     this.#stage = new Map(Object.entries(stage));
     this.kept = [];
     const isOnBeneath = Object.fromEntries(overridden.map(([key, isOn]) => [idOf(key), isOn]));
-    this.facts = { tag, time, isWritten, metadata, cursor: this.#node.cursor, isOnBeneath };
+    this.facts = { tag, time, isWritten, metadata, cursor, isOnBeneath };
   }
 
   #takeNewWrites(event: FlagsEvent, behind: Behind, facts: Facts): void {

@@ -76,14 +76,15 @@ const PARTITIONED = { ...GOOD, has_majority: false };
 const UNFIT = `event: unfit\ndata: ${JSON.stringify(PARTITIONED)}\n\n`;
 
 /**
- * A node that emits each stream's response as "stream", and each receipt as "receipt". While `isFrozen` is set, it
- * emits each response as "unanswered" instead of sending it.
+ * A node that emits each stream's response as "stream" or "standby", and each receipt as "receipt". While `isFrozen` is
+ * set, it emits each response as "unanswered" instead of sending it.
  */
 async function nodeWith(fitness) {
   const scripted = new EventEmitter();
   scripted.url = await node(async (response, request) => {
     if (fitness) response.setHeader("OneValue-Fitness", JSON.stringify(fitness));
     const isDeclined = fitness === PARTITIONED && request.headers["onevalue-fitness"] === "required";
+    if (request.headers["onevalue-standby"]) return scripted.emit("standby", response, request);
     if (request.url === "/v1/flags" && !isDeclined) return scripted.emit("stream", response);
     if (scripted.isFrozen) return scripted.emit("unanswered", response, request);
     if (request.url === "/v1/heartbeat") scripted.emit("receipt", await json(request));
@@ -145,7 +146,34 @@ test("a program starts at the last survivor", async () => {
   assert.deepEqual(warnings, []);
 });
 
-const FAST_HEARTBEATS = 'event: cursors\ndata: {"fast_heartbeat_s":0.05}\n\n';
+const PLACE = { member: "n1", replica_ids: [], is_remote: false };
+
+/** Sends flags whose cursor has the last write of each of these writers. */
+function sendWrites(response, value, writers, more = {}) {
+  const definition = { state: "ENABLED", variants: { value }, defaultVariant: "value" };
+  const flags = { limit: { definition, key: ["limit"], sources: [["limit"]], switches: [] } };
+  const empty = { groups: {}, stage: {}, metadata: {}, oversized: [], overridden: [], behind: null };
+  const cursor = { state: [value, 1, 1, ""], founded: 1, ...writers };
+  const event = { tag: `${value}-a`, time: 1, is_written: true, flags, cursor, ...empty, ...more };
+  response.write(`event: flags\ndata: ${JSON.stringify(event)}\n\n`);
+}
+
+async function startWithStandby() {
+  const [first, second] = [await nodeWith(GOOD), await nodeWith(GOOD)];
+  const started = start(first.url, second.url);
+  const [own] = await once(first, "stream");
+  own.write(`event: receipts\ndata: s1\n\nevent: place\ndata: ${JSON.stringify(PLACE)}\n\n`);
+  sendWrites(own, 1, { "@a": 1 });
+  await started;
+  const [standby, request] = await once(second, "standby");
+  sendWrites(standby, 1, { "@a": 1 });
+  return { first, second, own, standby, request };
+}
+
+async function nextLimit() {
+  await next(ProviderEvents.ConfigurationChanged);
+  return client.getNumberValue("limit", 0);
+}
 
 async function unansweredFarewell(frozen) {
   for await (const [response, request] of on(frozen, "unanswered")) {
@@ -153,119 +181,66 @@ async function unansweredFarewell(frozen) {
   }
 }
 
-/** A usage report may also arrive, at a random time. */
-async function unansweredQuery(frozen) {
-  for await (const [, request] of on(frozen, "unanswered")) {
-    if (request.method === "HEAD") return;
-  }
-}
+test("a standby repeats the program's place, and does not name the program", async () => {
+  const { headers } = (await startWithStandby()).request;
+  assert.deepEqual(JSON.parse(decodeURIComponent(headers["onevalue-standby"])), PLACE);
+  assert.equal(headers["onevalue-program"], undefined);
+});
 
-test("a stream leaves a silent node, and keeps its connection until the farewell is confirmed", async () => {
-  const [first, good] = [await nodeWith(GOOD), await nodeWith(GOOD)];
-  const confirmed = once(first, "receipt");
-  const old = await startAt(first, good);
-  await confirmed;
+test("a node that catches up with the standby takes nothing back, and repeats no change", async () => {
+  const { own, standby } = await startWithStandby();
+  sendWrites(standby, 3, { "@a": 3 });
+  assert.equal(await nextLimit(), 3);
+  sendWrites(own, 2, { "@a": 2 });
+  sendWrites(own, 3, { "@a": 3 });
+  sendWrites(own, 4, { "@a": 4 });
+  assert.equal(await nextLimit(), 4);
+  assert.deepEqual(warnings, []);
+});
+
+test("a standby of another history gives nothing", async () => {
+  const [first, second] = [await nodeWith(GOOD), await nodeWith(GOOD)];
+  const started = start(first.url, second.url);
+  const [own] = await once(first, "stream");
+  own.write(`event: receipts\ndata: s1\n\nevent: place\ndata: ${JSON.stringify(PLACE)}\n\n`);
+  sendWrites(own, 1, { "@a": 1 });
+  await started;
+  const [standby] = await once(second, "standby");
+  standby.write('event: cursors\ndata: {"fast_heartbeat_s":0.5}\n\n');
+  sendWrites(standby, 9, { "@b": 9, founded: 2 });
+  await once(second, "standby"); // so the program has read the first, and has then found it silent
+  assert.equal(await client.getNumberValue("limit", 0), 1);
+});
+
+test("the standby's node merges a write that is concurrent with the program's", async () => {
+  const { second, own, standby } = await startWithStandby();
+  sendWrites(own, 2, { "@a": 2 });
+  await nextLimit();
+  sendWrites(standby, 3, { "@a": 1, "@b": 3 });
+  const [stream] = await once(second, "stream");
+  assert.equal(await client.getNumberValue("limit", 0), 2);
+  sendWrites(stream, 4, { "@a": 2, "@b": 3 });
+  assert.equal(await nextLimit(), 4);
+});
+
+test("a program leaves a silent node, and keeps its connection until the farewell is confirmed", async () => {
+  const { first, second, own, standby } = await startWithStandby();
   first.isFrozen = true;
-  old.write(FAST_HEARTBEATS);
-  const [stream] = await once(good, "stream");
+  sendWrites(standby, 2, { "@a": 2 });
+  assert.equal(await nextLimit(), 2);
+  const [stream] = await once(second, "stream");
   const farewell = unansweredFarewell(first);
-  send(stream, 2);
-  await next(ProviderEvents.ConfigurationChanged);
-  assert.match(warnings.join(), /moved to .* does not respond/);
-
+  sendWrites(stream, 2, { "@a": 2 });
   (await farewell).writeHead(503).end();
-  send(old, 3);
+  assert.match(warnings.join(), /moved to .* has not delivered a write/);
+
+  sendWrites(own, 3, { "@a": 3 });
   const repeated = await unansweredFarewell(first);
-  assert.equal(old.destroyed, false);
+  assert.equal(own.destroyed, false);
   assert.equal(await client.getNumberValue("limit", 0), 2);
   repeated.end("{}");
-  await once(old, "close");
+  await once(own, "close");
 });
-
-test("a silent node that responds to queries costs the others nothing", async () => {
-  const [first, good] = [await nodeWith(GOOD), await nodeWith(GOOD)];
-  const onQuery = mock.fn();
-  good.on("query", onQuery);
-  (await startAt(first, good)).write(FAST_HEARTBEATS);
-  await once(first, "query");
-  await once(first, "query");
-  assert.equal(onQuery.mock.callCount(), 0);
-});
-
-test("searches back off while the stream stays silent", async () => {
-  const first = await nodeWith(GOOD);
-  (await startAt(first, await nodeWith(GOOD))).write(FAST_HEARTBEATS);
-  for (let count = 0; count < 3; count++) await once(first, "query");
-  const startMs = performance.now();
-  await once(first, "query");
-  assert.ok(performance.now() - startMs > 500); // the first pause was at least 70 ms
-});
-
-test("data from a silent node ends the search, and the node gets time to recover", async () => {
-  const [first, good] = [await nodeWith(GOOD), await nodeWith(GOOD)];
-  const onQuery = mock.fn();
-  good.on("query", onQuery);
-  const confirmed = once(first, "receipt");
-  const old = await startAt(first, good);
-  await confirmed;
-  first.isFrozen = true;
-  old.write(FAST_HEARTBEATS);
-  await unansweredQuery(first);
-  old.write(":\n\n");
-  const resumedMs = performance.now();
-  await unansweredQuery(first);
-  assert.ok(performance.now() - resumedMs > 2000);
-  assert.equal(onQuery.mock.callCount(), 0);
-});
-
-test("a node that misses a quick query gets another after the other URLs", async () => {
-  const [first, busy, last] = [await nodeWith(GOOD), await nodeWith(GOOD), await nodeWith(undefined)];
-  const old = await startAt(first, busy, last);
-  first.isFrozen = busy.isFrozen = true;
-  let searchCount = 0;
-  first.on("unanswered", (_, request) => (searchCount += Number(request.method === "HEAD")));
-  last.on("query", () => (busy.isFrozen = false));
-  old.write(FAST_HEARTBEATS);
-  await once(busy, "stream");
-  assert.equal(searchCount, 1);
-});
-
-const LAST_URLS = { "prefers a node with a majority": GOOD, "takes a node without a majority last": undefined };
-
-for (const [name, fitness] of Object.entries(LAST_URLS)) {
-  test(`a stream that leaves a silent node ${name}`, async () => {
-    const [first, survivor, last] = [await nodeWith(GOOD), await nodeWith(PARTITIONED), await nodeWith(fitness)];
-    const old = await startAt(first, survivor, last);
-    first.isFrozen = true;
-    first.on("unanswered", (response) => response.writeHead(502).end());
-    old.write(FAST_HEARTBEATS);
-    const [stream] = await once(fitness ? last : survivor, "stream");
-    send(stream, 2);
-    await next(ProviderEvents.ConfigurationChanged);
-    assert.equal(await client.getNumberValue("limit", 0), 2);
-  });
-}
-
-const NO_SUCCESSORS = {
-  "is another cluster's survivor": { ...PARTITIONED, founded: 2 },
-  "is of another cluster": { ...GOOD, founded: 2 },
-  "is behind a proxy that removes its fitness": undefined,
-};
-
-for (const [name, fitness] of Object.entries(NO_SUCCESSORS)) {
-  test(`a stream stays at a silent node if the other ${name}`, async () => {
-    const [first, other] = [await nodeWith(GOOD), await nodeWith(fitness)];
-    const onStream = mock.fn();
-    other.on("stream", onStream);
-    const old = await startAt(first, other);
-    first.isFrozen = true;
-    first.on("unanswered", (response) => response.writeHead(502).end());
-    old.write(FAST_HEARTBEATS);
-    await once(other, "query");
-    await once(other, "query");
-    assert.equal(onStream.mock.callCount(), 0);
-  });
-}
 
 /** A node of a named cluster, whose fitness a proxy may remove. `stream` is its latest. */
 async function nodeOf(cluster, value, hasFitness = true) {

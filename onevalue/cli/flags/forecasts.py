@@ -6,7 +6,8 @@ from urllib.parse import urlencode
 
 from onevalue.cli.inputs.value_arguments import key_name
 from onevalue.cli.subcommand import utc
-from onevalue.cli.writes.writing import Write, author
+from onevalue.cli.writes.credit import author
+from onevalue.cli.writes.writing import Write
 from onevalue.client.blocking.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError

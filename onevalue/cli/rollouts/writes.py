@@ -14,7 +14,8 @@ from itertools import chain, islice, pairwise
 from urllib.parse import parse_qsl, urlencode
 
 from onevalue.cli.history.pages import History
-from onevalue.cli.writes.writing import Write, author
+from onevalue.cli.writes.credit import author
+from onevalue.cli.writes.writing import Write
 from onevalue.client.blocking.nodes import Nodes
 from onevalue.client.plans import Request
 from onevalue.client.responses import Document, Reading, reading, reading_of

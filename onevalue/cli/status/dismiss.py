@@ -10,7 +10,7 @@ from onevalue.cli.output.terminal import write_json
 from onevalue.cli.status.document_lines import conflict_lines
 from onevalue.cli.status.fleet import OTHER_HOSTS, shortfall
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, add_path, cell
-from onevalue.cli.writes.writing import add_message_option, author
+from onevalue.cli.writes.credit import add_message_option, author
 from onevalue.client.responses import document_of
 from onevalue.common.text.escaping import escape_controls
 from onevalue.document.paths import path_text

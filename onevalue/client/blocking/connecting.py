@@ -65,6 +65,8 @@ def connect(
     ca_file: str | None,
     addresses: Sequence[Any] = (),
     on_connected: Callable[[socket.socket], None] = lambda _: None,
+    *,
+    is_urgent: bool = False,
 ) -> Transport:
     """Connect to a node, using TLS for https. Raise OSError or ValueError if all its addresses fail.
 
@@ -86,7 +88,7 @@ def connect(
                 on_connected(sock)
                 if parts.scheme != "https":
                     return Transport(sock)
-                transport = TlsTransport(sock, context_for(ca_file), name)
+                transport = TlsTransport(sock, context_for(ca_file, is_urgent=is_urgent), name)
                 transport.handshake(deadline)
             except OSError as reason:
                 sock.close()

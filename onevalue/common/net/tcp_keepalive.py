@@ -62,6 +62,14 @@ def is_closed_by_peer(transport: object) -> bool:
     return False
 
 
+def peek(transport: object, size_max: int) -> bytes:
+    """Return the data that has arrived, without taking it."""
+    if (handle := _socket_of(transport)) is not None:
+        with suppress(OSError):
+            return handle.recv(size_max, socket.MSG_PEEK)
+    return b""
+
+
 def _socket_of(transport: object) -> socket.socket | None:
     handle = getattr(transport, "socket", None)  # not getHandle(), which may be a TLS object
     is_tcp = isinstance(handle, socket.socket) and handle.family != socket.AF_UNIX

@@ -8,10 +8,13 @@ import zlib
 from base64 import b64encode
 from collections.abc import Callable
 from typing import Final, NamedTuple
+from urllib.parse import unquote
 from weakref import WeakKeyDictionary
 
 from onevalue.client.streams.held_state import Held, foreign_state, supersedes
+from onevalue.client.streams.replica import place_of
 from onevalue.common.caching import cached_property
+from onevalue.common.protocol.fitness import STANDBY_HEADER
 from onevalue.document.values import Value, object_text
 from onevalue.features.flag_stream.cursors import NewWrites, held_of, new_writes, overridden_switches, state_field
 from onevalue.features.flag_stream.entries import Changes, Entries, InlinedEntries, rules_text
@@ -19,6 +22,8 @@ from onevalue.flags.export.exported_flag import ascii_json
 from onevalue.store.crdt.cursor import Cursor
 from onevalue.store.crdt.stamps import Timer
 from onevalue.store.rollout_stage import Place
+from onevalue.web.requests import header
+from onevalue.web.responses import ProblemError
 from onevalue.web.server.request import LimitedRequest
 from onevalue.web.watch.cursor_events import CURSOR_SIZE_MAX, CursorEvents, Cursors
 from onevalue.web.watch.event_stream import EventStream, named_event
@@ -149,7 +154,7 @@ class FlagEvents(CursorEvents):
         cache = request.getHeader(b"OneValue-Cache")
         is_outdated = cache == b"outdated"
         super().__init__(cursors, states, None if is_outdated else cursors.admit(text, states))
-        self.place = Place("")
+        self.place = _place_of_standby(request)
         self._feed = feed
         self._held = _held_in(text, is_cached=cache is not None, is_outdated=is_outdated or is_rebuilt)
         self._held_tag = request.getHeader(b"OneValue-Held")
@@ -214,6 +219,17 @@ def _stage_choice(writes: NewWrites, member: Cursor, *, is_in_stage: bool) -> st
     if writes.takes_rollout or (is_in_stage and ours is not None and ours == member.rollout):
         return "take"
     return "drop" if ours is None else "keep"
+
+
+def _place_of_standby(request: LimitedRequest) -> Place:
+    """A standby repeats the `place` event of the program's own node. Other streams get their place later."""
+    text = header(request, STANDBY_HEADER)
+    if not text:
+        return Place("")
+    try:
+        return place_of(json.loads(unquote(text)))
+    except (ValueError, RecursionError):
+        raise ProblemError(400, f"{STANDBY_HEADER} must be the data of a `place` event, percent-encoded") from None
 
 
 def _held_in(text: bytes, *, is_cached: bool, is_outdated: bool) -> Held | None:

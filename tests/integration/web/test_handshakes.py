@@ -2,6 +2,7 @@
 
 import socket
 import sys
+from select import select
 from unittest import skipIf
 
 from twisted.internet.interfaces import ISSLTransport
@@ -52,6 +53,23 @@ class HandshakeTests(SynchronousTestCase):
         assert self.being_read() == self.wires[:BUDGET]
         self.turn()
         assert self.being_read() == self.wires[:BUDGET] + self.wires[-BUDGET:]
+
+    def test_an_urgent_connection_passes_later_ones(self):
+        for hello in (b"\x02h2\x08http/1.1", b"\x08http/1.1\x0fonevalue-urgent"):
+            urgent = self.connect()
+            urgent.client.sendall(hello)
+            self.wires += [self.connect() for _ in range(2 * BUDGET)]
+            select([urgent.socket], [], [])
+            self.turn()
+            assert urgent.producerState == "producing"
+
+    def test_urgent_connections_leave_half_of_the_budget_to_the_others(self):
+        urgent = [self.connect() for _ in range(4 * BUDGET)]
+        for wire in urgent:
+            wire.client.sendall(b"onevalue-urgent")
+            select([wire.socket], [], [])
+        self.turn()
+        assert len(self.being_read()) == BUDGET + BUDGET // 2
 
     def test_all_get_their_turn_and_then_no_connection_waits(self):
         self.node.clock.advance(0)

@@ -15,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 import onevalue
 from onevalue.client.streams import reconnection
 from onevalue.document.values import Value
-from tests.support.client.scripted_node import STREAM_HEAD, event, scripted_node
+from tests.support.client.scripted_node import STREAM_HEAD, event, scripted_node, without_standbys
 
 PATIENCE_S = 20.0
 POLL_S = 0.005
@@ -74,6 +74,7 @@ class BlockingClientTestCase(SynchronousTestCase):
     hedge_after_s = PATIENCE_S  # so that a busy machine causes no second connection
 
     def setUp(self) -> None:
+        self.enterContext(without_standbys())
         self.patch(reconnection, "HEDGE_AFTER_S", self.hedge_after_s)
         self.logged: Queue[str] = Queue()
         handler: Any = logging.Handler()

@@ -13,7 +13,6 @@ BLANK = Fitness(can_write=False, has_majority=None, has_document=False)
 
 UNFIT = named_event("unfit", PARTITIONED.text.encode())
 CURSORS = named_event("cursors", b'{"heartbeat_s": 5}')
-FAST_CURSORS = named_event("cursors", b'{"heartbeat_s": 5, "fast_heartbeat_s": 0.5}')
 RECEIPTS = named_event("receipts", b"s1")
 
 

@@ -13,6 +13,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, cast
+from unittest.mock import patch
 
 from twisted.internet.address import IPv4Address
 from twisted.internet.error import ConnectionLost, ConnectionRefusedError  # noqa: A004  # Twisted's own
@@ -22,6 +23,7 @@ from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from onevalue.client.streams import standby
 from onevalue.common.protocol.usage_report import USAGE_PATH
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
@@ -29,6 +31,7 @@ from onevalue.store.state import State
 from tests.lab.certificates import Authority, Pair
 
 ATTEMPT_DELAY_S = 0.3
+NEVER_S = 1e6
 
 
 def state_json(generation: int, value: Value, time: float = 12.5) -> dict[str, Any]:
@@ -231,3 +234,8 @@ def server_context(pair: Pair) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(pair.certificate, pair.key)
     return context
+
+
+def without_standbys() -> Any:
+    """Return a context in which a test that plays the nodes sees only the program's own streams."""
+    return patch.object(standby, "OPENS_AFTER_S", (NEVER_S, NEVER_S))

@@ -28,9 +28,11 @@ class Server:
     Attributes:
         requests: all that have arrived.
         delay_s: how long each request is on its way.
+        is_paused: whether nothing passes between it and its clients at the moment.
     """
 
     accepts = True
+    is_paused = False
 
     def __init__(self, delay_s=0.0):
         self.requests = []
@@ -82,7 +84,7 @@ class _Connection:
     wire: Wire | None = None
 
     def advance(self, now_s):
-        if self.wire is None and now_s >= self.began_s + self.server.delay_s:
+        if self.wire is None and not self.server.is_paused and now_s >= self.began_s + self.server.delay_s:
             self.server.requests.append(self.request)
             self.wire = self.server.start(self.request)
 
@@ -200,9 +202,10 @@ class SimulatedUrls:
                 net.refuse()
         for peer, connection in list(self._peers):
             connection.advance(self.now_s)
-            if connection.wire is not None and not peer.closed and peer.producerState == "producing":
+            is_flowing = connection.wire is not None and not connection.server.is_paused
+            if is_flowing and not peer.closed and peer.producerState == "producing":
                 peer.send("", connection.wire.take_bytes())
-            if peer.closed:
+            if peer.closed or not connection.server.accepts or (is_flowing and connection.wire.disconnected):
                 self._peers.remove((peer, connection))
                 connection.close()
                 peer.lose()
