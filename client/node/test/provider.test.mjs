@@ -177,7 +177,7 @@ async function nextLimit() {
 
 async function unansweredFarewell(frozen) {
   for await (const [response, request] of on(frozen, "unanswered")) {
-    if (request.url === "/v1/heartbeat") return response;
+    if (request.url === "/v1/heartbeat" && (await json(request)).state === "moved") return response;
   }
 }
 

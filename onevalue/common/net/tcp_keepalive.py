@@ -66,7 +66,7 @@ def peek(transport: object, size_max: int) -> bytes:
     """Return the data that has arrived, without taking it."""
     if (handle := _socket_of(transport)) is not None:
         with suppress(OSError):
-            return handle.recv(size_max, socket.MSG_PEEK)
+            return handle.recv(size_max, socket.MSG_PEEK | socket.MSG_DONTWAIT)
     return b""
 
 

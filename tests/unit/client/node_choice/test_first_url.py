@@ -91,10 +91,14 @@ class FirstUrlTestCase(SynchronousTestCase):
 
 @dataclass(frozen=True)
 class Fault:
-    """`seconds` is the most that a caller may need to get past the fault, with all its requests."""
+    """`seconds` is the most that a caller may need to get past the fault, with all its requests.
+
+    With `gets_kills`, a caller that knows its write to be a kill uses the faulty node, and hands the write off.
+    """
 
     inject: Callable[[FirstUrlTestCase], None]
     seconds: float = 0.5
+    gets_kills: bool = False
 
 
 FAULTS = {
@@ -102,7 +106,7 @@ FAULTS = {
     "frozen": Fault(lambda test: test.lead_to(Server()), 1.5),
     "slow": Fault(lambda test: test.lead_to(Node(test.cluster, 0, delay_s=3.0)), 1.5),
     "partitioned": Fault(FirstUrlTestCase.partition, 1.5),
-    "partitioned_while_the_others_are_slow": Fault(FirstUrlTestCase.partition_and_slow_others, 9.0),
+    "partitioned_while_the_others_are_slow": Fault(FirstUrlTestCase.partition_and_slow_others, 9.0, gets_kills=True),
     "stale_node": Fault(FirstUrlTestCase.make_stale, 1.5),
     "full_disk": Fault(FirstUrlTestCase.fill_disk),
     "disk_that_begins_to_hang": Fault(FirstUrlTestCase.hang_disk, 1.0),
@@ -133,6 +137,43 @@ WRITERS = {
     "twisted": lambda test: twisted_call(test, "patch", {"checkout": False}),
 }
 
+KILLERS = (WRITERS["flag"], WRITERS["set_enabled"])
+
+
+class HurryTests(FirstUrlTestCase):
+    def time_of_kill_s(self):
+        began_s = self.urls.now_s
+        arrivals_s = []
+        self.cluster.parts(2).store.observe(lambda _: arrivals_s.append(self.urls.now_s))
+        self.output_of("flag", ".checkout", "off")
+        assert self.cluster.value(2)["checkout"] is False
+        assert sum(len(server.writes) for server in self.servers.values()) == 1
+        return arrivals_s[0] - began_s
+
+    def test_a_kill_passes_a_frozen_node(self):
+        self.lead_to(Server())
+        assert self.time_of_kill_s() < 0.15
+
+    def test_a_kill_at_a_node_that_was_just_partitioned_is_handed_off(self):
+        self.cluster.isolate(0)
+        assert self.time_of_kill_s() < 0.15
+
+    def test_the_cluster_s_name_lets_a_kill_use_the_last_survivor(self):
+        self.enterContext(patch.dict(os.environ, ONEVALUE_CLUSTER_NAME="production"))
+        self.lead_to(Server())
+        self.lead_to(Server(), SECOND)
+        self.cluster.isolate(2)
+        self.cluster.run_for(DETECTION_TIME_S)
+        assert self.time_of_kill_s() < 0.4
+
+    def test_that_name_keeps_a_kill_from_staging(self):
+        self.enterContext(patch.dict(os.environ, ONEVALUE_CLUSTER_NAME="production"))
+        self.lead_to(Server())
+        self.lead_to_staging(SECOND)
+        self.servers[THIRD].delay_s = 0.5
+        self.time_of_kill_s()
+        assert self.servers[SECOND].writes == []
+
 
 class TableTests(FirstUrlTestCase):
     def inject(self, fault):
@@ -154,8 +195,11 @@ class TableTests(FirstUrlTestCase):
         self.urls.until(lambda: self.cluster.value(1) == self.cluster.value(2))
         assert self.cluster.value(1) == {"checkout": False, "source": "current"}
         assert arrivals_s[0] - began_s <= fault.seconds
-        assert self.servers[FIRST].writes == []
-        assert len(self.servers[SECOND].writes + self.servers[THIRD].writes) == 1
+        assert sum(len(server.writes) for server in self.servers.values()) == 1
+        if fault.gets_kills and write in KILLERS:
+            assert arrivals_s[0] - began_s <= 2
+        else:
+            assert self.servers[FIRST].writes == []
 
     def check_running_program(self, fault, _=None):
         """The program has used the first node before the fault."""

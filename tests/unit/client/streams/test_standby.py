@@ -155,7 +155,7 @@ class DeliveryTests(StandbyTestCase):
         for index in range(3):
             assert len(self.cluster.parts(index).programs.table.unreplaced(self.cluster.parts(index).now)) == 0
         counts = [self.programs_at(index) for index in range(3)]
-        assert [count["total"] for count in counts] == [1, 1, 1]
+        assert [count["connected"] for count in counts] == [1, 1, 1]
         assert [count["have"] for count in counts] == [1, 1, 1]
 
     def test_the_standby_leaves_a_node_without_a_majority(self):

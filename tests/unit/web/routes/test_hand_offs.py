@@ -8,7 +8,13 @@ from dataclasses import replace
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.protocol.hand_offs import HAND_OFF_HEADER, HAND_OFF_PATH, SIGNED_STATE, SPREAD_TIME_S
+from onevalue.common.protocol.hand_offs import (
+    HAND_OFF_HEADER,
+    HAND_OFF_PATH,
+    KILL_SPREAD_TIME_S,
+    SIGNED_STATE,
+    SPREAD_TIME_S,
+)
 from onevalue.common.security.tokens import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.document.values import ITEMS_MAX, VALUE_SIZE_MAX, canonical
@@ -84,8 +90,13 @@ class OfferTests(HandOffTestCase):
 
     def test_a_stranded_write_is_offered_after_the_spread_time(self):
         self.start()
-        assert self.stranded()
+        assert self.stranded({"limit": 2})
         assert SPREAD_TIME_S <= self.took_s < SPREAD_TIME_S + 0.05
+
+    def test_a_kill_is_offered_sooner(self):
+        self.start()
+        assert self.stranded()
+        assert KILL_SPREAD_TIME_S <= self.took_s < 2 * KILL_SPREAD_TIME_S
 
     def test_a_client_that_does_not_ask_gets_no_offer(self):
         self.start().isolate(0)
