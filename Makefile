@@ -1,4 +1,4 @@
-# On a fresh machine with Python >= 3.11 and its venv module, `make run` starts a node and `make test` passes.
+# On a fresh machine with Python >= 3.14 and its venv module, `make run` starts a node and `make test` passes.
 # `make help` lists all targets. tools/targets.mk has the others, and installs what each target needs.
 
 .DEFAULT_GOAL := run

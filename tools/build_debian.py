@@ -1,4 +1,4 @@
-"""Build the Debian package, build/onevalue_VERSION_ARCHITECTURE.deb, for the system on which this runs.
+"""Build the Debian package, build/onevalue_VERSION_ARCHITECTURE.deb, for the Python that runs this script.
 
 It packs a virtual environment with dpkg-deb; debhelper and dh-virtualenv would need more files and generate maintainer
 scripts that nobody reviews. The package bundles its libraries because Debian's are too old.
@@ -19,8 +19,10 @@ from pathlib import Path
 
 CLONE = Path(__file__).parents[1]
 LOCK = CLONE / "deploy" / "requirements.lock"
-PYTHON = "/usr/bin/python3"
-PYTHON_MINOR_MIN = 11
+PYTHON = Path(sys.executable).resolve()
+"""The interpreter of this environment. Each host needs it at the same path."""
+
+HIDDEN_DIRECTORIES = ("/home", "/root", "/tmp", "/var/tmp")  # by the unit's sandbox
 HOME = "opt/onevalue"
 """The same path as in manual installations, so that their units and symlinks keep working."""
 
@@ -30,7 +32,7 @@ Version: {version}
 Architecture: {architecture}
 Maintainer: The OneValue developers <root@localhost>
 Installed-Size: {size_kib}
-Depends: {python}, libstdc++6
+Depends: {depends}
 Section: database
 Priority: optional
 Description: distributed one-value database for feature flags, kill switches and settings
@@ -138,16 +140,18 @@ def debian_version(version: str) -> str:
     return version.replace(".dev", "~dev")
 
 
-def python_dependency(minor: int) -> str:
-    """Require Python 3.`minor` and no other, since the bundled libraries are compiled for it."""
-    if minor < PYTHON_MINOR_MIN:
-        sys.exit(f"{PYTHON} is Python 3.{minor}, which is too old. Build on Debian 12, Ubuntu 24.04, or a later system")
-    return f"python3 (>= 3.{minor}), python3 (<< 3.{minor + 1})"
+def package_of_python() -> str | None:
+    """Return the Debian package that has the interpreter; None if it was installed in another way."""
+    found = subprocess.run(["dpkg-query", "--search", PYTHON], capture_output=True, text=True, check=False)
+    return found.stdout.partition(":")[0] or None
 
 
 def build_package(wheel: Path, directory: Path, commit_time: int) -> Path:
     """Build the package from OneValue's wheel, and return its path in `directory`."""
-    python = python_dependency(int(output(PYTHON, "-c", "import sys; print(sys.version_info.minor)")))
+    if any(map(PYTHON.is_relative_to, HIDDEN_DIRECTORIES)):
+        remedy = "Use a Python that is installed for all users: make clean deb PYTHON=/usr/local/bin/python3"
+        sys.exit(f"the service could not run {PYTHON}. {remedy}")
+    depends = ", ".join(filter(None, [package_of_python(), "libstdc++6"]))
     with tempfile.TemporaryDirectory() as temporary:
         root = Path(temporary) / "root"
         root.mkdir()
@@ -162,9 +166,10 @@ def build_package(wheel: Path, directory: Path, commit_time: int) -> Path:
 
         version = debian_version(wheel.name.split("-")[1])
         architecture = output("dpkg", "--print-architecture").strip()
-        control = CONTROL.format(version=version, architecture=architecture, python=python, size_kib=_size_kib(root))
+        control = CONTROL.format(version=version, architecture=architecture, depends=depends, size_kib=_size_kib(root))
         put(root, "DEBIAN/control", control)
         add_scripts(root)
+        put(root, "DEBIAN/interpreter", f"{PYTHON}\n")  # for preinst
         package = directory / f"onevalue_{version}_{architecture}.deb"
         directory.mkdir(exist_ok=True)
         output("dpkg-deb", "--root-owner-group", "--build", root, package)

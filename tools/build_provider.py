@@ -19,7 +19,7 @@ NPM_TIME_MAX_S = 600
 def npm(*arguments: str | Path, cwd: Path) -> str:
     """Run npm, and return its output."""
     if shutil.which("npm") is None:
-        sys.exit("The provider for Node.js needs npm, and Node.js 20 or newer")
+        sys.exit("The provider for Node.js needs npm, and Node.js 26 or newer")
     command = ["npm", "--loglevel=error", "--no-audit", "--no-fund", "--prefer-offline", *map(str, arguments)]
     done = subprocess.run(command, cwd=cwd, capture_output=True, text=True, check=False, timeout=NPM_TIME_MAX_S)
     if done.returncode:

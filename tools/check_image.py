@@ -14,8 +14,9 @@ import tempfile
 from pathlib import Path
 
 from onevalue.common.version import UNDATED_VERSION
+from tools.build_debian import PYTHON as INTERPRETER
 from tools.check_compose import COMPOSE, check_compose
-from tools.debian_systems import DEBIAN_12
+from tools.debian_systems import DEBIAN_12, install_python
 
 CLONE = Path(__file__).parents[1]
 COMMANDS = ("debootstrap", "buildah", "ip", "unshare", "haproxy")
@@ -24,11 +25,11 @@ PIP = (sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet")
 KUBERNETES = "1.26"
 """The oldest version that the manifests support."""
 
-PYTHON = DEBIAN_12.python
+PYTHON = (CLONE / ".python-version").read_text(encoding="ascii").strip()
 """The version in deploy/Dockerfile."""
 
-MIMIC_PYTHON_IMAGE = "ln -s /usr/bin/python3 /usr/local/bin/python && rm /usr/lib/python3*/EXTERNALLY-MANAGED"
-"""Like the official image, provide `python` and allow system-wide pip installs."""
+MIMIC_PYTHON_IMAGE = f"{INTERPRETER} -m venv /usr/local"
+"""Like the official image, provide `python` and `pip` in /usr/local."""
 
 OFFLINE = "[global]\nno-index = true\nfind-links = /wheels\n"
 """pip configuration during the build: use only the wheels downloaded beforehand."""
@@ -77,7 +78,9 @@ def build(workspace: Path, buildah: tuple[str, ...]) -> str:
     (workspace / "pip.conf").write_text(OFFLINE, encoding="ascii")
 
     base = run(*buildah, "from", "scratch").decode().strip()
-    run(*buildah, "add", "--quiet", base, DEBIAN_12.root_with("python3-venv", "python3-pip"), "/")
+    run(*buildah, "add", "--quiet", base, DEBIAN_12.root_with("ca-certificates"), "/")
+    install_python(workspace / "python")
+    run(*buildah, "add", "--quiet", base, workspace / "python", "/")
     run(*buildah, "run", "--isolation=chroot", base, "--", "sh", "-c", MIMIC_PYTHON_IMAGE)
     run(*buildah, "config", "--env", "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", base)
     run(*buildah, "commit", "--quiet", base, f"docker.io/library/python:{PYTHON}-slim")

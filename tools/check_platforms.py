@@ -11,7 +11,7 @@ MACOS = "15.0"
 
 def resolve(platform: str, *options: str) -> set[str]:
     uv = ("env", f"MACOSX_DEPLOYMENT_TARGET={MACOS}", sys.executable, "-m", "uv")
-    target = ("--python-version=3.13", f"--python-platform={platform}")
+    target = ("--python-version=3.14", f"--python-platform={platform}")
     return set(output(*uv, "pip", "compile", "setup.py", "--no-header", "--no-annotate", *target, *options).split())
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from tools.build_debian import CLONE, debian_version, output
-from tools.debian_systems import System
+from tools.debian_systems import System, install_python
 
 BUILD = CLONE / "build" / "debian"
 _NSPAWN = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit"]
@@ -85,11 +85,12 @@ def version_of(package: Path) -> str:
 
 
 def bare_copy(system: System, name: str, *packages: str) -> Path:
-    """Return a new root with Python, systemd and these packages."""
+    """Return a new root with Debian's Python, ours, systemd and these packages."""
     root = BUILD / f"{system.codename}-{name}"
     shutil.rmtree(root, ignore_errors=True)
     BUILD.mkdir(parents=True, exist_ok=True)
     output("cp", "--archive", system.root_with("python3", "systemd-sysv", *packages), root)
+    install_python(root)
     return root
 
 

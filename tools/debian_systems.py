@@ -5,7 +5,7 @@ import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
-from tools.build_debian import output
+from tools.build_debian import PYTHON, output
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "onevalue-packages"
 """Shared by all clones. Delete it to test with Debian's latest updates."""
@@ -28,6 +28,12 @@ class System:
             output("debootstrap", "--variant=minbase", f"--include={','.join(packages)}", self.codename, partial)
             partial.rename(root)
         return root
+
+
+def install_python(root: Path) -> None:
+    """Copy the installation of our Python to the same path. It may need no library that a minimal Debian lacks."""
+    prefix = PYTHON.parents[1]
+    shutil.copytree(prefix, root / prefix.relative_to("/"), symlinks=True, dirs_exist_ok=True)
 
 
 DEBIAN_12 = System("bookworm", "3.11")

@@ -23,7 +23,7 @@ jobs:
       matrix:
         stage: [lint, oldest, docs, package, test, e2e, scenarios]
     container:
-      image: python:3.11-bookworm # Debian 12's packages, and the oldest supported Python
+      image: python:3.14-bookworm # Debian 12's packages, and the oldest supported Python
       options: --init --privileged # tests create network namespaces, and mount disk images
     steps:
       - uses: actions/checkout@v5
@@ -34,14 +34,22 @@ jobs:
         run: git config --system --add safe.directory '*'
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - uses: actions/setup-go@v6
         with:
           go-version-file: tests/conformance/drivers/go/go.mod
           cache-dependency-path: tests/conformance/drivers/go/go.sum
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - name: Maven
+        run: |
+          micromamba create -y -q -p /opt/maven -c conda-forge --no-deps maven=3.10
+          echo /opt/maven/bin >> "$GITHUB_PATH"
       - run: .ci/run ${{ matrix.stage }}
 
   smoke:
@@ -60,7 +68,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       - run: python -m pip install .
       - name: The command and the client
         run: |

@@ -12,9 +12,8 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    container: debian:12 # the Debian package needs the Python of the system that installs it
+    container: python:3.14-bookworm # the Debian package then needs /usr/local/bin/python3.14
     steps:
-      - run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates git make python3-venv
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
@@ -23,7 +22,7 @@ jobs:
         run: git config --system --add safe.directory '*'
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - run: make release
       - name: The files have the tag's version
         run: test -f "build/release/onevalue-${GITHUB_REF_NAME#v}-py3-none-any.whl"

@@ -34,7 +34,7 @@ _MESSAGES = {
 def syntax_error(text: str, error: json.JSONDecodeError) -> NoJsonError:
     at = error.pos
     if error.msg.startswith("Illegal trailing comma"):
-        at += 1  # Python 3.13 points at the comma, not after it
+        at += 1  # Python points at the comma, not after it
     before, after = text[:at].rstrip(), text[at:].lstrip()
     what = next((ours for theirs, ours in _MESSAGES.items() if error.msg.startswith(theirs)), "expected a JSON value")
     if error.msg.startswith(("Unterminated", "Invalid")):

@@ -13,7 +13,7 @@ from tools.build_provider import compiled
 
 def provider_command(script: Path, *imported: Path, release: str | None = None) -> list[str]:
     """Return `script_command`, or skip the test if this machine has no Node.js."""
-    skip_if_missing(None if shutil.which("npm") else "no npm: install Node.js 20 or newer")
+    skip_if_missing(None if shutil.which("npm") else "no npm: install Node.js 26 or newer")
     if release is None:
         return script_command(script, *imported)
     with tempfile.TemporaryDirectory() as temporary:

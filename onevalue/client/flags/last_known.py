@@ -5,7 +5,7 @@ from typing import Any
 
 from onevalue.client.flags.lookup import UnusableFlagError
 from onevalue.client.flags.reader import FlagReader
-from onevalue.common.caching import cached_property
+from functools import cached_property
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
 

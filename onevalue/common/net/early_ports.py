@@ -16,7 +16,6 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 
 from onevalue.common.types import Reactor, host_port
 
-_IP_FREEBIND = 15  # Also valid for IPv6. Python has no constant for it before 3.14.
 _LOG = Logger(namespace="onevalue")
 
 
@@ -70,5 +69,5 @@ class _FreeUdpPort(udp.Port):
 
 
 def _with_freebind(handle: socket.socket) -> socket.socket:
-    handle.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)
+    handle.setsockopt(socket.IPPROTO_IP, socket.IP_FREEBIND, 1)  # also valid for IPv6
     return handle

@@ -10,7 +10,7 @@ from ruamel.yaml.error import MarkedYAMLError
 from ruamel.yaml.reader import Reader, ReaderError
 from ruamel.yaml.scanner import Scanner
 
-from onevalue.common.caching import cached_property
+from functools import cached_property
 from onevalue.common.errors import NoJsonError
 from onevalue.common.text.escaping import escape_controls
 from onevalue.document.excerpts import located

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
 from typing import NamedTuple
 
-from onevalue.common.caching import cached_property
+from functools import cached_property
 from onevalue.document.diffs import differences
 from onevalue.document.paths import ABSENT, Path
 from onevalue.document.values import Value, object_text

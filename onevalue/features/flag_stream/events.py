@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary
 
 from onevalue.client.streams.held_state import Held, foreign_state, supersedes
 from onevalue.client.streams.replica import place_of
-from onevalue.common.caching import cached_property
+from functools import cached_property
 from onevalue.common.protocol.fitness import STANDBY_HEADER
 from onevalue.document.values import Value, object_text
 from onevalue.features.flag_stream.cursors import NewWrites, held_of, new_writes, overridden_switches, state_field

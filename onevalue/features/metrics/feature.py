@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IReactorThreads, IReactorTime
 from twisted.internet.threads import deferToThreadPool
 from twisted.web.iweb import IRequest
 
-from onevalue.common.caching import cached_property
+from functools import cached_property
 from onevalue.features.metrics.arrivals import Arrivals
 from onevalue.node.assembly import Parts
 from onevalue.node.feature import Feature

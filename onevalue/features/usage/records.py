@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Final, NamedTuple, TypeAlias
 
-from onevalue.common.caching import cached_property
+from functools import cached_property
 from onevalue.common.protocol.usage_report import OTHER_ATTRIBUTES, RECENT_S
 
 KEPT_S: Final = 90 * 86400

@@ -5,7 +5,7 @@ from itertools import chain, islice, repeat
 from json.encoder import encode_basestring_ascii as _quoted
 from operator import attrgetter, gt
 
-from onevalue.common.caching import cached_property
+from functools import cached_property
 from onevalue.common.monitoring.problems import NAMED_MAX, Problem
 from onevalue.common.text.wording import first_few
 from onevalue.document.values import Value, is_same

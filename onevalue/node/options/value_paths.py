@@ -60,7 +60,7 @@ def _absolute_path(text: str) -> Path:
 
 
 def _is_directory(path: Path) -> bool:
-    """Return whether a path is a directory. Unlike `Path.is_dir` in Python 3.14, raise OSError if access is denied."""
+    """Return whether a path is a directory. Unlike `Path.is_dir`, raise OSError if access is denied."""
     try:
         return stat.S_ISDIR(path.stat().st_mode)
     except (FileNotFoundError, NotADirectoryError):

@@ -6,7 +6,7 @@ from math import inf
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from onevalue.common.caching import cached_property
+from functools import cached_property
 from onevalue.programs.judge.runs import Run
 from onevalue.programs.streams.records import REMEMBERED_S
 

@@ -6,7 +6,7 @@ from functools import lru_cache
 from math import inf
 from typing import Final, NamedTuple
 
-from onevalue.common.caching import cached_property
+from functools import cached_property
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import Path, text_at
 from onevalue.document.values import Value, canonical, is_same, tag_of

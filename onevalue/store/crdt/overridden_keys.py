@@ -7,7 +7,7 @@ and so do the values that they hide.
 from functools import lru_cache
 from typing import Any
 
-from onevalue.common.caching import cached_property
+from functools import cached_property
 from onevalue.document.diffs import differing_names
 from onevalue.document.paths import ABSENT, Path
 from onevalue.store.crdt.registers import has_object

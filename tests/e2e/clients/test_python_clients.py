@@ -76,7 +76,7 @@ with TestClient(app) as client:
 
 async def runs(program: str, node: Node, sandbox: Sandbox) -> str:
     environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url, "HOME": str(sandbox.directory)}
-    # From Python 3.12 on, a fork warns if the process has threads. The client's thread lets programs fork.
+    # A fork warns if the process has threads. The client's thread lets programs fork.
     command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", program]
     process = Process("program", command, environ, sandbox.directory)
     try:

@@ -1,6 +1,5 @@
 """Every entry point of the Python client, in the workers of real servers. `make test-all` installs those."""
 
-import shutil
 import sys
 from contextlib import asynccontextmanager
 from importlib.util import find_spec
@@ -19,9 +18,6 @@ from tests.support.waiting import eventually, pause, started
 GUNICORN = "gunicorn --workers 2 --timeout 0 --bind {address}"  # a timeout would replace a worker that hangs
 UWSGI_OPTIONS = "--master --processes 2 --need-app --http-socket {address} --module shop"
 
-DEBIAN_UWSGI = "uwsgi_python3"
-"""Debian 12 has uWSGI 2.0.21. Before 2.0.27, threads run only during requests, unless an option enables them."""
-
 SERVERS = {
     "gunicorn": (WebServer, f"{GUNICORN} shop"),
     "gunicorn-preload": (WebServer, f"{GUNICORN} --preload shop"),
@@ -34,8 +30,6 @@ SERVERS = {
     "uwsgi": (Uwsgi, f"pyuwsgi {UWSGI_OPTIONS}"),
     "uwsgi-threads": (Uwsgi, f"pyuwsgi {UWSGI_OPTIONS} --threads 2"),
     "uwsgi-lazy": (Uwsgi, f"pyuwsgi {UWSGI_OPTIONS} --lazy-apps"),
-    "uwsgi-debian": (Uwsgi, f"{DEBIAN_UWSGI} {UWSGI_OPTIONS}"),
-    "uwsgi-debian-enable-threads": (Uwsgi, f"{DEBIAN_UWSGI} {UWSGI_OPTIONS} --enable-threads"),
     "celery": (CeleryWorker, "celery --app shop_tasks worker --pool prefork --concurrency 2"),
     "multiprocessing-fork": (PoolServer, "python -m pool_server {address} fork"),
     "multiprocessing-spawn": (PoolServer, "python -m pool_server {address} spawn"),
@@ -57,9 +51,7 @@ UWSGI_BATCHES = 5  # keeps each test short
 
 
 def fits(name, entry):
-    if entry == "aio":
-        return name == "uvicorn"
-    return not (entry.startswith("provider") and "debian" in name)  # Debian's Python lacks the SDK
+    return entry != "aio" or name == "uvicorn"
 
 
 def table():
@@ -69,11 +61,9 @@ def table():
                 yield pytest.param(name, entry, marks=() if (name, entry) in IN_CI else pytest.mark.extended)
 
 
-def require_installed(program):
+def require_installed():
     if not all(map(find_spec, ("celery", "gevent", "gunicorn", "pyuwsgi", "uvicorn"))):
         skip_if_missing("no application servers: make .venv/installed-workers")
-    if program == DEBIAN_UWSGI and shutil.which(program) is None:
-        skip_if_missing("no uWSGI of Debian: install the package uwsgi-plugin-python3")
 
 
 async def write(node, **keys):
@@ -111,7 +101,7 @@ async def server_for(node, name, entry):
     """Yield a server that is not started yet."""
     kind, command = SERVERS[name]
     words = command.split()
-    require_installed(words[0])
+    require_installed()
     if kind is Uwsgi and entry.startswith("provider") and "--lazy-apps" not in words:
         # As in our guide. The SDK shuts its previous provider down in a thread, which may hold the GIL at the fork.
         words.append("--py-call-uwsgi-fork-hooks")
@@ -205,7 +195,7 @@ async def test_requests_read_the_newest_value_under_writes_and_with_a_silent_nod
 
 @pytest_twisted.ensureDeferred
 async def test_no_thread_runs_while_gevent_patches_and_observers_continue_afterwards(sandbox):
-    require_installed("python")
+    require_installed()
     node = await start_node(sandbox)
     environ = {**environment(sandbox.directory), "ONEVALUE_URL": node.url}
     command = [sys.executable, "-W", "ignore", str(PROGRAMS / "gevent_late_patch.py")]
@@ -233,14 +223,13 @@ async def test_no_uwsgi_worker_hangs_when_it_starts_under_writes(sandbox, entry,
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("name", ["uwsgi", "uwsgi-debian-enable-threads"])
 @pytest_twisted.ensureDeferred
-async def test_observers_run_in_uwsgi_workers_that_get_no_request(sandbox, name):
+async def test_observers_run_in_uwsgi_workers_that_get_no_request(sandbox):
     async def is_observed(mode, processes):
         return len([*sandbox.directory.glob(f"observed-*-{mode}")]) == processes
 
     node = await start_node(sandbox)
-    async with server_for(node, name, "observer") as server:
+    async with server_for(node, "uwsgi", "observer") as server:
         await server.start()
         await eventually(lambda: is_observed("first", 1), RECONNECTED_WITHIN_S, "the master has read the value")
         await write(node, mode="second")

@@ -39,7 +39,7 @@ def python_cache(directory):
 
 
 def node_cache(directory):
-    skip_if_missing(None if shutil.which("npm") else "no npm: install Node.js 20 or newer")
+    skip_if_missing(None if shutil.which("npm") else "no npm: install Node.js 26 or newer")
     command = ["node", "-e", SAVE_IN_NODE, compiled() / "dist" / "cache.js", directory / "new" / "cache"]
     for generation in (1, 2):
         subprocess.run([*command, json.dumps({"tag": f"{generation}-a", "time": generation})], check=True)

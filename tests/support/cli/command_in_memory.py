@@ -17,7 +17,7 @@ from onevalue.client.blocking import plan_runner
 from onevalue.client.blocking.connecting import ADDRESSES
 from onevalue.client.plans import Lost, NotSent, Outcome, Request
 from onevalue.client.responses import Response
-from onevalue.common.caching import cached_property
+from functools import cached_property
 from onevalue.common.membership.members import QueryResult
 from onevalue.common.protocol.fitness import FITNESS_HEADER, parse_fitness
 from onevalue.common.types import Generation

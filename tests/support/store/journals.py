@@ -29,7 +29,7 @@ class MemoryJournal(Journal):
 
     def __init__(self, *, on_disk: bool = False) -> None:
         storage = MemoryStorage(HISTORY_MAX_DEFAULT)
-        finalize(storage, storage._connection.close)  # from Python 3.13 on, a database that is left open is a warning
+        finalize(storage, storage._connection.close)  # a database that is left open is a warning
         super().__init__(storage, Clock(), path=Path("/n1") if on_disk else None)
 
 

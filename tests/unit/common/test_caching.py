@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.caching import cached_property
+from functools import cached_property
 
 
 class CachedPropertyTests(SynchronousTestCase):

@@ -5,58 +5,46 @@
   <artifactId>conformance</artifactId>
   <version>1</version>
   <dependencies>
-    <dependency><groupId>com.ethlo.time</groupId><artifactId>itu</artifactId><version>1.10.3</version></dependency>
-    <dependency><groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-annotations</artifactId><version>2.20</version></dependency>
-    <dependency><groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-core</artifactId><version>2.20.0</version></dependency>
-    <dependency><groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-databind</artifactId><version>2.20.0</version></dependency>
+    <dependency><groupId>com.ethlo.time</groupId><artifactId>itu</artifactId><version>1.14.0</version></dependency>
+    <dependency><groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-annotations</artifactId><version>2.22</version></dependency>
+    <dependency><groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-core</artifactId><version>2.22.3</version></dependency>
+    <dependency><groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-databind</artifactId><version>2.22.3</version></dependency>
     <dependency><groupId>com.fasterxml.jackson.dataformat</groupId><artifactId>jackson-dataformat-yaml</artifactId><version>2.18.3</version></dependency>
     <dependency><groupId>com.google.android</groupId><artifactId>annotations</artifactId><version>4.1.1.4</version></dependency>
-    <dependency><groupId>com.google.api.grpc</groupId><artifactId>proto-google-common-protos</artifactId><version>2.59.2</version></dependency>
+    <dependency><groupId>com.google.api.grpc</groupId><artifactId>proto-google-common-protos</artifactId><version>2.64.1</version></dependency>
     <dependency><groupId>com.google.code.findbugs</groupId><artifactId>jsr305</artifactId><version>3.0.2</version></dependency>
     <dependency><groupId>com.google.code.gson</groupId><artifactId>gson</artifactId><version>2.13.1</version></dependency>
-    <dependency><groupId>com.google.errorprone</groupId><artifactId>error_prone_annotations</artifactId><version>2.30.0</version></dependency>
-    <dependency><groupId>com.google.guava</groupId><artifactId>failureaccess</artifactId><version>1.0.2</version></dependency>
-    <dependency><groupId>com.google.guava</groupId><artifactId>guava</artifactId><version>33.3.1-android</version></dependency>
+    <dependency><groupId>com.google.errorprone</groupId><artifactId>error_prone_annotations</artifactId><version>2.48.0</version></dependency>
+    <dependency><groupId>com.google.guava</groupId><artifactId>failureaccess</artifactId><version>1.0.3</version></dependency>
+    <dependency><groupId>com.google.guava</groupId><artifactId>guava</artifactId><version>33.5.0-android</version></dependency>
     <dependency><groupId>com.google.guava</groupId><artifactId>listenablefuture</artifactId><version>9999.0-empty-to-avoid-conflict-with-guava</version></dependency>
-    <dependency><groupId>com.google.j2objc</groupId><artifactId>j2objc-annotations</artifactId><version>3.0.0</version></dependency>
+    <dependency><groupId>com.google.j2objc</groupId><artifactId>j2objc-annotations</artifactId><version>3.1</version></dependency>
     <dependency><groupId>com.google.protobuf</groupId><artifactId>protobuf-java</artifactId><version>3.25.6</version></dependency>
-    <dependency><groupId>com.networknt</groupId><artifactId>json-schema-validator</artifactId><version>1.5.8</version></dependency>
-    <dependency><groupId>commons-codec</groupId><artifactId>commons-codec</artifactId><version>1.18.0</version></dependency>
-    <dependency><groupId>dev.openfeature</groupId><artifactId>sdk</artifactId><version>1.22.0</version></dependency>
-    <dependency><groupId>dev.openfeature.contrib.providers</groupId><artifactId>flagd</artifactId><version>0.11.15</version></dependency>
-    <dependency><groupId>io.github.jamsesso</groupId><artifactId>json-logic-java</artifactId><version>1.1.0</version></dependency>
-    <dependency><groupId>io.grpc</groupId><artifactId>grpc-api</artifactId><version>1.75.0</version></dependency>
-    <dependency><groupId>io.grpc</groupId><artifactId>grpc-context</artifactId><version>1.75.0</version></dependency>
-    <dependency><groupId>io.grpc</groupId><artifactId>grpc-core</artifactId><version>1.75.0</version></dependency>
-    <dependency><groupId>io.grpc</groupId><artifactId>grpc-netty</artifactId><version>1.75.0</version></dependency>
-    <dependency><groupId>io.grpc</groupId><artifactId>grpc-protobuf</artifactId><version>1.75.0</version></dependency>
-    <dependency><groupId>io.grpc</groupId><artifactId>grpc-protobuf-lite</artifactId><version>1.75.0</version></dependency>
-    <dependency><groupId>io.grpc</groupId><artifactId>grpc-stub</artifactId><version>1.75.0</version></dependency>
-    <dependency><groupId>io.grpc</groupId><artifactId>grpc-util</artifactId><version>1.75.0</version></dependency>
-    <dependency><groupId>io.netty</groupId><artifactId>netty-buffer</artifactId><version>4.2.5.Final</version></dependency>
-    <dependency><groupId>io.netty</groupId><artifactId>netty-codec</artifactId><version>4.1.124.Final</version></dependency>
-    <dependency><groupId>io.netty</groupId><artifactId>netty-codec-http</artifactId><version>4.1.124.Final</version></dependency>
-    <dependency><groupId>io.netty</groupId><artifactId>netty-codec-http2</artifactId><version>4.1.124.Final</version></dependency>
-    <dependency><groupId>io.netty</groupId><artifactId>netty-codec-socks</artifactId><version>4.1.124.Final</version></dependency>
-    <dependency><groupId>io.netty</groupId><artifactId>netty-common</artifactId><version>4.2.5.Final</version></dependency>
-    <dependency><groupId>io.netty</groupId><artifactId>netty-handler</artifactId><version>4.1.124.Final</version></dependency>
-    <dependency><groupId>io.netty</groupId><artifactId>netty-handler-proxy</artifactId><version>4.1.124.Final</version></dependency>
-    <dependency><groupId>io.netty</groupId><artifactId>netty-resolver</artifactId><version>4.2.5.Final</version></dependency>
-    <dependency><groupId>io.netty</groupId><artifactId>netty-transport</artifactId><version>4.2.5.Final</version></dependency>
-    <dependency><groupId>io.netty</groupId><artifactId>netty-transport-classes-epoll</artifactId><version>4.2.5.Final</version></dependency>
-    <dependency><groupId>io.netty</groupId><artifactId>netty-transport-native-epoll</artifactId><version>4.2.5.Final</version><classifier>linux-x86_64</classifier></dependency>
-    <dependency><groupId>io.netty</groupId><artifactId>netty-transport-native-unix-common</artifactId><version>4.1.124.Final</version></dependency>
-    <dependency><groupId>io.opentelemetry</groupId><artifactId>opentelemetry-api</artifactId><version>1.53.0</version></dependency>
-    <dependency><groupId>io.opentelemetry</groupId><artifactId>opentelemetry-common</artifactId><version>1.53.0</version></dependency>
-    <dependency><groupId>io.opentelemetry</groupId><artifactId>opentelemetry-context</artifactId><version>1.53.0</version></dependency>
+    <dependency><groupId>com.networknt</groupId><artifactId>json-schema-validator</artifactId><version>1.5.9</version></dependency>
+    <dependency><groupId>commons-codec</groupId><artifactId>commons-codec</artifactId><version>1.21.0</version></dependency>
+    <dependency><groupId>dev.openfeature</groupId><artifactId>sdk</artifactId><version>1.23.0</version></dependency>
+    <dependency><groupId>dev.openfeature.contrib.providers</groupId><artifactId>flagd</artifactId><version>0.15.0</version></dependency>
+    <dependency><groupId>dev.openfeature.contrib.tools</groupId><artifactId>flagd-api</artifactId><version>1.0.0</version></dependency>
+    <dependency><groupId>dev.openfeature.contrib.tools</groupId><artifactId>flagd-core</artifactId><version>3.0.0</version></dependency>
+    <dependency><groupId>io.github.gzsombor</groupId><artifactId>json-logic-java</artifactId><version>1.1.6</version></dependency>
+    <dependency><groupId>io.grpc</groupId><artifactId>grpc-api</artifactId><version>1.82.0</version></dependency>
+    <dependency><groupId>io.grpc</groupId><artifactId>grpc-context</artifactId><version>1.82.0</version></dependency>
+    <dependency><groupId>io.grpc</groupId><artifactId>grpc-core</artifactId><version>1.82.0</version></dependency>
+    <dependency><groupId>io.grpc</groupId><artifactId>grpc-netty-shaded</artifactId><version>1.82.0</version></dependency>
+    <dependency><groupId>io.grpc</groupId><artifactId>grpc-protobuf</artifactId><version>1.82.0</version></dependency>
+    <dependency><groupId>io.grpc</groupId><artifactId>grpc-protobuf-lite</artifactId><version>1.82.0</version></dependency>
+    <dependency><groupId>io.grpc</groupId><artifactId>grpc-stub</artifactId><version>1.82.0</version></dependency>
+    <dependency><groupId>io.grpc</groupId><artifactId>grpc-util</artifactId><version>1.82.0</version></dependency>
+    <dependency><groupId>io.opentelemetry</groupId><artifactId>opentelemetry-api</artifactId><version>1.63.0</version></dependency>
+    <dependency><groupId>io.opentelemetry</groupId><artifactId>opentelemetry-common</artifactId><version>1.63.0</version></dependency>
+    <dependency><groupId>io.opentelemetry</groupId><artifactId>opentelemetry-context</artifactId><version>1.63.0</version></dependency>
     <dependency><groupId>io.perfmark</groupId><artifactId>perfmark-api</artifactId><version>0.27.0</version></dependency>
     <dependency><groupId>org.apache.commons</groupId><artifactId>commons-collections4</artifactId><version>4.5.0</version></dependency>
-    <dependency><groupId>org.apache.commons</groupId><artifactId>commons-lang3</artifactId><version>3.18.0</version></dependency>
-    <dependency><groupId>org.checkerframework</groupId><artifactId>checker-qual</artifactId><version>3.43.0</version></dependency>
-    <dependency><groupId>org.codehaus.mojo</groupId><artifactId>animal-sniffer-annotations</artifactId><version>1.24</version></dependency>
+    <dependency><groupId>org.apache.commons</groupId><artifactId>commons-lang3</artifactId><version>3.20.0</version></dependency>
+    <dependency><groupId>org.codehaus.mojo</groupId><artifactId>animal-sniffer-annotations</artifactId><version>1.27</version></dependency>
     <dependency><groupId>org.jspecify</groupId><artifactId>jspecify</artifactId><version>1.0.0</version></dependency>
     <dependency><groupId>org.semver4j</groupId><artifactId>semver4j</artifactId><version>5.8.0</version></dependency>
-    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-api</artifactId><version>2.0.18</version></dependency>
+    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-api</artifactId><version>2.0.19</version></dependency>
     <dependency><groupId>org.yaml</groupId><artifactId>snakeyaml</artifactId><version>2.3</version></dependency>
   </dependencies>
   <build>

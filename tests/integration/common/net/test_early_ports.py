@@ -47,7 +47,7 @@ class EarlyPortsTests(SynchronousTestCase):
             with capturedLogs() as written:
                 port = listen()
             self.addCleanup(port.socket.close)
-            assert port.socket.getsockopt(socket.IPPROTO_IP, early_ports._IP_FREEBIND) == 1
+            assert port.socket.getsockopt(socket.IPPROTO_IP, socket.IP_FREEBIND) == 1
             assert [event["where"] for event in written if "where" in event] == [f"{HOST}:0"]
 
     def test_a_port_in_use_is_an_error(self) -> None:
