@@ -20,7 +20,7 @@ from tests.conformance.audit import Audit
 from tests.conformance.count_steps import AllCounted, LetMembersShare
 from tests.conformance.programs import PROGRAMS, PROVIDERS, command_of, version_of
 from tests.conformance.scenarios import SCENARIOS
-from tests.conformance.steps import Idle, Selects, Splits, Write
+from tests.conformance.steps import Idle, Write
 from tests.conformance.world import COUNT, World
 from tests.lab.network import why_not
 
@@ -115,8 +115,6 @@ def cell(scenario, world, program):
         return "FAILED"
     if program in scenario.goes_back:
         return "goes back"
-    if any(isinstance(step, Selects | Splits) and program in step.other_users for step in scenario.steps):
-        return "other users"
     if program not in world.seconds:
         return "yes"
     seconds = world.seconds[program]

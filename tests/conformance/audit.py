@@ -63,7 +63,7 @@ def sample_of(member):
     paths = ("/v1/value", "/v1/fleet?programs=true&within=1")
     try:
         responses = [member.request("GET", path, timeout_s=SAMPLE_TIME_MAX_S) for path in paths]
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return None
     if any(response.status != 200 for response in responses):
         return None

@@ -57,7 +57,7 @@ _BUILDS = {
     "node": "npm ci --ignore-scripts --no-audit --no-fund",
     "go": "go build -mod=readonly -o driver .",
     "java": "mvn --batch-mode --quiet dependency:copy-dependencies -DexcludeTransitive -DoutputDirectory=lib"
-    " && javac -proc:none -cp 'lib/*' *.java",
+    " && javac --release 25 -proc:none -cp 'lib/*' *.java",
 }
 _VERSIONS = {
     "python": ("requirements.txt", r"openfeature-provider-flagd==(\S+)"),

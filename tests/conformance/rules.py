@@ -3,7 +3,7 @@
 from tests.conformance import steps as do
 from tests.conformance.programs import PROGRAMS, PROVIDERS
 from tests.support.flags.audience_cases import TEAM
-from tests.support.flags.rule_cases import SHORT_VERSIONS, generate_rules
+from tests.support.flags.rule_cases import generate_rules
 
 LIMITS = {
     "upload_mb": 25,
@@ -18,9 +18,7 @@ UPLOADS = tuple(
 def may_differ(program, case):
     """Return whether docs/reference/flags.md lists a difference for this case."""
     read = {key: found for key, found in case.attributes.items() if key in case.reads}
-    if program in {*PROVIDERS, "typescript"} and isinstance(read.get("plan"), dict):
-        return True
-    return program == "java" and ("percent" in case.reads or read.get("app") in [*SHORT_VERSIONS])
+    return program in {*PROVIDERS, "typescript"} and isinstance(read.get("plan"), dict)
 
 
 def _expected(cases):

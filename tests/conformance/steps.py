@@ -320,15 +320,10 @@ class OfrepEvaluates:
 
 @step
 class Selects:
-    """Programs select this share of 10,000 users, and the same users as our evaluator.
-
-    Attributes:
-        other_users: programs that are known to select the right share, but other users.
-    """
+    """Programs select this share of 10,000 users, and the same users as our evaluator."""
 
     flag: str
     percent: float
-    other_users: tuple = ()
 
     def run(self, world):
         users = [f"user-{number}" for number in range(10_000)]
@@ -341,7 +336,7 @@ class Selects:
             different = sum(one != other for one, other in zip(results, expected, strict=True))
             if "-" in results or abs(percent - self.percent) > 1.5:
                 world.problems[program.name].append(f"selects {percent}% of the users instead of {self.percent}%")
-            elif bool(different) != (program.name in self.other_users):
+            elif different:
                 world.problems[program.name].append(f"differs for {different} users at {self.percent}%")
 
 
@@ -351,12 +346,10 @@ class Splits:
 
     Attributes:
         percents: the expected share of each variant, including "off". Their first characters must differ.
-        other_users: programs that are known to select the right shares, but other users.
     """
 
     flag: str
     percents: dict
-    other_users: tuple = ()
 
     def run(self, world):
         users = ["", *(f"user-{number}" for number in range(10_000))]
@@ -374,8 +367,8 @@ class Splits:
                     problems.append(f"gives {variant} to {percent:.1f}% of the users instead of {wanted}%")
             if "-" in results or results[0] != expected[0]:
                 problems.append("uses its default, or differs for a check without a user")
-            if (results != expected) != (program.name in self.other_users):
-                problems.append(f"differs for {sum(map(ne, results, expected))} users")
+            if results != expected:
+                problems.append(f"differs for {sum(map(ne, results, expected, strict=False))} users")
             earlier = program.variants.get(self.flag, results)
             if moved_count := sum(old not in {"o", new} for old, new in zip(earlier, results, strict=True)):
                 problems.append(f"moves {moved_count} users to another variant")

@@ -52,7 +52,7 @@ class Writer:
     def _write(self, key, member):
         try:
             response = member.request("PATCH", "/v1/value", {self.team: {key: True}}, WRITE_TIME_MAX_S)
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return  # the member is down, and the write may or may not take effect
         if response.status == 200:
             self.acknowledged[key] = member.name

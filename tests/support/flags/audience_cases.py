@@ -25,7 +25,6 @@ class Case(NamedTuple):
     user: str
     attributes: dict
     expected: bool
-    depends_on_bucket: bool
 
 
 @dataclass
@@ -46,10 +45,6 @@ class Model:
             if any(_name_of(element) in names for element in elements):
                 return True
         return any(segment.matches(user, attributes) for segment in self.segments.values())
-
-    @property
-    def has_buckets(self):
-        return 0 < self.percent < 100 or any(segment.has_buckets for segment in self.segments.values())
 
 
 def _attribute(attributes, key):
@@ -123,6 +118,5 @@ def generate(seed, flags_count, contexts_count):
             user = rng.choice([*USERS, "", f"user-{rng.randrange(10**6)}"])
             attributes = _attributes(rng)
             is_selected = included.matches(user, attributes) and not excluded.matches(user, attributes)
-            depends_on_bucket = included.has_buckets or excluded.has_buckets
-            cases.append(Case(name, user, attributes, flag["enabled"] and is_selected, depends_on_bucket))
+            cases.append(Case(name, user, attributes, flag["enabled"] and is_selected))
     return keys, cases

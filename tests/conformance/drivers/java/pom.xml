@@ -4,6 +4,7 @@
   <groupId>onevalue</groupId>
   <artifactId>conformance</artifactId>
   <version>1</version>
+  <prerequisites><maven>3.10</maven></prerequisites>
   <dependencies>
     <dependency><groupId>com.ethlo.time</groupId><artifactId>itu</artifactId><version>1.14.0</version></dependency>
     <dependency><groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-annotations</artifactId><version>2.22</version></dependency>
@@ -49,7 +50,7 @@
   </dependencies>
   <build>
     <plugins>
-      <plugin><artifactId>maven-dependency-plugin</artifactId><version>2.8</version></plugin>
+      <plugin><artifactId>maven-dependency-plugin</artifactId><version>3.11.0</version></plugin>
     </plugins>
   </build>
 </project>
