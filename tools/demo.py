@@ -47,7 +47,7 @@ def responds(url: str) -> bool:
     try:
         with urlopen(url, timeout=1):
             return True
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return False
 
 

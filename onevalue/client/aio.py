@@ -11,24 +11,21 @@ import asyncio
 import concurrent.futures.thread  # noqa: F401  # its fork hook takes a lock that `to_thread` needs
 from collections.abc import Callable, Coroutine
 from functools import wraps
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate
 
 from onevalue.client.blocking.cache_location import CacheDir
 from onevalue.client.blocking.fork_safety import wait_for_slow_calls_first
 from onevalue.client.blocking.nodes import Nodes, here
 from onevalue.client.blocking.watched_value import Watched
 
-_Arguments = ParamSpec("_Arguments")
-_Result = TypeVar("_Result")
-
 wait_for_slow_calls_first()
 
 
-def _in_thread(
-    method: Callable[Concatenate[Nodes, _Arguments], _Result],
-) -> Callable[_Arguments, Coroutine[Any, Any, _Result]]:
+def _in_thread[**Arguments, Result](
+    method: Callable[Concatenate[Nodes, Arguments], Result],
+) -> Callable[Arguments, Coroutine[Any, Any, Result]]:
     @wraps(method)
-    async def wrapper(*arguments: _Arguments.args, **options: _Arguments.kwargs) -> _Result:
+    async def wrapper(*arguments: Arguments.args, **options: Arguments.kwargs) -> Result:
         return await asyncio.to_thread(method, here(), *arguments, **options)
 
     return wrapper

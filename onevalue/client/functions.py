@@ -6,18 +6,17 @@ Each call reads the variables, because a program may load them after its imports
 from collections.abc import Callable
 from functools import wraps
 from types import MethodType
-from typing import Concatenate, ParamSpec, TypeVar
+from typing import Concatenate
 
 from onevalue.client.blocking.nodes import Nodes, here
 
-_Arguments = ParamSpec("_Arguments")
-_Result = TypeVar("_Result")
 
-
-def _as_function(name: str, method: Callable[Concatenate[Nodes, _Arguments], _Result]) -> Callable[_Arguments, _Result]:
+def _as_function[**Arguments, Result](
+    name: str, method: Callable[Concatenate[Nodes, Arguments], Result]
+) -> Callable[Arguments, Result]:
     @wraps(MethodType(method, Nodes))  # bound, so that `help` and mock's `autospec` see no `self`
-    def function(*arguments: _Arguments.args, **options: _Arguments.kwargs) -> _Result:
-        bound: Callable[_Arguments, _Result] = getattr(here(), name)  # a program's test may have patched it
+    def function(*arguments: Arguments.args, **options: Arguments.kwargs) -> Result:
+        bound: Callable[Arguments, Result] = getattr(here(), name)  # a program's test may have patched it
         return bound(*arguments, **options)
 
     function.__module__ = __name__  # pickle finds a function by these two

@@ -8,7 +8,7 @@ attempts, abandons those that the list omits, and sends back the first attempt t
 import math
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple
 
 from onevalue.client.responses import Response
 
@@ -27,7 +27,7 @@ class Request:
     body: bytes | None = None
     headers: Mapping[str, str] = field(default_factory=dict)
 
-    def with_header(self, name: str, text: str) -> "Request":
+    def with_header(self, name: str, text: str) -> Request:
         return replace(self, headers={**self.headers, name: text})
 
 
@@ -46,7 +46,7 @@ class Lost:
     reason: str
 
 
-Outcome: TypeAlias = Response | NotSent | Lost
+type Outcome = Response | NotSent | Lost
 
 
 def is_disconnect(outcome: Outcome) -> bool:
@@ -81,8 +81,7 @@ class Wait:
     why: str = ""
 
 
-_T = TypeVar("_T")
-Plan: TypeAlias = Generator[Wait, Finished | None, _T]
+type Plan[_T] = Generator[Wait, Finished | None, _T]
 
 
 def exchange(url: str, request: Request, timeout_s: float) -> Plan[Outcome]:

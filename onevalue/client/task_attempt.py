@@ -15,7 +15,7 @@ Each run has an id, which makes requests idempotent. A request with an unknown o
 import math
 from collections.abc import Callable, Generator, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 from onevalue.common.types import Rng
 
@@ -77,8 +77,8 @@ class AbortError(Exception):
     """The task's outcome cannot be determined. The message says why."""
 
 
-Step: TypeAlias = SendRequest | Pause | Start | Wait | Print
-Task: TypeAlias = Mapping[str, Any]  # a task's last run, with the fields name, host, run, began, heard and status
+type Step = SendRequest | Pause | Start | Wait | Print
+type Task = Mapping[str, Any]  # a task's last run, with the fields name, host, run, began, heard and status
 
 
 class TaskAttempt:

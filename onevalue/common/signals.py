@@ -1,9 +1,6 @@
 """The observer pattern: an exception in one observer affects neither the other observers nor the sender."""
 
 from collections.abc import Callable
-from typing import Generic, ParamSpec
-
-P = ParamSpec("P")
 
 OnError = Callable[[Exception], object]
 """Reports an observer's exception. The pure core cannot log, so its owner passes this in."""
@@ -14,7 +11,7 @@ def reraise(error: Exception) -> None:
     raise error
 
 
-class Signal(Generic[P]):
+class Signal[**P]:
     """Calls its observers in the order in which they were connected."""
 
     def __init__(self, on_error: OnError) -> None:

@@ -5,7 +5,7 @@ sequence number of a probe, and the Lamport time of an intent, event or query.
 """
 
 from collections.abc import MutableSequence, Sequence
-from typing import Any, NewType, Protocol, TypeAlias, TypeVar
+from typing import Any, NewType, Protocol
 
 HTTP_PORT_DEFAULT = 8080
 GOSSIP_PORT_DEFAULT = 7946
@@ -17,13 +17,11 @@ LamportTime = NewType("LamportTime", int)  # 0 .. 2**64-1, of an intent, event o
 
 GENERATION_MAX = Generation(2**63 - 1)  # A state with a higher generation is malformed.
 
-Reactor: TypeAlias = Any  # Twisted's reactor provides many interfaces, and no single type has them all
+type Reactor = Any  # Twisted's reactor provides many interfaces, and no single type has them all
 
 Address = tuple[str, int]  # numeric host as text (IPv4 or IPv6, never a name), port
 
 PORT_DIGITS_MAX = 5
-
-_T = TypeVar("_T")
 
 
 def port_number(text: str) -> int | None:
@@ -48,8 +46,8 @@ class Rng(Protocol):
 
     def randrange(self, stop: int, /) -> int: ...
 
-    def sample(self, population: Sequence[_T], k: int) -> list[_T]:
+    def sample[T](self, population: Sequence[T], k: int) -> list[T]:
         """Return k different elements in random order. k is at most the length."""
         ...
 
-    def shuffle(self, x: MutableSequence[_T]) -> None: ...
+    def shuffle[T](self, x: MutableSequence[T]) -> None: ...

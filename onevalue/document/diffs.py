@@ -8,15 +8,13 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import compress, repeat, zip_longest
 from operator import eq, is_, is_not
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from onevalue.common.errors import OneValueError
 from onevalue.common.scheduling.work_budget import check_budget
 from onevalue.common.text.wording import and_more
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import Value, canonical, is_same
-
-T = TypeVar("T")
 
 VALUE_SHOWN_MAX = 80  # maximum number of characters of a value, or of a path, in the report of a conflict
 DIFFERENCES_SHOWN_MAX = 5
@@ -90,7 +88,7 @@ def differing_names(one: dict[str, Any], other: dict[str, Any]) -> Mapping[str, 
 def _compare_fields(one: dict[str, Any], other: dict[str, Any]) -> Mapping[str, object]:
     # A patch leaves most of a large document shared, and identity is the cheapest comparison.
     counterparts = map(other.get, one, repeat(ABSENT))
-    is_replaced = map(is_not, one.values(), counterparts)
+    is_replaced = map(is_not, one.values(), counterparts, strict=False)
     names = dict.fromkeys(compress(one, is_replaced))
     removed_count = sum(name not in other for name in names)
     added_count = len(other) - (len(one) - removed_count)
@@ -106,7 +104,7 @@ def _compare_fields(one: dict[str, Any], other: dict[str, Any]) -> Mapping[str, 
 
 def _are_same(ones: list[Any], others: list[Any]) -> bool:
     match ones, others:
-        case [dict(one)], [dict(other)] if any(map(is_, one.values(), other.values())):
+        case [dict(one)], [dict(other)] if any(map(is_, one.values(), other.values(), strict=False)):
             # During a rollout, a write makes two equal copies of its team's group. They share most of their flags.
             return not _compare_fields(one, other)
     return is_same(ones, others)
@@ -182,13 +180,13 @@ def merged(base: Value, ours: Value, theirs: Value, path: Path = ()) -> Value:
     return result
 
 
-def first_difference(old: Sequence[T], new: Sequence[T]) -> int:
+def first_difference[T](old: Sequence[T], new: Sequence[T]) -> int:
     """Return the first index at which two strings differ; 0 if one begins with the other."""
     length = common_prefix_length(old, new)
     return 0 if length == min(len(old), len(new)) else length
 
 
-def common_prefix_length(one: Sequence[T], other: Sequence[T], are_same: Callable[[Any, Any], bool] = eq) -> int:
+def common_prefix_length[T](one: Sequence[T], other: Sequence[T], are_same: Callable[[Any, Any], bool] = eq) -> int:
     """Return how many elements two sequences begin with alike. `are_same` compares both elements and slices."""
     length = min(len(one), len(other))
     start = 0
@@ -209,7 +207,7 @@ def json_excerpt(text: bytes, start: int, size_max: int) -> str:
     return before + text[start:end].decode(errors="ignore") + after
 
 
-def writer_at(path: Path, writers: Mapping[Path, T]) -> T | None:
+def writer_at[T](path: Path, writers: Mapping[Path, T]) -> T | None:
     """Return the last of the writers whose key is at or above `path`."""
     return next((writer for key, writer in reversed([*writers.items()]) if path[: len(key)] == key), None)
 

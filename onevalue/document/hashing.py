@@ -1,13 +1,12 @@
 """Hash a new version of a large text from its first changed block on. The result is always that of `tag_of`."""
 
 import hashlib
-from typing import TypeAlias
 
 from onevalue.document.values import TAG_LENGTH
 
 BLOCK_SIZE = 128 * 1024  # each block releases the GIL, and may have to wait for it afterwards
 
-Checkpoints: TypeAlias = "tuple[hashlib._Hash, ...]"  # noqa: SLF001  # the type has no public name
+type Checkpoints = tuple[hashlib._Hash, ...]  # noqa: SLF001  # the type has no public name
 """The state of SHA-256 after each of a text's first blocks. Threads share them, so only copies are updated."""
 
 

@@ -8,13 +8,10 @@ previous version. `differences` skips shared objects by identity, so comparing t
 from collections.abc import Callable
 from itertools import repeat
 from operator import is_
-from typing import Generic, TypeVar
 
 from onevalue.common.scheduling.work_budget import has_budget
 from onevalue.document.diffs import differing_names
 from onevalue.document.values import Value, is_same
-
-T = TypeVar("T")
 
 VERSIONS_KEPT = 8
 """A state has up to four documents: visible, permanent, rolled out, and whole. A write needs those of two states."""
@@ -47,7 +44,7 @@ def shared(new: Value, old: Value) -> Value:
     return result
 
 
-class Incremental(Generic[T]):
+class Incremental[T]:
     """A function of a document that remembers its last results, and derives the next from the most similar one.
 
     Pass only documents that nobody modifies afterwards. Any thread may call it.
@@ -95,4 +92,4 @@ def _likeness(one: Value, other: Value) -> tuple[bool, int]:
 
 def _count_shared(one: dict[str, Value], other: dict[str, Value]) -> int:
     counterparts = map(other.get, one, repeat(other))  # no field is `other` itself
-    return sum(map(is_, one.values(), counterparts))
+    return sum(map(is_, one.values(), counterparts, strict=False))

@@ -6,7 +6,7 @@ waiting for it.
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred, DeferredLock, succeed
 from twisted.internet.task import deferLater
@@ -30,7 +30,6 @@ SAVE_TIME_MAX_S = 10.0  # The timeout for saving a keyring. When it expires, the
 Save = Callable[[Sequence[bytes]], None]
 """A function that writes a keyring to disk. It runs in a thread, and may raise OSError."""
 
-T = TypeVar("T")
 
 QueryEvent = events.QueryAcked | events.QueryResponded | events.QueryDone  # an event of one of this node's queries
 
@@ -135,7 +134,7 @@ class QueryManager:
             lambda: outcome,
         )
 
-    def _result(
+    def _result[T](
         self, send_query: Callable[[], int], collect: Callable[[QueryEvent], None], result: Callable[[], T]
     ) -> Deferred[T]:
         """Start a query, forward its events, and fire with `result()` when it ends."""

@@ -80,7 +80,7 @@ class Transport(TypingProtocol):
     def ask(self, request: StreamRequest) -> None:
         """Open a stream. The receiver is notified of its result by the request's deadline."""
 
-    def close(self) -> "Deferred[Any]":
+    def close(self) -> Deferred[Any]:
         """Fail the pending streams and close the ports. Fire when everything is closed."""
 
 
@@ -138,7 +138,7 @@ class Sockets:
         self._udp = udp
         self._connections = connections
 
-    def _listen(self, udp: "Udp", factory: StreamFactory) -> None:
+    def _listen(self, udp: Udp, factory: StreamFactory) -> None:
         host, port = self._bind
         listener = EarlyPorts(self._reactor)
         self._ports.append(listener.listenUDP(port, udp, interface=host, maxPacketSize=RECEIVE_BUFFER))
@@ -148,7 +148,7 @@ class Sockets:
             self._ports.pop().stopListening()
             raise
 
-    def _adopt(self, port: FreePort, udp: "Udp", factory: StreamFactory) -> None:
+    def _adopt(self, port: FreePort, udp: Udp, factory: StreamFactory) -> None:
         port.tcp.listen(ACCEPT_QUEUE_MAX)
         self._ports.append(self._reactor.adoptDatagramPort(port.udp.fileno(), port.udp.family, udp, RECEIVE_BUFFER))
         self._ports.append(self._reactor.adoptStreamPort(port.tcp.fileno(), port.tcp.family, factory))
@@ -162,7 +162,7 @@ class Sockets:
         if self._connections is not None:
             self._connections.open(request)
 
-    def close(self) -> "Deferred[Any]":
+    def close(self) -> Deferred[Any]:
         ports, self._ports = self._ports, []
         closing = [] if self._connections is None else [self._connections.close()]
         return DeferredList([*closing, *(maybeDeferred(port.stopListening) for port in ports)], consumeErrors=True)
@@ -211,7 +211,7 @@ class Udp(DatagramProtocol):
             host = f"::ffff:{host}"
         try:
             self.transport.write(data, (host, port))
-        except (OSError, ValueError, OverflowError, MessageLengthError):
+        except OSError, ValueError, OverflowError, MessageLengthError:
             # No route, a full buffer, an unsupported address family, a closed port, or too large a packet.
             return
 

@@ -51,7 +51,7 @@ class LocalHealth:
     missed: str | None = None
     unreached: str | None = None
     disk: str | None = None
-    problems: Sequence["Problem"] = ()
+    problems: Sequence[Problem] = ()
     up_s: float | None = None
     voters: Sequence[str] = ()
 

@@ -46,7 +46,7 @@ class NotifySocket:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
                 sender.setblocking(False)
                 sender.sendto("\n".join(assignments).encode("utf-8", "replace"), address)
-        except (OSError, ValueError):  # no such socket, a full queue, or an invalid address
+        except OSError, ValueError:  # no such socket, a full queue, or an invalid address
             return False
         return True
 

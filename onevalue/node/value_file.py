@@ -11,7 +11,6 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from enum import Enum, auto
 from pathlib import Path
-from typing import TypeAlias
 
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred, succeed
@@ -65,7 +64,7 @@ class FileResult(Enum):
     KEPT = auto()  # an existing file was kept, because no value has been written yet
 
 
-Fingerprint: TypeAlias = tuple[object, ...]  # file metadata that changes when the file is modified or replaced
+type Fingerprint = tuple[object, ...]  # file metadata that changes when the file is modified or replaced
 
 
 class ValueFile(Service):

@@ -86,5 +86,5 @@ def decode_cleared(payload: bytes) -> Cleared | None:
 def _loaded(payload: bytes) -> object:
     try:
         return json.loads(payload)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None

@@ -33,7 +33,7 @@ class Tally:
     gap: str = ""
     unapplied: str = ""
 
-    def __add__(self, other: "Tally") -> "Tally":
+    def __add__(self, other: Tally) -> Tally:
         behind_s, slowest = max((self.behind_s, self.slowest), (other.behind_s, other.slowest))
         unseen = self.unseen or other.unseen
         if other.missing_lack and not self.missing_lack:

@@ -119,7 +119,7 @@ class PendingAcks:
         else:
             self._add(waiting, current)
 
-    def _add(self, waiting: "_Waiting", current: State) -> None:
+    def _add(self, waiting: _Waiting, current: State) -> None:
         waiting.update(current)
         self._waiting.append(waiting)
         self._finish()
@@ -173,7 +173,7 @@ class PendingAcks:
     def _finish(self) -> None:
         self._end([waiting for waiting in self._waiting if waiting.is_over])
 
-    def _end(self, over: "Sequence[_Waiting]") -> None:
+    def _end(self, over: Sequence[_Waiting]) -> None:
         self._waiting = [waiting for waiting in self._waiting if waiting not in over]
         for waiting in over:
             waiting.done(waiting.result())

@@ -24,7 +24,7 @@ RESPONSE_SIZE_MAX = 3 * WHOLE_SIZE_MAX  # The largest response, in bytes. It may
 class CallMember(Protocol):
     """The type of `call_member`, with its clients and signer bound."""
 
-    def __call__(self, contact: Contact, body: bytes, *, once: bool, path: str = "/strict") -> "Deferred[bytes]":
+    def __call__(self, contact: Contact, body: bytes, *, once: bool, path: str = "/strict") -> Deferred[bytes]:
         """See `call_member`."""
 
 

@@ -160,7 +160,7 @@ def _decode(payload: bytes, *, is_signed: bool) -> HandOff:
     inflater = zlib.decompressobj()
     try:
         text = inflater.decompress(base64.b64decode(payload, validate=True), PAYLOAD_SIZE_MAX)
-    except (ValueError, zlib.error):
+    except ValueError, zlib.error:
         raise RemoteProtocolError("the signed state is not compressed JSON in base64") from None
     if not inflater.eof:
         raise RemoteProtocolError(f"the signed state is truncated, or has more than {PAYLOAD_SIZE_MAX} bytes")

@@ -18,7 +18,7 @@ class Call:
 
     __slots__ = ("args", "at", "func", "is_over", "is_timer", "kwargs", "owner")
 
-    def __init__(self, at: float, owner: "NodeClock | None", func: Callable[..., Any], args: Any, kwargs: Any) -> None:
+    def __init__(self, at: float, owner: NodeClock | None, func: Callable[..., Any], args: Any, kwargs: Any) -> None:
         self.at = at
         self.owner = owner
         self.func = func
@@ -51,7 +51,7 @@ class Clock:
         self._heap: list[tuple[float, int, int, Call]] = []
         self._count = 0
 
-    def call(self, delay_s: float, owner: "NodeClock | None", func: Callable[..., Any], *args: Any, **kw: Any) -> Call:
+    def call(self, delay_s: float, owner: NodeClock | None, func: Callable[..., Any], *args: Any, **kw: Any) -> Call:
         """Call `func` in `delay_s` virtual seconds, on behalf of the node `owner`.
 
         The call is delayed while its owner is stalled, and dropped if its owner is dead.
@@ -60,7 +60,7 @@ class Clock:
         self._push(call.at, call)
         return call
 
-    def run_until(self, end: float, after: Callable[["NodeClock"], None] | None = None) -> None:
+    def run_until(self, end: float, after: Callable[[NodeClock], None] | None = None) -> None:
         """Run all calls up to the time `end`, in order. After each call that a node owns, pass that node to `after`."""
         heap = self._heap
         while heap and heap[0][0] <= end:

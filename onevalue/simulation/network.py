@@ -89,7 +89,7 @@ class Endpoint:
         buffered: the packets that have arrived since the process stalled.
     """
 
-    network: "Network"
+    network: Network
     address: Address
     clock: NodeClock
     envelope: Envelope
@@ -100,7 +100,7 @@ class Endpoint:
     http_bytes: int = 0
     buffered: int = 0
     receiver: Receiver | None = field(default=None, repr=False)
-    on_packet: Callable[["Endpoint", bytes], None] | None = field(default=None, repr=False)
+    on_packet: Callable[[Endpoint, bytes], None] | None = field(default=None, repr=False)
 
     @property
     def host(self) -> str:
@@ -327,6 +327,6 @@ def _decoded(envelope: Envelope, response: bytes | None) -> StreamMessage | Fail
     return message
 
 
-def _fire(done: "Deferred[HttpResponse]", result: Any) -> None:
+def _fire(done: Deferred[HttpResponse], result: Any) -> None:
     if not done.called:
         done.callback(result)

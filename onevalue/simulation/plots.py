@@ -28,7 +28,7 @@ def draw(outcome: SimulationResult, path: Path) -> None:
     figure.savefig(path, dpi=100)
 
 
-def _draw_cdf(axes: "mpl.axes.Axes", times: Sequence[float], others: int, unit: float) -> None:
+def _draw_cdf(axes: mpl.axes.Axes, times: Sequence[float], others: int, unit: float) -> None:
     """Plot the cumulative fraction of the other nodes that have been reached, against time."""
     ordered = [unit * time for time in sorted(times)]
     if ordered and others:

@@ -6,7 +6,6 @@ Malformed input raises an error, which `responses` turns into a response.
 import base64
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TypeVar
 
 from twisted.web.iweb import IRequest
 
@@ -166,8 +165,6 @@ def header(request: IRequest, name: str) -> str | None:
 
 # Fields of a JSON object in the body ----------------------------------------------------------------------------------
 
-_T = TypeVar("_T")
-
 
 FIELDS_SIZE_MAX = WHOLE_SIZE_MAX
 """The size limit of a POST request's JSON object, in canonical form. It may contain the two values of a rollout."""
@@ -195,7 +192,7 @@ class Body:
         """Return whether the field is present and not null."""
         return self._fields.get(name) is not None
 
-    def optional(self, name: str, kinds: tuple[type, ...], default: _T) -> _T:
+    def optional[T](self, name: str, kinds: tuple[type, ...], default: T) -> T:
         """Return a field of one of these types, or `default` if it is missing or null. A boolean is not a number."""
         value = self._fields.get(name)
         if value is None:

@@ -208,7 +208,7 @@ class ErrorLog:
         return ProblemError(500, f"internal error; search the node's log for {error_id}", extras={"error_id": error_id})
 
 
-def handle_errors(app: "Klein", store: Store, error_log: ErrorLog) -> None:
+def handle_errors(app: Klein, store: Store, error_log: ErrorLog) -> None:
     """Make `app` turn every error that its routes raise into a response."""
 
     def respond(request: IRequest, failure: Failure) -> bytes:

@@ -95,7 +95,7 @@ def _request(node: NodeProcess, method: str, path: str, **keywords: Any) -> tupl
     try:
         response = node.request(method, path, timeout_s=RESPONSE_TIME_MAX_S, **keywords)
         return response.status, response.json() if response.status == 200 else {}
-    except (OSError, HTTPException, ValueError):
+    except OSError, HTTPException, ValueError:
         return 0, {}
 
 

@@ -35,7 +35,7 @@ class Writes:
         try:
             response = node.request("PUT", "/v1/value", value)
             document = response.json()
-        except (OSError, HTTPException, ValueError):
+        except OSError, HTTPException, ValueError:
             self.indeterminate += 1
             return False
         if response.status != 200:

@@ -73,7 +73,7 @@ def run(data: bytes) -> None:
     datagram = wrap(data[1:])
     try:
         plain = envelope.open_packet(datagram)
-    except (MislabelledError, UndecipherableError):
+    except MislabelledError, UndecipherableError:
         assert wrap is bytes, "what we seal can be opened"
         return
     packet = decode_packet(plain)

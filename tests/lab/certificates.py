@@ -49,7 +49,7 @@ class Authority:
         chain: the intermediate certificates between one that it signs and the root; empty for the root.
     """
 
-    def __init__(self, directory: Path, name: str, above: "Authority | None" = None) -> None:
+    def __init__(self, directory: Path, name: str, above: Authority | None = None) -> None:
         self._directory = directory
         self._key = ec.generate_private_key(ec.SECP256R1())
         signer = (None, None) if above is None else (above._certificate, above._key)
@@ -63,7 +63,7 @@ class Authority:
         directory.mkdir(exist_ok=True)
         return cls(directory, name)
 
-    def cross_signed_by(self, other: "Authority", days: float = 1.0) -> bytes:
+    def cross_signed_by(self, other: Authority, days: float = 1.0) -> bytes:
         """Return a certificate by which an older root vouches for this one."""
         name = self.file.stem
         signed = _sign(name, self._key, other._certificate, other._key, authority=True, days=days)

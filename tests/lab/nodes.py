@@ -171,7 +171,7 @@ class NodeProcess:
         self.process.assert_running()
         try:
             return self.request("GET", "/readyz").status == 200
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return False
 
     def lines(self, containing: str = "", *, all_runs: bool = False) -> list[str]:

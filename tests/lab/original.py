@@ -44,7 +44,7 @@ class Original:
         self._ended: Deferred[Any] | None = None
         self._port: Any = None
 
-    async def start(self) -> "Original":
+    async def start(self) -> Original:
         await self.agent.start()
         site = Site(_Routes(self))
         site.noisy = False

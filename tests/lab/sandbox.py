@@ -76,7 +76,7 @@ class Node(NodeProcess):
                 options[variable] = f"{self.host}:{reserve_port()}"
         return options | super().variables()
 
-    async def start(self, *, ready: bool = True) -> "Node":
+    async def start(self, *, ready: bool = True) -> Node:
         """Start the node and wait until it accepts writes or, with `ready` False, until it responds."""
         self.spawn()
         await eventually(self.is_ready if ready else self.is_up, START_WITHIN_S, f"{self.name} is up")
@@ -171,7 +171,7 @@ class SerfAgent:
     def output(self) -> str:
         return self.earlier_output + (self.process.output if self.process else "")
 
-    async def start(self) -> "SerfAgent":
+    async def start(self) -> SerfAgent:
         assert SERF is not None
         self.earlier_output = self.output
         command = [SERF, "agent", f"-node={self.name}", f"-bind={self.host}:{GOSSIP_PORT}"]
@@ -220,7 +220,7 @@ class Sandbox:
         self.nodes: list[Node] = []
         self.agents: list[SerfAgent] = []
 
-    def node(self, name: str, *, join: Sequence["Node | SerfAgent | str"] = (), **keywords: Any) -> Node:
+    def node(self, name: str, *, join: Sequence[Node | SerfAgent | str] = (), **keywords: Any) -> Node:
         """Return a node that is not started yet, on a new address unless `host` is given."""
         addresses = [each if isinstance(each, str) else each.gossip_address for each in join]
         if has_many_addresses():

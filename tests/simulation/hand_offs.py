@@ -71,6 +71,6 @@ def _accepts(node: SimNode, signed_state: str) -> bool:
         return False
     try:
         node.parts.hand_offs.receive(signed_state, node.clock.seconds())
-    except (HandOffError, NotReadyError):
+    except HandOffError, NotReadyError:
         return False
     return True

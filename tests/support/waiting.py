@@ -3,7 +3,7 @@
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from http.client import HTTPException
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet import reactor as _reactor
 from twisted.internet.defer import Deferred, FirstError, gatherResults
@@ -12,7 +12,6 @@ from twisted.internet.task import deferLater
 from tests.lab.errors import HopelessError, LabError
 
 reactor: Any = _reactor
-T = TypeVar("T")
 POLL_S = 0.05
 POLL_MAX_S = 0.5
 """A long wait polls less often, at a fifth of the time waited so far: most checks cost both sides a request."""
@@ -57,7 +56,7 @@ async def pause(seconds: float) -> None:
     await deferLater(reactor, seconds, lambda: None)
 
 
-async def eventually(
+async def eventually[T](
     check: Callable[[], Awaitable[T]], within_s: float, what: str, poll_max_s: float = POLL_MAX_S
 ) -> T:
     """Poll `check`, and return its first true result. Raise AssertionError on timeout.
@@ -81,7 +80,7 @@ async def eventually(
         await pause(min(max(POLL_S, waited_s / 5), poll_max_s))
 
 
-def started(work: Coroutine[Any, Any, T]) -> "Deferred[T]":
+def started[T](work: Coroutine[Any, Any, T]) -> Deferred[T]:
     """Start a coroutine now, so that it runs concurrently."""
     return Deferred.fromCoroutine(work)
 

@@ -37,14 +37,14 @@ def yes(*, holds: bool) -> str:
     return "holds" if holds else "**does not hold**"
 
 
-def curve(axes: "Axes", points: Sequence[Point], heights: Sequence[float | None], **style: Any) -> None:
+def curve(axes: Axes, points: Sequence[Point], heights: Sequence[float | None], **style: Any) -> None:
     """Plot `heights` against cluster size, skipping unobserved values."""
     there = [(point.nodes, height) for point, height in zip(points, heights, strict=True) if height is not None]
     if there:
         axes.plot(*zip(*there, strict=True), marker=".", **style)
 
 
-def over_nodes(axes: "Axes", nodes: Iterable[int]) -> None:
+def over_nodes(axes: Axes, nodes: Iterable[int]) -> None:
     """Make a logarithmic axis with the sizes that were simulated."""
     ticks = sorted(nodes)
     axes.set_xscale("log")
@@ -54,13 +54,13 @@ def over_nodes(axes: "Axes", nodes: Iterable[int]) -> None:
     axes.grid(visible=True, alpha=0.3)
 
 
-def picture(width: float = 8.0, height: float = 4.0) -> "Figure":
+def picture(width: float = 8.0, height: float = 4.0) -> Figure:
     """Return an empty figure of this size in inches."""
     from matplotlib.figure import Figure  # noqa: PLC0415  # worker processes do not need it
 
     return Figure(figsize=(width, height), layout="constrained")
 
 
-def write_picture(figure: "Figure", path: Path) -> None:
+def write_picture(figure: Figure, path: Path) -> None:
     """Save a figure at a resolution small enough for the repository."""
     figure.savefig(path, dpi=PICTURE_DPI)

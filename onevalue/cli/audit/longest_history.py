@@ -38,7 +38,7 @@ class KnownHistory:
     start_s: float = inf
     is_full: bool = False
 
-    def extended_by(self, other: "KnownHistory") -> "KnownHistory":
+    def extended_by(self, other: KnownHistory) -> KnownHistory:
         if other.start_s >= self.start_s:
             return self
         if not self.states:

@@ -59,5 +59,5 @@ def fetch_usage(nodes: Nodes, names: Sequence[str] = (), time_max_s: float = TIM
         raise UnreachableError(f"status {outcome.status}")
     try:
         return parse_usage(document_of(outcome))
-    except (ClientError, RemoteProtocolError):
+    except ClientError, RemoteProtocolError:
         return None

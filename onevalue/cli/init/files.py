@@ -36,7 +36,7 @@ class Files:
     drop_in: Path
 
     @classmethod
-    def inside(cls, directory: Path) -> "Files":
+    def inside(cls, directory: Path) -> Files:
         return cls(
             key=directory / "onevalue.key",
             tokens=directory / "onevalue.tokens",

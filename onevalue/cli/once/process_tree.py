@@ -216,7 +216,7 @@ def _shares_session(pid: int) -> bool:
     return False
 
 
-def _spawn(command: Sequence[str]) -> "subprocess.Popen[bytes]":
+def _spawn(command: Sequence[str]) -> subprocess.Popen[bytes]:
     """Start a command with all inherited descriptors. Like execvp, run a script without `#!` in the shell."""
     try:
         return subprocess.Popen(command, close_fds=False)  # noqa: S603  # the user names the program
@@ -227,7 +227,7 @@ def _spawn(command: Sequence[str]) -> "subprocess.Popen[bytes]":
     return subprocess.Popen([SHELL, script, *command[1:]], close_fds=False)  # noqa: S603  # as above
 
 
-def _sentinel() -> "subprocess.Popen[bytes] | None":
+def _sentinel() -> subprocess.Popen[bytes] | None:
     """Start a sentinel process in our process group. If it dies, a signal was sent to the group, not only to us."""
     with suppress(OSError):
         script = "trap exit HUP INT QUIT TERM USR1 USR2; read line"

@@ -48,7 +48,7 @@ def change_lines(
     return abridged(lines, CHANGES_SHOWN_MAX)
 
 
-def changes_by(transition: "Transition", others: Mapping[Path, str] | None = None) -> list[str]:
+def changes_by(transition: Transition, others: Mapping[Path, str] | None = None) -> list[str]:
     """Describe a write's changes and its rollout step, if any. Without an old state, show its value instead.
 
     If this node missed writes between the two states, the output says so, because those writes may have made the

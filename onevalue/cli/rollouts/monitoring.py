@@ -99,7 +99,7 @@ class ProgramMonitor:
         """Return whether the node responded. If not, the stage lacks proof until it does."""
         try:
             self._poll(query)
-        except (ClientError, RemoteProtocolError):
+        except ClientError, RemoteProtocolError:
             return False
         return True
 

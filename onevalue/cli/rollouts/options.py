@@ -20,7 +20,7 @@ class RunOptions(NamedTuple):
     kind: WriteKind = WriteKind.PLAIN
 
 
-def add_check_options(parser: "argparse._ActionsContainer", stage: str, check_every_default: str = "") -> None:
+def add_check_options(parser: argparse._ActionsContainer, stage: str, check_every_default: str = "") -> None:
     """Add the options for timing and judging. `stage` is the help's word for a stage."""
     repeat_help = f"also repeat the checks during a {stage}"
     if check_every_default:

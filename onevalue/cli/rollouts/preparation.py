@@ -51,7 +51,7 @@ EVERY_DEFAULT_S = 60.0
 CANARY_SIZE = 40  # bytes of room that a canary needs. Its id takes half, and the rest is left for other writes
 
 
-def add_stage_options(parser: "argparse._ActionsContainer", stages_default: str) -> None:
+def add_stage_options(parser: argparse._ActionsContainer, stages_default: str) -> None:
     """Add the options that `prepare` reads."""
     parser.add_argument(
         "--stages",

@@ -136,7 +136,7 @@ class RolloutWrites:
         while not self._has_started:
             try:
                 self.observe(reading(self._nodes.write(request)))
-            except (OutcomeOpenError, RemoteProtocolError):
+            except OutcomeOpenError, RemoteProtocolError:
                 if not self._appears_before(until):
                     raise
             except ClientError as error:  # nothing was written

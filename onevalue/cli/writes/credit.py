@@ -23,6 +23,6 @@ def author() -> str:
     """Return the author of a write: `ann@web1`. Under sudo, that is the invoking user."""
     try:
         user = os.environ.get("SUDO_USER") or getpass.getuser()
-    except (ImportError, KeyError, OSError):  # a container may run as a user without a name
+    except ImportError, KeyError, OSError:  # a container may run as a user without a name
         user = str(os.getuid()) if hasattr(os, "getuid") else "unknown"
     return fitted_author(escape_controls(f"{user}@{socket.gethostname().partition('.')[0]}"))

@@ -101,7 +101,7 @@ def connect(
     raise refused
 
 
-def _attempts(addresses: Sequence[Any], deadline: Deadline) -> Generator[tuple[socket.socket, int, str], None, None]:
+def _attempts(addresses: Sequence[Any], deadline: Deadline) -> Generator[tuple[socket.socket, int, str]]:
     """Connect to the addresses concurrently. As each completes, yield its socket, its errno (or 0) and its IP address.
 
     The next attempt starts after ATTEMPT_PAUSE_S, or when the caller resumes the generator.

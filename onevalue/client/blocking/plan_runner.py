@@ -7,7 +7,6 @@ import math
 import queue
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from onevalue.client.blocking.threads import start_thread
 from onevalue.client.blocking.uwsgi_master import is_loading_application
@@ -16,21 +15,19 @@ from onevalue.client.plans import TIMED_OUT, Attempt, Finished, Lost, NotSent, O
 Send = Callable[[str, Request, float], Outcome]
 """Sends a request to a URL, with a timeout."""
 
-_T = TypeVar("_T")
-
 
 def sleep(pause: Wait) -> None:
     time.sleep(pause.time_s)
 
 
-def run(plan: Plan[_T], send: Send, pause: Callable[[Wait], None] = sleep) -> _T:
+def run[T](plan: Plan[T], send: Send, pause: Callable[[Wait], None] = sleep) -> T:
     attempts = _Attempts(send)
     finished = None
     while True:
         try:
             wait = plan.send(finished)
         except StopIteration as end:
-            result: _T = end.value
+            result: T = end.value
             return result
         if wait.attempts:
             finished = attempts.wait_for(wait)

@@ -6,13 +6,10 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from onevalue.client.blocking.fork_safety import delaying_forks
 
 CHUNK_SIZE = 65536
-
-_T = TypeVar("_T")
 
 
 class Deadline:
@@ -98,7 +95,7 @@ class TlsTransport(Transport):
             has_unread_data = self._tls.pending() or self._incoming.pending
         return not has_unread_data and super().is_silent()
 
-    def _complete(self, call: Callable[[], _T], deadline: Deadline) -> _T:
+    def _complete[T](self, call: Callable[[], T], deadline: Deadline) -> T:
         """Repeat a call to OpenSSL until it has all the data that it needs from the peer."""
         while True:
             with suppress(ssl.SSLWantReadError), delaying_forks():

@@ -1,11 +1,11 @@
 """The flags of a cache file, which only turn flags off while a program has no document."""
 
 from collections.abc import Callable
+from functools import cached_property
 from typing import Any
 
 from onevalue.client.flags.lookup import UnusableFlagError
 from onevalue.client.flags.reader import FlagReader
-from functools import cached_property
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
 

@@ -40,7 +40,7 @@ class ClusterNames:
         self._reported: dict[str, str] = {}  # for each foreign URL, the reason that the user knows
         self._sightings = dict.fromkeys(urls, _Sighting("", 0.0))
 
-    def for_watch(self) -> "ClusterNames":
+    def for_watch(self) -> ClusterNames:
         """Return the names for one watch. Requests to a single URL learn no name, and would erase what it has seen."""
         if len(self._sightings) > 1:
             return self

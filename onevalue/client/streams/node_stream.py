@@ -69,5 +69,5 @@ def parsing(event: ServerSentEvent) -> Iterator[None]:
     """Turn the errors that a malformed event causes into RemoteProtocolError."""
     try:
         yield
-    except (AttributeError, LookupError, TypeError, ValueError, RecursionError):
+    except AttributeError, LookupError, TypeError, ValueError, RecursionError:
         raise InvalidResponseError(f"invalid response: a malformed {event.kind} event") from None

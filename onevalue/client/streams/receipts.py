@@ -70,7 +70,7 @@ class Receipts:
             self._failures = 0
             try:
                 return max(0.0, min(RETRY_S, float(json.loads(outcome.body)["pause_s"])))
-            except (ValueError, LookupError, TypeError):
+            except ValueError, LookupError, TypeError:
                 return RETRY_S
         self._failures += 1
         status = outcome.status if isinstance(outcome, Response) else 503

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred, DeferredQueue, TimeoutError  # noqa: A004  # Twisted's own
 from twisted.python.failure import Failure
@@ -12,10 +12,8 @@ from onevalue.client.plans import Attempt, Finished, Outcome, Plan, Request, Wai
 Send = Callable[[str, Request, float], Coroutine[Any, Any, Outcome]]
 """Sends a request to a URL, with a timeout."""
 
-_T = TypeVar("_T")
 
-
-async def run(plan: Plan[_T], send: Send, reactor: Any) -> _T:
+async def run[T](plan: Plan[T], send: Send, reactor: Any) -> T:
     """No attempt outlasts the plan, even if this is cancelled."""
     attempts = _Attempts(send, reactor)
     finished = None
@@ -24,7 +22,7 @@ async def run(plan: Plan[_T], send: Send, reactor: Any) -> _T:
             try:
                 wait = plan.send(finished)
             except StopIteration as end:
-                result: _T = end.value
+                result: T = end.value
                 return result
             finished = await attempts.wait_for(wait)
     finally:

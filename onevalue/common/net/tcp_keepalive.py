@@ -46,7 +46,7 @@ def silence_s(transport: object) -> float:
     try:
         info = handle.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
         retransmits, probes, last_ack_ms = _TCP_INFO.unpack(info)
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return 0.0
     # A peer that does not read gets a probe only every two minutes, so its last acknowledgement may be old too.
     is_unanswered = retransmits > 0 or probes > 1

@@ -1,11 +1,9 @@
 """Collections of pending Deferreds, and the text of their errors."""
 
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred, TimeoutError  # noqa: A004  # Twisted has its own
 from twisted.internet.error import ConnectingCancelledError
-
-T = TypeVar("T")
 
 
 class InFlight:
@@ -17,7 +15,7 @@ class InFlight:
     def __len__(self) -> int:
         return len(self._pending)
 
-    def add(self, deferred: Deferred[T]) -> Deferred[T]:
+    def add[T](self, deferred: Deferred[T]) -> Deferred[T]:
         def drop(result: Any) -> Any:
             self._pending.pop(deferred, None)
             return result
@@ -33,7 +31,7 @@ class InFlight:
         return pending
 
 
-class Waiters(InFlight, Generic[T]):
+class Waiters[T](InFlight):
     """Callers that wait for the same event. Each has its own Deferred, and may cancel it."""
 
     def wait(self) -> Deferred[T]:

@@ -11,9 +11,6 @@ result for a whole one, and nothing partial is cached. Code that runs without a 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
-from typing import TypeVar
-
-T = TypeVar("T")
 
 CPU_CLOCK_STEP_S = 0.001
 
@@ -85,7 +82,7 @@ def check_step(size: Callable[[], int]) -> None:
         raise OverBudgetError
 
 
-def within_budget(items: Iterable[T]) -> Iterator[T]:
+def within_budget[T](items: Iterable[T]) -> Iterator[T]:
     """Check the budget before each item, for a loop that runs in a library."""
     for item in items:
         check_budget()

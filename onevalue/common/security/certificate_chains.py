@@ -57,7 +57,7 @@ def is_valid_for(certificate: x509.Certificate, host: str) -> bool:
     verify = verify_certificate_ip_address if is_numeric(host) else verify_certificate_hostname
     try:
         verify(certificate, host)
-    except (CertificateError, VerificationError, ValueError):
+    except CertificateError, VerificationError, ValueError:
         return False
     return True
 
@@ -65,7 +65,7 @@ def is_valid_for(certificate: x509.Certificate, host: str) -> bool:
 def _alternative_names(certificate: x509.Certificate) -> set[str]:
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         return set()
     return {str(name.value).lower() for name in names if isinstance(name, x509.DNSName | x509.IPAddress)}
 
@@ -77,6 +77,6 @@ def _common_names(certificate: x509.Certificate) -> set[str]:
 def _is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (InvalidSignature, UnsupportedAlgorithm, TypeError, ValueError):
+    except InvalidSignature, UnsupportedAlgorithm, TypeError, ValueError:
         return False
     return True

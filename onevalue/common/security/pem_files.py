@@ -40,7 +40,7 @@ def decode_certificates(pem: str) -> Chain:
         raise ValueError("is truncated: its last certificate or key has no end")
     try:
         certificates = x509.load_pem_x509_certificates(pem.encode())
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         raise ValueError(NO_PEM_CERTIFICATE) from None
     if pem.count("CERTIFICATE-----") != 2 * len(certificates):  # the library skips what it does not recognize
         raise ValueError(NO_PEM_CERTIFICATE)
@@ -58,7 +58,7 @@ def decode_private_key(pem: str) -> PrivateKeyTypes:
         return load_pem_private_key(pem.encode(), None, unsafe_skip_rsa_key_validation=True)
     except UnsupportedAlgorithm:
         raise ValueError(UNUSABLE_KEY) from None
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise ValueError(NO_PEM_KEY) from None
 
 
@@ -71,7 +71,7 @@ def certificate_of(key: PrivateKeyTypes, certificates: Chain) -> x509.Certificat
 def has_key(certificate: x509.Certificate, key: PrivateKeyTypes) -> bool:
     try:
         return certificate.public_key() == key.public_key()
-    except (ValueError, UnsupportedAlgorithm):  # an unrelated CA of a bundle
+    except ValueError, UnsupportedAlgorithm:  # an unrelated CA of a bundle
         return False
 
 

@@ -48,7 +48,7 @@ class Ambiguous(str):
     number: float | None
 
     @classmethod
-    def of(cls, word: str, at: int, advice: str, number: float | None = None) -> "Ambiguous":
+    def of(cls, word: str, at: int, advice: str, number: float | None = None) -> Ambiguous:
         found = cls(word)
         found.at = at
         found.advice = advice

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from functools import cached_property
 from itertools import count
 from typing import Any
 
@@ -10,7 +11,6 @@ from ruamel.yaml.error import MarkedYAMLError
 from ruamel.yaml.reader import Reader, ReaderError
 from ruamel.yaml.scanner import Scanner
 
-from functools import cached_property
 from onevalue.common.errors import NoJsonError
 from onevalue.common.text.escaping import escape_controls
 from onevalue.document.excerpts import located
@@ -32,7 +32,7 @@ def events_of(text: str) -> Iterator[Any]:
         raise _syntax_error(text, error) from None
     except ReaderError as error:
         raise located(text, error.position, "invalid YAML: remove this control character") from None
-    except (ValueError, OverflowError):  # from `chr`, in the library's scanner
+    except ValueError, OverflowError:  # from `chr`, in the library's scanner
         raise NoJsonError("invalid YAML: a \\U escape is beyond the range of Unicode") from None
 
 

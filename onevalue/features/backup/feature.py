@@ -179,7 +179,7 @@ def _unpack(text: str, now: float) -> tuple[State, dict[str, float]]:
         unpacked = zlib.decompressobj().decompress(b64decode(text), SYNC_MESSAGE_SIZE_MAX)
         require_few_items(unpacked, SYNC_MESSAGE_SIZE_MAX)
         found = load_json(unpacked, "state")
-    except (ValueError, zlib.error):
+    except ValueError, zlib.error:
         found = None
     if not isinstance(found, dict):
         raise ProblemError(400, "state must be the base64 of a zlib-compressed object with state and deadlines")

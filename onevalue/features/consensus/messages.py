@@ -7,7 +7,7 @@ Input from other nodes is validated here: every decoder raises RemoteProtocolErr
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 from onevalue.common.errors import InDoubtError, NotReadyError, RemoteProtocolError
 from onevalue.common.protocol.voters import VOTERS_MAX
@@ -37,7 +37,7 @@ TAGS_MAX = 20  # maximum number of tags in the condition of a forwarded write
 PATCHES_SIZE_MIN = 4096
 """Bytes for reverse patches that fit beside the largest value, in a response that every release accepts."""
 
-_Object: TypeAlias = dict[str, Value]
+type _Object = dict[str, Value]
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ cannot vote until the next epoch.
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from onevalue.store.state import State
 
@@ -108,7 +108,7 @@ class EnterEpoch:
     epoch: Epoch
 
 
-Call: TypeAlias = Read | Prepare | Accept | EnterEpoch
+type Call = Read | Prepare | Accept | EnterEpoch
 
 
 @dataclass(frozen=True, slots=True)

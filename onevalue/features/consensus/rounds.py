@@ -7,7 +7,6 @@ next time. A round is a generator: it yields a `QuorumCall` and receives the rep
 
 from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from onevalue.common.types import GENERATION_MAX, Generation
 from onevalue.document.values import Value
@@ -69,7 +68,7 @@ class QuorumCall:
     epoch: Epoch
 
 
-Round: TypeAlias = Generator[QuorumCall, Mapping[str, VoterReply], "Chosen | None"]
+type Round = Generator[QuorumCall, Mapping[str, VoterReply], Chosen | None]
 """A round, as a generator. It receives replies keyed by voter name, and returns None if there was no quorum."""
 
 

@@ -32,7 +32,7 @@ from onevalue.store.store import Source, Store
 
 
 class Calls(Protocol):
-    def call(self, name: str, body: bytes, *, once: bool = False) -> "Deferred[bytes]":
+    def call(self, name: str, body: bytes, *, once: bool = False) -> Deferred[bytes]:
         """Send a call to a member, and fire with its response.
 
         Fails with ConnectError if the call was not delivered, and with NotReadyError if it was rejected without effect.

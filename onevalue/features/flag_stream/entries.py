@@ -9,10 +9,10 @@ in proportion to the document, and need no size limit of their own.
 # ruff: noqa: SLF001  # one version reads another
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
 from itertools import chain
 from typing import NamedTuple
 
-from functools import cached_property
 from onevalue.document.diffs import differences
 from onevalue.document.paths import ABSENT, Path
 from onevalue.document.values import Value, object_text
@@ -80,7 +80,7 @@ class Entries:
         """Return the rules that a program with these entries may not have."""
         return {rule.id: rule for rule in rules.values() if rule.id not in self._rules}
 
-    def changes_since(self, old: "Entries | None") -> Changes:
+    def changes_since(self, old: Entries | None) -> Changes:
         """Return an event's fields `flags` and `groups`.
 
         A group's value repeats all of its keys, so `groups` has only the paths within it that have changed.
@@ -98,17 +98,17 @@ class Entries:
         fields = {"flags": object_text(flags), "groups": ascii_json(groups).encode()}
         return Changes(fields, self._rules_of(map(self._flags.get, flags)))
 
-    def stage_above(self, other: "Entries") -> Changes:
+    def stage_above(self, other: Entries) -> Changes:
         """Return the field `stage`: the entry of each flag that differs, or null for one that only `other` has."""
         entries = {name: self._entry(name) for name in self._suspects(other)}
         differing = {name: entry for name, entry in entries.items() if entry != other._entry(name)}
         return Changes({"stage": object_text(differing)}, self._rules_of(map(self._flags.get, differing)))
 
-    def _suspects(self, other: "Entries | None") -> set[str]:
+    def _suspects(self, other: Entries | None) -> set[str]:
         """Return the names whose entries may differ. Exports share the flags that have not changed."""
         return set(self._flags if other is None else replaced_keys(other._flags, self._flags))
 
-    def _is_same_group(self, other: "Entries", name: str) -> bool:
+    def _is_same_group(self, other: Entries, name: str) -> bool:
         ours = self._flags.get(name)
         theirs = other._flags.get(name)
         if ours is None or theirs is None:

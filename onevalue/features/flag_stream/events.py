@@ -7,13 +7,13 @@ import json
 import zlib
 from base64 import b64encode
 from collections.abc import Callable
+from functools import cached_property
 from typing import Final, NamedTuple
 from urllib.parse import unquote
 from weakref import WeakKeyDictionary
 
 from onevalue.client.streams.held_state import Held, foreign_state, supersedes
 from onevalue.client.streams.replica import place_of
-from functools import cached_property
 from onevalue.common.protocol.fitness import STANDBY_HEADER
 from onevalue.document.values import Value, object_text
 from onevalue.features.flag_stream.cursors import NewWrites, held_of, new_writes, overridden_switches, state_field
@@ -75,13 +75,13 @@ class Version:
     def _stage(self) -> Changes:
         return self._entries_of(self._staged_value).stage_above(self.entries)
 
-    def event_since(self, sent: "Version", variant: _Variant) -> bytes:
+    def event_since(self, sent: Version, variant: _Variant) -> bytes:
         events = self._events.setdefault(sent, {})
         if variant not in events:
             events[variant] = self.encode(sent, variant)
         return events[variant]
 
-    def encode(self, sent: "Version | None", variant: _Variant) -> bytes:
+    def encode(self, sent: Version | None, variant: _Variant) -> bytes:
         stage = self._stage if variant.is_in_stage else _NO_STAGE
         changes = self.entries.changes_since(None if sent is None else sent.entries)
         fields = changes.fields | stage.fields
@@ -228,7 +228,7 @@ def _place_of_standby(request: LimitedRequest) -> Place:
         return Place("")
     try:
         return place_of(json.loads(unquote(text)))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise ProblemError(400, f"{STANDBY_HEADER} must be the data of a `place` event, percent-encoded") from None
 
 
@@ -237,7 +237,7 @@ def _held_in(text: bytes, *, is_cached: bool, is_outdated: bool) -> Held | None:
         return None
     try:
         return held_of(json.loads(text)["state"], is_cached=is_cached, is_outdated=is_outdated)
-    except (ValueError, LookupError, TypeError, OverflowError, RecursionError):
+    except ValueError, LookupError, TypeError, OverflowError, RecursionError:
         return None
 
 

@@ -2,16 +2,15 @@
 
 import sys
 from collections.abc import Callable
-from functools import partial
+from functools import cached_property, partial
 from importlib import import_module
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from klein import Klein
 from twisted.internet.interfaces import IReactorThreads, IReactorTime
 from twisted.internet.threads import deferToThreadPool
 from twisted.web.iweb import IRequest
 
-from functools import cached_property
 from onevalue.features.metrics.arrivals import Arrivals
 from onevalue.node.assembly import Parts
 from onevalue.node.feature import Feature
@@ -25,7 +24,6 @@ from onevalue.web.router import Level, Routes, operation
 if TYPE_CHECKING:
     from onevalue.features.metrics.exposition import Exposition
 
-T = TypeVar("T")
 
 EXPOSITION = "onevalue.features.metrics.exposition"
 """Imported on the first scrape: prometheus_client costs memory, and many nodes are never scraped."""
@@ -38,7 +36,7 @@ def feature(_config: NodeConfig, _runtime: Runtime, _parts: Parts) -> Feature:
 def _routes(context: Context, http: HttpParts) -> list[Routes]:
     arrivals = Arrivals(context.store, context.wall_clock)
 
-    def make_exposition() -> "Exposition":
+    def make_exposition() -> Exposition:
         from onevalue.features.metrics.exposition import Exposition  # noqa: PLC0415  # see EXPOSITION
 
         return Exposition(context, http, arrivals)
@@ -49,7 +47,7 @@ def _routes(context: Context, http: HttpParts) -> list[Routes]:
 class MetricsRoutes:
     app = Klein()
 
-    def __init__(self, clock: IReactorTime, make_exposition: Callable[[], "Exposition"]) -> None:
+    def __init__(self, clock: IReactorTime, make_exposition: Callable[[], Exposition]) -> None:
         self._clock = clock
         self._make_exposition = make_exposition
 
@@ -65,7 +63,7 @@ class MetricsRoutes:
         request.setHeader(b"Content-Length", b"%d" % len(body))
         return body
 
-    async def _in_thread(self, work: Callable[[], T]) -> T:
+    async def _in_thread[T](self, work: Callable[[], T]) -> T:
         clock = self._clock
         if not IReactorThreads.providedBy(clock):  # a fake clock in tests
             return work()
@@ -73,5 +71,5 @@ class MetricsRoutes:
         return found
 
     @cached_property
-    def _exposition(self) -> "Exposition":
+    def _exposition(self) -> Exposition:
         return self._make_exposition()

@@ -6,7 +6,7 @@ connection.
 """
 
 import re
-from typing import Final, TypeAlias
+from typing import Final
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.values import VALUE_SIZE_MAX
@@ -25,7 +25,7 @@ LINE_SIZE_MAX: Final = 4096
 
 NUMBER_LENGTH_MAX: Final = 9  # maximum number of digits in the length prefix of an array or a bulk string
 
-Reply: TypeAlias = "bytes | str | int | None | list[Reply] | dict[bytes, Reply]"
+type Reply = bytes | str | int | None | list[Reply] | dict[bytes, Reply]
 """A reply. `bytes` is a bulk string, and `str` a simple string such as OK."""
 
 _HTTP = (b"post", b"host:")

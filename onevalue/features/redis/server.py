@@ -78,7 +78,7 @@ class RedisService(ClientsService):
 
     # Clients
 
-    def buildProtocol(self, addr: IAddress | None) -> "Connection | None":
+    def buildProtocol(self, addr: IAddress | None) -> Connection | None:
         """Return the protocol for a new client, or None to reject it if there are too many."""
         return Connection(self) if self.admits(addr) else None
 

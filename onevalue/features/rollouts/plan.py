@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Generator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from math import inf
-from typing import Any, TypeAlias
+from typing import Any
 
 from onevalue.features.rollouts.selections import Selection
 from onevalue.features.rollouts.stream_updates import RESPONSE_AGE_MAX_S
@@ -64,7 +64,7 @@ class RollBack:
     why: str
 
 
-Step: TypeAlias = Begin | Observe | QueryMembers | Finish | RollBack
+type Step = Begin | Observe | QueryMembers | Finish | RollBack
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +88,7 @@ def plan(
     run_id: str,
     every_s: float,
     ignored: Collection[str] = (),
-) -> Generator[Step, Any, None]:
+) -> Generator[Step, Any]:
     """Run the stages in order, and then give the new value to all hosts.
 
     The caller stops as soon as another write ends the run, a check fails, or a program is harmed.

@@ -36,11 +36,11 @@ class Selection(NamedTuple):
         """Return the id by which nodes know this stage of a rollout or ramp."""
         return run_id if self.percent is None else step_id(run_id, self.percent)
 
-    def without(self, hosts: Collection[str]) -> "Selection":
+    def without(self, hosts: Collection[str]) -> Selection:
         on = tuple(name for name in self.on if name not in hosts)
         return self._replace(on=on, named=self.named.intersection(on))
 
-    def adds_to(self, before: "Selection", sizes: Collection[int]) -> bool:
+    def adds_to(self, before: Selection, sizes: Collection[int]) -> bool:
         if self.on != before.on or (sizes and self.named != before.named):
             return True
         if before.named == set(before.on) == set(self.on) and self.share == 1:

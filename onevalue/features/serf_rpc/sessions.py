@@ -139,7 +139,7 @@ class Subscriptions:
         self._streams: dict[object, tuple[EventFilter, RpcSession, int]] = {}
         self._stop_observing: Stop | None = None
 
-    def begin(self, wanted: "EventFilter", session: RpcSession, seq: int) -> Stop:
+    def begin(self, wanted: EventFilter, session: RpcSession, seq: int) -> Stop:
         """Stream matching events to the client. Return a function that ends the stream."""
         key = object()
         self._streams[key] = (wanted, session, seq)

@@ -75,6 +75,6 @@ def parse_grant(text: str) -> Grant | None:
             } if NAME.fullmatch(name) and not rest:
                 writes, rollouts = (tuple(path_of(str(path)) for path in paths) for paths in (write, rollout))
                 return Grant(name=name, write=writes, rollout=rollouts, expires=expires, created=created, created_by=by)
-    except (ValueError, PathError):
+    except ValueError, PathError:
         pass
     return None

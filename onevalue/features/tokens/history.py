@@ -37,6 +37,6 @@ def parse_record(text: str) -> tuple[str, Action] | None:
         match json.loads(text):
             case [str(host), int(time) | float(time), str(author), str(message), str(subject), old, new]:
                 return host, Action(time, author, message, subject, old, new)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         pass
     return None

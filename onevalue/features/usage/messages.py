@@ -5,7 +5,7 @@ The functions that parse raise RemoteProtocolError, with a message for the clien
 """
 
 from collections.abc import Mapping
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.protocol.usage_report import (
@@ -32,7 +32,6 @@ from onevalue.programs.streams.records import Application, bounded_selector, pro
 _AGE_MAX_S: Final = 2**40
 _TYPES: Final = frozenset(WantedType)
 _JSON_NAMES: Final = {str: "a string", bool: "true or false", list: "an array", dict: "an object"}
-_T = TypeVar("_T")
 
 
 class Report(NamedTuple):
@@ -99,7 +98,7 @@ def _application(program: str, selector: str) -> Application:
     return Application(program_name(program), bounded_selector(selector or None))
 
 
-def _field(fields: Mapping[str, object], name: str, default: _T, place: str = "") -> _T:
+def _field[T](fields: Mapping[str, object], name: str, default: T, place: str = "") -> T:
     """Return a field that has the type of its default. Null counts as missing."""
     value = fields.get(name)
     if value is None:

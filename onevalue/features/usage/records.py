@@ -11,9 +11,9 @@ processes had the fact.
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Final, NamedTuple, TypeAlias
-
 from functools import cached_property
+from typing import Final, NamedTuple
+
 from onevalue.common.protocol.usage_report import OTHER_ATTRIBUTES, RECENT_S
 
 KEPT_S: Final = 90 * 86400
@@ -48,7 +48,7 @@ class Fact(NamedTuple):
     connected_s: int
 
 
-Facts: TypeAlias = tuple[Fact, ...]
+type Facts = tuple[Fact, ...]
 """They are sorted. Most names of an application share a few of these tuples."""
 
 
@@ -82,7 +82,7 @@ class Record:
         size = _RECORD_OVERHEAD_SIZE + sum(map(_size_of, self.checks)) + sum(map(_size_of, self.missing_in))
         return size + sum(map(_size_of_facts, set(self.checks.values())))
 
-    def with_marks(self, marks: Mapping[str, int]) -> "Record":
+    def with_marks(self, marks: Mapping[str, int]) -> Record:
         """Keep `size`, which marks do not change, and which takes milliseconds to compute."""
         record = replace(self, marks=marks)
         vars(record)["size"] = self.size

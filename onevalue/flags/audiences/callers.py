@@ -66,7 +66,7 @@ def is_nan(found: object) -> bool:
     """Return whether an object is NaN of any type, or another gap in a data frame: NaT or NA."""
     try:
         return bool(found != found)  # noqa: PLR0124  # only these differ from themselves
-    except (TypeError, ArithmeticError):  # pandas.NA and Decimal("sNaN") refuse the comparison
+    except TypeError, ArithmeticError:  # pandas.NA and Decimal("sNaN") refuse the comparison
         return True
     except ValueError:  # an array has compared its elements
         return False

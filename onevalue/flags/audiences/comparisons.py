@@ -261,6 +261,6 @@ def _number_of(found: Any) -> float | None:
         return None
     try:
         number = float(found)  # type: ignore[arg-type]  # a Decimal is no Real
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return None
     return None if isnan(number) else number

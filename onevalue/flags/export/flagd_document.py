@@ -1,11 +1,11 @@
 """The document that one of flagd's providers gets. Each selector has its own, and with it its own size limits."""
 
 from collections.abc import Iterator, Mapping
+from functools import cached_property
 from itertools import chain, islice, repeat
 from json.encoder import encode_basestring_ascii as _quoted
 from operator import attrgetter, gt
 
-from functools import cached_property
 from onevalue.common.monitoring.problems import NAMED_MAX, Problem
 from onevalue.common.text.wording import first_few
 from onevalue.document.values import Value, is_same
@@ -85,7 +85,7 @@ class FlagdDocument:
         self.selected = flags
         self.metadata = metadata
 
-    def is_same(self, other: "FlagdDocument") -> bool:
+    def is_same(self, other: FlagdDocument) -> bool:
         """Return True if both consist of the very same flags. Even if they do not, their `text` may be equal."""
         return self.selected == other.selected and is_same(self.metadata, other.metadata)
 
@@ -93,9 +93,11 @@ class FlagdDocument:
     def fits(self) -> bool:
         return self._entries is None
 
-    def needs_more_room_than(self, other: "FlagdDocument") -> bool:
+    def needs_more_room_than(self, other: FlagdDocument) -> bool:
         """Return whether the flags are larger in total, in their short or their full rules."""
-        return any(map(gt, _sizes(_without_private(self.selected)), _sizes(_without_private(other.selected))))
+        return any(
+            map(gt, _sizes(_without_private(self.selected)), _sizes(_without_private(other.selected)), strict=False)
+        )
 
     @property
     def names(self) -> list[str]:

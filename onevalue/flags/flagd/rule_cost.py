@@ -53,7 +53,7 @@ class Shape(NamedTuple):
     part_length: int
 
     @property
-    def part(self) -> "Shape":
+    def part(self) -> Shape:
         return Shape(self.part_size, self.part_length, self.part_size, self.part_length)
 
 

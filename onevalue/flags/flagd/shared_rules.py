@@ -21,7 +21,7 @@ class SharedRule:
         uses: the shared rules to which it refers.
     """
 
-    def __init__(self, rule: Value, uses: Sequence["SharedRule"] = ()) -> None:
+    def __init__(self, rule: Value, uses: Sequence[SharedRule] = ()) -> None:
         self.text = json.dumps(rule, sort_keys=True, separators=(",", ":"))
         self.id = hashlib.sha256(self.text.encode()).hexdigest()[:ID_LENGTH]
         self.uses = uses

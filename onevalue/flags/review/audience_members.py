@@ -41,7 +41,7 @@ class AudienceMembers:
         for name, rule in audience.rules.items():
             self.rules[segment, name] = rule
 
-    def beyond(self, other: "AudienceMembers") -> list[str]:
+    def beyond(self, other: AudienceMembers) -> list[str]:
         """Describe the members that `other` lacks, apart from percentages and rules."""
         phrases = []
         for key, lists in sorted(self.names.items()):

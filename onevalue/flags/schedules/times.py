@@ -26,5 +26,5 @@ def parsed_time(text: str) -> datetime | None:
             return datetime.fromisoformat(text)
         same_day = datetime.fromisoformat(text[: match.start("hour")] + "00" + text[match.end("hour") :])
         return same_day + timedelta(days=1) if same_day.time() == time(0) else None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None

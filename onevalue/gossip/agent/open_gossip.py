@@ -45,7 +45,7 @@ def query_why_open(agent: Address, auth_key: str | None) -> str | None:
                 client.request("auth", rpc.Auth(auth_key))
             stats = AgentStats(client.request("stats").sections)
             return None if stats.encrypted else why_open(stats, client.request("members").members)
-    except (OSError, UnicodeError, AgentError, RemoteProtocolError):
+    except OSError, UnicodeError, AgentError, RemoteProtocolError:
         return None
 
 

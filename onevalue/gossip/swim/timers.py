@@ -9,13 +9,12 @@ few milliseconds. Packets and other timers are handled between the slices.
 import heapq
 from collections import deque
 from collections.abc import Callable, Generator
-from typing import Final, TypeAlias, TypeVarTuple
+from typing import Final
 
 ACTIONS_PER_RUN_MAX: Final = 200
 """The maximum number of timer actions per run, since thousands of suspicions may be due at once. The rest wait."""
 
 _STALE_MAX: Final = 64  # how many replaced or cancelled timers can stay in the heap, in addition to one per live timer
-_Args = TypeVarTuple("_Args")
 
 
 class Timers:
@@ -29,7 +28,7 @@ class Timers:
     def __len__(self) -> int:
         return len(self._live)
 
-    def set(self, key: str, at: float, action: Callable[[*_Args, float], None], *args: *_Args) -> None:
+    def set[*Args](self, key: str, at: float, action: Callable[[*Args, float], None], *args: *Args) -> None:
         """Run `action(*args, now)` once, at `at` or soon after; replace the earlier timer of this key."""
         self._count += 1
         self._live[key] = (self._count, action, args)
@@ -84,7 +83,7 @@ BACKLOG_WORKS_MAX: Final = 8
 A further push/pull is refused.
 """
 
-Work: TypeAlias = Generator[float, float, None]
+type Work = Generator[float, float]
 """A job: a generator that does a little work, yields its cost, and is resumed with the current time."""
 
 

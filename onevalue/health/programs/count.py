@@ -86,7 +86,7 @@ class ProgramCount:
         seconds: Callable[[], float],
         store: Store,
         programs: Programs,
-        membership: "IMembership",
+        membership: IMembership,
         fleet: Fleet,
         *,
         is_on_loopback: bool,

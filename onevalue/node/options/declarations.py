@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from socket import inet_aton
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from onevalue.common.errors import ConfigError, OptionError, RemoteProtocolError
 from onevalue.common.files.data_directory import Owner
@@ -24,9 +24,6 @@ from onevalue.gossip.settings import SerfSettings, SwimSettings
 from onevalue.gossip.wire.encryption import LABEL_SIZE_MAX
 from onevalue.store.validation.schema import Schema
 from onevalue.store.validation.schema_files import SCHEMA_SIZE_MAX
-
-T = TypeVar("T")
-Number = TypeVar("Number", int, float)
 
 NAME_LENGTH_MAX = 128  # maximum length of a node's name, in bytes
 _SETTINGS = {setting.name: setting.default for setting in (*fields(SwimSettings), *fields(SerfSettings))}
@@ -142,7 +139,7 @@ class Option:
             raise OptionError(f"--{self.name}", f"{without_secrets(text) if '://' in text else text!r} {why}") from None
 
 
-def option(text: str, read: Callable[[str], T], default: T, *, words: str = "", also: str = "", **more: Any) -> T:
+def option[T](text: str, read: Callable[[str], T], default: T, *, words: str = "", also: str = "", **more: Any) -> T:
     """Declare a field of `NodeConfig` as an option.
 
     Args:
@@ -159,7 +156,7 @@ def option(text: str, read: Callable[[str], T], default: T, *, words: str = "", 
     return field(default=default, metadata={"option": declared})
 
 
-def option_list(text: str, read: Callable[[str], T], many: int, **more: Any) -> tuple[T, ...]:
+def option_list[T](text: str, read: Callable[[str], T], many: int, **more: Any) -> tuple[T, ...]:
     """Declare a list option with at most `many` values, which may be repeated or comma-separated."""
     return option(text, read, (), many=many, **more)  # type: ignore[arg-type]  # `read` parses one element
 
@@ -171,7 +168,7 @@ def _shown(default: object) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Within(Generic[Number]):
+class Within[Number: (int, float)]:
     kind: type[Number]
     low: Number
     high: Number
@@ -205,12 +202,12 @@ def yes_or_no(text: str) -> bool:
     return word in _YES
 
 
-def file_of(kind: Callable[[Path], SecretFile[T]]) -> Callable[[str], SecretFile[T]]:
+def file_of[T](kind: Callable[[Path], SecretFile[T]]) -> Callable[[str], SecretFile[T]]:
     """Return a parser for the path of a secret file. `checked_secret` reads it, once the node's user is known."""
     return lambda text: kind(Path(text))
 
 
-def checked_secret(file: SecretFile[T], user: Owner | None, *, may_be_none: bool) -> SecretFile[T] | None:
+def checked_secret[T](file: SecretFile[T], user: Owner | None, *, may_be_none: bool) -> SecretFile[T] | None:
     """Return a secret file for a node that will run as `user`. Raise ConfigError if it is unusable.
 
     With `may_be_none`, a file that contains only the word `none` counts as no file. systemd cannot omit an option, so

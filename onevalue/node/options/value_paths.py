@@ -63,7 +63,7 @@ def _is_directory(path: Path) -> bool:
     """Return whether a path is a directory. Unlike `Path.is_dir`, raise OSError if access is denied."""
     try:
         return stat.S_ISDIR(path.stat().st_mode)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
 
 

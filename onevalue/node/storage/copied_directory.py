@@ -81,7 +81,7 @@ def forget_copied_peers(config: NodeConfig, journal: Journal) -> None:
         )
 
 
-def copied_directory(journal: Journal, home: DirectoryIdentity, *, is_voter: bool = False) -> "CopiedDirectory | None":
+def copied_directory(journal: Journal, home: DirectoryIdentity, *, is_voter: bool = False) -> CopiedDirectory | None:
     """Return a `CopiedDirectory` if the stored state needs confirmation; else claim the directory and return None.
 
     `is_voter` says whether this node is a voter of a strict cluster.
@@ -158,7 +158,7 @@ class CopiedDirectory:
 
         def exchange_and_observe(
             exchange: Exchange, sync_message: SyncMessage, on_transfer: Callable[[int], None]
-        ) -> "Deferred[SyncMessage | None]":
+        ) -> Deferred[SyncMessage | None]:
             return exchange_states(exchange, sync_message, on_transfer).addCallback(
                 self._observe, exchange.contact.name
             )

@@ -2,11 +2,11 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Sequence
+from functools import cached_property
 from math import inf
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from functools import cached_property
 from onevalue.programs.judge.runs import Run
 from onevalue.programs.streams.records import REMEMBERED_S
 
@@ -82,7 +82,7 @@ class History:
             oldest_s[run.replica] = min(run.began_s, oldest_s.get(run.replica, inf))
         return replicas_of(run for run in self.past_failures if oldest_s.get(run.replica, inf) < run.ended_s)
 
-    def per_entry_point(self) -> "list[History]":
+    def per_entry_point(self) -> list[History]:
         """Return a history for each entry point, so that workers' usual exits do not excuse a server's crashes."""
         groups = by_entry_point(self.runs)
         if len(groups) == 1:

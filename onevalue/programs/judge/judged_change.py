@@ -2,11 +2,10 @@
 
 from bisect import bisect_left
 from dataclasses import replace
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from math import inf
 from typing import Final, NamedTuple
 
-from functools import cached_property
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import Path, text_at
 from onevalue.document.values import Value, canonical, is_same, tag_of

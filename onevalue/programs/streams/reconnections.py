@@ -60,7 +60,7 @@ def _by_hostname(streams: Collection[Stream]) -> dict[str, list[Stream]]:
     return groups
 
 
-def _replayed(begun: Collection[Stream], ended: Collection[Stream]) -> "_Replay":
+def _replayed(begun: Collection[Stream], ended: Collection[Stream]) -> _Replay:
     earliest_s = min((stream.ended_s for stream in ended), default=inf) - CLOCK_ERROR_MAX_S
     events = [(stream.ended_s, _ENDS, stream) for stream in ended]
     for stream in begun:

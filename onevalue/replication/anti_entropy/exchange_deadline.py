@@ -4,8 +4,6 @@ A silent member must fail quickly, since a fetch queries one member at a time. B
 state from ever crossing a slow or distant link, and the node behind it would miss all later changes.
 """
 
-from typing import TypeVar
-
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
@@ -15,8 +13,6 @@ from onevalue.common.scheduling.scheduler import cancel
 
 EXCHANGE_TIME_MAX_S = 2.0  # the deadline of a small exchange, from dialling to the last byte of the response
 TRANSFER_SIZE_PER_S = 64 * 1024  # each time this many bytes are transferred, the deadline moves by a second
-
-T = TypeVar("T")
 
 
 class ExchangeDeadline:
@@ -30,12 +26,12 @@ class ExchangeDeadline:
     def note_transfer(self, size: int) -> None:
         self._transferred_size += size
 
-    def enforce(self, exchange: Deferred[T]) -> Deferred[T]:
+    def enforce[T](self, exchange: Deferred[T]) -> Deferred[T]:
         """Cancel the exchange at the deadline. It then fails with RemoteProtocolError."""
         self._wait_or_cancel(exchange)
         return exchange.addBoth(self._ended)
 
-    def _wait_or_cancel(self, exchange: Deferred[T]) -> None:
+    def _wait_or_cancel[T](self, exchange: Deferred[T]) -> None:
         allowed_s = EXCHANGE_TIME_MAX_S + self._transferred_size // TRANSFER_SIZE_PER_S
         if allowed_s > self._waited_s:
             self._timer = self._reactor.callLater(allowed_s - self._waited_s, self._wait_or_cancel, exchange)
@@ -44,7 +40,7 @@ class ExchangeDeadline:
             self._has_expired = True
             exchange.cancel()
 
-    def _ended(self, result: T) -> T:
+    def _ended[T](self, result: T) -> T:
         cancel(self._timer)
         if self._has_expired and isinstance(result, Failure):
             raise RemoteProtocolError(f"it did not respond within {self._waited_s:g} s")

@@ -79,7 +79,7 @@ def handle_sync_request(
     signature: str | None,
     body: bytes,
     now: float,
-) -> "Deferred[tuple[bytes, dict[str, str]]]":
+) -> Deferred[tuple[bytes, dict[str, str]]]:
     """Handle another node's sync message, and fire with the body and headers of the response.
 
     If the sender asks for confirmation, the response waits until this node's state is on disk. `nonce` and `signature`
@@ -113,7 +113,7 @@ def handle_sync_request(
     return journal.when_durable(held).addBoth(lambda _: encode())
 
 
-def when_stored(held: State, journal: Journal) -> "Deferred[bool]":
+def when_stored(held: State, journal: Journal) -> Deferred[bool]:
     """Fire with True once a state that this node has merged is on disk, or with False if the disk fails."""
     if journal.problem is not None:
         return succeed(_is_stored(held, journal.durable))

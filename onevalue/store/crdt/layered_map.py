@@ -2,21 +2,17 @@
 
 from collections.abc import ItemsView, Iterator, KeysView, Mapping, ValuesView
 from math import isqrt
-from typing import Self, TypeVar, overload
-
-_K = TypeVar("_K")
-_V = TypeVar("_V")
-_D = TypeVar("_D")
+from typing import Self, overload
 
 
-class LayeredMap(Mapping[_K, _V]):
+class LayeredMap[K, V](Mapping[K, V]):
     """A shared dict, and a small one with the changes to it, in which None removes a key. Any thread may read it."""
 
-    def __init__(self, entries: Mapping[_K, _V] | None = None) -> None:
+    def __init__(self, entries: Mapping[K, V] | None = None) -> None:
         self._shared = dict(entries or {})
-        self._changes: dict[_K, _V | None] = {}
+        self._changes: dict[K, V | None] = {}
 
-    def with_changes(self, changes: Mapping[_K, _V | None]) -> Self:
+    def with_changes(self, changes: Mapping[K, V | None]) -> Self:
         result: Self = type(self)()
         result._shared = self._shared
         result._changes = {**self._changes, **changes}
@@ -27,16 +23,16 @@ class LayeredMap(Mapping[_K, _V]):
         return result
 
     @overload
-    def get(self, key: _K, /) -> _V | None: ...
+    def get(self, key: K, /) -> V | None: ...
     @overload
-    def get(self, key: _K, default: _D, /) -> _V | _D: ...
-    def get(self, key: _K, default: object = None, /) -> object:
+    def get[D](self, key: K, default: D, /) -> V | D: ...
+    def get(self, key: K, default: object = None, /) -> object:
         if key not in self._changes:
             return self._shared.get(key, default)
         value = self._changes[key]
         return default if value is None else value
 
-    def __getitem__(self, key: _K) -> _V:
+    def __getitem__(self, key: K) -> V:
         value = self.get(key)
         if value is None:
             raise KeyError(key)
@@ -50,16 +46,16 @@ class LayeredMap(Mapping[_K, _V]):
         written = [value for value in self._changes.values() if value is not None]
         return len(self._shared) - len(replaced) + len(written)
 
-    def __iter__(self) -> Iterator[_K]:
+    def __iter__(self) -> Iterator[K]:
         return iter(self.flat())
 
-    def keys(self) -> KeysView[_K]:
+    def keys(self) -> KeysView[K]:
         return self.flat().keys()
 
-    def values(self) -> ValuesView[_V]:
+    def values(self) -> ValuesView[V]:
         return self.flat().values()
 
-    def items(self) -> ItemsView[_K, _V]:
+    def items(self) -> ItemsView[K, V]:
         return self.flat().items()
 
     def __eq__(self, other: object) -> bool:
@@ -72,7 +68,7 @@ class LayeredMap(Mapping[_K, _V]):
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self.flat()})"
 
-    def flat(self) -> dict[_K, _V]:
+    def flat(self) -> dict[K, V]:
         """Return all entries. The result may be shared, so do not modify it."""
         if not self._changes:
             return self._shared

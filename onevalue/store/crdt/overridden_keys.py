@@ -4,10 +4,9 @@ Such a write changes the permanent document exactly as it changes the visible on
 and so do the values that they hide.
 """
 
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import Any
 
-from functools import cached_property
 from onevalue.document.diffs import differing_names
 from onevalue.document.paths import ABSENT, Path
 from onevalue.store.crdt.registers import has_object

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from twisted.internet.defer import Deferred, execute, succeed
 from twisted.internet.threads import deferToThreadPool
@@ -25,8 +25,6 @@ from onevalue.store.journal.sqlite import database as sqlite_file
 from onevalue.store.journal.sqlite.rows import JournalConnection
 from onevalue.store.state import State
 
-T = TypeVar("T")
-
 IDLE_S = 2.0  # this long after the last essential transaction, the next probe of the disk checkpoints the log
 
 RESTART = "Restart the node: it then learns the value from its cluster"  # the advice to the operator after a GoneError
@@ -38,13 +36,13 @@ class Storage(Protocol):
 
     history_max: int
 
-    def write(self, transaction: Transaction) -> "Deferred[None]":
+    def write(self, transaction: Transaction) -> Deferred[None]:
         """Make a transaction durable. The result fails as `sqlite_file.write` and `sqlite_file.commit` do."""
 
-    def read(self, reading: "Callable[[sqlite3.Connection], T]") -> "Deferred[T]":
+    def read[T](self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
         """Call a function with the connection, and fire with its result."""
 
-    def close(self) -> "Deferred[None]":
+    def close(self) -> Deferred[None]:
         """Close the file once all pending requests have finished."""
 
 
@@ -87,7 +85,7 @@ class FileStorage:
         is_idle = now - self._last_essential_s > IDLE_S
         return self.read(partial(self._write, transaction, is_idle=is_idle))
 
-    def read(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
+    def read[T](self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
         return deferToThreadPool(self._reactor, self._pool, self._run, reading)
 
     def close(self) -> Deferred[None]:
@@ -102,7 +100,7 @@ class FileStorage:
         if not self._pool.joined:  # else the journal was closed before the reactor ran
             self._pool.start()
 
-    def _run(self, call: Callable[[sqlite3.Connection], T]) -> T:
+    def _run[T](self, call: Callable[[sqlite3.Connection], T]) -> T:
         if self._connection is None:
             self._open_files.remember()
             self._connection = sqlite_file.connect(self._path)
@@ -139,7 +137,7 @@ class FileStorage:
         if self._connection is not None:
             self._connection.close()
 
-    def _stop(self, result: T) -> T:
+    def _stop[T](self, result: T) -> T:
         self._pool.stop()
         return result
 
@@ -154,7 +152,7 @@ class MemoryStorage:
     def write(self, transaction: Transaction) -> Deferred[None]:
         return execute(self._write, transaction)
 
-    def read(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
+    def read[T](self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
         return execute(reading, self._connection)
 
     def close(self) -> Deferred[None]:

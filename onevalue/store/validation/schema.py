@@ -139,7 +139,7 @@ class Schema:
         faults = self._violations(value, stored=value).values()
         return any(fault is not None and fault[0] == path for fault in faults)
 
-    def _violations(self, value: Value, *, stored: Value) -> "dict[object, _Fault | None]":
+    def _violations(self, value: Value, *, stored: Value) -> dict[object, _Fault | None]:
         """Return a value's violations, each under a key that changes if the offending part of the value does.
 
         Only what differs from `stored` counts against a budget, so that a small change always gets its refusal.
@@ -164,7 +164,7 @@ class Schema:
             found |= {(fault[0], *error.schema_path, detail): fault for fault in _faults(error, ())}
         return found or {switched_off(canonical(value)): None}
 
-    def _why(self, fault: "_Fault | None") -> str:
+    def _why(self, fault: _Fault | None) -> str:
         """Describe a violation.
 
         If the schema allows alternatives, report the alternatives that the value matches most deeply. For example, if
@@ -187,7 +187,7 @@ class Schema:
             faults = [fault for fault, depth in zip(faults, depths, strict=True) if depth == max(depths)]
         return f"{_where(path)} matches none of the schema's alternatives, or too many"
 
-    def _first_fault(self, pointer: str, value: Any, path: Path) -> "_Fault | None":
+    def _first_fault(self, pointer: str, value: Any, path: Path) -> _Fault | None:
         """Return the first violation of the subschema at `pointer` by the value at `path`; None if none is found.
 
         A subschema with an `$id` has no pointer.
@@ -251,7 +251,7 @@ def _with_opaque_unions(schema: Any) -> Any:
     return found
 
 
-def _faults(error: "ValidationError", root: Path) -> "list[_Fault]":
+def _faults(error: ValidationError, root: Path) -> list[_Fault]:
     """Return an error's location: each missing or unknown key, or else the offending value."""
     path = (*root, *map(str, error.instance_path))
     names = error.kind.value
@@ -260,7 +260,7 @@ def _faults(error: "ValidationError", root: Path) -> "list[_Fault]":
     return [((*path, name), error) for name in ([names] if isinstance(names, str) else names)]
 
 
-def _alternatives(error: "ValidationError") -> list[str]:
+def _alternatives(error: ValidationError) -> list[str]:
     """Return pointers to the alternatives of a failed union; [] for any other error."""
     match error.kind.value if error.kind.name == "not" else None:
         case {"x-union": [name, int(count)]}:
@@ -270,7 +270,7 @@ def _alternatives(error: "ValidationError") -> list[str]:
             return []
 
 
-def _sentence(path: Path, error: "ValidationError") -> str:
+def _sentence(path: Path, error: ValidationError) -> str:
     """Describe one violation, e.g. `.percent must be at most 100, not 250`."""
     name = error.kind.name
     limit = error.kind.value
@@ -289,7 +289,7 @@ def _where(path: Path) -> str:
     return path_text(path) if path else "the value"
 
 
-def _fault_of_schema(error: "ValidationError", file_problem: str) -> str:
+def _fault_of_schema(error: ValidationError, file_problem: str) -> str:
     """Return why the library rejects a schema, worded to follow the schema file's path in a sentence."""
     path = tuple(map(str, error.instance_path))
     if path[-1:] == ("type",) and error.kind.name == "anyOf":

@@ -2,12 +2,12 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any
 
 from onevalue.common.types import GENERATION_MAX
 from onevalue.document.values import VALUE_MAX, VALUE_MIN
 
-Part: TypeAlias = dict[str, Any]  # a piece of the description, as JSON
+type Part = dict[str, Any]  # a piece of the description, as JSON
 
 
 @dataclass(frozen=True, kw_only=True)

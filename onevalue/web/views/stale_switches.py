@@ -55,7 +55,7 @@ class StaleSwitches:
             reading = self._journal.read(partial(switch_offs, wanted=wanted))
             try:
                 self._known |= await reading.addTimeout(rest_s, self._clock)
-            except (JournalError, LateError):  # the next request tries again
+            except JournalError, LateError:  # the next request tries again
                 break
 
     def _rows(self) -> Iterator[dict[str, object]]:

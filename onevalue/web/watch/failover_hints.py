@@ -4,7 +4,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from itertools import islice
 from math import inf
-from typing import Final, TypeVar
+from typing import Final
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
@@ -21,8 +21,6 @@ NOTICE_INTERVAL_S: Final = 5.0
 
 NOTICES_PER_S_MAX: Final = 250
 """Each notice makes a program query the other nodes, so this bounds their load, also if none has a majority."""
-
-T = TypeVar("T")
 
 
 class FailoverHints:
@@ -49,7 +47,7 @@ class FailoverHints:
         self._notified_s.move_to_end(stream, last=False)
         stream.ended.addBoth(self._remove, stream)
 
-    def _remove(self, result: T, stream: EventStream) -> T:
+    def _remove[T](self, result: T, stream: EventStream) -> T:
         del self._notified_s[stream]
         if not self._notified_s:
             cancel(self._timer)

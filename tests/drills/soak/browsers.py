@@ -42,7 +42,7 @@ class Browsers:
         tab = self._tabs[member]
         try:
             response = self._request(member)
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             tab.polls[None] += 1
             return
         tab.polls[response.status] += 1

@@ -51,7 +51,7 @@ class Watcher(programs.Program):
             try:
                 self.process.write(f"{question}\n".encode())
                 return self._responses.get(timeout=RESPONSE_TIME_MAX_S)
-            except (OSError, Empty):
+            except OSError, Empty:
                 raise LabError(f"the program {self.name} does not respond; see {self.log}") from None
 
     def on_line(self, line):

@@ -114,7 +114,7 @@ class Team:
         try:
             with closing(connection):
                 response = request_on(connection, "PATCH", path, json.dumps(nested({key: value})).encode())
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return Outcome.UNKNOWN
         if response.status == 200:
             return Outcome.REPLICATED if wants_ack else Outcome.ACKNOWLEDGED

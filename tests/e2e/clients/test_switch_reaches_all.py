@@ -87,7 +87,7 @@ def shell(sandbox: Sandbox, node: Node, name: str, code: str, **environ: str) ->
 async def sees(program: Process, word: str) -> float:
     """Wait until a program prints this word, and return the timestamp after it."""
 
-    async def seen() -> "re.Match[str] | None":
+    async def seen() -> re.Match[str] | None:
         program.assert_running()
         return re.search(rf"^{word} ([0-9.]+)$", program.output, re.MULTILINE)
 

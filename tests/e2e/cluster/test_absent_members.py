@@ -14,7 +14,7 @@ KEY, OTHER = bytes(32), bytes(range(32))
 
 
 @pytest.fixture
-def begin() -> Generator[Begin, None, None]:
+def begin() -> Generator[Begin]:
     running: list[Watched] = []
 
     def begin_one(*arguments: object) -> Watched:

@@ -4,9 +4,6 @@ import subprocess
 import sys
 import tarfile
 from io import BytesIO
-from pathlib import Path
-
-import pytest
 
 from tests.support.manual.blocks import ROOT
 from tools.check_image import unpack_clone

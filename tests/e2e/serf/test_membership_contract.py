@@ -26,7 +26,7 @@ Make = Callable[..., Awaitable[tuple[Watched, SerfAgent]]]
 
 
 @pytest.fixture(params=list(ENGINES))
-def make(request: pytest.FixtureRequest, sandbox: Sandbox) -> Generator[Make, None, None]:
+def make(request: pytest.FixtureRequest, sandbox: Sandbox) -> Generator[Make]:
     running: list[Watched] = []
 
     async def make_one(key: bytes | None = None) -> tuple[Watched, SerfAgent]:

@@ -19,7 +19,7 @@ TIE_PATIENCE_S = 5.0
 
 
 @pytest.fixture
-def original(sandbox: Sandbox) -> Generator[Callable[[str], Original], None, None]:
+def original(sandbox: Sandbox) -> Generator[Callable[[str], Original]]:
     made: list[Original] = []
 
     def make(name: str) -> Original:

@@ -62,10 +62,10 @@ class WholeNodeTests(WholeNodeTestCase):
         [warning] = [text for event in events if "environment" in (text := str(formatEvent(event)))]
         assert warning.endswith("variables: ONEVALUE_JOIM, ONEVALUE_PORT")
 
-    def test_two_nodes_join_and_leave_over_ipv4(self) -> "Deferred[Any]":
+    def test_two_nodes_join_and_leave_over_ipv4(self) -> Deferred[Any]:
         return self.join_and_write("127.0.0.1")
 
-    def test_two_nodes_join_and_leave_over_ipv6(self) -> "Deferred[Any]":
+    def test_two_nodes_join_and_leave_over_ipv6(self) -> Deferred[Any]:
         try:
             socket.create_server(("::1", 0), family=socket.AF_INET6).close()
         except OSError as error:

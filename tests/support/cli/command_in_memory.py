@@ -6,6 +6,7 @@ import os
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from functools import cached_property
 from unittest.mock import patch
 
 from twisted.internet.defer import Deferred, succeed
@@ -17,7 +18,6 @@ from onevalue.client.blocking import plan_runner
 from onevalue.client.blocking.connecting import ADDRESSES
 from onevalue.client.plans import Lost, NotSent, Outcome, Request
 from onevalue.client.responses import Response
-from functools import cached_property
 from onevalue.common.membership.members import QueryResult
 from onevalue.common.protocol.fitness import FITNESS_HEADER, parse_fitness
 from onevalue.common.types import Generation

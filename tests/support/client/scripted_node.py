@@ -192,7 +192,7 @@ class ScriptedNode:
 
 
 @contextmanager
-def scripted_node(script: Script, tls: ssl.SSLContext | None = None) -> Generator[ScriptedNode, None, None]:
+def scripted_node(script: Script, tls: ssl.SSLContext | None = None) -> Generator[ScriptedNode]:
     node = ScriptedNode(script, tls, hides_reports=True)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         node.port = listener.getsockname()[1]

@@ -2,7 +2,7 @@
 
 from collections.abc import Coroutine, Sequence
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred, fail
 from twisted.internet.error import ConnectError
@@ -12,8 +12,6 @@ from onevalue.features.tasks.register import Run, TaskRequest
 from onevalue.features.tasks.service import Tasks
 from onevalue.simulation.clock import Clock, NodeClock
 from onevalue.simulation.disk import Disk
-
-T = TypeVar("T")
 
 
 class TaskCluster:
@@ -59,7 +57,7 @@ class TaskCluster:
     def wait(self, seconds: float) -> None:
         self.clock.run_until(self.clock.now + seconds)
 
-    def result(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def result[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Advance time until a coroutine has finished, and return its result."""
         results: list[Any] = []
         Deferred.fromCoroutine(coroutine).addBoth(results.append)

@@ -39,7 +39,7 @@ class PendingCall:
         replies: the responses so far.
     """
 
-    voter: "Node"
+    voter: Node
     quorum_call: QuorumCall
     replies: dict[str, VoterReply] = field(default_factory=dict)
 
@@ -49,7 +49,7 @@ class Message:
     """A request on its way to a voter, or the response."""
 
     pending: PendingCall
-    to: "Node"
+    to: Node
     epoch: int
     reply: VoterReply | None = None
 
@@ -57,7 +57,7 @@ class Message:
 class Node:
     """A voter. `vote` is on disk; everything else is lost in a crash."""
 
-    def __init__(self, simulation: "VoterSimulation", name: str) -> None:
+    def __init__(self, simulation: VoterSimulation, name: str) -> None:
         self.simulation = simulation
         self.name = name
         self.disks = 0

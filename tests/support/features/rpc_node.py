@@ -35,7 +35,7 @@ TAGS = {"http": "http:8080", "role": "web"}
 class Client:
     """One client, and the responses that it received."""
 
-    def __init__(self, bench: "RpcTestCase") -> None:
+    def __init__(self, bench: RpcTestCase) -> None:
         protocol = bench.rpc.buildProtocol(None)
         assert isinstance(protocol, RpcConnection)
         self.protocol = protocol
@@ -70,7 +70,7 @@ class Client:
         self.transport.clear()
         return list(self._unpacker)
 
-    def greet(self) -> "Client":
+    def greet(self) -> Client:
         assert self.send(encode_request("handshake", 0, rpc.Handshake())) == [{"Error": "", "Seq": 0}]
         return self
 

@@ -45,7 +45,7 @@ class FollowedStoreTestCase(DirectoryTestCase):
         self.service = ValueFile(reactor=self.clock, store=self.store, path=self.path)
         self.addCleanup(self.service.stopService)
 
-    def quiet(self) -> "Deferred[Any]":
+    def quiet(self) -> Deferred[Any]:
         """Fire when the write in progress has finished."""
         return deferToThreadPool(cast("Any", self.clock), self.service._threads, lambda: None)
 

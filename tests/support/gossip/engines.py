@@ -45,7 +45,7 @@ class Watched:
     def statuses(self) -> dict[str, str]:
         return {member.name: member.status.value for member in self.engine.members()}
 
-    def stop(self) -> "Deferred[None]":
+    def stop(self) -> Deferred[None]:
         return self.engine.stopService()
 
 

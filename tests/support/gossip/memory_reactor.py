@@ -21,7 +21,7 @@ class UdpPort:
         options: the socket options.
     """
 
-    def __init__(self, reactor: "GossipReactor", protocol: DatagramProtocol) -> None:
+    def __init__(self, reactor: GossipReactor, protocol: DatagramProtocol) -> None:
         self.written: list[tuple[bytes, Address]] = []
         self.fault: Exception | None = None
         self.options: dict[tuple[int, int], int] = {}
@@ -35,7 +35,7 @@ class UdpPort:
             raise self.fault
         self.written.append((data, address))
 
-    def getHandle(self) -> "UdpPort":
+    def getHandle(self) -> UdpPort:
         return self
 
     def setsockopt(self, level: int, option: int, value: int) -> None:

@@ -3,7 +3,6 @@
 import random
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from onevalue.common.membership.members import Status
 from onevalue.common.types import Address, Incarnation, LamportTime
@@ -19,8 +18,6 @@ from onevalue.gossip.wire.serf_messages import SerfMessage, encode_serf, encode_
 from tests.support.gossip.swim_net import PORT, VSN, Net
 
 UNKNOWN_ADDRESS: Address = ("10.0.9.9", PORT)
-
-_Event = TypeVar("_Event", bound=SerfEvent)
 
 
 def time_of(number: int) -> LamportTime:
@@ -153,7 +150,7 @@ class SerfNet(Net):
     def all_see(self, status: Status, names: Sequence[str]) -> bool:
         return all(self.status(node.name, name) is status for node in self.nodes.values() if node.up for name in names)
 
-    def emitted(self, at: str, kind: type[_Event]) -> list[_Event]:
+    def emitted[Event: SerfEvent](self, at: str, kind: type[Event]) -> list[Event]:
         return [event for event in self.nodes[at].events if isinstance(event, kind)]
 
     def clear_events(self) -> None:

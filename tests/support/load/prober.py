@@ -112,7 +112,7 @@ class Host:
     pending_get: tuple[float, float] | None = None
 
     @classmethod
-    def connected(cls, name: str, pid: int) -> "Host":
+    def connected(cls, name: str, pid: int) -> Host:
         udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         udp.connect((name, GOSSIP_PORT))
         http = socket.create_connection((name, HTTP_PORT))

@@ -10,7 +10,7 @@ import socket
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis.strategies import SearchStrategy
@@ -24,7 +24,6 @@ from tests.lab.nodes import GOSSIP_PORT
 from tests.support.waiting import PATIENCE, pause, reactor
 
 WATCH = b"GET /v1/watch HTTP/1.1\r\nHost: localhost\r\n\r\n"
-T = TypeVar("T")
 CONNECT_TIME_MAX_S = 50.0
 BATCH = 50
 """Datagrams that are sent between two turns of the reactor."""
@@ -78,7 +77,7 @@ class Raw(Protocol):
     def life_s(self) -> float:
         return (self.closed_at or time.monotonic()) - self.opened_at
 
-    async def until(self, check: Callable[["Raw"], bool], within_s: float) -> None:
+    async def until(self, check: Callable[[Raw], bool], within_s: float) -> None:
         """Wait until the check holds, testing it whenever data arrives. Raise TimeoutError otherwise.
 
         `within_s` is sized for an idle machine.
@@ -124,7 +123,7 @@ async def send_datagrams(host: str, datagrams: Sequence[bytes], per_s: float = 1
             await pause(BATCH / per_s)
 
 
-def drawn(strategy: SearchStrategy[T], count: int) -> list[T]:
+def drawn[T](strategy: SearchStrategy[T], count: int) -> list[T]:
     """Return up to `count` examples, the same in every run."""
     examples: list[T] = []
 

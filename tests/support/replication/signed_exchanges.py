@@ -45,7 +45,7 @@ class TamperingConnection:
         self.requests: list[Request] = []
         self.responses: list[Response] = []
 
-    def post(self, url: Any, *, data: bytes = b"", headers: Headers | None = None, **_: Any) -> "Deferred[Any]":
+    def post(self, url: Any, *, data: bytes = b"", headers: Headers | None = None, **_: Any) -> Deferred[Any]:
         lines = {name.decode(): values[0].decode() for name, values in (headers or Headers()).getAllRawHeaders()}
         self.requests.append(("/" + "/".join(url.path), data, lines))
         path, body, lines = self.on_request(self.requests[-1])

@@ -5,7 +5,7 @@ import tempfile
 import threading
 from collections.abc import Callable, Generator
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 from twisted.internet.defer import Deferred, inlineCallbacks
 from twisted.internet.task import Clock
@@ -17,7 +17,7 @@ from onevalue.store.journal.opening import open_journal
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT
 from onevalue.store.state import State
 
-Steps: TypeAlias = Generator["Deferred[Any]", Any, None]
+type Steps = Generator[Deferred[Any], Any]
 RESPONSE_TIMEOUT_S = 60.0
 
 
@@ -56,11 +56,11 @@ class JournalTestCase(TestCase):
         yield self.journal.close()
         self.journal = self.open()
 
-    def in_thread(self, call: Callable[[Any], object]) -> "Deferred[Any]":
+    def in_thread(self, call: Callable[[Any], object]) -> Deferred[Any]:
         """Call `call` with the connection, after all earlier requests."""
         return self.journal._storage.read(call)
 
-    def quiet(self) -> "Deferred[Any]":
+    def quiet(self) -> Deferred[Any]:
         """Fire when all earlier requests are done."""
         return self.in_thread(lambda _: None)
 

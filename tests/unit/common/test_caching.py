@@ -1,8 +1,8 @@
 """Test `cached_property`."""
 
-from twisted.trial.unittest import SynchronousTestCase
-
 from functools import cached_property
+
+from twisted.trial.unittest import SynchronousTestCase
 
 
 class CachedPropertyTests(SynchronousTestCase):

@@ -18,10 +18,10 @@ class ResolverTests(SynchronousTestCase):
         self.reactor.nameResolver = self.names
         self.resolver = Resolver(self.reactor)
 
-    def found(self, lookup: "Deferred[list[str]]") -> list[str]:
+    def found(self, lookup: Deferred[list[str]]) -> list[str]:
         return self.successResultOf(lookup)
 
-    def pending(self, lookup: "Deferred[Any]") -> None:
+    def pending(self, lookup: Deferred[Any]) -> None:
         self.assertNoResult(lookup)
 
     def test_numeric_hosts_are_not_looked_up(self) -> None:

@@ -116,7 +116,7 @@ class GossipTestCase(SynchronousTestCase):
     def faults_logged(self) -> int:
         return len(self.flushLoggedErrors(ZeroDivisionError))
 
-    def check_stopped(self, stopped: "Deferred[None]") -> None:
+    def check_stopped(self, stopped: Deferred[None]) -> None:
         self.successResultOf(stopped)
         assert not self.reactor.getDelayedCalls()
         assert not any(port.open for port in self.reactor.udp_ports)
@@ -277,7 +277,7 @@ class FaultTests(GossipTestCase):
 
 
 class StopTests(GossipTestCase):
-    def stop_within(self, seconds: float) -> "Deferred[None]":
+    def stop_within(self, seconds: float) -> Deferred[None]:
         stopped = self.gossip.stopService()
         for _ in range(int(seconds * 10)):
             self.reactor.advance(0.1)

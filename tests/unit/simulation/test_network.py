@@ -194,7 +194,7 @@ class StreamTests(NetworkTestCase):
 
 
 class CallTests(NetworkTestCase):
-    def call(self) -> "Deferred[tuple[int, dict[str, str], bytes]]":
+    def call(self) -> Deferred[tuple[int, dict[str, str], bytes]]:
         done = self.network.post(self.a.endpoint, B[0], {"x": "1"}, b"body", 2.0)
         self.clock.run_until(self.clock.now + 3.0)
         return done

@@ -7,7 +7,7 @@ uses all of an idle node's time, and finishes one request before it begins the n
 from collections import OrderedDict
 from collections.abc import Callable, Generator
 from math import inf
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -16,8 +16,6 @@ from twisted.python.failure import Failure
 from onevalue.common.scheduling.scheduler import cancel
 from onevalue.store.store import Change, Store
 from onevalue.store.writing.writer import Writer
-
-T = TypeVar("T")
 
 DELIVERY_TIME_S = 0.05  # how long after a change its delivery to nodes and programs goes before bulk requests
 SLICE_TIME_S = 0.002
@@ -54,12 +52,12 @@ class WriteActivity:
         return 0.0
 
 
-class _Job(NamedTuple, Generic[T]):
+class _Job[T](NamedTuple):
     steps: Generator[None, None, T]
     deadline_s: float
 
 
-class BulkQueue(Generic[T]):
+class BulkQueue[T]:
     """The requests that are not yet evaluated. `pause_s` returns the pause after a slice."""
 
     def __init__(self, reactor: IReactorTime, pause_s: Callable[[], float]) -> None:

@@ -13,7 +13,7 @@ from onevalue.store.state import State
 class PublicFlags:
     """The public flags of one export. Each is prepared at its first request, unless `before` has it already."""
 
-    def __init__(self, exported: Export, before: "PublicFlags | None") -> None:
+    def __init__(self, exported: Export, before: PublicFlags | None) -> None:
         self.export = exported
         self._by_name: dict[str, Flag] = {}
         self._names: list[str] | None = None

@@ -34,7 +34,7 @@ class Annotations:
                 pending += self._referenced(file, schema.get("$ref"))
                 pending += [(file, subschema) for subschema in _keyword(schema, "allOf", list)]
 
-    def of(self, name: str) -> "Annotations":
+    def of(self, name: str) -> Annotations:
         """Return the annotations of a field of this object."""
         if not self._subschemas:
             return self

@@ -21,7 +21,7 @@ class StepReasons:
         if change.removed and is_scheduled_step(message):
             self.last_carried_out.setdefault(flag, change.removed[-1].time)
 
-    def update(self, newer: "StepReasons") -> None:
+    def update(self, newer: StepReasons) -> None:
         for flag, messages in newer.messages.items():
             self.messages[flag] = self.messages.get(flag, {}) | messages
         self.last_carried_out |= newer.last_carried_out

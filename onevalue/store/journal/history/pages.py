@@ -2,21 +2,18 @@
 
 import sqlite3
 from collections.abc import Awaitable, Callable, Generator
-from typing import Generic, TypeAlias, TypeVar
-
-T = TypeVar("T")
 
 PAGE_ROWS_MAX = 200
 PAGE_SIZE_MAX = 256 * 1024  # a page ends with the row that exceeds this many bytes
 
-PagedRead: TypeAlias = Generator[int, None, T]
+type PagedRead[T] = Generator[int, None, T]
 """Yields after each row, with the bytes that it has handled so far.
 
 A commit may then add rows and prune the oldest, so the read must not hold a cursor while it yields.
 """
 
 
-class Pages(Generic[T]):
+class Pages[T]:
     """A read in progress."""
 
     _result: T

@@ -3,7 +3,7 @@
 import sqlite3
 from collections.abc import Callable
 from functools import partial
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from twisted.internet.defer import Deferred, fail
 from twisted.python.failure import Failure
@@ -15,8 +15,6 @@ from onevalue.store.journal.condition import JournalCondition
 from onevalue.store.journal.records import Damage
 from onevalue.store.journal.sqlite.rows import JournalConnection
 from onevalue.store.journal.storage import Storage
-
-T = TypeVar("T")
 
 HISTORY_READS_MAX = 16  # The most reads that may wait for the disk. Further ones fail immediately.
 
@@ -47,7 +45,7 @@ class HistoryReads:
         self._has_met_damage = False  # set in the journal's thread
         self._count = 0
 
-    def begin(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
+    def begin[T](self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
         """Run a function on the connection, and fire with its result or fail with JournalError."""
         if self._count >= HISTORY_READS_MAX:
             return fail(
@@ -59,7 +57,7 @@ class HistoryReads:
         self._storage.read(partial(self._run, reading)).addBoth(self._ended).chainDeferred(read)
         return read.addTimeout(self._timeout_s, self._reactor, self._time_out)
 
-    def _run(self, reading: Callable[[sqlite3.Connection], T], connection: sqlite3.Connection) -> T:
+    def _run[T](self, reading: Callable[[sqlite3.Connection], T], connection: sqlite3.Connection) -> T:
         result = reading(connection)
         self._has_met_damage = isinstance(connection, JournalConnection) and connection.has_damaged_history
         return result

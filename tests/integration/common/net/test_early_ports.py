@@ -15,7 +15,6 @@ from twisted.internet.testing import MemoryReactorClock
 from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.net import early_ports
 from onevalue.common.net.early_ports import EarlyPorts
 
 HOST = "127.0.0.1"

@@ -288,7 +288,7 @@ class Logged(FollowedStoreTestCase):
 
 
 class WrittenTests(Logged):
-    def read(self) -> "Deferred[str]":
+    def read(self) -> Deferred[str]:
         return self.service.written().addCallback(lambda _: self.path.read_text())
 
     @inlineCallbacks
@@ -440,7 +440,7 @@ class ExternalChangeTests(Logged):
         super().setUp()
         self.store.merge(state(1, 1), Source.EVENT)
 
-    def written(self) -> "Deferred[Any]":
+    def written(self) -> Deferred[Any]:
         self.service.startService()
         return self.quiet()
 

@@ -33,10 +33,10 @@ class FullDiskTestCase(JournalTestCase):
         yield
         (self.directory / "away").rename(path)
 
-    def fill(self) -> "Deferred[Any]":
+    def fill(self) -> Deferred[Any]:
         return self.in_thread(lambda connection: connection.execute("PRAGMA max_page_count=1").fetchone())
 
-    def repair(self) -> "Deferred[Any]":
+    def repair(self) -> Deferred[Any]:
         return self.in_thread(lambda connection: connection.execute("PRAGMA max_page_count=100000").fetchone())
 
 

@@ -124,7 +124,7 @@ class ProcessTests(SynchronousTestCase):
         self.addCleanup(shutil.rmtree, self.directory)
         self.path = self.directory / FILE_NAME
 
-    def start(self, job: str) -> "subprocess.Popen[str]":
+    def start(self, job: str) -> subprocess.Popen[str]:
         command = [sys.executable, str(PROGRAM), str(self.directory), job]
         process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.addCleanup(process.communicate)

@@ -41,7 +41,7 @@ class ClientTestCase(SynchronousTestCase):
         self.successResultOf(self.client.stop())
         assert [call for call in self.net.getDelayedCalls() if call.active()] == []
 
-    def failure(self, failing: "Deferred[Any]", kind: type[Exception]) -> Any:
+    def failure(self, failing: Deferred[Any], kind: type[Exception]) -> Any:
         failure: Failure = self.failureResultOf(failing, kind)
         return failure.value
 

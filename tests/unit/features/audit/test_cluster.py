@@ -32,7 +32,7 @@ A, B, C = NAMES = ("n00000", "n00001", "n00002")
 class SqliteDisk(Disk):
     """A simulated disk with a real database, which outlives its node."""
 
-    def __init__(self, test: SynchronousTestCase, original: "SqliteDisk | None" = None) -> None:
+    def __init__(self, test: SynchronousTestCase, original: SqliteDisk | None = None) -> None:
         super().__init__(Random(0))
         self.storage = MemoryStorage(1000)
         test.addCleanup(self.storage.close)

@@ -77,7 +77,7 @@ class PlanTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.now = 100.0
-        self.steps: Generator[Step, Any, None] = plan(
+        self.steps: Generator[Step, Any] = plan(
             [Selection(("a",)), Selection(("a", "b", "c"))], ["a", "b", "c"], ["a"], "r1", 60
         )
         assert next(self.steps) == Begin(Selection(("a",)))

@@ -20,7 +20,7 @@ class RequestTests(EngineTestCase):
         super().setUp()
         self.start()
 
-    def failure_of(self, asked: "Deferred[Any]", kind: type[Exception]) -> str:
+    def failure_of(self, asked: Deferred[Any], kind: type[Exception]) -> str:
         self.turn()
         return str(self.failureResultOf(asked, kind).value)
 

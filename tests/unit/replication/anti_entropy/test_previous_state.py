@@ -67,7 +67,7 @@ class PreviousStateQueryTests(SynchronousTestCase):
 
     def exchange(
         self, _exchange: Exchange, sync_message: SyncMessage, _on_transfer: object
-    ) -> "Deferred[SyncMessage | None]":
+    ) -> Deferred[SyncMessage | None]:
         fields = json.loads(encode_sync_message(sync_message))
         if self.is_old:
             fields.pop("before", None)

@@ -281,7 +281,7 @@ class WriterTests(WriterRig):
 
 
 class ChangeTests(WriterRig):
-    def change(self, more: int = 1, condition: Condition | None = None) -> "Deferred[State]":
+    def change(self, more: int = 1, condition: Condition | None = None) -> Deferred[State]:
         return Deferred.fromCoroutine(
             self.writer.change(lambda value: int(str(value)) + more, WriteOptions(condition, author="me"))
         )

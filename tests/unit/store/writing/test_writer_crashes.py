@@ -56,7 +56,7 @@ class Host:
     def run_for(self, seconds: float) -> None:
         self.clock.run_until(self.clock.now + seconds)
 
-    def write(self, value: int, upon: State | None = None) -> "Deferred[State]":
+    def write(self, value: int, upon: State | None = None) -> Deferred[State]:
         self.client_outcome = None
 
         def record(result: object) -> None:
@@ -118,7 +118,7 @@ class SlowMemory(MemoryStorage):
         super().__init__(HISTORY_MAX_DEFAULT)
         self._clock, self._rng = clock, rng
 
-    def write(self, transaction: Transaction) -> "Deferred[None]":
+    def write(self, transaction: Transaction) -> Deferred[None]:
         written: Deferred[None] = Deferred()
 
         def write() -> None:
