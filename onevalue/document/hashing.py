@@ -6,7 +6,7 @@ from onevalue.document.values import TAG_LENGTH
 
 BLOCK_SIZE = 128 * 1024  # each block releases the GIL, and may have to wait for it afterwards
 
-type Checkpoints = tuple[hashlib._Hash, ...]  # noqa: SLF001  # the type has no public name
+type Checkpoints = "tuple[hashlib._Hash, ...]"  # noqa: SLF001  # only the stubs name this type
 """The state of SHA-256 after each of a text's first blocks. Threads share them, so only copies are updated."""
 
 

@@ -54,7 +54,7 @@ class AgreementTests(SynchronousTestCase):
             ofrep = flags_of({TEAM: keys})
             exported = export({TEAM: keys})
             definitions = json.loads(exported.flagd_json())["flags"]
-            for name, user, attributes, expected, _ in cases:
+            for name, user, attributes, expected in cases:
                 request = json.dumps({"context": {"targetingKey": user, **attributes}}).encode()
                 context = in_python_types(rng, {rng.choice(["user", "targetingKey"]): user, **attributes})
                 found = {
