@@ -172,6 +172,11 @@ export class Standby {
     const { facts, standbyVersion: version } = this.store;
     if (facts?.isWritten && version) this.#isRelated ||= version.tag === facts.tag || areComparable(version, facts);
     if (this.#hasNews || version?.tag === facts?.tag) return;
+    if (this.#ownUrl) this.#reportAfterHeadStart();
+    else this.onNews();
+  }
+
+  #reportAfterHeadStart(): void {
     this.#hasNews = true;
     setTimeout(() => {
       this.#hasNews = false;

@@ -164,7 +164,7 @@ class Standby:
         state = self._node.state
         held = self._follower.reading
         if state is not before and state and held and state.reading.tag != held.tag:
-            self._news_s = min(self._news_s, now_s + HEAD_START_S)
+            self._news_s = min(self._news_s, now_s + HEAD_START_S if self._own_url else now_s)
 
     def _parse(self, data: bytes) -> bool:
         """Return whether the stream is still valid."""
