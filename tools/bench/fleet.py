@@ -1,7 +1,9 @@
 """How long hundreds of real programs wait for a kill switch while their node fails.
 
-All programs start at the failing node, and have three URLs, TLS and a token. They share the machine with the nodes. The
-time runs from the write's own timestamp until the last program has evaluated the flag as off.
+All programs start at the failing node, and have three URLs, TLS and a token. The time runs from the write's own
+timestamp until the last program has evaluated the flag as off.
+
+The programs share the machine with the nodes. Linux divides the CPU evenly among sessions, so they all run in one.
 """
 
 import json
@@ -32,10 +34,13 @@ SETTLING_S = 4.0  # after each, for receipts, standby streams and the first repo
 DELIVERY_TIME_MAX_S = 30.0
 
 NODE_PROGRAM = Path(__file__).with_name("fleet_program.mjs")
-PYTHON_PROGRAMS = """
-import os, sys, time
+PROGRAMS = """
+import os, subprocess, sys, time
 from onevalue import Watched, watch  # before the forks, which then share this code
 
+for _ in range(int(sys.argv[2])):
+    subprocess.Popen(sys.argv[3:])
+    time.sleep(0.2)
 for _ in range(int(sys.argv[1]) - 1):
     if not os.fork():
         break
@@ -65,10 +70,8 @@ def _last_program_s(parent: Path, release: str | None, fault: Fault, python_coun
         cluster = OneValueCluster(network, Path(directory), Path(code_of(release)) if release else ROOT)
         cluster.start()
         log = Path(directory, "programs.log")
-        _start(cluster, log, [sys.executable, "-c", PYTHON_PROGRAMS, str(python_count)], python_count)
-        command = provider_command(NODE_PROGRAM, release=release)
-        for _ in range(node_count):
-            _start(cluster, log, command, 1)
+        command = [sys.executable, "-c", PROGRAMS, str(python_count), str(node_count)]
+        _start(cluster, log, command + provider_command(NODE_PROGRAM, release=release), python_count + node_count)
         for number in range(OTHER_WRITES):
             cluster.type([*ONEVALUE, "set", f".other={number}"]).wait(START_TIME_MAX_S)
             time.sleep(SETTLING_S)
@@ -86,11 +89,10 @@ def _last_program_s(parent: Path, release: str | None, fault: Fault, python_coun
 
 def _start(cluster: OneValueCluster, log: Path, command: Sequence[str], count: int) -> None:
     log.touch()
-    wanted = log.read_text().count("ready") + count
     errors = log.with_suffix(".errors")
     host = cluster.client_hosts[1]
     Process("program", command, cluster.environ, cluster.directory, machine=host, stdout=log, stderr=errors)
-    until(lambda: log.read_text().count("ready") >= wanted, START_TIME_MAX_S, "the programs have a value")
+    until(lambda: log.read_text().count("ready") >= count, START_TIME_MAX_S, "the programs have a value")
 
 
 def _time_of_write(cluster: OneValueCluster) -> float:

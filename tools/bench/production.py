@@ -106,6 +106,7 @@ def production(directory: Path, *, quick: bool) -> str:
         with ExitStack() as stack:
             cluster = Cluster(stack, directory / name, code, authority)
             columns[name] |= _python_programs(cluster, system_store, 3 if quick else 9)
+            columns[name] |= _standbys(cluster, count, 1 if quick else 3)
             columns[name] |= _many_programs(cluster, count, 1 if quick else 3)
     header = ("With TLS and tokens", "OneValue", PREVIOUS_RELEASE)
     return table(header, [(label, figure, columns["previous"][label]) for label, figure in columns["current"].items()])
@@ -176,6 +177,22 @@ def _watching(cluster: Cluster, trust: Mapping[str, str]) -> Iterator[Server]:
         if not os.read(output, 1):
             raise RuntimeError("the Python program has exited without a value")
         yield Server("", process)
+
+
+def _standbys(cluster: Cluster, count: int, writes: int) -> Figures:
+    """Measure the standby streams of the last node."""
+    node = cluster.nodes[-1]
+    standbys = Programs(count, [cluster.hosts[0], cluster.hosts[-1]], HTTP_PORT, cluster.read_token, are_standbys=True)
+    empty_mib = node.rss_mib()
+    with standbys.running():
+        time_until(standbys.received, 1, time.monotonic())
+        before_s = node.cpu_s()
+        for _ in range(writes):
+            time_until(standbys.received, cluster.switch(), time.monotonic())
+        return {
+            "a node's CPU per standby stream and write, ms": 1000 * (node.cpu_s() - before_s) / count / writes,
+            "a node's memory per standby stream, KiB": 1024 * (node.rss_mib() - empty_mib) / count,
+        }
 
 
 def _many_programs(cluster: Cluster, count: int, writes: int) -> Figures:

@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 from onevalue.client.blocking.nodes import TIMEOUT_S
 from onevalue.client.streams.receipts import RETRY_S
 from onevalue.client.streams.reconnection import Reconnection, failure_pauses, hedge_delays
-from onevalue.common.protocol.fitness import FITNESS_HEADER
+from onevalue.common.protocol.fitness import FAST_HEARTBEATS_HEADER, FITNESS_HEADER, STANDBY_HEADER
 from onevalue.common.protocol.keep_open import KEEP_OPEN
 from onevalue.store.state import generation_of
 from tools.bench.processes import POLL_S
@@ -49,8 +49,10 @@ class Programs:
     """Programs that follow the first of `hosts`. When it dies, they reconnect on the real client's schedule.
 
     Attributes:
+        are_standbys: whether these are the programs' standby streams, which spread over the other hosts.
         keeps_connections: its `value` says whether they ask to keep the connections of their receipts.
         received, confirmed: the generation of each program's last state, and of its last successful receipt.
+        received_at: the Unix time of each program's last state.
         handshakes: its `value` counts the completed TLS handshakes.
     """
 
@@ -58,8 +60,10 @@ class Programs:
     hosts: Sequence[str]
     port: int
     token: str
+    are_standbys: bool = False
     keeps_connections: Any = field(init=False)
     received: Any = field(init=False)
+    received_at: Any = field(init=False)
     confirmed: Any = field(init=False)
     handshakes: Any = field(init=False)
 
@@ -67,6 +71,7 @@ class Programs:
         self.keeps_connections = multiprocessing.RawValue("b", 0)
         self.handshakes = multiprocessing.RawValue("q", 0)
         self.received = multiprocessing.RawArray("q", self.count)
+        self.received_at = multiprocessing.RawArray("d", self.count)
         self.confirmed = multiprocessing.RawArray("q", self.count)
 
     @contextmanager
@@ -92,9 +97,10 @@ class Programs:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
         tasks = []
+        started = self.received if self.are_standbys else self.confirmed
         for number in range(self.count):
             tasks.append(asyncio.create_task(_Program(self, number, context).run()))
-            while number >= STARTING_MAX and not self.confirmed[number - STARTING_MAX]:  # noqa: ASYNC110  # no event
+            while number >= STARTING_MAX and not started[number - STARTING_MAX]:  # noqa: ASYNC110  # no event
                 await asyncio.sleep(POLL_S)
         await asyncio.gather(*tasks)
 
@@ -109,6 +115,8 @@ class _Program:
 
     async def run(self) -> None:
         hosts = self._programs.hosts
+        if self._programs.are_standbys:
+            await self._follow(await self._open(hosts[1 + self._number % (len(hosts) - 1)]))
         reconnection = Reconnection(hosts, Random(self._number))
         stream = await self._open(hosts[0])
         while True:
@@ -144,6 +152,8 @@ class _Program:
 
     async def _open(self, host: str) -> _Stream:
         headers = f"OneValue-Program: app{self._number % 50}\r\nOneValue-Process: {self._number:016x}\r\n"
+        if self._programs.are_standbys:
+            headers = f"{STANDBY_HEADER}: true\r\n{FAST_HEARTBEATS_HEADER}: true\r\n"
         headers += f"OneValue-Patches: true\r\nOneValue-Cursor: {{}}\r\n{self._held}"
         headers += f"{FITNESS_HEADER}: true\r\n"
         async with asyncio.timeout(TIMEOUT_S):
@@ -167,11 +177,17 @@ class _Program:
                 if tags := re.findall(rb"\nid: (.*)\n", events):
                     tag = tags[-1].decode()
                     self._held = f"OneValue-Held: {tag}\r\n"
-                    self._programs.received[self._number] = generation_of(tag)
-                    receipts.put_nowait({"id": stream_id, "tag": tag})
+                    self._note_state(generation_of(tag))
+                    if stream_id:
+                        receipts.put_nowait({"id": stream_id, "tag": tag})
                 events = await stream.reader.readuntil(END_OF_CHUNK)
         finally:
             sender.cancel()
+
+    def _note_state(self, generation: int) -> None:
+        if generation > self._programs.received[self._number]:
+            self._programs.received_at[self._number] = time.time()
+            self._programs.received[self._number] = generation
 
     async def _send_receipts(self, host: str, receipts: asyncio.Queue[dict[str, str]]) -> None:
         while True:

@@ -1,11 +1,12 @@
 """What a fleet's programs do to the other nodes when their own node dies or stalls.
 
 After a death, the programs are one script that reconnects on the Python client's schedule, but searches for no better
-node. That script needs a whole core, so the time until its programs have a write says nothing about the nodes.
+node. That script needs a whole core, so a second one has their standby streams.
 
 After a stall, they are real processes with `watch()`, and each needs at least three handshakes to move.
 """
 
+import math
 import os
 import signal
 import statistics
@@ -13,9 +14,10 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 
 from tests.lab.certificates import Authority
@@ -25,7 +27,7 @@ from tests.lab.processes import environment
 from tests.lab.releases import PREVIOUS, ROOT, code_of
 from tests.support.waiting import until
 from tools.bench.processes import Server
-from tools.bench.production import SHARING_TIME_S, Cluster, Figures, time_until
+from tools.bench.production import SHARING_TIME_S, STORM_POLL_S, Cluster, Figures, time_until
 from tools.bench.production_programs import Programs
 from tools.bench.tables import PREVIOUS_RELEASE, table
 
@@ -66,9 +68,9 @@ def storms(directory: Path, *, quick: bool) -> str:
     columns: dict[str, Figures] = {}
     for name, code in {"current": ROOT, "previous": Path(code_of(PREVIOUS))}.items():
         columns[name] = {}
-        for scene, count in ((_death, SCRIPTED_COUNT), (_stall, REAL_COUNT)):
+        for scene, count in ((_death, SCRIPTED_COUNT), (_freeze, SCRIPTED_COUNT), (_stall, REAL_COUNT)):
             with ExitStack() as stack:
-                cluster = Cluster(stack, directory / f"{name}{count}", code, authority)
+                cluster = Cluster(stack, directory / f"{name}{scene.__name__}", code, authority)
                 columns[name] |= scene(cluster, count // divisor)
     header = ("A storm of connections", "OneValue", PREVIOUS_RELEASE)
     return table(header, [(label, figure, columns["previous"][label]) for label, figure in columns["current"].items()])
@@ -78,9 +80,7 @@ def _death(cluster: Cluster, count: int) -> Figures:
     victim, survivor, _ = cluster.nodes
     programs = Programs(count, cluster.hosts, HTTP_PORT, cluster.read_token)
     programs.keeps_connections.value = True
-    with programs.running():
-        time_until(programs.confirmed, 1, time.monotonic())
-        time.sleep(SHARING_TIME_S)
+    with _with_standbys(cluster, programs) as groups:
         generation = max(programs.received[:]) + 1
         survivor_before_s = survivor.cpu_s()
         handshakes_before = programs.handshakes.value
@@ -94,11 +94,48 @@ def _death(cluster: Cluster, count: int) -> Figures:
         survivor_cpu_s = survivor.cpu_s() - survivor_before_s
         return {
             f"a node with {count:,} programs dies: `flag off`, s": command.result(),
+            "from that write until the last program has it, s": _last_program_s(cluster, groups, generation),
             "the CPU of the node that they move to, until all have confirmed the switch, s": survivor_cpu_s,
             f"curl at that node meanwhile: median of {CURL_COUNT} requests, s": statistics.median(curls_s),
             "the slowest of them, s": max(curls_s),
             "handshakes per program": (programs.handshakes.value - handshakes_before) / count,
         }
+
+
+def _freeze(cluster: Cluster, count: int) -> Figures:
+    programs = Programs(count, cluster.hosts, HTTP_PORT, cluster.read_token)
+    label = f"a node with {count:,} programs freezes: from the write until the last program has it, s"
+    if cluster.code != ROOT:
+        return {label: ""}  # the script does not notice silence
+    with _with_standbys(cluster, programs) as groups, _starved(cluster.nodes[0], TIME_MAX_S):
+        generation = max(programs.received[:]) + 1
+        _flag_off_s(cluster)
+        return {label: _last_program_s(cluster, groups, generation)}
+
+
+@contextmanager
+def _with_standbys(cluster: Cluster, programs: Programs) -> Iterator[list[Programs]]:
+    """Run the programs, and yield each group of their streams. The previous release has no standbys."""
+    groups = [programs, replace(programs, are_standbys=True)] if cluster.code == ROOT else [programs]
+    with ExitStack() as stack:
+        for group in groups:
+            stack.enter_context(group.running())
+            time_until(group.received, 1, time.monotonic())
+        time_until(programs.confirmed, 1, time.monotonic())
+        time.sleep(SHARING_TIME_S)
+        yield groups
+
+
+def _last_program_s(cluster: Cluster, groups: Sequence[Programs], generation: int) -> float:
+    """Return the time from the newest write until each program has had it from one of its streams."""
+
+    def arrival(number: int) -> float:
+        arrivals = [group.received_at[number] for group in groups if group.received[number] >= generation]
+        return min(arrivals, default=math.inf)
+
+    numbers = range(groups[0].count)
+    until(lambda: max(map(arrival, numbers)) < math.inf, TIME_MAX_S, "all programs have the switch", STORM_POLL_S)
+    return max(map(arrival, numbers)) - cluster.client(1).get().state.time
 
 
 def _curl_s(cluster: Cluster, delay_s: float) -> float:
