@@ -23,6 +23,7 @@ from onevalue.common.files.atomic import creating, replacing
 from onevalue.common.files.disk_threads import daemon_thread_pool
 from onevalue.common.monitoring.log_text import reason
 from onevalue.common.monitoring.problems import Problem
+from onevalue.common.protocol.file_delay import NOTIFY_DELAY_MAX_S
 from onevalue.common.scheduling.backoff import Backoff
 from onevalue.common.scheduling.deferreds import Waiters
 from onevalue.common.scheduling.scheduler import cancel
@@ -44,7 +45,6 @@ CHECK_INTERVAL_S = 3.0
 REMEDY = "Check that onevalue's user can write there and that the disk is not full"
 
 SLOW_S = 10.0  # if disk I/O takes longer than this, the file is reported as unhealthy until the I/O completes
-NOTIFY_DELAY_MAX_S = 0.5  # maximum time that a change notification is held back while the file is being written
 FILE_READERS = UnlistedReader("readers of files")
 
 HEALTHY_HELP = "1 if the last attempt to write the value there succeeded."

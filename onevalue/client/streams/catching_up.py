@@ -29,7 +29,8 @@ class _Missed(NamedTuple):
 
 
 class CatchUp:
-    def __init__(self, follower: StateFollower, rng: Rng, seconds: Callable[[], float]) -> None:
+    def __init__(self, follower: StateFollower, rng: Rng, seconds: Callable[[], float], head_start_s: float) -> None:
+        self._head_start_s = head_start_s
         self._follower = follower
         self._rng = rng
         self._seconds = seconds
@@ -44,7 +45,9 @@ class CatchUp:
         """When to move."""
         if self._missed is None:
             return max(self._leave_s, self._moved_s + self._backoff.delay_s)
-        return max(self._missed.since_s, self._moved_s) + max(MERGE_AFTER_S[0], self._backoff.delay_s)
+        return max(self._missed.since_s + self._head_start_s, self._moved_s) + max(
+            MERGE_AFTER_S[0], self._backoff.delay_s
+        )
 
     @property
     def merging_url(self) -> str | None:

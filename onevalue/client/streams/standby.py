@@ -11,7 +11,7 @@ from math import inf
 from onevalue.client.plans import Request
 from onevalue.client.responses import decode
 from onevalue.client.streams.event_stream import StateFollower
-from onevalue.client.streams.held_state import Held, are_comparable, foreign_state
+from onevalue.client.streams.held_state import Held, are_comparable, foreign_state, has_all_writes
 from onevalue.client.streams.node_stream import STREAM_HEADERS, NodeStream, parsing
 from onevalue.client.streams.sse import EVENTS
 from onevalue.client.streams.steps import Result, Step, Steps, Stream, Task, alongside
@@ -35,6 +35,7 @@ class Standby:
 
     Args:
         open_stream: returns a stream that has proved to be one of the program's cluster.
+        head_start_s: how long the program's own node has for each write.
 
     Attributes:
         task: ends when the program should look at `state`. Then call `resume`.
@@ -47,7 +48,9 @@ class Standby:
         open_stream: Callable[[str, Sequence[Request]], Steps[Stream]],
         rng: Rng,
         seconds: Callable[[], float],
+        head_start_s: float,
     ) -> None:
+        self._head_start_s = head_start_s
         self._follower = follower
         self._urls = deque(sorted(set(urls)))  # the next candidate first
         self._urls.rotate(rng.randrange(len(urls)) if len(self._urls) > 1 else 0)
@@ -61,7 +64,8 @@ class Standby:
         self._is_related = False  # whether that node has shown the program's history. Two clusters may both lack a name
         self._is_unfit = False
         self._silent_s = inf  # when the stream counts as silent
-        self._news_s = inf  # when the head start is over
+        self._news: Held | None = None  # the state for which the head start runs
+        self._news_s = inf  # when it is over
         self._opening: Task[Stream] | None = None
         self._attempt_s = inf  # the earliest time for the next attempt, or the deadline of the current one
         self.task = Task(self._await_news())
@@ -98,8 +102,8 @@ class Standby:
             elif self._opening and not self._opening.step:
                 self._end_attempt(self._opening.outcome)
             elif step.until_s == self._news_s:
-                self._news_s = inf
-                return
+                if self._end_head_start():
+                    return
             elif self._opening:
                 self._end_attempt(None)
             else:
@@ -161,10 +165,27 @@ class Standby:
         self._silent_s = now_s + self._rng.uniform(*SILENT_HEARTBEATS) * self._node.heartbeat_s
         if now_s > self._attempt_s and not self._is_useless():  # the stream has lasted
             self._backoff.reset()
+        if self._node.state is not before and self._news is None:
+            self._begin_head_start()
+
+    def _begin_head_start(self) -> None:
         state = self._node.state
         held = self._follower.reading
-        if state is not before and state and held and state.reading.tag != held.tag:
-            self._news_s = min(self._news_s, now_s + HEAD_START_S if self._own_url else now_s)
+        if state and held and state.reading.tag != held.tag:
+            self._news = state
+            self._news_s = self._seconds() + (self._head_start_s if self._own_url else 0.0)
+
+    def _end_head_start(self) -> bool:
+        """Return whether the program's own node has missed it. If not, a later state gets a head start too."""
+        news = self._news
+        held = self._follower.held
+        self._news = None
+        self._news_s = inf
+        if not (news and held and (news.reading.tag == held.reading.tag or has_all_writes(held, news))):
+            return True
+        if self._node.state is not news:
+            self._begin_head_start()
+        return False
 
     def _parse(self, data: bytes) -> bool:
         """Return whether the stream is still valid."""

@@ -187,3 +187,30 @@ async def test_a_program_finds_the_value_in_the_file_and_the_directory(sandbox: 
     assert seen.read_text() == expected
     watching.signal("TERM")
     assert await watching.ended() == 0
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_program_waits_for_the_file_of_its_node_unless_that_is_frozen(sandbox: Sandbox) -> None:
+    """Its standby stream has each change first."""
+    (sandbox.directory / "sitecustomize.py").write_text(SLOW_DISK)
+    other = await sandbox.node("other").start()
+    options = ["--value-file", str(sandbox.directory / "value")]
+    own = sandbox.node("own", join=[other], options=options, environ={"PYTHONPATH": f"{sandbox.directory}:{ROOT}"})
+    await other.set(1)
+    await own.start()
+    await own.holds(1)
+    program = 'read heard; echo "$heard $(cat value)"'
+    watching = Command(f"{own.url},{other.url}", sandbox.directory, "watch", "--exec", "sh", "-c", program)
+
+    async def has_standby() -> bool:
+        return "\nonevalue_http_watchers 1" in (await other.call("GET", "/metrics")).text
+
+    await eventually(has_standby, 20, "the standby is open")
+    for value in (2, 3):
+        await other.set(value)
+        await eventually(partial(has_lines, watching, value), 20, "the program has run")
+    own.process.signal("STOP")
+    await other.set(4)
+    await eventually(partial(has_lines, watching, 4), 20, "the program has run")
+    assert watching.lines == ["1 1", "2 2", "3 3", "4 3"]
+    assert "timed out" not in watching.errors
