@@ -24,6 +24,8 @@ USED: dict[str, tuple[type, str]] = {
     "features/metrics/exposition.py": (ProcessCollector, "_boot_time"),
     "cli/main.py": (ArgumentParser, "_negative_number_matcher _get_positional_actions _option_string_actions"),
     "cli/completion.py": (ArgumentParser, "_actions"),
+    "cli/rollouts/options.py": (ArgumentParser, "_ActionsContainer"),
+    "cli/rollouts/preparation.py": (ArgumentParser, "_ActionsContainer"),
 }
 """For each module of onevalue the class of the other package, and its private names."""
 
