@@ -1,6 +1,6 @@
 # Alerts for a cluster that Prometheus scrapes at /metrics as one job.
 # Severity "page" is urgent: the value is, or may soon be, wrong on some host. "ticket" can wait for working hours.
-# `make reference` copies each remedy into docs/operations/monitoring.md, so a remedy uses no template variables.
+# Each remedy says what to do. People also read it here, so it uses no template variables.
 groups:
   - name: onevalue
     rules:
