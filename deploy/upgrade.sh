@@ -1,5 +1,5 @@
 #!/bin/sh
-# Upgrade the Debian package of a cluster over ssh: a canary first, and then one host at a time. See docs/operations/upgrading.md.
+# Upgrade the Debian package of a cluster over ssh, one host at a time. See docs/operations/upgrading.md.
 # List all hosts of the cluster. The script stops with status 1 at the first problem, and leaves the other hosts alone.
 # It rolls nothing back. To continue, repeat the command: hosts that have the version are only checked. Always use the
 # same copy of the script, because its lock against a second run covers only that copy.
