@@ -35,7 +35,16 @@ def reason_for(program: Missing, now: float) -> str:
         return f"{reason} (it may have returned)"
     if program.may_have_ended:
         return f"{reason} (it may have ended)"
+    if _may_be_moving(program):
+        return f"{reason} (a standby stream may have given it the value)"
     return reason
+
+
+def _may_be_moving(program: Missing) -> bool:
+    """Only our clients send a process id. They confirm what a standby has delivered once they have moved."""
+    stream = program.stream
+    is_node_gone = stream.ending in {Ending.FAILED, Ending.STOPPED}
+    return bool(stream.process) and is_node_gone and program.lacking_s is not None and not program.is_overdue
 
 
 def tally_of(missing: Sequence[Missing], now: float) -> Tally:

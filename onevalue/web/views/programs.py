@@ -52,4 +52,4 @@ def _text(tally: Tally, gaps: Sequence[str]) -> str:
 def _missing(tally: Tally) -> str:
     if not tally.unseen:  # the response had no room for a name
         return f"{tally.missing} missing"
-    return tally.unseen + and_more(tally.missing - 1, "; {} more missing")
+    return tally.unseen + and_more(tally.missing - 1, "; {} more yet to reconnect")
