@@ -1,7 +1,8 @@
 """How long hundreds of real programs wait for a kill switch while their node fails.
 
-All programs start at the failing node, and have three URLs, TLS and a token. The time runs from the write's own
-timestamp until the last program has evaluated the flag as off.
+All programs start at the failing node, and have three URLs, TLS and a token. They share one address, so most of their
+receipts need a handshake. The time runs from the write's own timestamp until the last program has evaluated the flag as
+off.
 
 The programs share the machine with the nodes. Linux divides the CPU evenly among sessions, so they all run in one.
 """
@@ -28,6 +29,8 @@ from tools.bench.tables import PREVIOUS_RELEASE, table
 PYTHON_COUNT = 240
 NODE_COUNT = 60
 ROWS = ("no fault", "one node is killed", "one node is frozen", "one node is partitioned from the others")
+FLAGS = ("shop.checkout", "shop.search")  # the programs name these too
+SECOND_AFTER_S = 4.0  # the programs are then moving to other nodes
 START_TIME_MAX_S = 120.0
 OTHER_WRITES = 2  # before the fault, so that no program runs its code for the first time
 SETTLING_S = 4.0  # after each, for receipts, standby streams and the first reports of checks
@@ -46,45 +49,62 @@ for _ in range(int(sys.argv[1]) - 1):
         break
     time.sleep(0.03)  # if all started at once, some would take another node
 flags = watch(cache_dir=False)
+on = {"shop.checkout", "shop.search"}
+assert all(flags.enabled(name, default=False) for name in on)
+os.write(1, b"ready\\n")
 for _ in flags:
-    os.write(1, b"ready\\n" if flags.enabled("shop.checkout", default=True) else b"off %f\\n" % time.time())
+    for name in [name for name in on if not flags.enabled(name, default=True)]:
+        os.write(1, f"{name} off {time.time()}\\n".encode())
+        on.remove(name)
 """
 
 
 def fleet(directory: Path, *, quick: bool) -> str:
-    """A kill switch for 300 real programs in Python and Node.js, whose node fails. Needs root."""
+    """Two kill switches for 300 real programs in Python and Node.js, whose node fails. Needs root."""
     if reason := why_not():
         return f"--fleet is skipped: {reason}"
     counts = (PYTHON_COUNT // 20, NODE_COUNT // 20) if quick else (PYTHON_COUNT, NODE_COUNT)
     rows = []
     for name in ROWS:
-        rows.append(
-            [name, *(_last_program_s(directory, release, FAULTS[name], *counts) for release in (None, PREVIOUS))]
-        )
-        print(*rows[-1], sep="\t", file=sys.stderr)
+        current = _last_programs_s(directory, None, FAULTS[name], *counts)
+        previous = _last_programs_s(directory, PREVIOUS, FAULTS[name], *counts)
+        rows += zip((name, f"the same, typed again {SECOND_AFTER_S:g} s later"), current, previous, strict=True)
+        print(*rows[-2:], sep="\n", file=sys.stderr)
     return table((f"From a write to the last of {sum(counts)} programs, s", "OneValue", PREVIOUS_RELEASE), rows)
 
 
-def _last_program_s(parent: Path, release: str | None, fault: Fault, python_count: int, node_count: int) -> float | str:
+def _last_programs_s(
+    parent: Path, release: str | None, fault: Fault, python_count: int, node_count: int
+) -> list[float | str]:
+    """Return a figure for each of FLAGS."""
+    count = python_count + node_count
     with tempfile.TemporaryDirectory(dir=parent) as directory, closing(Network()) as network:
         cluster = OneValueCluster(network, Path(directory), Path(code_of(release)) if release else ROOT)
         cluster.start()
+        cluster.type([*ONEVALUE, "set", *(f".{flag}=true" for flag in FLAGS)]).wait(START_TIME_MAX_S)
         log = Path(directory, "programs.log")
         command = [sys.executable, "-c", PROGRAMS, str(python_count), str(node_count)]
-        _start(cluster, log, command + provider_command(NODE_PROGRAM, release=release), python_count + node_count)
+        _start(cluster, log, command + provider_command(NODE_PROGRAM, release=release), count)
         for number in range(OTHER_WRITES):
             cluster.type([*ONEVALUE, "set", f".other={number}"]).wait(START_TIME_MAX_S)
             time.sleep(SETTLING_S)
         fault(cluster)
-        time.sleep(TYPED_AFTER_S)
-        cluster.type(cluster.switch_off())
+        commands = {}
+        for flag, pause_s in zip(FLAGS, (TYPED_AFTER_S, SECOND_AFTER_S), strict=True):
+            time.sleep(pause_s)
+            commands[flag] = cluster.type([*ONEVALUE, "flag", f".{flag}", "off", "--json"])
+        return [_last_program_s(log, flag, command, count) for flag, command in commands.items()]
 
-        def times_s() -> list[float]:
-            return [*map(float, re.findall(r"off (.+)\n", log.read_text()))]
 
-        if not becomes_true(lambda: len(times_s()) >= python_count + node_count, DELIVERY_TIME_MAX_S, 0.5):
-            return f"over {DELIVERY_TIME_MAX_S:g}"
-        return max(times_s()) - _time_of_write(cluster)
+def _last_program_s(log: Path, flag: str, command: Process, count: int) -> float | str:
+    def times_s() -> list[float]:
+        return [*map(float, re.findall(rf"{flag} off (.+)\n", log.read_text()))]
+
+    if not becomes_true(lambda: len(times_s()) >= count, DELIVERY_TIME_MAX_S, 0.5):
+        return f"over {DELIVERY_TIME_MAX_S:g}"
+    command.wait(START_TIME_MAX_S)
+    [state] = [line for line in command.output.splitlines() if line.startswith("{")]
+    return max(times_s()) - json.loads(state)["time"]
 
 
 def _start(cluster: OneValueCluster, log: Path, command: Sequence[str], count: int) -> None:
@@ -93,10 +113,3 @@ def _start(cluster: OneValueCluster, log: Path, command: Sequence[str], count: i
     host = cluster.client_hosts[1]
     Process("program", command, cluster.environ, cluster.directory, machine=host, stdout=log, stderr=errors)
     until(lambda: log.read_text().count("ready") >= count, START_TIME_MAX_S, "the programs have a value")
-
-
-def _time_of_write(cluster: OneValueCluster) -> float:
-    last_url = cluster.environ["ONEVALUE_URL"].rpartition(",")[2]
-    command = cluster.type([*ONEVALUE, "get", "--json", "--url", last_url])
-    command.wait(START_TIME_MAX_S)
-    return json.loads(command.output)["time"]
