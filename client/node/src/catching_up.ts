@@ -1,8 +1,8 @@
 // When a program moves its stream because of what its standby has shown.
 // See onevalue/client/streams/catching_up.py, whose rules and times these are.
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { between } from "./http";
 import type { Mover } from "./moves";
+import { moveDelayMs } from "./pacing";
 import type { Standby } from "./standby";
 import type { FlagStore } from "./store";
 import type { Version } from "./versions";
@@ -10,7 +10,7 @@ import type { Version } from "./versions";
 const MERGE_AFTER_MS = 200;
 const MERGE_AFTER_MAX_MS = 8000;
 const CALM_AFTER_MS = 20_000;
-const LEAVE_AFTER_MS = [1000, 2000] as const;
+const LEAVE_AFTER_MS = 1000;
 
 export class CatchUp {
   /** That of the program's own stream, while it has one. */
@@ -44,7 +44,7 @@ export class CatchUp {
     if (!this.#missed || !store.lacks(this.#missed.version)) this.#missed = this.#findMissed(this.#mover.url, nowMs);
     if (!store.isAhead) this.#leaveMs = Infinity;
     else if (this.#leaveMs === Infinity || store.nodeVersion !== this.#nodeVersion) {
-      this.#leaveMs = nowMs + between(...LEAVE_AFTER_MS);
+      this.#leaveMs = nowMs + LEAVE_AFTER_MS + moveDelayMs(this.#mover.receipts?.programCount);
     }
     this.#nodeVersion = store.nodeVersion;
     const leftMs = this.#dueMs() - nowMs;

@@ -12,6 +12,7 @@ import { Mover } from "./moves";
 import { Nodes, type Stream } from "./nodes";
 import type { Settings } from "./options";
 import { UrlOrder } from "./order";
+import { moveDelayMs } from "./pacing";
 import { clusterOf, cursorText, type FlagsEvent, parseFlagsEvent, type Place, wellFormed } from "./protocol";
 import { Receipts } from "./receipts";
 import type { Recorder } from "./recorder";
@@ -136,6 +137,7 @@ export class Follower {
     const broken = new Map<string, string>(); // why each URL's stream ended before it had flags
     let successor: Stream | undefined;
     while (!this.#isStopped()) {
+      let turnMs = 0;
       try {
         const stream = successor ?? (await openStream(this.#nodes, order.urls, this.#request(), signal));
         const ended = new AbortController();
@@ -151,11 +153,13 @@ export class Follower {
         else broken.clear();
         if (failure && isRepeated) this.#reportOutage([...broken.values()].join("; "));
         if (successor) continue;
+        turnMs = performance.now() + moveDelayMs(mover.receipts?.programCount);
       } catch (error) {
         await this.loaded; // the message says whether there is a cache file
         this.#reportOutage(reasonOf(error));
       }
       await pause((this.#retryMs * (1 + Math.random())) / 2, signal);
+      await this.#standby.coverUntil(turnMs);
       this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MAX_MS);
     }
     successor?.response.destroy();

@@ -2,6 +2,7 @@
 import type { Agent } from "node:https";
 import { fieldOf, keepingAgent, pause, send, StatusError, within } from "./http";
 import type { Settings } from "./options";
+import { receiptDelayMs, RECEIPTS_PER_S } from "./pacing";
 
 const RETRY_MS = 2000;
 const REFUSED_RETRY_MS = 60_000;
@@ -11,6 +12,8 @@ const FAREWELL_TIME_MAX_MS = 12_000;
 const FAREWELL_RETRY_MS = 1000;
 
 export class Receipts {
+  /** How many programs the node had at the last receipt. */
+  programCount = 0;
   #tag = "";
   #body = "";
   #isDue = false;
@@ -67,6 +70,7 @@ export class Receipts {
 
   async #sendWhileDue(): Promise<void> {
     this.#isSending = true;
+    if (this.programCount > 0) await pause(receiptDelayMs(this.programCount), this.signal);
     while (this.#isDue && !this.signal.aborted) {
       this.#isDue = false;
       await pause(await this.#send(), this.signal);
@@ -82,7 +86,9 @@ export class Receipts {
       const response = await send(this.settings, this.url, request, this.signal);
       const seconds = await fieldOf(response, "pause_s");
       this.#failures = 0;
-      return typeof seconds === "number" ? Math.min(1000 * seconds, RETRY_MS) : RETRY_MS;
+      if (typeof seconds !== "number") return RETRY_MS;
+      this.programCount = seconds * RECEIPTS_PER_S;
+      return Math.min(1000 * seconds, RETRY_MS);
     } catch (error) {
       this.#isDue = true;
       this.#failures++;

@@ -34,6 +34,7 @@ export class Standby {
   #retryMs = 0;
   #timer: NodeJS.Timeout | undefined;
   #hasNews = false;
+  #onEvent = (): void => undefined;
 
   /**
    * @param headers say which flags the program wants, and in which form.
@@ -75,6 +76,22 @@ export class Standby {
     const text = JSON.stringify(place);
     if (text !== this.#place) this.#adopt(undefined);
     this.#place = text;
+  }
+
+  /** Waits until that time, as long as the standby gives the program every write. */
+  async coverUntil(endMs: number): Promise<void> {
+    while (!this.signal.aborted && !this.#isUnfit) {
+      const { version } = this;
+      const leftMs = Math.min(endMs, this.#silentMs()) - performance.now();
+      if (leftMs <= 0 || !version || this.store.lacks(version)) return;
+      await new Promise<void>((resolve) => {
+        const timer = setTimeout(resolve, leftMs).unref();
+        this.#onEvent = () => {
+          clearTimeout(timer);
+          resolve();
+        };
+      });
+    }
   }
 
   #isUseless(): boolean {
@@ -137,6 +154,7 @@ export class Standby {
     this.#stream = stream;
     this.#isRelated = false;
     this.store.beginStandby();
+    this.#onEvent();
     if (stream) void this.#read(stream);
   }
 
@@ -148,6 +166,7 @@ export class Standby {
       for await (const [kind, data] of stream.events()) {
         if (stream !== this.#stream) return;
         this.#handle(kind, data);
+        this.#onEvent();
         if (performance.now() > this.#attemptMs && !this.#isUseless()) this.#retryMs = 0; // the stream has lasted
         this.#schedule();
       }

@@ -77,7 +77,7 @@ const UNFIT = `event: unfit\ndata: ${JSON.stringify(PARTITIONED)}\n\n`;
 
 /**
  * A node that emits each stream's response as "stream" or "standby", and each receipt as "receipt". While `isFrozen` is
- * set, it emits each response as "unanswered" instead of sending it.
+ * set, it emits each response as "unanswered" instead of sending it. Other responses have `body`.
  */
 async function nodeWith(fitness) {
   const scripted = new EventEmitter();
@@ -89,7 +89,7 @@ async function nodeWith(fitness) {
     if (scripted.isFrozen) return scripted.emit("unanswered", response, request);
     if (request.url === "/v1/heartbeat") scripted.emit("receipt", await json(request));
     if (request.method === "HEAD") scripted.emit("query");
-    response.writeHead(isDeclined ? 412 : 200).end();
+    response.writeHead(isDeclined ? 412 : 200).end(scripted.body);
   });
   return scripted;
 }
@@ -158,8 +158,9 @@ function sendWrites(response, value, writers, more = {}) {
   response.write(`event: flags\ndata: ${JSON.stringify(event)}\n\n`);
 }
 
-async function startWithStandby() {
+async function startWithStandby(pauseS) {
   const [first, second] = [await nodeWith(GOOD), await nodeWith(GOOD)];
+  first.body = JSON.stringify({ pause_s: pauseS });
   const started = start(first.url, second.url);
   const [own] = await once(first, "stream");
   own.write(`event: receipts\ndata: s1\n\nevent: place\ndata: ${JSON.stringify(PLACE)}\n\n`);
@@ -241,6 +242,38 @@ test("a program leaves a silent node, and keeps its connection until the farewel
   repeated.end("{}");
   await once(own, "close");
 });
+
+/** Kills the program's crowded node, and returns once the standby has delivered alone for longer than a retry takes. */
+async function loseCrowdedNode(context) {
+  const { first, second, own, standby } = await startWithStandby(0.3);
+  context.mock.method(Math, "random", () => 0.99);
+  const streams = [];
+  for (const each of [first, second]) each.on("stream", (stream) => streams.push(stream));
+  sendWrites(own, 2, { "@a": 2 });
+  assert.equal(await nextLimit(), 2);
+  own.destroy();
+  const lostMs = performance.now();
+  for (let value = 3; performance.now() < lostMs + 500; value++) {
+    sendWrites(standby, value, { "@a": value });
+    assert.equal(await nextLimit(), value);
+  }
+  assert.deepEqual(streams, []);
+  return { second, standby };
+}
+
+const ENDS_OF_COVER = {
+  "is lost": (standby) => standby.destroy(),
+  "lacks a majority": (standby) => standby.write(UNFIT),
+  "has a concurrent write": (standby) => sendWrites(standby, 1, { "@a": 1, "@b": 1 }, { tag: "1-b" }),
+};
+
+for (const [name, end] of Object.entries(ENDS_OF_COVER)) {
+  test(`a program of a crowded node waits for its turn to reconnect, until its standby ${name}`, async (context) => {
+    const { second, standby } = await loseCrowdedNode(context);
+    end(standby);
+    await once(second, "stream", { signal: AbortSignal.timeout(5000) }); // its turn would come after 9.9 s
+  });
+}
 
 /** A node of a named cluster, whose fitness a proxy may remove. `stream` is its latest. */
 async function nodeOf(cluster, value, hasFitness = true) {

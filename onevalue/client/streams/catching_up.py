@@ -17,7 +17,7 @@ MERGE_AFTER_S = (0.2, 8.0)
 """How long the nodes have to merge concurrent writes themselves. Each move doubles it, up to the second figure."""
 
 CALM_AFTER_S = 20.0  # without a move, after which that time starts again
-LEAVE_AFTER_S = (1.0, 2.0)  # for a node that sends nothing. The range spreads the moves of many programs
+LEAVE_AFTER_S = 1.0  # for a node that sends nothing
 
 
 class _Missed(NamedTuple):
@@ -66,7 +66,7 @@ class CatchUp:
         if not follower.is_ahead:
             self._leave_s = inf
         elif self._leave_s == inf or follower.node_state is not self._node_state:
-            self._leave_s = now_s + self._rng.uniform(*LEAVE_AFTER_S)
+            self._leave_s = now_s + LEAVE_AFTER_S + self._rng.uniform(0.0, follower.spread_s)
         self._node_state = follower.node_state
 
     def lacks(self, state: Held) -> bool:

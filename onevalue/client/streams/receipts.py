@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping
 
 from onevalue.client.plans import Outcome, Request
 from onevalue.client.responses import Response
+from onevalue.common.protocol.pacing import RECEIPTS_PER_S
 from onevalue.common.protocol.stream_ids import MOVED
 
 RETRY_S = 2.0
@@ -20,11 +21,13 @@ class Receipts:
 
     Attributes:
         wake_sender: called when a receipt becomes pending without any event from the stream.
+        program_count: how many programs the node had at the last receipt (common/protocol/pacing.py).
     """
 
     def __init__(self, stream_id: str) -> None:
         self.stream_id = stream_id
         self.wake_sender: Callable[[], object] = lambda: None
+        self.program_count = 0.0
         self._held: Mapping[str, str] = {}
         self._last_run: Mapping[str, str] = {}
         self._repeats = 0
@@ -69,9 +72,11 @@ class Receipts:
             self._confirmed = request
             self._failures = 0
             try:
-                return max(0.0, min(RETRY_S, float(json.loads(outcome.body)["pause_s"])))
+                pause_s = max(0.0, min(RETRY_S, float(json.loads(outcome.body)["pause_s"])))
             except ValueError, LookupError, TypeError:
                 return RETRY_S
+            self.program_count = pause_s * RECEIPTS_PER_S
+            return pause_s
         self._failures += 1
         status = outcome.status if isinstance(outcome, Response) else 503
         if status == 409 and self._failures < MISDIRECTED_MAX:

@@ -38,7 +38,7 @@ class Standby:
         head_start_s: how long the program's own node has for each write.
 
     Attributes:
-        task: ends when the program should look at `state`. Then call `resume`.
+        task: ends when the program should look at `state` and `works_until_s`. Then call `resume`.
     """
 
     def __init__(
@@ -83,6 +83,11 @@ class Standby:
             return None
         return state if self._is_related else None
 
+    @property
+    def works_until_s(self) -> float:
+        """Until when the program can rely on the standby alone, unless more data arrives."""
+        return -inf if self.state is None or self._is_unfit else self._silent_s
+
     def accompany(self, own_url: str | None) -> None:
         """Record where the program's own stream is. Without one, no new standby is opened."""
         self._own_url = own_url
@@ -99,6 +104,8 @@ class Standby:
             result = yield from alongside(step, [self._opening] if self._opening else [], [])
             if result is not None:
                 self._receive(result)
+                if self._own_url is None and self._is_useless():
+                    return
             elif self._opening and not self._opening.step:
                 self._end_attempt(self._opening.outcome)
             elif step.until_s == self._news_s:

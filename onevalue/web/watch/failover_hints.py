@@ -3,12 +3,13 @@
 from collections import OrderedDict
 from collections.abc import Callable
 from itertools import islice
-from math import inf
+from math import ceil, inf
 from typing import Final
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from onevalue.common.protocol.fitness import FITNESS_HEADER, FITNESS_REQUIRED, Fitness
+from onevalue.common.protocol.pacing import spread_s
 from onevalue.common.scheduling.scheduler import cancel
 from onevalue.web.requests import header
 from onevalue.web.responses import ProblemError
@@ -66,7 +67,9 @@ class FailoverHints:
             self._notify(named_event("unfit", fitness.text.encode()), now)
 
     def _notify(self, notice: bytes, now: float) -> None:
-        for stream, notified_s in list(islice(self._notified_s.items(), NOTICES_PER_S_MAX)):
+        count = len(self._notified_s)
+        per_s = min(ceil(count / spread_s(count)), NOTICES_PER_S_MAX)
+        for stream, notified_s in list(islice(self._notified_s.items(), per_s)):
             if now - notified_s < NOTICE_INTERVAL_S:
                 return
             self._notified_s[stream] = now

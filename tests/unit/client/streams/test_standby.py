@@ -8,8 +8,10 @@ from unittest.mock import patch
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.client.streams.catching_up import LEAVE_AFTER_S
 from onevalue.client.streams.standby import OPENS_AFTER_S
 from onevalue.common.protocol.fitness import STANDBY_HEADER
+from onevalue.common.protocol.pacing import RECEIPT_DELAY_MAX_S, SPREAD_MAX_S
 from tests.support.client.simulated_urls import Node, SimulatedUrls
 from tests.support.environment.isolation import use_virtual_time
 from tests.support.simulation.served_cluster import ServedCluster
@@ -163,6 +165,78 @@ class DeliveryTests(StandbyTestCase):
         self.cluster.isolate(self.standby)
         self.urls.run_for(25)
         assert len(self.standbys_at(third)) == 1
+
+
+class CrowdedNodeTests(StandbyTestCase):
+    """The program's node has 299 others. Each random time is near the top of its range."""
+
+    def setUp(self):
+        super().setUp()
+        self.enterContext(patch.object(Random, "uniform", lambda _, low, high: low + 0.9 * (high - low)))
+        self.start()
+        for key in range(299):
+            self.cluster.parts(OWN).programs.connect(key, "other", "10.2.0.7")
+        self.write(OWN, a=1)  # the response to this receipt has the count
+        self.urls.run_for(1)
+
+    def kill_own_node(self):
+        self.cluster.isolate(OWN)
+        self.servers[OWN].accepts = False
+
+    def time_until_move(self):
+        began_s = self.urls.now_s
+        self.urls.until(lambda: len(self.own_streams()) == 2)
+        return self.urls.now_s - began_s
+
+    def test_a_receipt_waits_for_the_delivery_to_the_others(self):
+        programs = self.cluster.parts(OWN).programs
+        self.write(OWN, checkout=False)
+        assert self.time_until(checkout=False) < QUICK_S
+        self.urls.run_for(RECEIPT_DELAY_MAX_S / 3)
+        assert programs.tally().have == 0
+        self.urls.run_for(RECEIPT_DELAY_MAX_S)
+        assert programs.tally().have == 1
+
+    def test_the_standby_delivers_until_the_program_s_turn_to_reconnect(self):
+        self.kill_own_node()
+        for number in range(2, 7):
+            self.urls.run_for(1)
+            self.write(self.third, a=number)
+            assert self.time_until(a=number) < QUICK_S
+        assert 3 < self.time_until_move() < SPREAD_MAX_S - 5
+
+    def test_the_program_leaves_a_frozen_node_in_its_turn(self):
+        self.freeze(OWN)
+        self.write(self.third, checkout=False)
+        assert self.time_until(checkout=False) < QUICK_S
+        assert 5 < self.time_until_move() < LEAVE_AFTER_S + SPREAD_MAX_S
+
+    def test_the_wait_ends_when_the_standby_is_lost(self):
+        standby = self.standby
+        survivor = self.third
+        self.kill_own_node()
+        self.urls.run_for(1)
+        self.cluster.isolate(standby)
+        self.servers[standby].accepts = False
+        self.write(survivor, checkout=False)
+        assert self.time_until(checkout=False) < QUICK_S
+
+    def test_the_wait_ends_when_the_standby_is_silent(self):
+        survivor = self.third
+        self.kill_own_node()
+        self.urls.run_for(1)
+        self.freeze(self.standby)
+        self.write(survivor, checkout=False)
+        assert self.time_until(checkout=False) < 2
+
+    def test_the_wait_ends_when_a_node_must_merge_the_kill_with_a_write_of_the_dead_node(self):
+        self.cluster.isolate(OWN)
+        self.write(OWN, b=1)
+        self.time_until(b=1)
+        self.kill_own_node()
+        self.urls.run_for(1)
+        self.write(self.third, checkout=False)
+        assert self.time_until(checkout=False, b=1) < QUICK_S
 
 
 class SpreadTests(StandbyTestCase):

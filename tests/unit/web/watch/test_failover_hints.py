@@ -6,6 +6,7 @@ import re
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.protocol.fitness import FITNESS_HEADER, FITNESS_REQUIRED, parse_fitness
+from onevalue.common.protocol.pacing import MOVES_PER_S
 from onevalue.programs.judge.runs import has_failed
 from onevalue.web.watch import failover_hints
 from tests.support.client.flag_streams import FlagStream
@@ -66,6 +67,13 @@ class FailoverHintTests(SynchronousTestCase):
         wires = [self.stream() for _ in range(8)]
         self.wait(5 + 8)
         assert [notices(wire) for wire in wires] == [1] * 8
+
+    def test_a_crowd_leaves_at_the_rate_of_moves(self):
+        wires = [self.stream() for _ in range(2 * MOVES_PER_S)]
+        self.wait(6)
+        assert sum(map(notices, wires)) == MOVES_PER_S
+        self.wait(1)
+        assert sum(map(notices, wires)) == MOVES_PER_S
 
     def test_a_stream_that_requires_fitness_is_declined_and_not_counted(self):
         [response] = self.stream(FITNESS_REQUIRED).take_responses()
