@@ -3,6 +3,7 @@
 Trial cannot select by marker, so this module reads the markers and builds the suite.
 """
 
+import sys
 import unittest
 from collections.abc import Iterator
 
@@ -23,10 +24,15 @@ def is_quick(test: object) -> bool:
     if not isinstance(test, unittest.TestCase):
         return True  # it reports a module that cannot be imported
     method = getattr(test, test.id().rpartition(".")[2])
-    for owner in (method, *type(test).__mro__):
-        if any(mark.name in COSTLY_MARKERS for mark in getattr(owner, "pytestmark", ())):
+    for owner in (method, *type(test).__mro__, sys.modules[type(test).__module__]):
+        if not COSTLY_MARKERS.isdisjoint(_markers_of(owner)):
             return False
     return not is_hypothesis_test(method)
+
+
+def _markers_of(owner: object) -> list[str]:
+    marks = getattr(owner, "pytestmark", [])
+    return [mark.name for mark in (marks if isinstance(marks, list) else [marks])]
 
 
 def tests_in(suite: unittest.TestSuite) -> Iterator[unittest.TestCase]:
