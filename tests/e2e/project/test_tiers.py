@@ -37,7 +37,6 @@ def list_tests():
     return {name: set(tests) for name, tests in json.loads(printed.splitlines()[-1]).items()}
 
 
-@pytest.mark.extended
 def test_the_tiers_together_contain_every_test_and_trial_agrees_with_pytest():
     listed = list_tests()
     assert listed["ci"] | listed["gate"] == listed["all"]
