@@ -12,6 +12,7 @@ from tests.simulation.merging.model import (
     Write,
     differences,
     fields_of,
+    flags_in,
     is_inside,
     overlaps,
     registers_of,
@@ -87,7 +88,8 @@ def _check_survivor(value: Any, stages: Sequence[Any], others: Sequence[Write], 
     if missing := {host for stage in stages for host in rollout_in(stage)["on"]} - set(rollout_in(value)["on"]):
         raise BrokenError(f"a merge has taken the new value away from {sorted(missing)}")
     intended = {path for stage in stages for path in (*_patch(stage), *owned(stage))}
-    if stray := [path for path in _patch(value) if not overlaps(path, intended)]:
+    explained = _carried_fields(value, stages, known)
+    if stray := [path for path in _patch(value) if not (overlaps(path, intended) or path in explained)]:
         raise BrokenError(f"canaries miss a change of {stray} in {value}")
     if any(write.is_expiry for write in known):
         return  # it may change which keys are owned
@@ -95,6 +97,28 @@ def _check_survivor(value: Any, stages: Sequence[Any], others: Sequence[Write], 
         raise BrokenError(f"a merge has changed the rollout from {_patch(stages[0])} to {_patch(value)}")
     for write in others:
         _check_not_hit(value, write, known)
+
+
+def _carried_fields(value: Any, stages: Sequence[Any], known: Sequence[Write]) -> set[Path]:
+    """Return the fields that a rollout keeps for its canaries, because their flag has expired."""
+    # .c.flag exists only through an override. A rolls out its `state`, while B expires the override. A `state` alone
+    # is not a flag, so the canaries keep the other fields too, as a stage had them.
+    if not any(write.is_expiry for write in known):
+        return set()
+    current = fields_of(value)
+    for_canaries = fields_of(rollout_in(value)["next"])
+    carried = set()
+    for stage in stages:
+        expired = [flag for flag in _changed_flags(stage) if current.get(flag) != OBJECT]
+        for path, text in fields_of(rollout_in(stage)["next"]).items():
+            if is_inside(path, expired) and for_canaries.get(path) == text:
+                carried.add(path)
+    return carried
+
+
+def _changed_flags(stage: Any) -> set[Path]:
+    """Return the existing flags of which a rollout changes some fields."""
+    return {flag for flag in flags_in(stage) if any(is_inside(path, [flag]) for path in _patch(stage))}
 
 
 def _check_not_hit(value: Any, write: Write, known: Sequence[Write]) -> None:

@@ -9,7 +9,7 @@ import pytest
 from onevalue.document.paths import ABSENT
 from onevalue.store.crdt import causal, conflicts, merging, rebasing
 from onevalue.store.crdt.registers import json_at, value_at
-from tests.simulation.merging import checker
+from tests.simulation.merging import checker, rollouts
 from tests.simulation.merging.replay import Replay, replay
 from tests.simulation.merging.schedules import KINDS, bounds
 from tests.simulation.merging.shrinking import Recorder, record, schedule_text, shrink
@@ -53,6 +53,8 @@ BUGS = {
     "returned_object": [(checker, "_has_returned", never)],
     # The checker accepts a warning in place of the conflicts above their limit.
     "many_conflicts": [(checker, "CONFLICTS_MAX", None)],
+    # The checker accepts a rollout that keeps all fields of an expired flag for its canaries (seed 344484565).
+    "rollout_of_expired_flag": [(rollouts, "_carried_fields", lambda *_: set())],
 }
 
 
@@ -66,6 +68,20 @@ def test_a_shrunken_schedule_fails_without_its_fix(name, monkeypatch):
     for target, attribute, instead in BUGS[name]:
         monkeypatch.setattr(target, attribute, instead)
     assert replay(SCHEDULES[name]) is not None
+
+
+def test_a_rollout_may_keep_only_the_flag_that_has_expired(monkeypatch):
+    """The injected bug keeps the other keys of the override too."""
+    monkeypatch.setattr(rebasing, "rebased", lambda stage, *_: stage)
+    assert "canaries miss a change" in str(replay(SCHEDULES["rollout_of_expired_flag"]))
+
+
+def test_a_rollout_may_not_change_the_other_fields_of_an_expired_flag(monkeypatch):
+    def with_other_default(document, path):
+        return json_at(document, path).replace(b'"defaultVariant":"on"', b'"defaultVariant":"off"')
+
+    monkeypatch.setattr(rebasing, "json_at", with_other_default)
+    assert "[('c', 'flag', 'defaultVariant')]" in str(replay(SCHEDULES["rollout_of_expired_flag"]))
 
 
 @pytest.mark.parametrize("kind", sorted(set(KINDS)))
