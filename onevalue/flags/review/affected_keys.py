@@ -4,7 +4,7 @@ The guards and the effects (effects.py) both start here. Only changed keys are v
 refer to has changed, so a kill switch costs the same however many flags there are.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
 from onevalue.document.diffs import differing_names
@@ -14,6 +14,8 @@ from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.key_tree import changed_segment_names
 from onevalue.flags.setting_exceptions import ExceptionEntry, exceptions_in
 from onevalue.flags.shapes import EXCEPTIONS, FLAGD, Kind, is_entry, keys_in, kind_of
+
+_CONTAINERS = (dict, list)
 
 
 class AffectedKey(NamedTuple):
@@ -31,7 +33,15 @@ class AffectedKey(NamedTuple):
 
 def affected_keys(old: Value, new: Value) -> list[AffectedKey]:
     """Return the changed keys, and then the unchanged flags that may refer to one of them."""
-    changes = [*changed_keys(old, new)]
+    return _with_dependents([*changed_keys(old, new)], new)
+
+
+def affected_objects(old: Value, new: Value) -> list[AffectedKey]:
+    """Like `affected_keys`, but only the `changed_objects` and their dependents."""
+    return _with_dependents([*changed_objects(old, new)], new)
+
+
+def _with_dependents(changes: Sequence[tuple[Path, Any, Any]], new: Value) -> list[AffectedKey]:
     dependents: dict[Path, Any] = {}
     segment_names: set[str] = set()
     for path, before, after in changes:
@@ -64,7 +74,7 @@ def changed_exceptions(old: Value, new: Value) -> tuple[list[ExceptionEntry], li
     """Return the exceptions that count only in the old document, and those that count only in the new one."""
     ended: list[ExceptionEntry] = []
     started: list[ExceptionEntry] = []
-    for path, *sides in (((), old, new), *changed_keys(old, new)):
+    for path, *sides in (((), old, new), *changed_objects(old, new)):
         if any(isinstance(side, dict) and EXCEPTIONS in side for side in sides):
             before, after = (set(exceptions_in(keys_in(side, path), path)) for side in sides)
             ended += sorted(before - after)
@@ -88,5 +98,20 @@ def changed_keys(old: Any, new: Any, path: Path = ()) -> Iterator[tuple[Path, An
         was = before.get(name, ABSENT)
         now = after.get(name, ABSENT)
         yield key, was, now
-        if isinstance(was, (dict, list)) or isinstance(now, (dict, list)):
+        if isinstance(was, _CONTAINERS) or isinstance(now, _CONTAINERS):
             yield from changed_keys(was, now, key)
+
+
+def changed_objects(old: Any, new: Any, path: Path = ()) -> Iterator[tuple[Path, Any, Any]]:
+    """Like `changed_keys`, but omit a key that is a scalar or missing on both sides.
+
+    Each write passes several guards that concern only objects, and may change thousands of plain settings.
+    """
+    before, after = keys_in(old, path), keys_in(new, path)
+    for name in differing_names(after, before):
+        was = before.get(name, ABSENT)
+        now = after.get(name, ABSENT)
+        if isinstance(was, _CONTAINERS) or isinstance(now, _CONTAINERS):
+            key = (*path, name)
+            yield key, was, now
+            yield from changed_objects(was, now, key)

@@ -36,7 +36,8 @@ def flag_pushed_out(selectors_in_use: Callable[[], Collection[str]], base: State
 
 
 def _refusal(old: Value, new: Value, selectors: Collection[str]) -> str | None:
-    if only_turns_off(old, new):  # this is only faster
+    has_keys = isinstance(new, dict) and bool(new)
+    if not has_keys or only_turns_off(old, new):  # this is only faster
         return None
     before = largest_export(old)
     after = largest_export(new)
