@@ -15,7 +15,6 @@ import { foldDiff } from "./undoing.js";
 import { WriteAttempt } from "./write_attempt.js";
 
 const CONFIRM_DELAY_MS = 800; // so that a double click cannot skip the review
-const ENDS = "A rollout is in progress. This write ends it, and applies to all nodes.";
 const MAY_END = "A rollout is in progress. This write ends it only if it changes one of the rollout's keys.";
 const LOST = "The page is disconnected. Wait for it to reconnect.";
 
@@ -97,20 +96,17 @@ export class Writing {
     const isReviewed = proposal.isWritable && !delayed;
     const fits = step === "edit" ? syntaxErrorOf(this.text.value) === "" : isReviewed;
     enable(this.submitButton, proposal.base !== null && !busy && page.live && fits);
-    const rollout = step === "review" && proposal.mayEndRollout ? page.state.rollout : undefined;
-    const ends = rollout !== undefined && rollout.id === undefined;
-    const warning = ends ? ENDS : MAY_END;
-    setText("writing-ends", rollout ? warning : "");
-    const label = this.label(ends);
+    const mayEndRollout = step === "review" && proposal.mayEndRollout && page.state.rollout !== undefined;
+    setText("writing-ends", mayEndRollout ? MAY_END : "");
+    const label = this.label();
     if (this.submitButton.textContent !== label) this.submitButton.textContent = label;
   }
 
   /** The text of the submit button. */
-  label(endsRollout) {
+  label() {
     if (this.busy) return "Saving";
     if (this.step === "edit") return "Review changes";
     if (this.forced) return "Save anyway";
-    if (endsRollout) return "End the rollout and save";
     return this.proposal.isDangerous ? `${this.proposal.label} anyway` : this.proposal.label;
   }
 
