@@ -10,7 +10,8 @@ from twisted.internet.defer import Deferred
 
 from onevalue import Nodes
 from onevalue.document.key_tags import KeyTag
-from onevalue.document.paths import patch_at, path_of
+from onevalue.document.paths import patch_at, path_of, with_key
+from onevalue.flags.controls import is_off_in
 from onevalue.store.writing.kinds import (
     APPLY_MARK,
     EXPIRY_MESSAGE,
@@ -20,9 +21,11 @@ from onevalue.store.writing.kinds import (
     is_scheduled_step,
 )
 from tests.support.client.one_node import URL, FailureError, OneNodeTestCase
+from tests.support.features.page_node import ON_OFF, RULES
 from tests.support.web.secured_node import ADMIN
 
 HOUR_S = 3600
+SALE = ("shop", "sale")
 AUDIENCE = {"percent": 10}
 NAV = {"enabled": True, "enabled_for": AUDIENCE, "disabled_for": {"users": {"bob": True}}}
 KILLED_NAV = {**NAV, "enabled": False}
@@ -57,6 +60,10 @@ class SwitchTestCase(OneNodeTestCase):
         if response.status != 200:
             raise FailureError(f"{response.status} {response.body.decode()}")
         return json.loads(response.body)
+
+    def hold_with_override(self, path, permanent, temporary):
+        self.hold(with_key(VALUE, path, permanent))
+        self.send("PUT /v1/value", with_key(VALUE, path, temporary), self.state.tag, author="ann", **{"for": 60})
 
     def undo(self, tag, message="mistake"):
         self.send("POST /v1/undo", {"tag": tag}, message=message)
@@ -108,6 +115,16 @@ class SwitchRules:
         self.turned(".shop.nav", False)
         assert self.shop["nav"] == KILLED_NAV
         assert not self.state.context.overrides
+
+    def test_a_kill_outlasts_an_override_that_hides_the_rules_of_a_flag(self):
+        for temporary in (ON_OFF, True, NAV):
+            self.hold_with_override(SALE, RULES, temporary)
+            self.turned(".shop.sale", False)
+            assert is_off_in(self.value, SALE), temporary
+            self.wait(60)
+            assert is_off_in(self.value, SALE), temporary
+            self.turned(".shop.sale", True)
+            assert self.shop["sale"] == RULES, temporary
 
     def test_a_flag_that_was_created_with_a_ttl_can_be_killed(self):
         self.send("PATCH /v1/value", {"shop": {"new": NAV}}, **{"for": 60})
@@ -163,6 +180,14 @@ class OverrideRules:
         assert self.shop["nav"] == KILLED_NAV
         self.wait(4 * HOUR_S)
         assert self.value == VALUE
+
+    def test_a_kill_lasts_while_an_override_of_the_rules_expires(self):
+        self.hold_with_override(SALE, RULES, ON_OFF)
+        self.override(".shop.sale", False, HOUR_S, "bob")
+        self.wait(60)
+        assert is_off_in(self.value, SALE)
+        self.wait(HOUR_S)
+        assert self.shop["sale"] == RULES
 
     def test_an_author_moves_the_deadline_of_their_topmost_override(self):
         self.override(".shop.nav", False, 4 * HOUR_S, "ann")
@@ -246,6 +271,19 @@ class CurlTests(SwitchRules, ConditionRules, OverrideRules, SwitchTestCase):
 
     def tag_of(self, key):
         return KeyTag.of(self.value, path_of(key)).text
+
+    def test_a_kill_outlasts_an_override_in_flagds_format(self):
+        for permanent in (NAV, KILLED_NAV):
+            self.hold_with_override(SALE, permanent, ON_OFF)
+            self.turned(".shop.sale", False)
+            self.wait(60)
+            assert self.shop["sale"] == KILLED_NAV
+
+    def test_a_twin_that_cannot_be_written_does_not_block_a_kill(self):
+        self.hold_with_override(("shop.nav",), {"colour": "red"}, False)
+        self.turned(".shop.nav", False)
+        assert self.shop["nav"] == KILLED_NAV
+        assert self.state.view.permanent["shop.nav"] == {"colour": "red"}
 
     def test_a_literal_patch_replaces_the_flag(self):
         self.send("PATCH /v1/value", {"shop": {"nav": False}}, self.state.tag, literal="true")
