@@ -285,6 +285,11 @@ class CurlTests(SwitchRules, ConditionRules, OverrideRules, SwitchTestCase):
         assert self.shop["nav"] == KILLED_NAV
         assert self.state.view.permanent["shop.nav"] == {"colour": "red"}
 
+    def test_the_kill_of_a_hidden_flag_gets_no_warning(self):
+        self.hold_with_override(SALE, RULES, True)
+        written = self.send("PATCH /v1/value", patch_at(SALE, False))
+        assert "findings" not in written
+
     def test_a_literal_patch_replaces_the_flag(self):
         self.send("PATCH /v1/value", {"shop": {"nav": False}}, self.state.tag, literal="true")
         assert self.shop["nav"] is False
