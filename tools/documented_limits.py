@@ -26,8 +26,8 @@ CONSTANTS = {
     "steps that a rule in flagd's format may take": "flags.flagd.rule_cost.STEPS_MAX",
     # HTTP
     "connections of a node": "web.server.factory.CONNECTIONS_MAX",
-    "percent of them for streams and long polls": "web.watch.watchers.WATCHERS_PERCENT_MAX",
-    "percent for the streams of browsers": "web.watch.watchers.VISITORS_PERCENT_MAX",
+    "percent of them for streams and long polls": "web.watch.admission.WATCHERS_PERCENT_MAX",
+    "percent for the streams of browsers": "web.watch.admission.VISITORS_PERCENT_MAX",
     "percent for one address, such as a proxy": "common.net.connections_per_host.CONNECTIONS_PER_ADDRESS_PERCENT_MAX",
     "size of a request's body": "web.server.factory.BODY_SIZE_MAX",
     "idle time": "web.server.connection.IDLE_TIME_MAX_S",

@@ -15,7 +15,7 @@ from onevalue.store.writing.ids import WriteId
 from onevalue.web.server.connection import RESPONSE_TIME_MAX_S
 from onevalue.web.server.factory import SWEEP_INTERVAL_S, LimitedSite
 from onevalue.web.service import WebService
-from onevalue.web.watch.watchers import WATCHERS_PERCENT_MAX
+from onevalue.web.watch.admission import WATCHERS_PERCENT_MAX
 from tests.support.fakes import TurnClock, make_member
 from tests.support.store.writes import EMPTY, write
 from tests.support.web.node import Response, WebNode, Wire, logged_errors

@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.net.connections_per_host import CONNECTIONS_PER_ADDRESS_PERCENT_MAX
-from onevalue.web.watch.watchers import VISITORS_PERCENT_MAX
+from onevalue.web.watch.admission import VISITORS_PERCENT_MAX
 from tests.support.flags.ofrep import evaluate_flag, node_with
 
 EVENTS = "/ofrep/v1/events"

@@ -13,7 +13,7 @@ from onevalue.common.protocol.stream_ids import addressed_id
 from onevalue.web.server.connection import IDLE_TIME_MAX_S
 from onevalue.web.server.factory import SWEEP_INTERVAL_S
 from onevalue.web.server.kept_connections import KEPT_PER_ADDRESS_MAX
-from onevalue.web.watch.watchers import WATCHERS_PERCENT_MAX
+from onevalue.web.watch.admission import WATCHERS_PERCENT_MAX
 from tests.support.web.node import WebNode, Wire
 
 PROXY = "10.0.0.9"

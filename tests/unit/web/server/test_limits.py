@@ -33,7 +33,7 @@ from onevalue.web.server.factory import (
     spare_files,
 )
 from onevalue.web.server.request import DENSE_WAIT_MAX_S
-from onevalue.web.watch.watchers import ADDRESS_RESERVE_PERCENT
+from onevalue.web.watch.admission import ADDRESS_RESERVE_PERCENT
 from tests.support.fakes import TurnClock
 from tests.support.store.journals import SlowJournal
 from tests.support.web.node import PausingWire, WebNode, Wire, logged_errors

@@ -10,13 +10,13 @@ from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.web.server.connection import HELD_SIZE_MAX
 from onevalue.web.server.factory import SWEEP_INTERVAL_S
+from onevalue.web.watch.admission import WATCHERS_PERCENT_MAX
 from onevalue.web.watch.event_stream import (
     BEHIND_TIME_MAX_S,
     SEND_BUFFER_SIZE,
     UNACKNOWLEDGED_TIME_MAX_S,
     UNSENT_SIZE_MAX,
 )
-from onevalue.web.watch.watchers import WATCHERS_PERCENT_MAX
 from tests.support.fakes import TurnClock
 from tests.support.web.node import (
     LAST_CHUNK,
