@@ -8,7 +8,7 @@ from onevalue.common.text.durations import coarse_duration
 from onevalue.common.text.wording import and_more, first_few
 from onevalue.health.node_status import SharedLosses
 from onevalue.programs.dismissals import dismiss_command
-from onevalue.programs.missing import Missing
+from onevalue.programs.missing import ALARM_AFTER_S, Missing
 from onevalue.programs.streams.records import REFUSED, Ending
 from onevalue.programs.tally import Tally
 
@@ -35,16 +35,16 @@ def reason_for(program: Missing, now: float) -> str:
         return f"{reason} (it may have returned)"
     if program.may_have_ended:
         return f"{reason} (it may have ended)"
-    if _may_be_moving(program):
-        return f"{reason} (a standby stream may have given it the value)"
+    if _may_be_moving(program, now):
+        return f"{reason} (it may still get changes from its standby stream)"
     return reason
 
 
-def _may_be_moving(program: Missing) -> bool:
+def _may_be_moving(program: Missing, now: float) -> bool:
     """Only our clients send a process id. They confirm what a standby has delivered once they have moved."""
     stream = program.stream
     is_node_gone = stream.ending in {Ending.FAILED, Ending.STOPPED}
-    return bool(stream.process) and is_node_gone and program.lacking_s is not None and not program.is_overdue
+    return bool(stream.process) and is_node_gone and now - stream.ended_s < ALARM_AFTER_S
 
 
 def tally_of(missing: Sequence[Missing], now: float) -> Tally:
