@@ -33,28 +33,31 @@ class Operator:
     def __init__(self, node: Server, company: Company, directory: Path) -> None:
         self.node = node
         self.company = company
-        self._directory = directory
+        self.directory = directory
         self._numbers = count(2)
         self._is_on = True
+
+    def next_number(self) -> int:
+        return next(self._numbers)
 
     def patch(self, patch: Value, query: str = "") -> None:
         self.node.request("PATCH", f"/v1/value{query}", json.dumps(patch).encode())
 
     def touch(self) -> None:
         """Change the document, so that no cache has the next response."""
-        self.patch({"shop": {"counter": next(self._numbers)}})
+        self.patch({"shop": {"counter": self.next_number()}})
 
     def run(self, line: str) -> None:
         """Run a command at a terminal, and confirm its question."""
-        environ = environment(self._directory) | {"PYTHONPATH": str(ROOT), "EDITOR": _EDITOR}
-        command = [*_COMMAND, *line.split(), "--url", f"{self.node.host}:{HTTP_PORT}"]
+        environ = environment(self.directory) | {"PYTHONPATH": str(ROOT), "EDITOR": _EDITOR}
+        environ["ONEVALUE_URL"] = f"{self.node.host}:{HTTP_PORT}"
         keyboard, terminal = pty.openpty()
         try:
             os.write(keyboard, b"y\n")
             done = subprocess.run(
-                command,
+                [*_COMMAND, *line.split()],
                 env=environ,
-                cwd=self._directory,
+                cwd=self.directory,
                 stdin=terminal,
                 capture_output=True,
                 timeout=TIMEOUT_S,
@@ -75,17 +78,17 @@ class Operator:
         self.patch({"shop": {"nav": {"enabled": True, "enabled_for": {"percent": 1}}}})
 
     def schedule(self) -> None:
-        time = datetime.now(UTC) + timedelta(days=next(self._numbers))
+        time = datetime.now(UTC) + timedelta(days=self.next_number())
         self.run(f"flag .shop.nav off --from {time:%Y-%m-%dT%H:%MZ} --yes")
 
     def save_files(self) -> None:
         """Save the document as base.json, and with one changed setting as new.json."""
         base = json.loads(self.node.request("GET", "/v1/value.json"))
-        (self._directory / "base.json").write_text(json.dumps(base))
-        (self._directory / "new.json").write_text(json.dumps(with_key(base, ("shop", "limit"), next(self._numbers))))
+        (self.directory / "base.json").write_text(json.dumps(base))
+        (self.directory / "new.json").write_text(json.dumps(with_key(base, ("shop", "limit"), self.next_number())))
 
     def put_file(self) -> None:
-        self.node.request("PUT", "/v1/value", (self._directory / "new.json").read_bytes())
+        self.node.request("PUT", "/v1/value", (self.directory / "new.json").read_bytes())
 
     def first_event(self, method: str, path: str, kind: str, headers: dict[str, str]) -> bytes:
         """Return the data of a stream's first event of this kind."""
@@ -110,7 +113,7 @@ class Operator:
         self.patch({"shop": {"invited": {"enabled": True, "enabled_for": self.company.users(LONG_LIST_LENGTH)}}})
 
     def invite_user(self) -> None:
-        self.patch({"shop": {"invited": {"enabled_for": {"users": {f"invited{next(self._numbers)}": True}}}}})
+        self.patch({"shop": {"invited": {"enabled_for": {"users": {f"invited{self.next_number()}": True}}}}})
 
     def add_overrides(self) -> None:
         for path in self.company.flags[:OVERRIDE_COUNT]:
@@ -134,7 +137,7 @@ class Case(NamedTuple):
     set_up: Step = Operator.touch
 
 
-def _command(line: str) -> Step:
+def command(line: str) -> Step:
     return lambda operator: operator.run(line)
 
 
@@ -143,12 +146,12 @@ SWITCH = Case("a switch, by `PATCH`", Operator.switch)
 CASES = (
     SWITCH,
     Case("`PUT` of the document, with one change", Operator.put_file, Operator.save_files),
-    Case("`flag GROUP`, for the largest group", _command("flag .shop")),
-    Case("`history KEY`", _command("history .shop.nav")),
-    Case("`undo KEY`", _command("undo .shop.counter --yes")),
-    Case("`apply --base`", _command("apply new.json --base base.json --yes"), Operator.save_files),
-    Case("`edit`", _command("edit")),
-    Case("a ramp of two steps", _command("flag .shop.nav 10%,100% --every 1s --check true --yes"), Operator.reset_flag),
+    Case("`flag GROUP`, for the largest group", command("flag .shop")),
+    Case("`history KEY`", command("history .shop.nav")),
+    Case("`undo KEY`", command("undo .shop.counter --yes")),
+    Case("`apply --base`", command("apply new.json --base base.json --yes"), Operator.save_files),
+    Case("`edit`", command("edit")),
+    Case("a ramp of two steps", command("flag .shop.nav 10%,100% --every 1s --check true --yes"), Operator.reset_flag),
     Case("`flag KEY off --from TIME`", Operator.schedule, set_up=Operator.reset_flag),
     Case("the web UI's first screen", Operator.open_web_ui),
     Case("a Node.js program's first event", Operator.start_nodejs_program),

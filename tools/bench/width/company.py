@@ -30,6 +30,7 @@ class Company:
     """
 
     def __init__(self, flag_count: int, seed: int = 1) -> None:
+        self.flag_count = flag_count
         self._rng = Random(seed)
         segments = {"staff": self.users(20), "beta": self.users(flag_count // 2)}
         for number in range(flag_count // FLAGS_PER_SEGMENT):
