@@ -9,12 +9,13 @@ from onevalue.document.values import VALUE_SIZE_MAX, Value, require_length
 from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, is_browser_entry
 
 _PAIRS = ((b"true", b"false"), (b'"ENABLED"', b'"DISABLED"'))  # the second is one byte longer
+_OFF_POSITIONS = {position: pair[1] for pair in _PAIRS for position in pair}
 _TARGETING_KEYS = {ENABLED_FOR, DISABLED_FOR, "segments", "targeting", "$evaluators"}
 
 
 def is_flip(old: bytes, new: bytes) -> bool:
     """Return whether two JSON texts are positions of the same switch, equal or not."""
-    return any(old in pair and new in pair for pair in _PAIRS)
+    return is_position(new) and _OFF_POSITIONS[new] == _OFF_POSITIONS.get(old)
 
 
 def only_turns_off(old: Value, new: Value) -> bool:
@@ -27,11 +28,11 @@ def only_turns_off(old: Value, new: Value) -> bool:
 
 def is_position(text: bytes) -> bool:
     """Return whether a JSON text is a value that a switch can have."""
-    return any(text in pair for pair in _PAIRS)
+    return text in _OFF_POSITIONS
 
 
 def is_off(text: bytes) -> bool:
-    return any(text == off for _, off in _PAIRS)
+    return _OFF_POSITIONS.get(text) == text
 
 
 def switched_off(text: bytes) -> bytes:

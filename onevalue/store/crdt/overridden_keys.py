@@ -4,13 +4,14 @@ Such a write changes the permanent document exactly as it changes the visible on
 and so do the values that they hide.
 """
 
+from collections.abc import Sequence
 from functools import cached_property, lru_cache
 from typing import Any
 
 from onevalue.document.diffs import differing_names
 from onevalue.document.paths import ABSENT, Path
 from onevalue.store.crdt.registers import has_object
-from onevalue.store.crdt.stamps import Override
+from onevalue.store.crdt.stamps import Override, stacks_of
 from onevalue.store.crdt.view import View
 
 
@@ -23,23 +24,29 @@ class OverriddenKeys:
     """
 
     def __init__(self, overrides: frozenset[Override]) -> None:
-        self.paths = {override.path for override in overrides}
+        self._stacks = stacks_of(overrides)
+        self.paths = self._stacks.keys()
         self.ancestors = {path[:end] for path in self.paths for end in range(len(path))}
-        self._overrides = overrides
 
     @cached_property
     def _within(self) -> dict[Path, list[Override]]:
         found: dict[Path, list[Override]] = {}
-        for override in self._overrides:
-            for end in range(len(override.path) + 1):
-                found.setdefault(override.path[:end], []).append(override)
+        for path, stack in self._stacks.items():
+            for end in range(len(path) + 1):
+                found.setdefault(path[:end], []).extend(stack)
         return found
+
+    def within(self, key: Path) -> Sequence[Override]:
+        """Return the overrides at or below a key."""
+        return self._within.get(key, ())
+
+    def over(self, key: Path) -> list[Override]:
+        """Return the overrides at or above a key."""
+        return [override for end in range(len(key) + 1) for override in self._stacks.get(key[:end], ())]
 
     def around(self, key: Path) -> list[Override]:
         """Return the overrides at, above or below a key, sorted."""
-        above = [key[:end] for end in range(len(key)) if key[:end] in self.paths]
-        outer = [override for path in above for override in self._within[path] if override.path == path]
-        return sorted([*outer, *self._within.get(key, ())])
+        return sorted({*self.over(key), *self.within(key)})
 
     def is_beside(self, leaf: Path, view: View) -> bool:
         """Return whether a leaf branches off from the overridden keys in an object that both documents have."""
