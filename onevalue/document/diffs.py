@@ -89,16 +89,21 @@ def _compare_fields(one: dict[str, Any], other: dict[str, Any]) -> Mapping[str, 
     # A patch leaves most of a large document shared, and identity is the cheapest comparison.
     counterparts = map(other.get, one, repeat(ABSENT))
     is_replaced = map(is_not, one.values(), counterparts, strict=False)
-    names = dict.fromkeys(compress(one, is_replaced))
-    removed_count = sum(name not in other for name in names)
-    added_count = len(other) - (len(one) - removed_count)
+    names: dict[str, None] = {}
+    equal = []
+    added_count = len(other) - len(one)
+    for name in compress(one, is_replaced):
+        names[name] = None
+        if name not in other:
+            added_count += 1
+        elif one[name] == other[name]:
+            equal.append(name)
+    # `==` misses a change from 0 to false. One comparison of all those keys rules that out faster than one of each.
+    if equal and _are_same([one[name] for name in equal], [other[name] for name in equal]):
+        for name in equal:
+            del names[name]
     if added_count:
         names |= dict.fromkeys(_added_names(one, other, added_count))
-    unequal = {name: None for name in names if one.get(name, ABSENT) != other.get(name, ABSENT)}
-    rest = [name for name in names if name not in unequal]
-    # `!=` misses a change from 0 to false. One comparison of all other keys rules that out faster than one of each.
-    if not rest or _are_same([one[name] for name in rest], [other[name] for name in rest]):
-        return unequal
     return names
 
 
