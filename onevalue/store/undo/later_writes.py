@@ -52,6 +52,8 @@ class LaterWrites:
 
     def objection(self, undone: Layers, key: Path) -> str:
         """Say which later write forbids an undo, or return "". The user wants only the changes of `key`."""
+        if not self._later:
+            return ""
         for kill in self.standing_kills(undone):
             if overlaps([key], kill.keys):
                 return f"{self._describe(kill.flag, kill.stamp)}, to keep it from users. Ask them before you change it"

@@ -6,13 +6,14 @@ by key, so a rule that lets users in must not consist of overrides alone.
 
 from collections.abc import Iterable, Iterator
 
-from onevalue.document.paths import Path, is_within, path_text
+from onevalue.document.diffs import differences
+from onevalue.document.paths import Path, is_within, leaves, path_text
 from onevalue.document.values import Value
 from onevalue.flags.audiences.comparisons import COMPARISONS
 from onevalue.flags.shapes import DISABLED_FOR, rule_around
 from onevalue.store.crdt.overrides import Layers
 from onevalue.store.crdt.rebasing import overlaps
-from onevalue.store.crdt.registers import diff, value_at
+from onevalue.store.crdt.registers import value_at
 from onevalue.store.state import State, context_of
 
 
@@ -79,9 +80,11 @@ def _expires_partly(layers: Layers, rule: Path) -> bool:
 
 def partly_undone_rule(before: Layers, now: Layers, undone: Layers) -> Path | None:
     """Return a rule of which an undo would leave or restore only a part. `before` preceded the undone write."""
+    rule = partly_reverted_rule(before.visible, now.visible, undone.visible)
+    if rule or not (before.overrides or now.overrides or undone.overrides):
+        return rule
     return (
-        partly_reverted_rule(before.visible, now.visible, undone.visible)
-        or partly_reverted_rule(before.permanent, now.permanent, undone.permanent)
+        partly_reverted_rule(before.permanent, now.permanent, undone.permanent)
         or _made_of_overrides(now, undone)
         or _partly_expiring(now, undone)
     )
@@ -89,7 +92,8 @@ def partly_undone_rule(before: Layers, now: Layers, undone: Layers) -> Path | No
 
 def partly_reverted_rule(before: Value, now: Value, undone: Value) -> Path | None:
     """Like `partly_undone_rule`, for documents without their overrides."""
-    for rule in _rules_around(diff(now, undone)):
+    keys = (leaf for path, _, item in differences(now, undone) for leaf, _ in leaves(item, path))
+    for rule in _rules_around(keys):
         earlier, current, result = (_conditions(side, rule) for side in (before, now, undone))
         # Undoing the addition of a condition removes it. But no undo removes what the rule has had all along.
         kept = earlier & current if earlier and current else earlier | current
