@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from onevalue.common.errors import ConflictError, TooLargeError
 from onevalue.common.text.durations import time_left
-from onevalue.document.paths import Path, path_text
+from onevalue.document.paths import Path, is_within, path_text
 from onevalue.document.values import Value
 from onevalue.flags.kills import only_takes_away
 from onevalue.flags.switches import is_off
@@ -95,14 +95,15 @@ class _Stack:
         self._author = replacing.author
         self._covered = Layers.of(base).covered
         self._for_s = for_s
-        self._remaining_s = remaining_s
         self._written = {override.path: override.text for override in after - before}
+        self._set_keys = {path for path, text in self._written.items() if text != EMPTY_OBJECT}
         ended = (before - after).difference(step.override for step in steps_in(base))
         self.earlier = sorted(ended, key=lambda override: (override.stamp.key, override), reverse=True)
+        self._left_s = {override: remaining_s(override.timer) for override in ended}
         self.showing: set[Override] = set()
         covered_for_s: dict[Path, float] = {}
         for override in self.earlier:
-            left_s = remaining_s(override.timer)
+            left_s = self._left_s[override]
             if left_s > covered_for_s.get(override.path, for_s) and not self._is_replaced(override):
                 covered_for_s[override.path] = left_s
                 self.showing.add(override)
@@ -124,17 +125,17 @@ class _Stack:
 
     def describe(self, override: Override) -> str:
         author = override.stamp.author or f"someone on {override.stamp.host}"
-        return f"{path_text(override.path)} ({time_left(self._remaining_s(override.timer))} left, set by {author})"
+        return f"{path_text(override.path)} ({time_left(self._left_s[override])} left, set by {author})"
 
     def _importance(self, override: Override) -> tuple[bool, bool, float]:
-        return override in self.showing, is_off(override.text), self._remaining_s(override.timer)
+        return override in self.showing, is_off(override.text), self._left_s[override]
 
     def _can_cover(self, override: Override) -> bool:
         # Bob overrides .a with false, and Ann sets .a.b. In `Layers.visible`, his value would hide her key.
         path = override.path
         if override.text == EMPTY_OBJECT == self._written.get(path):
             return True
-        return any(self._written.get(path[:end], EMPTY_OBJECT) != EMPTY_OBJECT for end in range(len(path) + 1))
+        return is_within(path, self._set_keys)
 
     def _is_own(self, override: Override) -> bool:
         # Two writes without an author may come from two people. A full gossip event omits the author, too.
@@ -147,7 +148,7 @@ class _Stack:
             return True
         # A job that writes a new number every minute must not pile up layers. But a team may share one token, so an
         # "off" stays beneath an "on".
-        is_renewed = override.stamp.author == self._author and self._remaining_s(override.timer) <= self._for_s
+        is_renewed = override.stamp.author == self._author and self._left_s[override] <= self._for_s
         return is_renewed and (is_repeated or not is_off(override.text))
 
 
