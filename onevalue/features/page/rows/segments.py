@@ -24,9 +24,7 @@ def flags_by_segment(document: Value, flags: Export) -> dict[Path, list[Path]]:
 
 
 def _segments_of(name: str, flag: ExportedFlag) -> Collection[str]:
-    if flag.audience is None or name != flag.name:
-        return ()
-    return flag.audience.segments
+    return flag.segments if name == flag.name else ()
 
 
 def audience_of(segment: Value, path: Path) -> Audience:
