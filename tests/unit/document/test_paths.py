@@ -99,6 +99,14 @@ class PatchTests(SynchronousTestCase):
         assert patched(FLAGS, patch_at(("flags",), None)) == {"percent": 25}
         assert canonical(FLAGS) == before
 
+    def test_a_patch_shares_the_keys_that_it_restates(self) -> None:
+        value: Value = {"nav": {"owner": "ann", "users": ["bob"]}, "limit": 1}
+        result = patched(value, {"nav": {"users": ["bob"], "missing": None}, "limit": 2})
+        assert value_at_path(result, ("nav",)) is value_at_path(value, ("nav",))
+
+    def test_a_patch_replaces_an_equal_value_of_another_type(self) -> None:
+        assert canonical(patched({"a": 0, "b": [1]}, {"a": False, "b": [1.0]})) == b'{"a":false,"b":[1.0]}'
+
     def test_the_setter_creates_parents_and_enters_lists_only_on_request(self) -> None:
         value: Value = {"a": [1, {"b": 2}]}
         assert with_key(value, ("c", "d"), None) == {"a": [1, {"b": 2}], "c": {"d": None}}
