@@ -77,7 +77,10 @@ def state_schemas(value_size_max: int) -> Part:
             },
             {
                 "timers": ref("TimerChanges"),
-                "revives": listed(TEXT, description="the flags that the undo may turn on, or give to more users"),
+                "revives": listed(
+                    TEXT,
+                    description="the flags that the undo may turn on, or give to more users; if huge, their groups",
+                ),
             },
         ),
         "TimerChanges": listed(

@@ -88,13 +88,20 @@ class UndoTests(BudgetTestCase):
         for patch in ({"pay": {"rps": 20}}, {"shop": {"checkout": False}}):
             assert self.node.call(ADMIN, "PATCH /v1/value", patch).status == 200
 
-    def test_a_reader_gets_the_flags_that_come_on_or_a_refusal(self):
-        assert self.node.call(READER, "GET /v1/undo").status == 413
+    def test_beyond_the_budget_the_preview_names_the_group_of_a_flag_that_comes_on(self):
+        for token in (READER, ADMIN):
+            assert self.node.call(token, "GET /v1/undo").json["revives"] == [".shop"]
         self.meter.checks_max = 10_000
         assert self.node.call(READER, "GET /v1/undo").json["revives"] == [".shop.checkout"]
 
-    def test_a_writer_has_no_budget(self):
-        assert self.node.call(ADMIN, "GET /v1/undo").json["revives"] == [".shop.checkout"]
+    def test_beyond_the_budget_an_undo_that_only_turns_switches_off_is_no_revival(self):
+        assert self.node.call(ADMIN, "PATCH /v1/value", {"shop": {"checkout": True}}).status == 200
+        assert "revives" not in self.node.call(ADMIN, "GET /v1/undo").json
+
+    def test_beyond_the_budget_the_end_of_a_temporary_kill_is_a_revival(self):
+        assert self.node.call(ADMIN, "PATCH /v1/value", {"shop": {"checkout": True}}).status == 200
+        assert self.node.call(ADMIN, "PATCH /v1/value?for=60", {"shop": {"checkout": False}}).status == 200
+        assert self.node.call(ADMIN, "GET /v1/undo").json["revives"] == [".shop"]
 
 
 class CommandTests(BudgetTestCase):
