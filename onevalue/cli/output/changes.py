@@ -9,9 +9,9 @@ from onevalue.cli.subcommand import CELL_SHOWN_MAX, json_text, utc
 from onevalue.client.responses import Reading
 from onevalue.common.text.escaping import ellipsized, escape_controls
 from onevalue.common.text.wording import abridged, counted
-from onevalue.document.diffs import Difference, writer_at
+from onevalue.document.diffs import Difference, differing_names, writer_at
 from onevalue.document.paths import ABSENT, Path, path_of, path_text
-from onevalue.document.values import Value
+from onevalue.document.values import Value, is_same
 from onevalue.store.state import State
 
 if TYPE_CHECKING:
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 VALUE_SHOWN_MAX = 40
 
 CHANGES_SHOWN_MAX = 5  # Changes listed per write. The rest are counted.
+NEIGHBOURS_KEPT = 4  # one more than the lines of context in a diff, so that distant changes stay apart
 
 
 def brief(value: Value) -> str:
@@ -93,6 +94,7 @@ def entry(reading: Reading, lines: Sequence[str]) -> str:
 
 def diff(old: Value, new: Value, out: TextIO) -> str:
     styles: Mapping[str, Style] = {"-": Style.BAD, "+": Style.GOOD}
+    old, new = _near_changes(old, new)
     lines = list(difflib.unified_diff(_lines(old), _lines(new), lineterm=""))[2:]  # skip the file names
     shown = []
     for line in lines[1:]:
@@ -103,6 +105,34 @@ def diff(old: Value, new: Value, out: TextIO) -> str:
         else:
             shown.append(line)
     return "".join(f"{line}\n" for line in shown)
+
+
+def _near_changes(old: Value, new: Value) -> tuple[Value, Value]:
+    """Drop the keys that are too far from any change to appear in a diff, which would format them all."""
+    if not (isinstance(old, dict) and isinstance(new, dict)):
+        return old, new
+    names = sorted(old.keys() | new.keys())
+    changed = differing_names(old, new)
+    near = set()
+    for index, name in enumerate(names):
+        if name in changed:
+            near.update(names[max(0, index - NEIGHBOURS_KEPT) : index + NEIGHBOURS_KEPT + 1])
+    before = {name: old[name] for name in near if name in old}
+    after = {name: new[name] for name in near if name in new}
+    for name in changed:
+        if name in old and name in new and not is_same(old[name], new[name]):
+            before[name], after[name] = _near_changes(old[name], new[name])
+    for name in near.difference(changed):
+        before[name] = after[name] = _ends(old[name])
+    return before, after
+
+
+def _ends(unchanged: Value) -> Value:
+    """Keep only the first and last keys of an object, which a diff may show beside a change."""
+    if not isinstance(unchanged, dict):
+        return unchanged
+    names = sorted(unchanged)
+    return {name: _ends(unchanged[name]) for name in names[:NEIGHBOURS_KEPT] + names[-NEIGHBOURS_KEPT:]}
 
 
 def _lines(value: Value) -> Sequence[str]:
