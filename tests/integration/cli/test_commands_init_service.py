@@ -65,7 +65,7 @@ class ServiceTestCase(CommandTestCase):
 
 class ServiceTests(ServiceTestCase):
     def test_it_prints_the_commands_of_the_guide(self):
-        out = self.init().replace(str(self.home), "~")
+        out = self.init("--cluster-name", "production").replace(str(self.home), "~")
         for words in ("for host in", "apt install", "export ONEVALUE_URL"):
             assert indent(block("guides/production.md", words), "    ") in out
         assert "export ONEVALUE_CACHE_DIR=" in out
