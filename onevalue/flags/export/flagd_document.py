@@ -93,6 +93,10 @@ class FlagdDocument:
     def fits(self) -> bool:
         return self._entries is None
 
+    def leaves_free(self, size: int) -> bool:
+        """Return whether all flags would also fit beside this many further bytes."""
+        return _fit(self.selected, size) or _fit(_without_private(self.selected), size)
+
     def needs_more_room_than(self, other: FlagdDocument) -> bool:
         """Return whether the flags are larger in total, in their short or their full rules."""
         return any(
@@ -183,7 +187,8 @@ def _sizes(flags: Mapping[str, ExportedFlag]) -> tuple[int, int]:
     return short_size, sum(map(_extra_size, flags.values()))
 
 
-def _fit(flags: Mapping[str, ExportedFlag]) -> bool:
+def _fit(flags: Mapping[str, ExportedFlag], free_size: int = 0) -> bool:
     """Return whether all flags fit with their full rules, by the measure of `_Entries`."""
     short_size, extra_size = _sizes(flags)
+    short_size += free_size
     return short_size <= EXPORT_SIZE_MAX and short_size + extra_size <= EXPORT_SIZE_MAX + EXTRA_SIZE_MAX

@@ -21,6 +21,9 @@ from onevalue.store.validation.flag_guards import present_and_later_values
 KILL_SIZE_MAX = 4096
 """Bytes that a write may always add by turning off flags that did not exist. More than that is an import."""
 
+KILL_ROOM_SIZE = 16 * KILL_SIZE_MAX
+"""Bytes that other writes must leave free. In a full document, such a kill would push out another team's flag."""
+
 NAMES_SHOWN_MAX = 3
 
 
@@ -46,13 +49,14 @@ def _refusal(old: Value, new: Value, selectors: Collection[str]) -> str | None:
         return None
     for selector in selectors:
         document = after.flagd_document(selector)
-        if grown.isdisjoint(document.selected) or document.fits:
+        if grown.isdisjoint(document.selected) or document.leaves_free(KILL_ROOM_SIZE):
             continue
         if not document.needs_more_room_than(before.flagd_document(selector)):  # it must not block its own repair
             continue
         # A flag that would not fit if all were on may fit today.
         names = _pushed_out(before, after, selector) or _pushed_out(export(old), export(new), selector)
-        if names and not (growth_size(before, after) <= KILL_SIZE_MAX and only_takes_away(old, new)):
+        is_harmful = bool(names) or document.fits  # then it fits only by taking the room for kills
+        if is_harmful and not (growth_size(before, after) <= KILL_SIZE_MAX and only_takes_away(old, new)):
             return _message(names, selector)
     return None
 
@@ -68,8 +72,10 @@ def _message(names: frozenset[str], selector: str) -> str:
     if not selector:
         readers = "a --flags-file or flagd's providers without a selector"
     listed = first_few([shown_name(name) for name in sorted(names)], NAMES_SHOWN_MAX)
+    harm = f"break {listed}" if names else "leave no room for new kill switches"
+    size = f"{'exceed' if names else 'approach'} {EXPORT_SIZE_MAX >> 20} MiB"
     return (
-        f"this write would break {listed} for {readers}, which a node has served within the last day."
-        f" With all flags on, their document would exceed {EXPORT_SIZE_MAX >> 20} MiB, because each flag repeats its"
+        f"this write would {harm} for {readers}, which a node has served within the last day."
+        f" With all flags on, their document would {size}, because each flag repeats its"
         " segments. Shorten the segments or rules, use them in fewer flags, or give the providers narrower selectors"
     )

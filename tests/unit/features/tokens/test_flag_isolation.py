@@ -123,6 +123,14 @@ class RoomTests(SynchronousTestCase):
         assert len(export({"ads": team}).flagd_json()) < 2_000_000
         refusal(patch(node, node.create("ads", write=[".ads"]), {"ads": team}), 422)
 
+    def test_the_kill_of_a_missing_flag_in_a_full_export_breaks_no_flag_of_another_team(self):
+        node = node_with({"shop": segment_users(260, 10_000)})
+        ads = node.create("ads", write=[".ads"])
+        assert fill(node, ads, ("ads", "text")).status == 200
+        assert "no room for new kill switches" in refusal(patch(node, ads, {"ads": {"more": True}}), 422)
+        assert patch(node, ads, {"ads": {"killed": False}}).status == 200
+        assert export(node.store.current.value).flagd_document("").fits
+
     def test_an_overfull_export_allows_switching_and_shrinking(self):
         node = node_with({"shop": segment_users(200, 10_000), "ads": segment_users(200, 10_000)})
         ads = node.create("ads", write=[".ads"])
