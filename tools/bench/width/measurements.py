@@ -69,7 +69,8 @@ def _operator(directory: Path, flag_count: int, *options: str) -> Iterator[Opera
     directory.mkdir(parents=True)
     company = Company(flag_count)
     with cluster(1, directory, *options) as [node]:
-        node.request("PUT", "/v1/value", json.dumps(company.document).encode())
+        # The largest document exceeds the limit of a flags file.
+        node.request("PUT", "/v1/value?force=true", json.dumps(company.document).encode())
         yield Operator(node, company, directory)
 
 
