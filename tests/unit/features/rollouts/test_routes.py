@@ -71,6 +71,11 @@ class StageTests(RolloutTestCase):
         assert self.send("DELETE", "/v1/rollout").status == 404
         assert self.value == OLD
 
+    def test_a_rollback_with_an_unknown_kind_is_refused(self) -> None:
+        self.begin("n1")
+        assert self.send("DELETE", "/v1/rollout?kind=AAA").status == 400
+        assert ROLLOUT in self.value
+
     def test_conditions_hold_for_stages_too(self) -> None:
         tag = self.node.store.current.tag
         assert self.begin("n1", If_Match=f'"{tag}"').status == 200
