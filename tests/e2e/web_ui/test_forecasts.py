@@ -202,6 +202,7 @@ async def test_undo_and_turn_on_say_that_a_cancelled_launch_is_lost(sandbox, bro
     lost = rf"This does not bring back the cancelled raise that was scheduled for \w+ {LAUNCH_IN_BERLIN}"
     with program_at(node) as program:
         await page.shows("#audit-entries", "Cancelled the raise")
+        await says(page, "#history", "cancelled the raise")
         assert LAUNCH not in page.get("main", "innerText")
         await page.press(switch(SALE))
         await says(page, "#change-diff", lost)
