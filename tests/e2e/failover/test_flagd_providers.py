@@ -9,12 +9,12 @@ import sys
 import pytest
 import pytest_twisted
 
-from onevalue.node.options.config import FLAGD_PORT_DEFAULT
 from tests.lab.certificates import Authority
 from tests.lab.npm import node_modules
 from tests.lab.processes import Process
 from tests.lab.sandbox import SEEN_WITHIN_S, free_address
 from tests.support.waiting import at_once, eventually
+from tools.loopback import reserve_port
 
 # Both check every 20 ms and after each document, and print each new result. The defaults are never correct.
 PYTHON = """
@@ -142,15 +142,16 @@ class Fleet:
 
 
 def settings(directory, *, tls):
-    host = free_address()
-    environ = {"PATH": os.environ["PATH"], "FLAGD_RESOLVER": "in-process", "FLAGD_HOST": host}
+    environ = {"PATH": os.environ["PATH"], "FLAGD_RESOLVER": "in-process"}
     environ["FLAGD_PROVIDER_ID"] = "checkout-api"
     environ |= {"FLAGD_RETRY_BACKOFF_MS": "100", "FLAGD_RETRY_BACKOFF_MAX_MS": "200", "FLAGD_DEADLINE_MS": "30000"}
     if not tls:
-        return host, environ
-    authority = Authority.new(directory)
+        host = free_address()
+        return host, environ | {"FLAGD_HOST": host}
+    authority, port = Authority.new(directory), reserve_port()
+    environ |= {"FLAGD_HOST": "localhost", "FLAGD_PORT": str(port)}  # gRPC for Node.js cannot use TLS with an address
     environ |= {"FLAGD_TLS": "true", "FLAGD_SERVER_CERT_PATH": str(authority.file)}
-    return authority.pair("flagd", host).endpoint(host, FLAGD_PORT_DEFAULT), environ
+    return authority.pair("flagd", "localhost").endpoint("127.0.0.1", port), environ
 
 
 @pytest.mark.extended
