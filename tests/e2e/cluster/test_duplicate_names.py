@@ -39,27 +39,28 @@ async def known_at(watchers: Sequence[Node], name: str, host: str, within_s: flo
 @pytest.mark.extended
 @pytest.mark.interop
 @pytest_twisted.ensureDeferred
-async def test_a_second_node_with_the_same_name_is_rejected_warns_and_keeps_running(sandbox: Sandbox) -> None:
+async def test_a_second_node_with_the_same_name_waits_until_the_name_is_free(sandbox: Sandbox) -> None:
     agent = await sandbox.agent("a1").start()
     n2 = await sandbox.node("n2", join=[agent]).start()
     n3 = await sandbox.node("n3", join=[agent]).start()
     first = await sandbox.node("n1", join=[agent, n2]).start()
     await at_once(*(each.sees(dict.fromkeys(("n1", "n2", "n3", "a1"), "alive")) for each in (agent, n2, n3, first)))
     twin = sandbox.node("n1", join=[agent, n2], keep=False)
-    await twin.start()
+    await twin.start(ready=False)
 
     await disputed_with(twin, first.host)
     assert f"the node at {first.host}:{GOSSIP_PORT} uses the name n1" in twin.output
     assert (await agent.members())["n1"]["addr"] == f"{first.host}:{GOSSIP_PORT}"
     assert (await n2.set(5)).status == 200
-    await at_once(first.holds(5), twin.holds(5))
+    await first.holds(5)
+    assert (await twin.set(6)).status == 503
 
     killed = time.monotonic()
     await first.kill()
     await known_at([n2, n3], "n1", twin.host, PROMPTLY_S)
     assert time.monotonic() - killed > 1.0
-    assert twin.process is not None
-    assert twin.process.running
+    await twin.holds(5)
+    await eventually(twin.is_ready, PROMPTLY_S, "the twin accepts writes")
 
 
 @pytest.mark.extended
