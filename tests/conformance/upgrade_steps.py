@@ -1,9 +1,10 @@
 """The steps of docs/operations/upgrading.md, and steady writes meanwhile. steps.py describes steps."""
 
 import shlex
+from datetime import UTC, datetime, timedelta
 
-from tests.conformance.document import PROGRAMS_TEAM
-from tests.conformance.steps import BUSY_MACHINE_S, step
+from tests.conformance.document import PROGRAMS_TEAM, audience
+from tests.conformance.steps import BUSY_MACHINE_S, Write, step
 from tests.conformance.world import COUNT, MEMBERS, SETUP_TIME_MAX_S, require, tree
 from tests.lab.nodes import ONEVALUE
 from tests.lab.processes import Process, environment
@@ -101,9 +102,55 @@ class NoWriteIsLost:
             for key, is_on in value[PROGRAMS_TEAM].items()
             if isinstance(is_on, bool)
         }
-        for program in world.programs:
-            if not becomes_true(lambda program=program: not _misread(program, switches), DELIVERY_TIME_MAX_S):
-                world.problems[program.name].append(f"misreads {_summary(_misread(program, switches))}")
+        _require_results(world, switches)
+
+
+@step
+class ScheduleSale:
+    """Create two flags: one with a launch, and one with an end. Both steps are due in `in_s`."""
+
+    name: str
+    in_s: int
+
+    def run(self, world):
+        at = (datetime.now(UTC) + timedelta(seconds=self.in_s)).isoformat(timespec="seconds")
+        launched, ended = _flags_of_sale(self.name)
+        launch = audience(percent=0) | {"schedule": {at: 100}}
+        end = audience(percent=100) | {"schedule": {at: False}}
+        Write({launched: launch, ended: end}, query="ack=all").run(world)
+
+
+@step
+class SaleIs:
+    """Each member still has both steps, or has carried out both. Programs get the matching results."""
+
+    name: str
+    is_pending: bool
+
+    def run(self, world):
+        launched, ended = _flags_of_sale(self.name)
+        expected = [[100], [False]] if self.is_pending else [[], []]
+        for member in world.members.values():
+            require(
+                lambda member=member: [_steps_of(flag, member) for flag in (launched, ended)] == expected,
+                f"{member.name} has the steps {expected} of {self.name}",
+            )
+        _require_results(world, {launched: str(int(not self.is_pending)), ended: str(int(self.is_pending))})
+
+
+def _flags_of_sale(name):
+    return f"{PROGRAMS_TEAM}.{name}_launch", f"{PROGRAMS_TEAM}.{name}_end"
+
+
+def _steps_of(flag, member):
+    team, key = flag.split(".")
+    return list(member.value()[team][key].get("schedule", {}).values())
+
+
+def _require_results(world, expected):
+    for program in world.programs:
+        if not becomes_true(lambda program=program: not _misread(program, expected), DELIVERY_TIME_MAX_S):
+            world.problems[program.name].append(f"misreads {_summary(_misread(program, expected))}")
 
 
 def _succeeds(member, line, *, is_upgraded):
