@@ -3,7 +3,7 @@
 import sys
 from collections import defaultdict
 from functools import partial
-from itertools import cycle
+from itertools import cycle, groupby
 
 import pytest
 import pytest_twisted
@@ -71,14 +71,14 @@ async def cluster_with_tokens(sandbox, authority, *, uses_tls):
 
 
 def values_read(scripts):
-    """Return the values that each program has read, in order."""
+    """Return the values that each program has read, in order. A write of another key repeats a value."""
     values = defaultdict(list)
     for script in scripts:
         for line in script.output.splitlines():
             if line.startswith("read "):
                 _, host, value = line.split()
                 values[host].append(value)
-    return list(values.values())
+    return [[value for value, _ in groupby(sequence)] for sequence in values.values()]
 
 
 AT_THE_LIMIT = pytest.param(FAST_STREAMS_MAX, False, marks=pytest.mark.extended)
@@ -126,8 +126,10 @@ async def test_a_stall_during_a_rollout_causes_no_alarm_rollback_or_gap(sandbox,
 
     await eventually(have_canaries_read, SEEN_WITHIN_S, "the canaries have the new value")
     stalling.process.signal("STOP")
+    # Programs leave a stalled node once their standbys have delivered a write.
+    assert (await others[0].call("PATCH", "/v1/value", json={"banner": "sale"}, headers=AS_ADMIN)).status == 200
     await pause(STALL_S)
-    await eventually(has_any_moved, 10, "a program has moved")  # a little later, if the last heartbeat was recent
+    await eventually(has_any_moved, 10, "a program has moved")
     stalling.process.signal("CONT")
 
     alarms = []
