@@ -124,10 +124,16 @@ class History:
         """Return by how many these replicas fall short of those before the stage. New ones make up for others."""
         before_s = self._last_running_s()
         size = len(self.whole_at(before_s))
-        earlier = len(self.whole_at(before_s - self.terms.patience_s))
-        if earlier:
+        if earlier := self._settled_size_at(before_s - self.terms.patience_s):
             size = min(size, earlier)  # a deployment adds replicas for a while
         return max(0, max(1, size) - len(whole))
+
+    def _settled_size_at(self, time_s: float) -> int:
+        """Return the number of whole replicas, or 0 if the application was only just starting."""
+        # Two replicas start 0.1 s apart. Counted in between, the second would look like a deployment's extra pod.
+        if not any(run.runs_at(time_s - AT_ONCE_S) for run in self.runs):
+            return 0
+        return len(self.whole_at(time_s))
 
     def _last_running_s(self) -> float:
         """Return the start of the stage, or the application's last exit if it was down then."""

@@ -89,6 +89,15 @@ class SuddenExitTests(SynchronousTestCase):
     def test_an_exit_after_3_s_is_not_sudden(self):
         assert symptom([new("a", ended_s=3.1), *many(new, "web", 4)], 70) is None
 
+    def test_replicas_that_start_together_are_never_taken_for_a_deployment(self):
+        for tenths in range(-700, -500):
+            began_s = tenths / 10
+            runs = [old("b", began_s), new("a", began_s + 2, ended_s=1)]
+            assert symptom(runs, 70) is Symptom.LOSS, began_s
+
+    def test_a_replica_that_was_added_just_before_the_stage_may_be_removed(self):
+        assert symptom([old("b", -63.1), new("a", -59, ended_s=1)], 70) is None
+
     def test_the_patience_is_the_stage_but_at_most_60_s(self):
         runs = [new("a", ended_s=1), *many(new, "web", 4)]
         for every_s, due_s in ((20, 24), (600, 64)):
