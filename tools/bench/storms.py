@@ -94,7 +94,7 @@ def _death(cluster: Cluster, count: int) -> Figures:
         survivor_cpu_s = survivor.cpu_s() - survivor_before_s
         return {
             f"a node with {count:,} programs dies: `flag off`, s": command.result(),
-            "from that write until the last program has it, s": _last_program_s(cluster, groups, generation),
+            "from that write until the last program reads it, s": _last_program_s(cluster, groups, generation),
             "the CPU of the node that they move to, until all have confirmed the switch, s": survivor_cpu_s,
             f"curl at that node meanwhile: median of {CURL_COUNT} requests, s": statistics.median(curls_s),
             "the slowest of them, s": max(curls_s),
@@ -104,7 +104,7 @@ def _death(cluster: Cluster, count: int) -> Figures:
 
 def _freeze(cluster: Cluster, count: int) -> Figures:
     programs = Programs(count, cluster.hosts, HTTP_PORT, cluster.read_token)
-    label = f"a node with {count:,} programs freezes: from the write until the last program has it, s"
+    label = f"a node with {count:,} programs freezes: from the write until the last program reads it, s"
     if cluster.code != ROOT:
         return {label: ""}  # the script does not notice silence
     with _with_standbys(cluster, programs) as groups, _starved(cluster.nodes[0], TIME_MAX_S):
