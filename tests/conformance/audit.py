@@ -145,4 +145,4 @@ def _is_exception(program, sample):
     """Return whether the member cannot know what this program reads, and says that its count is incomplete."""
     if "the cluster was rebuilt" in sample.gaps:
         return True
-    return program.joined_minority <= sample.ended + DRIVER_DELAY_MAX_S and bool(sample.gaps)
+    return program.joined_in_partition <= sample.ended + DRIVER_DELAY_MAX_S and bool(sample.gaps)

@@ -16,15 +16,22 @@ SHARING_TIME_S = 3
 
 @step
 class Launch:
-    """Start programs in a pod, and wait until they have their flags."""
+    """Start programs in a pod, and wait until they have their flags.
+
+    Attributes:
+        is_during_partition: the other side cannot see them, which is a documented exception to the count.
+    """
 
     programs: tuple
     pod: str
+    is_during_partition: bool = False
 
     def run(self, world):
         for name in self.programs:
             if name in world.program_names:
-                world.launch(name, self.pod)
+                program = world.launch(name, self.pod)
+                if self.is_during_partition:
+                    program.joined_in_partition = time.monotonic()
         world.wait_until_programs_read()
 
 
@@ -65,14 +72,11 @@ class LetMembersShare:
 
 @step
 class JoinMinority:
-    """Declare that a pod's programs, or all, connect to a partitioned member. That is another documented exception."""
-
-    pod: str | None = None
+    """Declare that all programs connect to a partitioned member. That is another documented exception."""
 
     def run(self, world):
         for program in world.programs:
-            if self.pod is None or program.machine is world.pod(self.pod):
-                program.joined_minority = time.monotonic()
+            program.joined_in_partition = time.monotonic()
 
 
 @step

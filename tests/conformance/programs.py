@@ -145,7 +145,7 @@ class Driver(Program):
         history: each change of what it reads, as the monotonic time and the results by flag.
         variants: its last results of the step `Splits`, by flag.
         ended: when the scenario ended it.
-        joined_minority: when it was sent to a member that had been partitioned, where the others cannot see it.
+        joined_in_partition: when it connected to one side of a partition, where the other side cannot see it.
     """
 
     def __init__(self, name, flags, environ, directory, machine=LOCAL, *, release=None):
@@ -153,7 +153,7 @@ class Driver(Program):
         self.history = []
         self.variants = {}
         self.ended = inf
-        self.joined_minority = inf
+        self.joined_in_partition = inf
         self._flags = flags
         self._results = None
         self._has_results = threading.Event()

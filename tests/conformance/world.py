@@ -152,6 +152,7 @@ class World:
         program.start()
         self.programs.append(program)
         self.all_programs.append(program)
+        return program
 
     def end(self, program):
         program.ended = time.monotonic()
