@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, oldest, docs, package, test, e2e, scenarios]
+        stage: [lint, root, docs, package, test, e2e, scenarios]
     container:
       image: python:3.14-bookworm # Debian 12's packages, and the oldest supported Python
       options: --init --privileged # tests create network namespaces, and mount disk images
