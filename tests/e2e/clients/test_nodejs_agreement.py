@@ -211,7 +211,11 @@ def test_node_js_agrees_with_python_for_a_document_of_almost_1_mib(tmp_path):
 
 @pytest.mark.parametrize(
     ("node_release", "provider_release"),
-    [(None, None), (PREVIOUS, None), (None, PREVIOUS)],
+    [
+        (None, None),
+        pytest.param(PREVIOUS, None, marks=pytest.mark.extended),
+        pytest.param(None, PREVIOUS, marks=pytest.mark.extended),
+    ],
     ids=["current", "previous node", "previous provider"],
 )
 def test_segments_work_at_the_node_and_from_the_cache_file(node_release, provider_release, tmp_path):

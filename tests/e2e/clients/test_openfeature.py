@@ -113,7 +113,8 @@ async def test_programs_in_two_languages_query_their_local_nodes(sandbox: Sandbo
 @pytest.mark.parametrize(
     ("edit", "tab_count"),
     [
-        pytest.param(("30000", "500"), 7, id="polling"),  # six streams would take all of Chromium's connections
+        # Six streams would take all of Chromium's connections.
+        pytest.param(("30000", "500"), 7, id="polling", marks=pytest.mark.extended),
         pytest.param(("'polling'", "'sse'"), 1, id="stream"),  # the test ends before its first poll
     ],
 )

@@ -67,6 +67,7 @@ async def test_overrides_behave_like_timers_on_keys(sandbox: Sandbox) -> None:
     assert (await one.call("GET", "/v1/value")).json()["message"] == "override expired"
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_another_host_expires_the_override(sandbox: Sandbox) -> None:
     """The writing host is killed immediately, and restarts much later."""

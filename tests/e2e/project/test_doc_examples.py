@@ -30,6 +30,23 @@ NEEDED = {
 }
 """Programs that a page starts, and that this machine may lack."""
 
+COSTLY = {
+    "docs/extras/serf.md",
+    "docs/guides/git.md",
+    "docs/guides/production.md",
+    "docs/guides/rollouts.md",
+    "docs/guides/twisted.md",
+    "docs/operations/delivery.md",
+    "docs/operations/layouts.md",
+    "docs/operations/security.md",
+    "docs/reference/commands.md",
+    "docs/reference/flags.md",
+    "docs/reference/options.md",
+    "examples/go/README.md",
+    "examples/release/README.md",
+}
+"""The pages that CI omits."""
+
 APART = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
 """Gives a page its own network, mount and process namespaces."""
 
@@ -37,7 +54,7 @@ TIME_MAX_S = 600
 
 
 def with_cost(page):
-    return pytest.param(page, marks=pytest.mark.extended if page == "examples/go/README.md" else ())
+    return pytest.param(page, marks=pytest.mark.extended if page in COSTLY else ())
 
 
 @pytest.mark.parametrize("page", list(map(with_cost, FOLLOWED)))

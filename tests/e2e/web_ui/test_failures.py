@@ -183,6 +183,7 @@ async def test_a_value_that_is_being_fetched_cannot_be_copied_yet(sandbox: Sandb
     assert browser.console_errors() == []
 
 
+@pytest.mark.extended
 @pytest.mark.without("cluster-name")  # the title of the tab begins with the name of the node then
 @pytest_twisted.ensureDeferred
 async def test_a_tab_that_was_hidden_says_how_old_its_value_is(sandbox: Sandbox, browser: Browser) -> None:

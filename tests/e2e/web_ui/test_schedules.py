@@ -44,6 +44,7 @@ async def arrives(program, at, *, is_on):
     assert time.time() >= at
 
 
+@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_launch_and_its_end_arrive_at_a_program(sandbox, browser, page):
     nodes = await sandbox.cluster(3)
