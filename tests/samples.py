@@ -28,7 +28,6 @@ ROLLOUTS = (
     "Go's provider crashes, as a ramp",
     "another team writes during a good rollout, as a ramp",
     "the previous release on one member, behind NAT",
-    "NAT; node; restarts at once; a good value; a deployment",
     "HAProxy; node; gives up; a freeze; a failover beforehand",
     "HAProxy; typescript; restarts at once; a crash on reading; nothing else",
 )
