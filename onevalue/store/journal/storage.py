@@ -75,6 +75,7 @@ class FileStorage:
         self._reactor = reactor
         self._open_files = OpenFiles(path)
         self._connection: JournalConnection | None = None  # only the thread uses it
+        self._is_used = False  # the thread has been given a request
         self._pool = daemon_thread_pool("journal")
         reactor.callWhenRunning(self._start)
 
@@ -86,11 +87,13 @@ class FileStorage:
         return self.read(partial(self._write, transaction, is_idle=is_idle))
 
     def read[T](self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
+        self._is_used = True
         return deferToThreadPool(self._reactor, self._pool, self._run, reading)
 
     def close(self) -> Deferred[None]:
         # In the thread, because SQLite checkpoints its write-ahead log when the connection closes.
-        if self._pool.started:
+        # An unused journal closes at once, because a node that refuses to start cannot wait.
+        if self._pool.started and self._is_used:
             closed = deferToThreadPool(self._reactor, self._pool, self._disconnect)
         else:
             closed = succeed(None)

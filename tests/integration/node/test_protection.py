@@ -41,6 +41,12 @@ class ProtectionTests(WholeNodeTestCase):
         self.refusal(REACHABLE)
         self.build(REACHABLE, "--insecure")
 
+    async def test_it_can_try_again_at_once_while_the_reactor_runs(self) -> None:
+        await self.store(43)
+        self.refusal(REACHABLE)
+        node = self.build(REACHABLE, "--insecure")
+        assert node.parts.journal.contents.state.value == 43
+
     def test_a_new_node_is_sent_to_init_first(self) -> None:
         refusal = self.refusal(REACHABLE, "--join=192.0.2.1,192.0.2.2")
         assert refusal.index("`onevalue init --join 192.0.2.1,192.0.2.2`") < refusal.index("--insecure")
