@@ -46,6 +46,12 @@ async def test_the_known_shapes(sandbox: Sandbox) -> None:
 
 
 @pytest.mark.extended
+@pytest_twisted.ensureDeferred
+async def test_the_seeds_that_have_stalled_a_node(sandbox: Sandbox) -> None:
+    await check_costs(sandbox, {f"seed {seed}": random_request(seed) for seed in (937703, 1010, 1071)})
+
+
+@pytest.mark.extended
 @pytest.mark.parametrize("batch", range(12))
 @pytest_twisted.ensureDeferred
 async def test_random_shapes(sandbox: Sandbox, batch: int) -> None:
