@@ -1,14 +1,18 @@
 """A page object for the list of keys. It uses real clicks, taps and keys, so a covered control fails its test."""
 
 import json
+from contextlib import suppress
 from typing import Any
 
+from selenium.common.exceptions import StaleElementReferenceException
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.select import Select
 
 from tests.support.browser.chromium import Browser
 from tests.support.waiting import eventually
+
+CLICK_ATTEMPTS_MAX = 3
 
 RECORD_TEXTS = """
     const place = document.querySelector(arguments[0]);
@@ -78,8 +82,12 @@ class Switchboard:
 
     async def click(self, selector: str) -> None:
         """Click an element, once it is visible and enabled."""
-        await self.shows(f"{selector}:not([aria-disabled])")
-        self.browser.driver.find_element(By.CSS_SELECTOR, selector).click()
+        for _ in range(CLICK_ATTEMPTS_MAX):
+            await self.shows(f"{selector}:not([aria-disabled])")
+            with suppress(StaleElementReferenceException):  # the page has just replaced it, so nothing was clicked
+                self.browser.driver.find_element(By.CSS_SELECTOR, selector).click()
+                return
+        raise AssertionError(f"the page keeps replacing {selector}")
 
     async def tap(self, selector: str) -> None:
         """Touch the centre of an element without scrolling, once it is enabled."""
