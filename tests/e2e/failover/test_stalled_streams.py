@@ -23,6 +23,7 @@ PROGRAMS_PER_SCRIPT_MAX = 50
 
 BLOCKING = """
 import os, socket, sys, threading, onevalue
+sys.setswitchinterval(0.5)  # hundreds of threads share this GIL, and each that waits for it wakes up this often
 watches = []
 for host in sys.argv[1:]:
     socket.gethostname = lambda host=host: host
