@@ -48,6 +48,7 @@ STAGES = {
     "debian": Stage(".venv/bin/python tools/check_debian.py"),
     "image": Stage(".venv/bin/python tools/check_image.py"),
     "trial": Stage('NEW_SEEDS=yes make unit TESTS="tests.unit tests.integration" PYTHONHASHSEED=random'),
+    "coverage": Stage("make test-coverage"),
     "oldest": Stage(".ci/test-oldest"),
     "e2e": Stage("make test-extended ARGS=tests/e2e", UNIT_TESTS),
     "simulation": Stage("make test-extended ARGS=tests/simulation", (*PROSE, *UNIT_TESTS, "tests/e2e")),

@@ -13,7 +13,7 @@ from tests.lab.processes import PATH
 from tools.release_check import STAGES
 
 ROOT = Path(__file__).parents[3]
-CI_TARGETS = ("test-coverage", "test-e2e")
+CI_TARGETS = ("test", "test-e2e")
 
 
 def runs_of(*commands):
@@ -30,7 +30,7 @@ def list_tests():
         "test": runs_of("make test"),
         "unit": runs_of("make unit"),
         "ci": runs_of(f"make {' '.join(CI_TARGETS)}"),
-        "gate": runs_of(*(STAGES[stage].command for stage in ("trial", "e2e", "simulation"))),
+        "gate": runs_of(*(STAGES[stage].command for stage in ("trial", "coverage", "e2e", "simulation"))),
     }
     command = [sys.executable, "-m", "tests.support.project.list_tests", json.dumps(runs)]
     printed = subprocess.check_output(command, cwd=ROOT, text=True)
@@ -46,7 +46,7 @@ def test_the_tiers_together_contain_every_test_and_trial_agrees_with_pytest():
 
 @pytest.mark.parametrize("target", CI_TARGETS)
 def test_ci_runs_the_target(target):
-    assert re.search(rf"(make|test-as-user \S+) {target}\b", (ROOT / ".ci/run").read_text("utf-8"))
+    assert re.search(rf"(make|test-as-user \S+) {target}(?![\w-])", (ROOT / ".ci/run").read_text("utf-8"))
 
 
 def test_the_readme_has_the_command_of_make_unit():
