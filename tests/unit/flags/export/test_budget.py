@@ -1,11 +1,14 @@
 """An export is the costliest step of a review, which can stop only where it checks its budget."""
 
 import sys
+from itertools import count
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.scheduling.work_budget import WorkBudget
+from onevalue.common.scheduling.work_budget import OverBudgetError, WorkBudget
 from onevalue.flags.export.exported_document import export
+from onevalue.flags.shapes import name_of
 from tests.support.features.costly_requests import numbered
 
 KEY_COUNT = 2000
@@ -47,3 +50,8 @@ class ExportBudgetTests(SynchronousTestCase):
     def test_many_keys_are_exported_once_even_if_their_paths_are_too_long_for_names(self):
         document = {"x" * 10_000: numbered(KEY_COUNT)}
         assert export(document) is export(document)
+
+    def test_the_budget_is_checked_for_each_name(self):
+        """Below a long key, a name is long too, so a loop over names may take seconds."""
+        with pytest.raises(OverBudgetError), WorkBudget(count().__next__, 10).enforced():
+            list(map(name_of, [("shop", name) for name in numbered(20)]))
