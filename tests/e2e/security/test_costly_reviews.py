@@ -48,7 +48,8 @@ async def test_the_known_shapes(sandbox: Sandbox) -> None:
 @pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_seeds_that_have_stalled_a_node(sandbox: Sandbox) -> None:
-    await check_costs(sandbox, {f"seed {seed}": random_request(seed) for seed in (937703, 1010, 1071, 436999)})
+    seeds = (937703, 1010, 1071, 436999, 541492, 541493)  # the last dry run prunes the tombstones of 63,000 keys
+    await check_costs(sandbox, {f"seed {seed}": random_request(seed) for seed in seeds})
 
 
 @pytest.mark.extended
