@@ -5,7 +5,7 @@ import random
 from itertools import pairwise
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -14,7 +14,7 @@ from onevalue.client.streams.reconnection import PAUSE_MAX_S, RETRY_MAX_S, RETRY
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
-from onevalue.store.state import State
+from onevalue.store.state import EPOCH_SIZE, State
 from tests.support.strategies import PROPERTY, any_states
 
 
@@ -71,14 +71,31 @@ class StateFollowerTests(SynchronousTestCase):
             assert following.reading is not None
             assert following.reading.generation == 2
 
+    def test_the_initial_value_of_empty_voters_does_not_undo_a_kill(self) -> None:
+        killed = state(5, {"checkout": False})
+        initial = state(0, {"checkout": True}).in_next_strict_epoch()
+        assert killed < initial
+        following = StateFollower()
+        received = following.receive(event(killed) + event(initial))
+        assert [each.state for each in received] == [killed]
+        assert "only its initial value" in following.trouble
+
+    def test_the_first_write_of_empty_voters_is_returned(self) -> None:
+        sent = [state(5, "old"), state(EPOCH_SIZE, "initial"), state(EPOCH_SIZE + 1, "new")]
+        received = StateFollower().receive(b"".join(map(event, sent)))
+        assert [each.value for each in received] == ["old", "new"]
+
     @pytest.mark.slow
     @PROPERTY
-    @given(st.lists(any_states, max_size=10))
+    @given(st.lists(any_states, min_size=1, max_size=10))
+    @example([state(5, "written"), state(EPOCH_SIZE, "initial")])
     def test_reads_are_monotonic(self, sent: list[State]) -> None:
         following = StateFollower()
         received = [reading.state for each in sent for reading in following.receive(event(each))]
         assert all(one < other for one, other in pairwise(received))
-        assert received[-1:] == ([max(sent)] if sent else [])
+        is_written = any(each.count for each in received)
+        eligible = [each for each in sent if each.count or not is_written]  # no initial value replaces a written one
+        assert received[-1] == max(eligible)
 
 
 class JitteredBackoffTests(SynchronousTestCase):
