@@ -1,9 +1,12 @@
 """The exact points at which pruning changes a merge, or makes it doubtful."""
 
 from dataclasses import replace
+from itertools import count as ticks
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.common.scheduling.work_budget import OverBudgetError, WorkBudget
 from onevalue.common.types import Generation
 from onevalue.store.crdt.causal import TOMBSTONES_MAX, WRITERS_MAX, CausalContext
 from onevalue.store.crdt.conflicts import is_doubtful
@@ -40,6 +43,13 @@ class TombstoneTests(SynchronousTestCase):
         earlier = CausalContext(stamps=StampTable().stamped(tombstones(TOMBSTONES_MAX + 5, 2), {}))
         later = CausalContext(stamps=earlier.stamps.stamped(tombstones(1, 3), {}))
         assert len(later.bounded(earlier).stamps) == TOMBSTONES_MAX + 1
+
+    def test_a_dry_run_can_stop_while_it_prunes(self):
+        many = 4 * TOMBSTONES_MAX
+        stamps = StampTable().stamped(tombstones(many, 2), {}).stamped(tombstones(1, 3), {})
+        budget = WorkBudget(ticks().__next__, many)  # each check takes a second
+        with pytest.raises(OverBudgetError), budget.enforced():
+            CausalContext(stamps=stamps).bounded()
 
 
 class WriterTests(SynchronousTestCase):
