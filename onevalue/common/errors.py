@@ -224,3 +224,9 @@ class OutcomeOpenError(ClientError):
 
 class UnfitValueError(ClientError):
     """The value cannot be stored as JSON, or would be different when read back. Nothing was sent."""
+
+
+def check_setting(settings: object, name: str, is_valid: bool, requirement: str) -> None:
+    """Raise a ConfigError that names a field of `settings` and its value, unless that value is valid."""
+    if not is_valid:
+        raise ConfigError(f"{name} must be {requirement}, not {getattr(settings, name)!r}")

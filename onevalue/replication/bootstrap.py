@@ -23,8 +23,8 @@ from collections import Counter, deque
 from collections.abc import Callable, Sequence
 
 from onevalue.common.membership.members import EVENT_NAME, UserEvent
-from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.peers import Contact
+from onevalue.replication.settings import ReplicationSettings
 
 PARALLEL_MAX = 3
 """The most members that are queried concurrently. The others wait."""

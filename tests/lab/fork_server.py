@@ -159,7 +159,7 @@ MODULES = (
     "twisted.scripts.twistd",
     # what a node imports for its options
     "onevalue.features.files.feature",
-    "onevalue.features.flags.feature",
+    "onevalue.features.flagd_and_ofrep.feature",
     "onevalue.features.redis.feature",
     "onevalue.features.serf_rpc.feature",
     "jsonschema_rs",

@@ -11,9 +11,9 @@ from random import Random
 from twisted.internet.defer import Deferred
 
 from onevalue.document.paths import with_key
-from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.anti_entropy.patch_responses import PATCHED_SIZE_MIN
 from onevalue.replication.events.payloads import OWN_EVENT_SIZE_MAX
+from onevalue.replication.settings import ReplicationSettings
 from onevalue.simulation.cluster import Cluster, Settings, known_to_all
 from onevalue.simulation.network import Latency, Link
 from onevalue.store.crdt.merging import merge

@@ -6,8 +6,8 @@ Each seed enables its own subset of faults (swarm testing), so they occur both a
 from dataclasses import dataclass, replace
 from random import Random
 
-from onevalue.gossip.settings import ReplicationSettings
 from onevalue.node.options.config import PROFILES
+from onevalue.replication.settings import ReplicationSettings
 from onevalue.simulation.cluster import Settings
 from onevalue.simulation.network import LATENCIES, Link
 

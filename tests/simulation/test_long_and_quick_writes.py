@@ -5,8 +5,9 @@ from random import Random
 
 import pytest
 
-from onevalue.gossip.settings import LAN, ReplicationSettings
+from onevalue.gossip.settings import LAN
 from onevalue.replication.events.payloads import ATTACHMENT_SIZE_MAX, EVENT_SIZE_MAX
+from onevalue.replication.settings import ReplicationSettings
 from onevalue.simulation.cluster import Cluster, Settings, known_to_all
 from onevalue.simulation.key_change import flag_document
 from onevalue.simulation.network import Latency, Link

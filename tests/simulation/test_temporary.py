@@ -4,7 +4,7 @@ from unittest.mock import patch
 
 import pytest
 
-from onevalue.features.ttl.service import Expirer
+from onevalue.features.overrides.service import Expirer
 from onevalue.store.countdown import Countdown
 from tests.simulation.temporary import simulate
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-from onevalue.gossip.settings import ReplicationSettings
+from onevalue.replication.settings import ReplicationSettings
 from onevalue.simulation.planning import Plan
 from tools.simulation_figures.rendering import (
     OTHER,

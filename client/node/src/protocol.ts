@@ -1,4 +1,4 @@
-// The events of POST /v1/flags, which onevalue/features/flag_stream sends.
+// The events of POST /v1/flags, which onevalue/features/nodejs_stream sends.
 import { inflateSync } from "node:zlib";
 import type { Flag } from "@openfeature/flagd-core";
 import type { FlagMetadata, JsonValue } from "@openfeature/server-sdk";

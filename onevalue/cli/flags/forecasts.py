@@ -1,4 +1,4 @@
-"""Print what a flag will do by itself, as the node predicts it (features/page/forecasts.py)."""
+"""Print what a flag will do by itself, as the node predicts it (features/web_ui/forecasts.py)."""
 
 from collections.abc import Sequence
 from contextlib import suppress

@@ -11,7 +11,7 @@ import pytest
 import pytest_twisted
 from twisted.internet.defer import gatherResults
 
-from onevalue.gossip.settings import ReplicationSettings
+from onevalue.replication.settings import ReplicationSettings
 from tests.lab.disks import fill, small_disk, small_disk_skip_reason
 from tests.lab.http_client import Response
 from tests.lab.nodes import TWISTD

@@ -1,6 +1,6 @@
 """Flags as OFREP prepares them, without a node, and flags that are costly."""
 
-from onevalue.features.flags.evaluation import Flag
+from onevalue.features.flagd_and_ofrep.evaluation import Flag
 from onevalue.flags.export.exported_document import export
 
 ACCUMULATOR = {"var": "accumulator"}

@@ -3,7 +3,7 @@
 import json
 
 from onevalue.common.types import Generation
-from onevalue.features.flags.ofrep.public_port import PublicPort
+from onevalue.features.flagd_and_ofrep.ofrep.public_port import PublicPort
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.features.redis_node import TurnReactor

@@ -11,8 +11,8 @@ from random import Random
 from onevalue.common.membership.members import Member, Status
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
-from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication import Replicator, Rumour
+from onevalue.replication.settings import ReplicationSettings
 from onevalue.replication.sync_messages import Exchange, SyncMessage
 from onevalue.replication.trust.cluster_name import ClusterName
 from onevalue.store.crdt.local_writes import apply_write

@@ -25,5 +25,5 @@ class ImportTests(SynchronousTestCase):
     def test_nothing_is_loaded_before_it_is_needed(self) -> None:
         loaded = set(subprocess.check_output([sys.executable, "-c", PROGRAM], text=True).split())
         directories = {"gossip.agent", *(f"features.{each.feature}" for each in OPTIONS.values() if each.feature)}
-        assert "onevalue.features.page.feature" in loaded
+        assert "onevalue.features.web_ui.feature" in loaded
         assert loaded & {*LIBRARIES, *(f"onevalue.{each}" for each in directories)} == set()

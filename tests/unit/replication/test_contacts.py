@@ -7,8 +7,8 @@ from itertools import pairwise
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.membership.members import CALLS_TAG, Member, Status
-from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.peers import contact_of, http_url
+from onevalue.replication.settings import ReplicationSettings
 from onevalue.store.store import Source
 from tests.support.replication.node import Node, member, members, state
 

@@ -3,9 +3,9 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import GENERATION_MAX
-from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.admission import PULLED_GENERATION_MAX
 from onevalue.replication.bootstrap import DOCUMENT_TRANSFER_SIZE_MIN, OVERTIME_MAX_S, PARALLEL_MAX, PAUSE_S
+from onevalue.replication.settings import ReplicationSettings
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.state import State
 from onevalue.store.store import Source

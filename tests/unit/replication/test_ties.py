@@ -2,8 +2,8 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication import PushOutcome
+from onevalue.replication.settings import ReplicationSettings
 from onevalue.store.state import State
 from tests.support.replication.node import Node, member, state
 

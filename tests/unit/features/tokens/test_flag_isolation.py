@@ -12,7 +12,7 @@ from onevalue import FixedFlags
 from onevalue.common.types import Generation
 from onevalue.document.paths import patched
 from onevalue.document.values import VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, is_deeper
-from onevalue.features.flags.feature import FlagsFile
+from onevalue.features.flagd_and_ofrep.feature import FlagsFile
 from onevalue.flags.controls import switch
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.flagd.parser_limits import KEY_SIZE_MAX, NESTING_MAX

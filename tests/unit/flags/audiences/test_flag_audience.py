@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import onevalue
 from onevalue.document.paths import patched
-from onevalue.features.flags.ofrep.routes import user_of
+from onevalue.features.flagd_and_ofrep.ofrep.routes import user_of
 from onevalue.flags.edits import audience_patch, conversion_patch
 from onevalue.flags.export.exported_document import Export, export
 from tests.support.flags.audience_cases import TEAM, generate

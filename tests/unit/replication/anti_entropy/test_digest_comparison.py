@@ -2,8 +2,8 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.anti_entropy.digest_comparison import CALLED_EVERY, ack_digest_of
+from onevalue.replication.settings import ReplicationSettings
 from tests.support.replication.node import Node, member, members, state
 
 WANTED = ReplicationSettings().members_to_notify

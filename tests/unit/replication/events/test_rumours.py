@@ -13,12 +13,13 @@ from onevalue.common.membership.members import EVENT_NAME, Status, UserEvent
 from onevalue.common.types import GENERATION_MAX
 from onevalue.document.values import VALUE_MIN
 from onevalue.gossip.serf.lamport import LAMPORT_TIME_MAX
-from onevalue.gossip.settings import ReplicationSettings, SerfSettings
+from onevalue.gossip.settings import SerfSettings
 from onevalue.gossip.wire.serf_messages import UserEventMessage, encode_serf
 from onevalue.node.options.declarations import NAME_LENGTH_MAX
 from onevalue.replication.admission import GENERATION_LEAP_MAX
 from onevalue.replication.events.payloads import EVENT_SIZE_MAX, FullState, decode_event, encode_event
 from onevalue.replication.events.rumours import DIRECT_COPIES_BURST, TokenBucket
+from onevalue.replication.settings import ReplicationSettings
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.replication.node import Node, member, members, state

@@ -18,9 +18,9 @@ from onevalue.common.protocol.hand_offs import (
 from onevalue.common.security.tokens import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.document.values import ITEMS_MAX, VALUE_SIZE_MAX, canonical
-from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication import acknowledgements, hand_offs
 from onevalue.replication.hand_offs import AGE_MAX_S, PAYLOAD_SIZE_MAX, HandOffError
+from onevalue.replication.settings import ReplicationSettings
 from onevalue.replication.trust.cluster_name import ClusterName
 from onevalue.replication.trust.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.store.crdt.causal import CausalContext

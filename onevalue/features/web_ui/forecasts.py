@@ -1,0 +1,177 @@
+"""Put forecasts (features/schedules/forecast.py) into words, for the web UI and for `onevalue flag`.
+
+Times stay numbers, because only the viewer knows its time zone.
+"""
+
+from collections.abc import Callable, Iterator
+from itertools import groupby, islice, pairwise
+from math import inf
+from typing import Any, NamedTuple
+
+from onevalue.common.text.escaping import ellipsized
+from onevalue.document.diffs import changed_paths
+from onevalue.document.paths import ABSENT, Path, path_text, with_key
+from onevalue.document.values import Value, canonical
+from onevalue.features.schedules.forecast import Forecast, forecast, has_future
+from onevalue.features.schedules.timetable import cancelled_times, overrides_of
+from onevalue.features.web_ui.rows.segments import audience_of
+from onevalue.flags.controls import describe, flag_around, is_boolean, is_on
+from onevalue.flags.export.exported_document import export
+from onevalue.flags.export.partial_documents import around_key
+from onevalue.flags.schedules.steps import is_enabled
+from onevalue.flags.shapes import Kind, has_segment_form, is_inside_segment, kind_of
+from onevalue.store.countdown import Countdown
+from onevalue.store.crdt.registers import value_at
+from onevalue.store.crdt.stamps import Override, Timer
+from onevalue.store.state import State, context_of
+from onevalue.writing.ramp_steps import is_step
+
+KEYS_SHOWN_MAX = 5  # of one change
+PERIODS_SHOWN_MAX = 8
+TEXT_LENGTH_MAX = 200
+
+Fields = dict[str, object]
+
+
+class _Result(NamedTuple):
+    """What programs get. `on` is the position of a flag's switch, and None for other keys."""
+
+    text: str
+    on: bool | None = None
+
+
+class Forecasts:
+    def __init__(self, countdown: Countdown, wall_clock: Callable[[], float]) -> None:
+        self._countdown = countdown
+        self._wall_clock = wall_clock
+
+    def deadlines_of(self, state: State) -> dict[Override, int]:
+        """Return when each override is due, in whole seconds. Setting the machine's clock changes that."""
+        return {override: round(self._countdown.until(override.timer)) for override in context_of(state).overrides}
+
+    def of_key(self, state: State, key: Path) -> list[Fields]:
+        """Return a key's periods. Each has its `text`, and all but the final one have `until`."""
+        return _periods(state, key, self._forecast(state, key))
+
+    def of_change(self, before: State, after: State, key: Path = ()) -> list[Fields]:
+        """Compare the futures of the keys that a planned write touches. `key` is the one that its author has opened."""
+        keys = dict.fromkeys(_unit_of(before, after, path) for path in (key, *_touched(before, after)) if path)
+        wanted = (each for each in keys if _has_forecast(before, after, each, self._wall_clock()))
+        return [self._comparison(before, after, each) for each in islice(wanted, KEYS_SHOWN_MAX)]
+
+    def _comparison(self, before: State, after: State, key: Path) -> Fields:
+        old = self._forecast(before, key)
+        new = self._forecast(after, key, before)
+        lost = [*_lost_steps(old, new), *self._lost_overrides(before, old, new)]
+        if _turns_on(before, after, key):
+            text = "this does not bring back the cancelled raise that was scheduled for"
+            lost += [{"text": text, "at": at} for at in cancelled_times(after, key, self._wall_clock())]
+        return {
+            "path": path_text(key),
+            "now": _periods(before, key, old),
+            "after": _periods(after, key, new),
+            "lost": lost,
+        }
+
+    def _forecast(self, state: State, key: Path, before: State | None = None) -> Forecast:
+        ramps = {override.timer for override in overrides_of(state, key) if is_step(state, override)}
+
+        def deadline(timer: Timer) -> float:
+            return inf if timer in ramps else self._countdown.until(timer)  # a ramp's command renews its override
+
+        return forecast(state, key, deadline, self._wall_clock(), before=before)
+
+    def _lost_overrides(self, before: State, old: Forecast, new: Forecast) -> Iterator[Fields]:
+        """Yield each temporary write that programs would have read, unless one with its value lasts as long."""
+        until = self._countdown.until
+        lasting: dict[tuple[Path, bytes], float] = {}
+        for override in sorted(new.overrides, key=lambda override: until(override.timer)):
+            lasting[override.path, override.text] = until(override.timer)
+        lost: dict[Timer, Override] = {}
+        for override in sorted(old.overrides - new.overrides):
+            if lasting.get((override.path, override.text), -inf) < until(override.timer):
+                lost[override.timer] = override
+        for timer, override in lost.items():
+            if is_step(before, override):
+                yield {"text": f"this ends the ramp by {_author_of(override)}"}
+            else:
+                text = f"this replaces a temporary change by {_author_of(override)} that would end"
+                yield {"text": text, "at": until(timer)}
+
+
+def describe_key(state: State, path: Path) -> str:
+    """Say what programs get for the flag around a key: `.shop.nav is off`."""
+    key = _unit_of(state, state, path)
+    return f"{path_text(key)} is {_result(state.value, key, value_at(state.value, key)).text}"
+
+
+def _touched(before: State, after: State) -> Iterator[Path]:
+    yield from sorted(override.path for override in context_of(before).overrides ^ context_of(after).overrides)
+    yield from changed_paths(before.view.permanent, after.view.permanent)
+
+
+def _unit_of(before: State, after: State, path: Path) -> Path:
+    """Return the flag or the segment that has a key, or else the key."""
+    if is_inside_segment(path):
+        return path[: path.index("segments") + 2]
+    return min((flag_around(state.value, path) for state in (before, after)), key=len)
+
+
+def _has_forecast(before: State, after: State, key: Path, now: float) -> bool:
+    if has_future(before, key) or has_future(after, key):
+        return True
+    return _turns_on(before, after, key) and bool(cancelled_times(after, key, now))
+
+
+def _turns_on(before: State, after: State, key: Path) -> bool:
+    return is_enabled(value_at(after.value, key)) and not is_enabled(value_at(before.value, key))
+
+
+def _lost_steps(old: Forecast, new: Forecast) -> Iterator[Fields]:
+    for step in new.dropped:
+        if step not in old.dropped:
+            yield {"text": f"this holds back and drops {step.title} that is scheduled for", "at": step.at}
+    for step in sorted([*old.steps, *old.dropped]):
+        if step not in new.steps and step not in new.dropped:
+            is_moved = any(other.has_effect_of(step) and other not in old.steps for other in new.steps)
+            verb = "replaces" if is_moved else "cancels"
+            yield {"text": f"this {verb} {step.title} that is scheduled for", "at": step.at, "step": step.time}
+
+
+def _author_of(override: Override) -> str:
+    return override.stamp.author or f"someone on {override.stamp.host}"
+
+
+def _periods(state: State, key: Path, found: Forecast) -> list[Fields]:
+    """Join the periods that read the same. `by` has the authors of the overrides that end with one."""
+    runs = []
+    for result, group in groupby(found.periods, key=lambda period: _result(state.value, key, period.value)):
+        runs.append((result, [*group]))
+        if len(runs) > PERIODS_SHOWN_MAX:
+            break
+    listed: list[Fields] = []
+    for (result, periods), (_, [following, *_]) in pairwise(runs):
+        ended = {override for period in periods for override in period.overrides} - following.overrides
+        listed.append({**result._asdict(), "until": following.start, "by": sorted({*map(_author_of, ended)})})
+    last, periods = runs[-1]
+    if periods[-1] is not found.periods[-1]:
+        last = _Result("further changes")
+    return [*listed, last._asdict()]
+
+
+def _result(document: Value, key: Path, value: Any) -> _Result:
+    if value is ABSENT:
+        return _Result("not set")
+    if isinstance(value, bool):
+        return _Result("on" if value else "off", value)
+    if isinstance(value, dict) and has_segment_form(value, key):
+        return _Result(ellipsized(audience_of(value, key).describe(), TEXT_LENGTH_MAX))
+    flag = None
+    if kind_of(value, key) in {Kind.AUDIENCE, Kind.FLAGD}:
+        flag = export(with_key(around_key(document, key), key, value)).at(key)
+    if flag is None or flag.fault:
+        return _Result(ellipsized(canonical(value).decode(), TEXT_LENGTH_MAX))
+    if is_boolean(flag) and not is_on(flag) and flag.definition["state"] == "ENABLED":
+        return _Result("off", on=False)
+    text = describe(flag, "on for" if flag.audience else "on:", is_brief=True)
+    return _Result(ellipsized(text, TEXT_LENGTH_MAX), is_on(flag))

@@ -1,0 +1,72 @@
+"""Make the writes that a confirmation would send, without committing them, and compare the forecasts."""
+
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+
+from twisted.internet import defer
+
+from onevalue.common.errors import OneValueError
+from onevalue.common.types import Generation
+from onevalue.document.paths import Path, leaves, patched
+from onevalue.document.values import Value
+from onevalue.features.web_ui.forecasts import Fields, Forecasts
+from onevalue.store.crdt.local_writes import Intent
+from onevalue.store.crdt.stamps import Override
+from onevalue.store.state import State
+from onevalue.web.context import Context
+from onevalue.writing.options import WriteOptions
+
+COMMIT_WAIT_MAX_S = 0.1
+
+_FORCED = WriteOptions(force=True)  # The preview itself reports a refusal.
+
+
+class Rehearsals:
+    """Each method returns as `Forecasts.of_change` does. A write that even `force` cannot make has no forecast."""
+
+    def __init__(self, context: Context, forecasts: Forecasts) -> None:
+        self._context = context
+        self._forecasts = forecasts
+
+    async def of_nothing(self, key: Path) -> list[Fields]:
+        """The caller may have just written a kill, so wait for the cancellation of its raises."""
+        with suppress(defer.TimeoutError):
+            await self._context.writer.when_idle().addTimeout(COMMIT_WAIT_MAX_S, self._context.clock)
+        state = self._context.store.current
+        return self._forecasts.of_change(state, state, key)
+
+    async def of_patches(
+        self, state: State, key: Path, patches: Sequence[Value], author: str, for_s: float
+    ) -> list[Fields]:
+        """Only the last patch has the TTL."""
+        *permanent, last = patches
+        with suppress(OneValueError):
+            after = state
+            for patch in permanent:
+                after = await self._patch(after, patch, WriteOptions(author=author, force=True))
+            after = await self._patch(after, last, WriteOptions(author=author, force=True, for_s=for_s))
+            return self._forecasts.of_change(state, after, key)
+        return []
+
+    async def _patch(self, base: State, patch: Value, options: WriteOptions) -> State:
+        named = [key for key, _ in leaves(patch) if key]
+        return await self._context.writer.dry_run(base).change(lambda value: patched(value, patch), options, named)
+
+    async def of_ending(self, state: State, key: Path, overrides: Collection[Override]) -> list[Fields]:
+        with suppress(OneValueError):
+            after = await self._context.writer.dry_run(state).end_overrides(overrides, _FORCED)
+            return self._forecasts.of_change(state, after, key)
+        return []
+
+    async def of_document(self, state: State, document: Value, undone_tag: str | None, for_s: float) -> list[Fields]:
+        """With `undone_tag`, the document results from an undo, which may also restore overrides."""
+        with suppress(OneValueError):
+            layers = None
+            if undone_tag is not None:
+                found = (await self._context.undo.propose(undone_tag)).at(self._context.wall_clock())
+                state, document, layers = found.current, found.value, found.layers
+            draft = State(Generation(0), document)
+            intent = Intent(for_s=for_s, restores=layers)
+            after = await self._context.writer.dry_run(state).derive(lambda _: draft, _FORCED, intent)
+            return self._forecasts.of_change(state, after)
+        return []

@@ -1,0 +1,90 @@
+"""The writes that keep a flag off, as the audit trail of a node has them."""
+
+import json
+from datetime import UTC, datetime
+from itertools import groupby
+from operator import itemgetter
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.features.web_ui.feed.change_json import serialize_change
+from onevalue.store.state import generation_of
+from onevalue.store.transition import shared_transition
+from tests.support.features.page_node import ON_OFF, RULES, PageNode
+
+FLAGS = (True, {"enabled": True, "enabled_for": {"percent": 10}}, ON_OFF, RULES)
+
+
+def change_of(entry):
+    sides = {"old": entry.get("old_text"), "new": entry.get("new_text")}
+    return {**entry, **sides, "generation": generation_of(entry["tag"])}
+
+
+def killers(node):
+    entries = node.get("/v1/audit?path=.f").json["entries"]
+    writes = [[*map(change_of, write)] for _, write in groupby(entries, itemgetter("tag"))]
+    return [writes[at][0]["author"] for at in node.preview("kills", ".f", json.dumps(writes)).json["kills"]]
+
+
+def switch(node, word, author, for_s=()):
+    node.change(word, ".f", author=author, message=f"reason of {author}", **{"for": for_s})
+
+
+class StandingKillsTests(SynchronousTestCase):
+    def nodes(self):
+        return (PageNode({"f": flag}).start_features() for flag in FLAGS)
+
+    def test_all_kills_since_the_flag_was_last_turned_on_stand(self):
+        for node in self.nodes():
+            switch(node, "off", "eve")
+            switch(node, "on", "ann")
+            switch(node, "off", "bob")
+            switch(node, "off", "carl")
+            node.change("label", ".f", '{"description": "Menu"}', author="dan")
+            assert killers(node) == ["carl", "bob"], node.value
+
+    def test_an_expiry_is_no_kill(self):
+        for node in self.nodes():
+            switch(node, "off", "bob")
+            switch(node, "on", "ann", 5)
+            node.clock.pump([1] * 8)
+            assert killers(node) == ["bob"], node.value
+            assert node.rows()[".f"]["off_by"]["author"] == "bob", node.value
+
+    def test_a_temporary_kill_stands_until_it_expires(self):
+        for node in self.nodes():
+            switch(node, "off", "bob", 3600)
+            switch(node, "off", "carl", 5)
+            assert killers(node) == ["carl", "bob"], node.value
+            node.clock.pump([1] * 8)
+            assert killers(node) == ["bob"], node.value
+
+    def test_a_kill_that_is_extended_and_made_permanent_stands(self):
+        for node in self.nodes():
+            switch(node, "off", "eve", 5)
+            node.clock.pump([1] * 8)
+            switch(node, "off", "bob", 60)
+            switch(node, "off", "carl", 3600)
+            assert killers(node) == ["carl", "bob"], node.value
+            switch(node, "off", "dan")
+            assert killers(node) == ["dan", "carl", "bob"], node.value
+
+    def test_a_scheduled_end_outlasts_a_temporary_kill(self):
+        node = PageNode({"f": FLAGS[1]}).start_features()
+        end = datetime.fromtimestamp(node.store.current.time + 10, UTC).isoformat()
+        node.change("schedule", ".f", json.dumps({"time": end}), author="ann")
+        switch(node, "off", "bob", 20)
+        node.clock.pump([1] * 30)
+        assert killers(node) == ["ann"], node.value
+
+    def test_nobody_has_killed_a_flag_that_was_created_off(self):
+        node = PageNode({"other": 1}).start_features()
+        node.write("PATCH", {"f": {"enabled": False, "enabled_for": {"percent": 10}}}, author="ann")
+        assert killers(node) == []
+
+    def test_only_a_temporary_write_has_a_ttl_whatever_its_message(self):
+        node = PageNode({"f": True})
+        for query, ttl in (({"message": "outage (for 2 h)"}, None), ({"for": 60}, 60)):
+            before = node.store.current
+            node.write("PATCH", {"f": not node.value["f"]}, **query)
+            assert serialize_change(shared_transition(before, node.store.current)).get("ttl") == ttl
