@@ -67,7 +67,11 @@ async function readTeamKeys() {
   return values;
 }
 
-client.addHandler(ProviderEvents.ConfigurationChanged, reportChange);
+// Handlers can overlap, and would then print their lines in the wrong order.
+let reported = Promise.resolve();
+client.addHandler(ProviderEvents.ConfigurationChanged, (event) => {
+  reported = reported.then(() => reportChange(event));
+});
 await OpenFeature.setProviderAndWait(new OneValueProvider({ name, url: addresses.join(",") }));
 for await (const question of createInterface({ input: process.stdin })) {
   if (question !== "keys") throw new Error(`a provider cannot print its ${question}`);
