@@ -47,7 +47,7 @@ def main(arguments: list[str]) -> int:
         _say(f"{options.replay}: nothing found; {seconds * 1000:.1f} ms")
         return 0
     if importlib.util.find_spec("atheris") is None:
-        parser.error("atheris is not installed; `make fuzz` installs it")
+        parser.error("atheris is not installed; `make search` installs it")
     return max([_fuzz(name, options.seconds) for name in options.targets or NAMES])
 
 

@@ -1,4 +1,4 @@
-"""A short campaign with fixed seeds. `make simulate` runs a long one with fresh seeds."""
+"""A short campaign with fixed seeds. `make search` runs a long one with fresh seeds."""
 
 import io
 import os
@@ -18,18 +18,11 @@ from tests.simulation.__main__ import main
 from tests.simulation.campaign import campaign, simulate
 from tests.simulation.run import Run
 from tests.simulation.scenario import FAULTS, draw
-from tests.simulation.tiers import seeds_by_tier
 from tests.simulation.upgrade import is_old
 from tests.support.simulation.campaign_seeds import SEEDS, SMOKE_SEEDS
 
-EXTENDED_SEEDS = (0, 1, 3, 5, 11, 12, 15, 17)
-"""Larger clusters, and more writes."""
 
-
-@pytest.mark.parametrize(
-    "seed",
-    seeds_by_tier(in_ci=[seed for seed in SEEDS if seed not in SMOKE_SEEDS], extended=EXTENDED_SEEDS),
-)
+@pytest.mark.parametrize("seed", [seed for seed in SEEDS if seed not in SMOKE_SEEDS])
 def test_no_invariant_is_violated(seed: int) -> None:
     verdict = simulate(seed)
     assert verdict.violation is None, f"python -m tests.simulation --seed {seed}"

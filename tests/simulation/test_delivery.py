@@ -1,4 +1,4 @@
-"""A short campaign of concurrent writes. `make simulate` runs a long one with fresh seeds."""
+"""A short campaign of concurrent writes. `make search` runs a long one with fresh seeds."""
 
 from unittest.mock import patch
 
@@ -6,14 +6,13 @@ import pytest
 
 from onevalue.replication.dissemination import Dissemination
 from tests.simulation.delivery import DELIVERY_MAX_S, PAUSE_S, Run, simulate
-from tests.simulation.tiers import seeds_by_tier
 
 SEEDS_WITH_VANISHED_TAGS = (111, 202, 214)  # a holder merges the state before it is fetched
 SEED_WITH_AN_EVICTED_BASE = 131601718
-CI_SEEDS = (*range(5), *SEEDS_WITH_VANISHED_TAGS, SEED_WITH_AN_EVICTED_BASE)
+SEEDS = (*range(10), *SEEDS_WITH_VANISHED_TAGS, SEED_WITH_AN_EVICTED_BASE)
 
 
-@pytest.mark.parametrize("seed", seeds_by_tier(in_ci=CI_SEEDS, extended=range(5, 15)))
+@pytest.mark.parametrize("seed", SEEDS)
 def test_concurrent_writes_arrive_without_anti_entropy(seed):
     assert simulate(seed)[1] is None
 

@@ -44,23 +44,14 @@ SIMULATED = [draw(seed) for seed in SEEDS]
 SCENARIOS = [
     scenario for scenario in dict.fromkeys(starmap(injected.scenario_of, KNOWN.items())) if scenario not in SIMULATED
 ]
-CI_SEEDS = {2, 8, 13, 135}
-"""Seeds of small clusters. Most find several bugs, or are run by test_campaign.py anyway."""
 
 
-def case(*values: object, seed: int) -> object:
-    """Return the parameters of a test, which CI omits unless its seed is in CI_SEEDS."""
-    return pytest.param(*values, marks=() if seed in CI_SEEDS else pytest.mark.extended)
-
-
-@pytest.mark.parametrize(("bug", "seed"), [case(bug, seed, seed=seed) for bug, seed in KNOWN.items()])
+@pytest.mark.parametrize(("bug", "seed"), KNOWN.items())
 def test_an_injected_bug_causes_a_violation(bug: str, seed: int) -> None:
     assert injected.simulate(bug, seed).violation is not None
 
 
-@pytest.mark.parametrize(
-    "scenario", [case(scenario, seed=scenario.seed) for scenario in SCENARIOS], ids=lambda scenario: str(scenario.seed)
-)
+@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: str(scenario.seed))
 def test_without_the_bug_there_is_no_violation(scenario: Scenario) -> None:
     assert Run(scenario).simulate().violation is None
 

@@ -1,4 +1,4 @@
-"""A short campaign of `onevalue once`. `make simulate` runs a long one with fresh seeds."""
+"""A short campaign of `onevalue once`. `make search` runs a long one with fresh seeds."""
 
 from unittest.mock import patch
 

@@ -1,15 +1,14 @@
-"""A short campaign of tokens. `make simulate` runs a long one with fresh seeds."""
+"""A short campaign of tokens. `make search` runs a long one with fresh seeds."""
 
 from itertools import count
 from unittest.mock import patch
 
 import pytest
 
-from tests.simulation.tiers import seeds_by_tier
 from tests.simulation.tokens import simulate
 
 
-@pytest.mark.parametrize("seed", seeds_by_tier(in_ci=range(2), extended=range(2, 5)))
+@pytest.mark.parametrize("seed", range(5))
 def test_no_revoked_token_returns(seed):
     _, violation, tokens, revocations = simulate(seed)
     assert (violation, bool(tokens), bool(revocations)) == (None, True, True)

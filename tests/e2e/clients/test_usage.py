@@ -23,6 +23,7 @@ from onevalue.features.usage.records import CONNECTION_SLACK_S
 from onevalue.features.usage.saving import FILE_NAME
 from onevalue.openfeature import Provider
 from tests.lab.command_process import run
+from tests.support.seeds import SEED
 from tests.support.waiting import at_once, eventually
 
 USERS = ("acme", "initech", "ann@example.com", "4711")
@@ -144,9 +145,10 @@ async def knows(node, *programs):
     await eventually(check, 30, f"{node.name} has the reports of {programs}")
 
 
+@pytest.mark.seeded
 @pytest_twisted.ensureDeferred
 async def test_no_flag_that_was_read_is_called_unchecked_without_its_reader(sandbox):
-    rng = random.Random(os.urandom(8) if os.environ.get("NEW_SEEDS") else 1)
+    rng = random.Random(SEED)
     node = await sandbox.node("n1").start()
     teams = [Team(f"team{number}x", rng) for number in range(30)]
     await node.call("PUT", "/v1/value", data=json.dumps({team.name: GROUP for team in teams}).encode())

@@ -3,6 +3,7 @@
 import sys
 from contextlib import asynccontextmanager
 from importlib.util import find_spec
+from itertools import product
 
 import pytest
 import pytest_twisted
@@ -39,26 +40,18 @@ IMPORTING_IN_EACH_WORKER = {"gunicorn", "gunicorn-gevent", "gevent", "uvicorn", 
 SKIPPING_EXIT_HANDLERS = {"gevent", "uvicorn", "celery", "multiprocessing-fork"}
 """Their workers end by a signal or by `os._exit`. So one that ends just after it has connected counts as partial."""
 
-ENTRIES = ("watch", "observer", "aio", "provider", "provider-waiting")  # see tests/data/workers/shop.py
-
-IN_CI = {("gunicorn-gevent-preload", "observer"), ("uvicorn", "aio"), ("multiprocessing-fork", "observer")}
+CASES = [
+    *product(SERVERS, ["observer", "provider"]),
+    # These entry points run the same code as those two, so each needs only one server for each way to start a worker.
+    *product(["gunicorn-preload", "gunicorn-gevent", "uwsgi"], ["watch", "provider-waiting"]),
+    ("uvicorn", "aio"),
+]
+"""A server, and an entry point of tests/data/workers/shop.py."""
 
 PROGRAM = "shop"
 RECONNECTED_WITHIN_S = 10.0
 WRITE_INTERVAL_S = 0.1
-UWSGI_STARTS = 200  # of workers, for each entry point
-UWSGI_BATCHES = 5  # keeps each test short
-
-
-def fits(name, entry):
-    return entry != "aio" or name == "uvicorn"
-
-
-def table():
-    for name in SERVERS:
-        for entry in ENTRIES:
-            if fits(name, entry):
-                yield pytest.param(name, entry, marks=() if (name, entry) in IN_CI else pytest.mark.extended)
+UWSGI_STARTS = 40  # of workers, for each entry point
 
 
 def require_installed():
@@ -164,7 +157,7 @@ async def check_not_partial(node, entry, witness):
     assert marks_of(node, PROGRAM) == {Mark.STREAM, Mark.REPORT, Mark.CONNECTED}
 
 
-@pytest.mark.parametrize(("name", "entry"), [*table()])
+@pytest.mark.parametrize(("name", "entry"), CASES)
 @pytest_twisted.ensureDeferred
 async def test_requests_read_the_newest_value_under_writes_and_with_a_silent_node(sandbox, name, entry):
     # The SDK returns defaults while `set_provider` initializes a provider in the same process.
@@ -208,14 +201,14 @@ async def test_no_thread_runs_while_gevent_patches_and_observers_continue_afterw
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("starts", [UWSGI_STARTS // UWSGI_BATCHES] * UWSGI_BATCHES, ids=range(UWSGI_BATCHES))
+@pytest.mark.seeded  # it looks for a race, so each repetition is a new attempt
 @pytest.mark.parametrize("entry", ["observer", "provider", "provider-waiting"])
 @pytest_twisted.ensureDeferred
-async def test_no_uwsgi_worker_hangs_when_it_starts_under_writes(sandbox, entry, starts):
+async def test_no_uwsgi_worker_hangs_when_it_starts_under_writes(sandbox, entry):
     """Half of the workers are forked just after the import, and half from a master that has run for a while."""
     node = await start_node(sandbox)
     async with server_for(node, "uwsgi", entry) as server, writes_flowing(node):
-        for _ in range(starts // (2 * server.worker_count)):
+        for _ in range(UWSGI_STARTS // (2 * server.worker_count)):
             await server.start()
             await server.recycle(await new_workers(server, "first"))
             await new_workers(server, "first")

@@ -46,13 +46,9 @@ def test_the_description_is_valid_openapi() -> None:
 
 @pytest.mark.extended
 @pytest_twisted.ensureDeferred
-@pytest.mark.parametrize(
-    ("phases", "requests_min"),
-    [("examples,fuzzing", 100), ("examples,coverage,fuzzing", 400)],
-)
-async def test_node_responses_match_the_openapi_description(sandbox: Sandbox, phases: str, requests_min: int) -> None:
+async def test_node_responses_match_the_openapi_description(sandbox: Sandbox) -> None:
     node = await sandbox.node("n1", options=["--cluster-size", "1"]).start()
-    assert await tried(node, "--phases", phases, "--exclude-path-regex", KEYS) > requests_min
+    assert await tried(node, "--phases", "examples,coverage,fuzzing", "--exclude-path-regex", KEYS) > 400
     assert (await node.set(43)).status == 200
     assert await node.get() == "43"
 

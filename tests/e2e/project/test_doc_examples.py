@@ -30,34 +30,13 @@ NEEDED = {
 }
 """Programs that a page starts, and that this machine may lack."""
 
-COSTLY = {
-    "docs/extras/serf.md",
-    "docs/guides/git.md",
-    "docs/guides/production.md",
-    "docs/guides/rollouts.md",
-    "docs/guides/twisted.md",
-    "docs/operations/delivery.md",
-    "docs/operations/layouts.md",
-    "docs/operations/security.md",
-    "docs/reference/commands.md",
-    "docs/reference/flags.md",
-    "docs/reference/options.md",
-    "examples/go/README.md",
-    "examples/release/README.md",
-}
-"""The pages that CI omits."""
-
 APART = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
 """Gives a page its own network, mount and process namespaces."""
 
 TIME_MAX_S = 600
 
 
-def with_cost(page):
-    return pytest.param(page, marks=pytest.mark.extended if page in COSTLY else ())
-
-
-@pytest.mark.parametrize("page", list(map(with_cost, FOLLOWED)))
+@pytest.mark.parametrize("page", FOLLOWED)
 def test_documented_commands_produce_the_documented_output(page: str, tmp_path: Path) -> None:
     skip_if_missing(why_not())
     missing = [each for each in NEEDED.get(page, ()) if shutil.which(each, path=PATH) is None]

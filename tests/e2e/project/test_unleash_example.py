@@ -16,6 +16,7 @@ from UnleashClient.cache import FileCache
 
 import onevalue
 from tests.lab.command_process import printed
+from tests.support.seeds import seeds
 from tools.loopback import refusing_port
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "unleash"
@@ -118,7 +119,8 @@ def sdk_with_full_rollouts(export, directory):
     return UnleashClient(url, directory.name, cache=cache, disable_metrics=True, disable_registration=True)
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.extended) for seed in range(1, 5))])
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", seeds(2))
 def test_no_flag_widens_and_each_that_narrows_is_listed(seed, tmp_path):
     random = Random(seed)
     export = random_export(random)

@@ -3,8 +3,6 @@
 `make bench` checks the exact target. Here the CPU time may be twice that, since other tests share the cores' caches.
 """
 
-import os
-import random
 from contextlib import closing
 
 import pytest
@@ -13,9 +11,9 @@ from twisted.internet.threads import deferToThread
 
 from tests.lab.sandbox import Sandbox
 from tests.support.features.costly_requests import KNOWN, CostlyRequest, random_request
+from tests.support.seeds import seeds
 from tools.bench.reviews import CPU_TIME_MAX_S, MEMORY_MAX_MIB, cost_of
 
-FIRST_SEED = random.SystemRandom().randrange(10**6) if os.environ.get("NEW_SEEDS") else 0
 RESPONSE_TIME_MAX_S = 60.0
 
 # These files are written some time after the document, which would count as the request's work.
@@ -33,12 +31,6 @@ async def check_costs(sandbox: Sandbox, requests: dict[object, CostlyRequest]) -
         assert cost.memory_mib < MEMORY_MAX_MIB, name
 
 
-@pytest_twisted.ensureDeferred
-async def test_the_node_stops_a_dry_run_of_many_deep_keys(sandbox: Sandbox) -> None:
-    name = "60,000 keys at depth 61"
-    await check_costs(sandbox, {name: KNOWN[name]()})
-
-
 @pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_known_shapes(sandbox: Sandbox) -> None:
@@ -53,8 +45,7 @@ async def test_the_seeds_that_have_stalled_a_node(sandbox: Sandbox) -> None:
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("batch", range(12))
+@pytest.mark.seeded
 @pytest_twisted.ensureDeferred
-async def test_random_shapes(sandbox: Sandbox, batch: int) -> None:
-    first = FIRST_SEED + 5 * batch
-    await check_costs(sandbox, {f"seed {seed}": random_request(seed) for seed in range(first, first + 5)})
+async def test_random_shapes(sandbox: Sandbox) -> None:
+    await check_costs(sandbox, {f"seed {seed}": random_request(seed) for seed in seeds(5)})

@@ -17,21 +17,21 @@ from tools.bench.deadlines import Deadline
 pytestmark = [pytest.mark.alone, pytest.mark.timed]  # the flood takes two cores
 
 CONNECTIONS = 300
+FLOOD_S = 20
 HEALTH = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
 GROWTH_MAX_MB = 100.0
 """Each of 300 connections buffers up to 64 KiB of unanswered requests."""
 
 
-@pytest.mark.parametrize("flood_s", [7, pytest.param(20, marks=pytest.mark.extended)])
 @pytest_twisted.ensureDeferred
-async def test_unauthenticated_pipelined_requests_do_not_stall_a_node(sandbox: Sandbox, flood_s: int) -> None:
+async def test_unauthenticated_pipelined_requests_do_not_stall_a_node(sandbox: Sandbox) -> None:
     node, other = await sandbox.cluster(2)
     assert node.process is not None
     before_mb = resident_mb(node.process.pid)
-    command = [sys.executable, "-m", "tests.support.load.flood", node.host, str(CONNECTIONS), str(flood_s)]
+    command = [sys.executable, "-m", "tests.support.load.flood", node.host, str(CONNECTIONS), str(FLOOD_S)]
     flood = Process("flood", command, {"PYTHONPATH": str(Path(__file__).parents[3])}, sandbox.directory)
     times = []
-    end = time.monotonic() + flood_s - 1
+    end = time.monotonic() + FLOOD_S - 1
     while time.monotonic() < end:
         begun = time.monotonic()
         assert b"200 OK" in await exchange(node.host, HTTP_PORT, HEALTH, 30)

@@ -155,7 +155,6 @@ class DocumentTests(SynchronousTestCase):
         self.check_spread(20)
 
     @pytest.mark.slow
-    @pytest.mark.extended
     def test_one_key_of_55_kb_spreads_like_a_tiny_value_on_200_nodes(self) -> None:
         """Fetching the document would take 7 times as long."""
         self.check_spread(200)

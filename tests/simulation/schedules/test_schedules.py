@@ -1,4 +1,4 @@
-"""A short campaign, and one seed that detects each injected bug. `make simulate` runs a long one with fresh seeds."""
+"""A short campaign, and one seed that detects each injected bug. `make search` runs a long one with fresh seeds."""
 
 import pytest
 

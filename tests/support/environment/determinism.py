@@ -11,12 +11,11 @@ for name in [*os.environ]:
 os.environ["TZ"] = "UTC"
 time.tzset()
 
-# Every run tries the same examples, unless NEW_SEEDS is set. The parent is explicit because Hypothesis has other
-# defaults when CI is set. The duration of an example depends on the machine's load, so it must not fail a test.
+# The parent is explicit because Hypothesis has other defaults when CI is set. The duration of an example depends on
+# the machine's load, so it must not fail a test. tests/support/seeds.py chooses the seed.
 settings.register_profile(
     "onevalue",
     settings.get_profile("default"),
-    derandomize=not os.environ.get("NEW_SEEDS"),
     database=None,
     deadline=None,
     print_blob=True,

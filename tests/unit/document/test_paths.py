@@ -4,7 +4,6 @@ from copy import deepcopy
 from itertools import product
 
 import pytest
-from hypothesis import given
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.diffs import MergeConflictError, changed_paths, differences, merged, within_lists, within_objects
@@ -22,6 +21,7 @@ from onevalue.document.paths import (
     with_keys,
 )
 from onevalue.document.values import Value, canonical
+from tests.support.seeds import given
 from tests.support.strategies import PROPERTY, values
 
 FLAGS: Value = {"flags": {"checkout": True, "a.b": [10, {"x": None}]}, "percent": 25}

@@ -3,7 +3,6 @@
 import json
 
 import pytest
-from hypothesis import given
 from hypothesis import strategies as st
 from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
@@ -22,6 +21,7 @@ from onevalue.document.values import (
     parse_value_in_steps,
 )
 from tests.support.golden import check_wording
+from tests.support.seeds import given
 from tests.support.strategies import PROPERTY, values
 
 

@@ -12,7 +12,6 @@ from hypothesis.stateful import (
     initialize,
     invariant,
     rule,
-    run_state_machine_as_test,
 )
 from twisted.internet.defer import TimeoutError  # noqa: A004  # Twisted has its own
 from twisted.logger import globalLogPublisher
@@ -24,6 +23,7 @@ from onevalue.simulation.cluster import Host, Settings
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.journal.journal import STALL_S
 from onevalue.store.state import State
+from tests.support.seeds import run_machine
 from tests.support.simulation.checked_cluster import CheckedCluster
 from tests.support.strategies import LONG_PROPERTY
 
@@ -275,15 +275,9 @@ class ClusterMachine(RuleBasedStateMachine):
 
 @pytest.mark.slow
 class ClusterMachineTests(SynchronousTestCase):
+    @pytest.mark.seeded
     def test_random_cluster_histories(self) -> None:
-        self.check_lives(12)
-
-    @pytest.mark.extended
-    def test_more_random_cluster_histories(self) -> None:
-        self.check_lives(55)
-
-    def check_lives(self, count: int) -> None:
-        run_state_machine_as_test(ClusterMachine, settings=settings(LIVES, max_examples=count))
+        run_machine(ClusterMachine, settings(LIVES, max_examples=12))
         gc.collect()  # what a Deferred failed with unheard is logged then
         self.flushLoggedErrors(TimeoutError)
 

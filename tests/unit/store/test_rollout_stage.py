@@ -1,7 +1,6 @@
 """Test what each host reads during a rollout."""
 
 import pytest
-from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -14,6 +13,7 @@ from onevalue.store.rollout_stage import ROLLOUT, Stage, UnfitRolloutError, plai
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.transition import Transition
+from tests.support.seeds import given
 from tests.support.strategies import PROPERTY, strings, values
 
 OLD: Value = {"release": "v1.2", "checkout": True}

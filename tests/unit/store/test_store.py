@@ -6,7 +6,7 @@ import random
 from itertools import pairwise
 
 import pytest
-from hypothesis import assume, given
+from hypothesis import assume
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -15,6 +15,7 @@ from onevalue.common.types import GENERATION_MAX, Generation
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_MAX, VALUE_MIN, VALUE_SIZE_MAX, Value, canonical
 from onevalue.store.state import ORIGIN_LENGTH_MAX, State, state_from_json
 from onevalue.store.store import Change, Condition, Source, Store
+from tests.support.seeds import given
 from tests.support.strategies import PROPERTY, any_states, states, values
 
 

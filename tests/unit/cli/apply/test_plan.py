@@ -3,7 +3,6 @@
 from time import process_time
 
 import pytest
-from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -12,6 +11,7 @@ from onevalue.document.paths import ABSENT, patched, path_text
 from onevalue.document.values import is_same
 from onevalue.store.crdt.registers import value_at
 from tests.support.garbage import freeze_heap
+from tests.support.seeds import given
 from tests.support.strategies import PROPERTY
 
 FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}

@@ -1,7 +1,6 @@
 """Ramps, by the real command against a simulated cluster."""
 
 import json
-import os
 import random
 import signal
 
@@ -16,6 +15,7 @@ from onevalue.store.rollout_stage import Stage
 from tests.support.cli.fleet_command import RespondingProgram
 from tests.support.cli.ramp_cluster import DOCUMENT, RampTestCase
 from tests.support.golden import check_wording
+from tests.support.seeds import seeds
 
 
 def percent(number):
@@ -322,10 +322,10 @@ class PersonTests(RampTestCase):
         assert self.percents() == {0}
 
     @pytest.mark.slow
+    @pytest.mark.seeded
     def test_a_person_s_write_stands_through_random_faults(self):
-        first = random.randrange(10**6) if os.environ.get("NEW_SEEDS") else 0
         checked_count = 0
-        for seed in range(first, first + int(os.environ.get("SEEDS", "6"))):
+        for seed in seeds(6):
             self.start_cluster(seed)
             self.check_faults(seed)
             checked_count += len(self.checked)

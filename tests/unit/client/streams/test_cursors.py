@@ -3,7 +3,7 @@
 import random
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -12,6 +12,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.crdt.merging import merge
 from tests.support.client.moving_programs import FIRST, KEYS, Cluster, Program, shop, with_rollout, with_whole
+from tests.support.seeds import given
 from tests.support.store.writes import write
 from tests.support.strategies import PROPERTY
 

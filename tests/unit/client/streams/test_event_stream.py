@@ -5,7 +5,7 @@ import random
 from itertools import pairwise
 
 import pytest
-from hypothesis import example, given
+from hypothesis import example
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -15,6 +15,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.store.state import EPOCH_SIZE, State
+from tests.support.seeds import given
 from tests.support.strategies import PROPERTY, any_states
 
 

@@ -5,7 +5,7 @@ import pickle
 import random
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -22,6 +22,7 @@ from onevalue.web.watch.event_stream import PIECE_SIZE
 from tests.support.client.followers import start_stream
 from tests.support.client.moving_programs import FIRST, Cluster, Program, shop, with_rollout, with_whole
 from tests.support.client.scripted_node import state_json
+from tests.support.seeds import given
 from tests.support.store.writes import write
 from tests.support.strategies import PROPERTY
 from tests.support.web.node import WebNode, unchunked

@@ -3,12 +3,12 @@
 from itertools import pairwise
 
 import pytest
-from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.client.streams.sse import EventParser, ServerSentEvent
 from onevalue.common.errors import RemoteProtocolError
+from tests.support.seeds import given
 from tests.support.strategies import PROPERTY
 
 _FIELDS = ["data", "data: one", "data:two", "data:  x", "event: kind", "id: 7", "id", "id: a\0b", "retry: 10", ": beat"]

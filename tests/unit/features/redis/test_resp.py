@@ -1,7 +1,6 @@
 """Parsing and serialization of RESP."""
 
 import pytest
-from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -19,6 +18,7 @@ from onevalue.features.redis.resp import (
 )
 from tests.support.features.redis_node import request
 from tests.support.golden import check_wording
+from tests.support.seeds import given
 
 
 def read(*pieces: bytes) -> list[list[bytes]]:

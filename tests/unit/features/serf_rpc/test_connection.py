@@ -2,7 +2,7 @@
 
 import msgpack
 import pytest
-from hypothesis import HealthCheck, given, settings
+from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 
 from onevalue.features.serf_rpc.server import CONNECTIONS_MAX, HANDSHAKE_TIME_MAX_S, INTERNAL_ERROR
@@ -11,6 +11,7 @@ from onevalue.gossip.agent.flow import BEHIND_TIME_MAX_S, UNSENT_SIZE_MAX
 from onevalue.gossip.agent.rpc import REQUEST_SIZE_MAX, REQUESTS, ErrorText, encode_request
 from tests.support.features.rpc_node import Client, RpcTestCase
 from tests.support.golden import check_wording
+from tests.support.seeds import given
 
 HELLO = encode_request("handshake", 0, rpc.Handshake())
 NOBODY = encode_request("get-coordinate", 9, rpc.GetCoordinate("nobody"))

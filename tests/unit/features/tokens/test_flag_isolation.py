@@ -21,6 +21,7 @@ from onevalue.store.store import Source
 from tests.support.flags.ofrep import FLAGS, ON
 from tests.support.flags.prepared import DOUBLING, ENDLESS_COMPARISON, segment_users, slow_rule
 from tests.support.golden import check_wording
+from tests.support.seeds import seeds
 from tests.support.web.secured_node import ADMIN, READER, SecuredNode
 
 IS_PRO = {"if": [{"in": ["pro", {"merge": [{"var": "plan"}]}]}, "on", "off"]}
@@ -341,14 +342,9 @@ def simulate(seed):
 
 class PropertyTests(SynchronousTestCase):
     @pytest.mark.slow
+    @pytest.mark.seeded
     def test_flags_keep_their_values_and_can_be_turned_off(self):
-        assert sum(simulate(seed) for seed in range(4)) > 15
-
-    @pytest.mark.slow
-    @pytest.mark.extended
-    def test_more_seeds(self):
-        for seed in range(4, 30):
-            simulate(seed)
+        assert sum(simulate(seed) for seed in seeds(4)) > 15
 
 
 class BrowserListTests(SynchronousTestCase):

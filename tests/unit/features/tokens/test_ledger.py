@@ -5,7 +5,6 @@ from dataclasses import replace
 from hashlib import sha256
 
 import pytest
-from hypothesis import given
 from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
@@ -18,6 +17,7 @@ from onevalue.features.tokens.ledger import REVOKED, Ledger
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.replication.sync_messages import decode_sync_message, encode_sync_message
 from onevalue.store.journal.journal import Journal
+from tests.support.seeds import given
 from tests.support.store.journals import HeldStorage
 from tests.support.strategies import PROPERTY
 from tests.support.web.secured_node import SecuredNode

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -14,6 +13,7 @@ from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.wire.msgpack_dialect import Splitter
 from tests.support.gossip.wire_vectors import DATA
+from tests.support.seeds import given
 
 SIZE_MAX = 1 << 20
 

@@ -3,7 +3,6 @@
 import random
 
 import pytest
-from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -34,6 +33,7 @@ from onevalue.gossip.wire.serf_messages import (
 from onevalue.gossip.wire.streams import encode_stream
 from tests.support.gossip.serf_net import deliver, emitted, make_serf, member, receive_alive, time_of
 from tests.support.gossip.swim_net import PORT, decode_stream
+from tests.support.seeds import given
 
 PEER: Address = ("10.0.0.2", PORT)
 

@@ -3,7 +3,6 @@
 from random import Random
 
 import pytest
-from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -18,6 +17,7 @@ from onevalue.gossip.serf.join_addresses import (
     Dialler,
 )
 from onevalue.gossip.settings import SerfSettings
+from tests.support.seeds import given
 
 OWN: Address = ("10.0.0.1", 7946)
 A: Address = ("10.0.0.2", 7946)

@@ -96,17 +96,12 @@ class ForceLeaveTests(SynchronousTestCase):
             receive_alive(serf, "n2", 2)
             assert serf.broadcasts(3, 1300) == ([encode_serf(LeaveIntent(time_of(7), "n2"))] if is_force_left else [])
 
+    @pytest.mark.slow
     def test_an_unreachable_member_is_alive_when_it_returns(self) -> None:
         """The member is partitioned, alone or with others, while n1 forces it to leave. Then either side dials.
 
         A push/pull brings the leave intent. If the member missed it, some nodes would list it as leaving indefinitely.
         """
-        self.check_return(["n4"], 60.0, prune=False)
-        self.check_return(["n3", "n4"], 280.0, prune=True)
-        self.check_return(["n4"], SerfSettings().recent_intent_timeout_s + 60.0, prune=True)
-
-    @pytest.mark.extended
-    def test_an_unreachable_member_is_alive_when_it_is_back_in_every_combination(self) -> None:
         for side in (["n4"], ["n3", "n4"]):
             for prune in (False, True):
                 for downtime_s in (60.0, 280.0, SerfSettings().recent_intent_timeout_s + 60.0):

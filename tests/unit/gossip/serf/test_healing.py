@@ -96,7 +96,7 @@ class PartitionTests(SynchronousTestCase):
         for seed in (1, 2, 3):
             self.heals(cluster(8, SHORT, seed), 100.0, 20.0, ["n7", "n8"])
 
-    @pytest.mark.extended
+    @pytest.mark.slow
     def test_with_the_usual_timeouts_a_partition_of_days_heals(self) -> None:
         self.heals(cluster(4, swim=SLOW), 1.2 * DAY_S, 600.0, ["n1", "n2"])
 

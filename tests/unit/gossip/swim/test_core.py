@@ -4,7 +4,6 @@ import random
 import zlib
 
 import pytest
-from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -17,6 +16,7 @@ from onevalue.gossip.wire.memberlist_messages import Ack, Alive, Dead, Err, Node
 from onevalue.gossip.wire.packets import COMPOUND_PARTS_MAX, encode_message, encode_packet
 from tests.support.gossip.swim_bench import UNKNOWN_ADDRESS, Bench, addr_of, address_of, alive
 from tests.support.gossip.swim_net import PORT, VSN, decode_stream, make_swim
+from tests.support.seeds import given
 
 CRC_ID, COMPOUND_ID = 12, 7
 PLAIN = SwimSettings(compression=False)

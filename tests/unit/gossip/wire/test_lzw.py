@@ -6,13 +6,13 @@ import random
 from collections.abc import Iterable
 
 import pytest
-from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.gossip.wire.lzw import compress, decompress
 from tests.support.gossip.wire_vectors import DATA
+from tests.support.seeds import given
 from tests.support.strategies import PROPERTY
 
 CLEAR, EOF = 256, 257

@@ -3,7 +3,6 @@
 import contextlib  # not "suppress" itself: trial reads a list of that name from a module
 
 import pytest
-from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -64,6 +63,7 @@ from onevalue.gossip.wire.serf_messages import (
     encode_tags,
 )
 from onevalue.gossip.wire.streams import StreamDecoder, encode_stream
+from tests.support.seeds import given
 from tests.support.strategies import PROPERTY
 
 blobs = st.binary(max_size=40)

@@ -4,7 +4,6 @@ import json
 import math
 
 import pytest
-from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -23,6 +22,7 @@ from onevalue.replication.settings import ReplicationSettings
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.replication.node import Node, member, members, state
+from tests.support.seeds import given
 from tests.support.strategies import PROPERTY, states
 
 SETTINGS = ReplicationSettings()

@@ -5,7 +5,7 @@ from typing import Any, ClassVar
 from unittest import mock
 
 import pytest
-from hypothesis import example, given, settings
+from hypothesis import example, settings
 from hypothesis import strategies as st
 from twisted.internet.address import IPv4Address, UNIXAddress
 from twisted.internet.interfaces import ISSLTransport
@@ -34,6 +34,7 @@ from onevalue.web.server.response_cache import (
 from tests.fuzz import fuzz_reads
 from tests.fuzz.fuzz_reads import BARE, GET, OTHERS, PUT, SET, VALUE
 from tests.support.fakes import FakeMembership, make_member
+from tests.support.seeds import given
 from tests.support.store.journals import SlowJournal
 from tests.support.web.node import PausingWire, Response, WebNode, Wire, logged_errors
 from tests.support.web.twins import Twins
