@@ -1,38 +1,27 @@
-"""A pytest plugin for the three tiers of tests, which CONTRIBUTING.md describes.
+"""A pytest plugin that adds the markers by which the checks select their tests. CONTRIBUTING.md describes the checks.
 
-The make targets select a tier by directory and marker. This plugin adds the markers that follow from a test's kind. In
-CI, it lists the tests that are too costly for their tier. That list fails nothing, because machines differ.
+In CI, it also lists the tests that are too costly for their tier. That list fails nothing, because machines differ.
 """
 
 import os
+from pathlib import Path
 
 import pytest
 from hypothesis import is_hypothesis_test
 
+IN_CI = frozenset((Path(__file__).parent / "e2e/in_ci.txt").read_text("utf-8").splitlines())
+"""The end-to-end tests of CI, as node ids. An id without parameters stands for all of them."""
+
 QUICK_TIME_MAX_S = 3
 SLOW_TIME_MAX_S = 15
-"""Also for the smoke tests."""
-END_TO_END_TIME_MAX_S = 30
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     if is_hypothesis_test(item.obj):
         item.add_marker("slow")
-    if item.get_closest_marker("alone"):
-        item.add_marker("extended")
-
-
-def time_max_s(path: str, markers: set[str]) -> float:
-    """Return the wall time that a test may take beside others on two cores, before it belongs in the next tier."""
-    if "extended" in markers:
-        return float("inf")
-    if path.startswith("tests/e2e/smoke/"):
-        return SLOW_TIME_MAX_S
-    if not path.startswith(("tests/unit/", "tests/integration/")):
-        return END_TO_END_TIME_MAX_S
-    if "slow" in markers:
-        return SLOW_TIME_MAX_S
-    return QUICK_TIME_MAX_S
+        item.add_marker("seeded")
+    if item.nodeid in IN_CI or item.nodeid.partition("[")[0] in IN_CI:
+        item.add_marker("ci")
 
 
 def pytest_terminal_summary(terminalreporter):
@@ -40,8 +29,8 @@ def pytest_terminal_summary(terminalreporter):
         return
     lines = []
     for report in terminalreporter.stats.get("passed", ()):
-        limit_s = time_max_s(report.nodeid, set(report.keywords))
-        if report.duration > limit_s:
+        limit_s = SLOW_TIME_MAX_S if "slow" in report.keywords else QUICK_TIME_MAX_S
+        if report.nodeid.startswith(("tests/unit/", "tests/integration/")) and report.duration > limit_s:
             lines.append(f"{report.duration:5.1f} s instead of {limit_s} s: {report.nodeid}")
     if lines:
         terminalreporter.section("too costly for their tier (not a failure)")

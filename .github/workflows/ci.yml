@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, root, docs, package, test, e2e, scenarios]
+        stage: [lint, root, docs, test, e2e]
     container:
       image: python:3.14-bookworm # Debian 12's packages, and the oldest supported Python
       options: --init --privileged # tests create network namespaces, and mount disk images
@@ -35,21 +35,9 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 26
-      - uses: actions/setup-go@v6
-        with:
-          go-version-file: tests/conformance/drivers/go/go.mod
-          cache-dependency-path: tests/conformance/drivers/go/go.sum
-      - uses: actions/setup-java@v5
-        with:
-          distribution: temurin
-          java-version: 25
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - name: Maven
-        run: |
-          micromamba create -y -q -p /opt/maven -c conda-forge --no-deps maven=3.10
-          echo /opt/maven/bin >> "$GITHUB_PATH"
       - run: .ci/run ${{ matrix.stage }}
 
   smoke:

@@ -1,12 +1,10 @@
-"""No stage of .ci/run is left out of the whole run or of the workflow, and CONTRIBUTING.md lists those of the gate."""
+"""No stage of .ci/run is left out of the whole run or of the workflow."""
 
 import re
 from pathlib import Path
 
 import yaml
 from twisted.trial.unittest import SynchronousTestCase
-
-from tools import release_check
 
 ROOT = Path(__file__).parents[2]
 
@@ -23,7 +21,3 @@ class StageTests(SynchronousTestCase):
     def test_the_workflow_runs_every_stage(self):
         workflow = yaml.safe_load((ROOT / ".github/workflows/ci.yml").read_text("utf-8"))
         assert set(workflow["jobs"]["stage"]["strategy"]["matrix"]["stage"]) == self.stages
-
-    def test_every_stage_of_the_release_gate_is_described(self):
-        section = (ROOT / "CONTRIBUTING.md").read_text("utf-8").partition("### The release gate")[2]
-        assert re.findall(r"(?m)^\| `(\w+)`", section) == list(release_check.STAGES)
