@@ -157,12 +157,7 @@ MODULES = (
     "twisted.plugins.onevalue_plugin",
     "onevalue.daemon",
     "twisted.scripts.twistd",
-    # what a node imports for its options
-    "onevalue.features.files.feature",
-    "onevalue.features.flagd_and_ofrep.feature",
-    "onevalue.features.redis.feature",
-    "onevalue.features.serf_rpc.feature",
-    "jsonschema_rs",
+    "jsonschema_rs",  # a node imports it for --schema
 )
 
 
@@ -171,8 +166,9 @@ def _load_twistd() -> Callable[[], None]:
     sys.modules[REACTOR] = ModuleType(REACTOR)
     for name in MODULES:
         import_module(name)
-    for name in import_module("onevalue.node.feature").EVERY_NODE:
-        import_module(f"onevalue.features.{name}.feature")
+    [features] = import_module("onevalue.features").__path__  # the previous release may have other names for them
+    for path in sorted(Path(features).glob("*/feature.py")):
+        import_module(f"onevalue.features.{path.parent.name}.feature")
     del sys.modules[REACTOR]
     return sys.modules["twisted.scripts.twistd"].run
 
