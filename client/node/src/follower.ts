@@ -62,7 +62,7 @@ export class Follower {
   readonly #cache: CacheFile | undefined;
   /** Undefined unless the cache file is in the default directory. */
   readonly #killChanges: KillChanges | undefined;
-  readonly #troubles = { outage: new Trouble(), kept: new Trouble(), oversized: new Trouble(), cache: new Trouble() };
+  readonly #troubles = { outage: new Trouble(), kept: new Trouble(), cache: new Trouble() };
   /** The age of the cache file at the start, until the program takes anything from a node. */
   #cacheAgeMs: number | undefined;
   #place: Place | undefined;
@@ -167,6 +167,7 @@ export class Follower {
 
   /** Which flags the program wants, and in which form. */
   #wanted(): Record<string, string> {
+    // Without Shared-Rules, a node of 0.15 copies each segment into its flags, and drops those that are then too large.
     return { Select: this.settings.select, Deflate: "1", "Shared-Rules": "1" };
   }
 
@@ -255,10 +256,6 @@ export class Follower {
       if (affectsCache) this.#cache?.saveSoon();
     }
 
-    const oversized = firstFew(event.oversized);
-    this.#troubles.oversized.report(
-      oversized && `these flags are too large for ${url}, and so false or missing: ${oversized}. Upgrade that node`,
-    );
     this.#troubles.kept.report(
       kept && `the node lacks newer writes; keeping ${kept}. If they are lost, write these keys again`,
     );

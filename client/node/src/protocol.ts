@@ -47,15 +47,13 @@ export interface FlagsEvent {
   /** What has changed outside any rollout since the stream's last event. Null removes a flag. */
   flags: Record<string, Entry | null>;
   groups: Record<string, Edit[]>;
-  /** The rules that `flags` and `stage` use, by id, except those that the node's last flags used. 0.14 sends none. */
-  shared?: Record<string, SharedRule>;
+  /** The rules that `flags` and `stage` use, by id, except those that the node's last flags used. */
+  shared: Record<string, SharedRule>;
   /** The changed fields of the node's cursor. Null removes a field. */
   cursor: Cursor;
   /** All flags that a rollout changes for this program. */
   stage: Record<string, Entry | null>;
   metadata: FlagMetadata;
-  /** The flags that are false or missing, because they exceed the size limit of a node with 0.14. */
-  oversized: string[];
   /** Each switch that has an override, and whether it is on beneath that. */
   overridden: [Path, boolean][];
   /** Null if the node has all of the program's writes. */

@@ -131,7 +131,7 @@ export class FlagStore {
 
   receiveFromStandby(event: FlagsEvent): void {
     this.#standby.apply(event);
-    this.#takeRules(Object.entries(event.shared ?? {}));
+    this.#takeRules(Object.entries(event.shared));
   }
 
   /** Takes the standby's flags if they are newer in every way. Returns the names of those that have changed. */
@@ -167,7 +167,7 @@ export class FlagStore {
       const agrees = event.behind.cursor && !this.kept.length;
       node.agreesSinceMs = agrees ? Math.min(node.agreesSinceMs, nowMs) : Infinity;
     }
-    this.#takeRules(Object.entries(event.shared ?? {}));
+    this.#takeRules(Object.entries(event.shared));
     return this.#changedSince(before, isFollowing ? changedAtNode : differing(before.flags, this.#flags));
   }
 

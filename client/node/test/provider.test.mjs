@@ -38,7 +38,7 @@ async function node(respond) {
 function send(response, value, cluster = "") {
   const definition = { state: "ENABLED", variants: { value }, defaultVariant: "value" };
   const flags = { limit: { definition, key: ["limit"], sources: [["limit"]], switches: [] } };
-  const empty = { groups: {}, stage: {}, metadata: {}, oversized: [], overridden: [], behind: null };
+  const empty = { groups: {}, stage: {}, metadata: {}, shared: {}, overridden: [], behind: null };
   const cursor = { state: [value, 1, 1, cluster] };
   const event = { tag: `${value}-a`, time: 1, is_written: true, flags, cursor, ...empty };
   response.write(`event: flags\ndata: ${JSON.stringify(event)}\n\n`);
@@ -152,7 +152,7 @@ const PLACE = { member: "n1", replica_ids: [], is_remote: false };
 function sendWrites(response, value, writers, more = {}) {
   const definition = { state: "ENABLED", variants: { value }, defaultVariant: "value" };
   const flags = { limit: { definition, key: ["limit"], sources: [["limit"]], switches: [] } };
-  const empty = { groups: {}, stage: {}, metadata: {}, oversized: [], overridden: [], behind: null };
+  const empty = { groups: {}, stage: {}, metadata: {}, shared: {}, overridden: [], behind: null };
   const cursor = { state: [value, 1, 1, ""], founded: 1, ...writers };
   const event = { tag: `${value}-a`, time: 1, is_written: true, flags, cursor, ...empty, ...more };
   response.write(`event: flags\ndata: ${JSON.stringify(event)}\n\n`);

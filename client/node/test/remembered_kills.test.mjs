@@ -27,7 +27,7 @@ function send(response, definitions, generation = 7) {
     name,
     { definition, key: [name], sources: [[name]], switches: [] },
   ]);
-  const empty = { groups: {}, stage: {}, metadata: {}, oversized: [], overridden: [], behind: null };
+  const empty = { groups: {}, stage: {}, metadata: {}, shared: {}, overridden: [], behind: null };
   const state = { tag: `${generation}-a`, time: generation, is_written: generation > 0 };
   const event = { ...state, flags: Object.fromEntries(entries), cursor: { state: [generation, 1, 1, ""] }, ...empty };
   response.write(`event: flags\ndata: ${JSON.stringify(event)}\n\n`);

@@ -25,7 +25,7 @@ function entryOf(name, value) {
 
 function eventOf(values) {
   const flags = Object.fromEntries(Object.entries(values).map(([name, value]) => [name, entryOf(name, value)]));
-  const empty = { groups: {}, cursor: {}, stage: {}, metadata: {}, oversized: [], overridden: [], behind: null };
+  const empty = { groups: {}, cursor: {}, stage: {}, metadata: {}, shared: {}, overridden: [], behind: null };
   const event = { tag: "1-a", time: 1, is_written: true, flags, ...empty };
   return `event: flags\ndata: ${JSON.stringify(event)}\n\n`;
 }

@@ -17,7 +17,7 @@ function flag(name, id) {
 }
 
 function receive(store, fields) {
-  const facts = { tag: "1-a", time: 1, is_written: true, cursor: {}, metadata: {}, oversized: [], overridden: [] };
+  const facts = { tag: "1-a", time: 1, is_written: true, cursor: {}, metadata: {}, shared: {}, overridden: [] };
   store.receive({ ...facts, flags: {}, groups: {}, stage: {}, behind: null, ...fields }, 0);
 }
 

@@ -8,17 +8,15 @@ in proportion to the document, and need no size limit of their own.
 """
 # ruff: noqa: SLF001  # one version reads another
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from functools import cached_property
-from itertools import chain
 from typing import NamedTuple
 
 from onevalue.document.diffs import differences
 from onevalue.document.paths import ABSENT, Path
 from onevalue.document.values import Value, object_text
-from onevalue.flags.export.exported_document import Export, export
+from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.exported_flag import ExportedFlag, VariantFlag, ascii_json
-from onevalue.flags.export.flagd_document import FlagdDocument
 from onevalue.flags.export.key_tree import replaced_keys
 from onevalue.flags.flagd.shared_rules import SharedRule, with_their_uses
 from onevalue.flags.shapes import (
@@ -45,36 +43,18 @@ class Changes(NamedTuple):
 
 
 class Entries:
-    """The flags that a selector matches in one document.
-
-    Attributes:
-        oversized: the names that are false or missing for their size.
-    """
-
-    oversized: frozenset[str] = frozenset()
+    """The flags that a selector matches in one document."""
 
     def __init__(self, value: Value, selector: str) -> None:
         exported = export(value)
         self.metadata = exported.metadata
         self._value = value
-        self._flags = self._select(exported, selector)
+        self._flags = exported.flags_for(selector)
         self._segment_sources: dict[Path, list[Path]] = {}
-
-    def _select(self, exported: Export, selector: str) -> Mapping[str, ExportedFlag]:
-        return exported.flags_for(selector)
-
-    def _definition(self, name: str) -> str:
-        return self._flags[name].shared_text
-
-    def _uses(self, flag: ExportedFlag) -> Sequence[SharedRule]:
-        return flag.shared_rules
-
-    def _rules_of(self, flags: Iterable[ExportedFlag | None]) -> dict[str, SharedRule]:
-        return with_their_uses(chain.from_iterable(map(self._uses, filter(None, flags))))
 
     @cached_property
     def _rules(self) -> dict[str, SharedRule]:
-        return self._rules_of(self._flags.values())
+        return _rules_of(self._flags.values())
 
     def lacking(self, rules: dict[str, SharedRule]) -> dict[str, SharedRule]:
         """Return the rules that a program with these entries may not have."""
@@ -96,13 +76,13 @@ class Entries:
             if old is None or entry != old._entry(name):
                 flags[name] = entry
         fields = {"flags": object_text(flags), "groups": ascii_json(groups).encode()}
-        return Changes(fields, self._rules_of(map(self._flags.get, flags)))
+        return Changes(fields, _rules_of(map(self._flags.get, flags)))
 
     def stage_above(self, other: Entries) -> Changes:
         """Return the field `stage`: the entry of each flag that differs, or null for one that only `other` has."""
         entries = {name: self._entry(name) for name in self._suspects(other)}
         differing = {name: entry for name, entry in entries.items() if entry != other._entry(name)}
-        return Changes({"stage": object_text(differing)}, self._rules_of(map(self._flags.get, differing)))
+        return Changes({"stage": object_text(differing)}, _rules_of(map(self._flags.get, differing)))
 
     def _suspects(self, other: Entries | None) -> set[str]:
         """Return the names whose entries may differ. Exports share the flags that have not changed."""
@@ -124,9 +104,9 @@ class Entries:
         facts: dict[str, object] = {"key": flag.path, "sources": self._sources(flag), "switches": _switches(flag)}
         if flag.kind is GROUP:
             facts["is_group"] = True
-        if uses := self._uses(flag):
-            facts["uses"] = _ids(uses)
-        return f'{{"definition":{self._definition(name)},{ascii_json(facts)[1:]}'.encode()
+        if flag.shared_rules:
+            facts["uses"] = _ids(flag.shared_rules)
+        return f'{{"definition":{self._flags[name].shared_text},{ascii_json(facts)[1:]}'.encode()
 
     def _sources(self, flag: ExportedFlag) -> list[Path]:
         """Return the keys that decide a flag's values. Its description and its owner are not among them."""
@@ -154,36 +134,16 @@ class Entries:
         return self._segment_sources[flag.path]
 
 
-class InlinedEntries(Entries):
-    """For 0.14's provider, which knows no shared rules. It gets flagd's document, with its size limit."""
-
-    document: FlagdDocument
-
-    def _select(self, exported: Export, selector: str) -> Mapping[str, ExportedFlag]:
-        self.document = exported.flagd_document(selector)
-        self.oversized = self.document.oversized
-        return self.document.served
-
-    def _definition(self, name: str) -> str:
-        return self.document.definition_text(name)
-
-    def _uses(self, _flag: ExportedFlag) -> Sequence[SharedRule]:
-        return ()
-
-    def _suspects(self, other: Entries | None) -> set[str]:
-        suspects = super()._suspects(other)
-        if isinstance(other, InlinedEntries):
-            suspects |= self.document.oversized ^ other.document.oversized
-            suspects |= self.document.shortened ^ other.document.shortened
-        return suspects
-
-
 def rules_text(rules: Mapping[str, SharedRule]) -> bytes:
     """Return an event's field `shared`."""
     texts = {
         rule.id: f'{{"rule":{rule.text},"uses":{ascii_json(_ids(rule.uses))}}}'.encode() for rule in rules.values()
     }
     return object_text(texts)
+
+
+def _rules_of(flags: Iterable[ExportedFlag | None]) -> dict[str, SharedRule]:
+    return with_their_uses(rule for flag in flags if flag is not None for rule in flag.shared_rules)
 
 
 def _ids(rules: Iterable[SharedRule]) -> list[str]:

@@ -6,7 +6,6 @@ All streams with one selector share the work of comparing and encoding.
 import json
 import zlib
 from base64 import b64encode
-from collections.abc import Callable
 from functools import cached_property
 from typing import Final, NamedTuple
 from urllib.parse import unquote
@@ -15,9 +14,9 @@ from weakref import WeakKeyDictionary
 from onevalue.client.streams.held_state import Held, foreign_state, supersedes
 from onevalue.client.streams.replica import place_of
 from onevalue.common.protocol.fitness import STANDBY_HEADER
-from onevalue.document.values import Value, object_text
+from onevalue.document.values import object_text
 from onevalue.features.nodejs_stream.cursors import NewWrites, held_of, new_writes, overridden_switches, state_field
-from onevalue.features.nodejs_stream.entries import Changes, Entries, InlinedEntries, rules_text
+from onevalue.features.nodejs_stream.entries import Changes, Entries, rules_text
 from onevalue.flags.export.exported_flag import ascii_json
 from onevalue.store.crdt.cursor import Cursor
 from onevalue.store.crdt.stamps import Timer
@@ -26,7 +25,7 @@ from onevalue.web.requests import header
 from onevalue.web.responses import ProblemError
 from onevalue.web.server.request import LimitedRequest
 from onevalue.web.watch.cursor_events import CURSOR_SIZE_MAX, CursorEvents, Cursors
-from onevalue.web.watch.event_stream import EventStream, named_event
+from onevalue.web.watch.event_stream import named_event
 from onevalue.web.watch.state_events import Snapshot, StateTopic
 
 _IGNORED: Final = b'{"written":[],"resumed":[],"stage":"keep","cursor":null,"reaches_all":false}'
@@ -54,11 +53,11 @@ class _Variant(NamedTuple):
 class Version:
     """A selector's flags in one state. A stream keeps the last one that it sent, so this does not keep the state."""
 
-    def __init__(self, snapshot: Snapshot, entries_of: Callable[[Value], Entries], cluster_name: str) -> None:
+    def __init__(self, snapshot: Snapshot, selector: str, cluster_name: str) -> None:
         state = snapshot.state
-        self.entries = entries_of(state.value)
+        self.entries = Entries(state.value, selector)
         self.cursor = snapshot.cursor
-        self._entries_of = entries_of
+        self._selector = selector
         self._staged_value = state.newest
         self._state_field = state_field(state, cluster_name)
         self._facts = {
@@ -66,14 +65,14 @@ class Version:
             "time": _json(state.time),
             "is_written": _json(state.count > 0),
             "metadata": _json(self.entries.metadata),
-            "oversized": _json(sorted(self.entries.oversized)),
+            "oversized": b"[]",  # 0.15's provider requires this field
             "overridden": _json(overridden_switches(state, self.cursor)),
         }
         self._events: WeakKeyDictionary[Version, dict[_Variant, bytes]] = WeakKeyDictionary()
 
     @cached_property
     def _stage(self) -> Changes:
-        return self._entries_of(self._staged_value).stage_above(self.entries)
+        return Entries(self._staged_value, self._selector).stage_above(self.entries)
 
     def event_since(self, sent: Version, variant: _Variant) -> bytes:
         events = self._events.setdefault(sent, {})
@@ -100,41 +99,18 @@ class Version:
         return named_event("flags", object_text(fields | self._facts))
 
 
-class FeedKey(NamedTuple):
-    """What the streams of one `Feed` have in common.
-
-    Attributes:
-        is_inlined: whether their programs cannot read shared rules, like 0.14's provider.
-    """
-
-    selector: str
-    is_inlined: bool
-
-    def entries_of(self, value: Value) -> Entries:
-        return (InlinedEntries if self.is_inlined else Entries)(value, self.selector)
-
-
 class Feed:
-    """The newest `Version` of one selector.
+    """The newest `Version` of one selector."""
 
-    Args:
-        record_selector: notes that a selector's flags are served as flagd's document, which writes must not overfill.
-    """
-
-    def __init__(self, key: FeedKey, cluster_name: str, record_selector: Callable[[str], None]) -> None:
-        self.key = key
+    def __init__(self, selector: str, cluster_name: str) -> None:
         self.cluster_name = cluster_name
-        self.newest: Version | None = None
-        self._record_selector = record_selector
-
-    def note_use(self) -> None:
-        if self.key.is_inlined:
-            self._record_selector(self.key.selector)
+        self._selector = selector
+        self._newest: Version | None = None
 
     def at(self, snapshot: Snapshot) -> Version:
-        if self.newest is None or self.newest.cursor is not snapshot.cursor:  # each snapshot has a cursor of its own
-            self.newest = Version(snapshot, self.key.entries_of, self.cluster_name)
-        return self.newest
+        if self._newest is None or self._newest.cursor is not snapshot.cursor:  # each snapshot has a cursor of its own
+            self._newest = Version(snapshot, self._selector, self.cluster_name)
+        return self._newest
 
 
 class FlagEvents(CursorEvents):
@@ -173,10 +149,6 @@ class FlagEvents(CursorEvents):
         if sent is None:  # this event is large, and the snapshot limits how many it remembers
             return snapshot.derived(_first_event, self._last, variant)
         return self._last.event_since(sent, variant)
-
-    def beat(self, stream: EventStream) -> None:
-        super().beat(stream)
-        self._feed.note_use()
 
     def _behind(self, snapshot: Snapshot, *, is_in_stage: bool) -> bytes:
         """Return the field `behind`, and advance the program's cursor. Once it is null, it stays so."""

@@ -110,19 +110,6 @@ class FlagdDocument:
         return sorted(self._entries.texts)
 
     @property
-    def served(self) -> Mapping[str, ExportedFlag]:
-        """The flags of `names`."""
-        if self._entries is None:
-            return self._wanted
-        return {name: self._wanted[name] for name in self._entries.texts}
-
-    def definition_text(self, name: str) -> str:
-        """Return the JSON that `text` has for one of `names`."""
-        if self._entries is None:
-            return self._wanted[name].text
-        return self._entries.texts[name]
-
-    @property
     def text(self) -> bytes:
         names = self.names
         if self._entries is None:

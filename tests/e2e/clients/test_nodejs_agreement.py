@@ -17,7 +17,7 @@ from tests.lab.certificates import Authority
 from tests.lab.node_provider import provider_command
 from tests.lab.nodes import NodeProcess
 from tests.lab.processes import environment
-from tests.lab.releases import PREVIOUS, code_of
+from tests.lab.releases import PREVIOUS, code_of, commit_of
 from tests.support.client.flag_streams import audience
 from tests.support.waiting import until
 from tools.bench.width.company import Company
@@ -236,15 +236,13 @@ def test_flags_in_flagds_format_share_a_large_rule(tmp_path):
     assert found == {name: [True, False] for name in flags}
 
 
-def test_the_previous_provider_lets_no_further_user_in_when_it_starts_from_our_cache_file(tmp_path):
+def test_a_provider_without_shared_rules_lets_no_further_user_in(tmp_path):
     document, members = every_use_of_a_segment()
-    rule = {"if": [True, "off", {"if": [{"$ref": "is_pro"}, "on", "off"]}]}
-    sale = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off", "targeting": rule}
-    document |= {"$evaluators": {"is_pro": {"==": [{"var": "plan"}, "pro"]}}, "sale": sale}
-    names = ["sale", "shop.listed", "shop.in_rule", "shop.excluding", "shop.excluding_by_rule", "shop.killed"]
+    names = ["shop.listed", "shop.in_rule", "shop.excluding", "shop.excluding_by_rule", "shop.killed"]
     questions = dict.fromkeys(names, "Boolean"), contexts_of(members, 50)
     with Site(tmp_path, document) as site:
+        outdated = site.read(*questions, commit_of("0.14"))
         right = site.read(*questions)
-    for name, results in site.read(*questions, PREVIOUS).items():
-        for result, right_result in zip(results, right[name], strict=True):
+    for name in names:
+        for result, right_result in zip(outdated[name], right[name], strict=True):
             assert result in {False, right_result}, name

@@ -16,7 +16,7 @@ class FlagStream:
 
     def __init__(self, node, cursor=None, **headers):
         self.node = node
-        headers = {"Program": "shop", "Select": "shop", "Shared-Rules": "1", **headers}
+        headers = {"Program": "shop", "Select": "shop", **headers}
         named = {f"OneValue-{name}": text for name, text in headers.items()}
         body = cursor if isinstance(cursor, bytes) else json.dumps(cursor or {}).encode()
         self.wire = node.start_request("POST", "/v1/flags", body, {"Content-Type": "application/json", **named})

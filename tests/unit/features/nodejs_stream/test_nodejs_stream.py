@@ -29,7 +29,6 @@ SHOP = shop(
     exceptions={"upload_mb": {"nav": 500}},
 )
 OTHERS = {"ads": {"slot": 1}, "segments": {"staff": {"users": ["ann"]}}, "$evaluators": {"is_pro": {"var": "pro"}}}
-AS_IN_0_14 = {"Shared-Rules": ""}
 FIRST = write(EMPTY, SHOP | OTHERS, "first")
 
 
@@ -77,11 +76,6 @@ class ChangeTests(SynchronousTestCase):
     def after(self, patch):
         self.stream.merge(write(FIRST, patch))
         return self.stream.event()
-
-    def test_the_provider_of_0_14_gets_the_definitions_that_flagds_providers_get(self):
-        flags = FlagStream(self.node, **AS_IN_0_14).event()["flags"]
-        definitions = {name: entry["definition"] for name, entry in flags.items()}
-        assert definitions == json.loads(export(FIRST.value).flagd_json("shop"))["flags"]
 
     def test_a_change_sends_its_flag_and_one_path_of_the_group(self):
         event = self.after(shop(checkout=False))
@@ -178,7 +172,6 @@ class SharedRuleTests(SynchronousTestCase):
         node = WebNode(state=FIRST)
         event = FlagStream(node, Select="").event()
         assert event["flags"].keys() == export(FIRST.value).flags.keys()
-        assert event["oversized"] == []
         assert node.context.flagd_selectors.recent() == []
 
 
@@ -190,27 +183,6 @@ class RequestTests(SynchronousTestCase):
         huge = b'{"state": [1, 1, 1%b, ""]}' % (b"0" * 400)
         for cursor in (b"", b"\xff", b"[]", b"[" * 5000, b'{"state": [1]}', huge):
             assert first_event(FIRST, cursor)["behind"] is None
-
-    def test_the_provider_of_0_14_guards_its_document_while_it_is_connected(self):
-        node = WebNode(state=FIRST)
-        FlagStream(node, **AS_IN_0_14)
-        node.clock.advance(3 * 86400)
-        node.clock.advance(1)
-        assert node.context.flagd_selectors.recent() == ["shop"]
-
-    def test_flags_that_do_not_fit_are_reported_while_the_provider_of_0_14_lacks_them(self):
-        self.patch(flagd_document, "EXPORT_SIZE_MAX", 1000)
-        node = WebNode(state=write(EMPTY, shop(nav=audience(users=[f"user{number}" for number in range(200)]))))
-
-        def is_reported():
-            return any("too large for Node.js" in str(problem) for check in node.health.checks for problem in check())
-
-        streams = [FlagStream(node, **AS_IN_0_14), FlagStream(node, **AS_IN_0_14)]
-        assert streams[0].event()["oversized"] == ["shop.nav"]
-        streams[0].wire.lose()
-        assert is_reported()
-        streams[1].wire.lose()
-        assert not is_reported()
 
 
 class BehindTests(SynchronousTestCase):
