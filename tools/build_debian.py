@@ -114,7 +114,6 @@ def add_scripts(root: Path) -> None:
     put(root, "usr/share/onevalue/default", (source / "default").read_text())
     for script in ("preinst", "postinst", "prerm", "postrm"):
         put(root, f"DEBIAN/{script}", (source / script).read_text(), 0o755)
-    put(root, "DEBIAN/checkstart", (source / "check_start.py").read_text())  # for preinst; dpkg allows no dot in it
 
 
 def add_documents(root: Path) -> None:

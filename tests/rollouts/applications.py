@@ -17,7 +17,7 @@ from tests.conformance.world import settings_of
 from tests.lab.namespaces import TREE_UNDER_TEST
 from tests.lab.nodes import ONEVALUE
 from tests.lab.programs import LIKE_SYSTEMD_S, Program
-from tests.lab.releases import code_of, commit_of
+from tests.lab.releases import code_of
 
 FLAG = "shop.parser"
 PROGRAMS = Path(__file__).with_name("programs")
@@ -31,8 +31,8 @@ IN_CONTAINER = ("unshare", "--pid", "--fork", "--kill-child", "sh", "-c", '"$@";
 
 
 def tree(release):
-    """Return the variables that select a release such as "0.5", or with None the tree under test."""
-    return {"PYTHONPATH": code_of(commit_of(release))} if release else TREE_UNDER_TEST
+    """Return the variables that select a released commit, or with None the tree under test."""
+    return {"PYTHONPATH": code_of(release)} if release else TREE_UNDER_TEST
 
 
 @dataclass(frozen=True, slots=True)

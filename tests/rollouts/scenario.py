@@ -24,7 +24,7 @@ class Scenario:
         options: more arguments for the command. A ramp omits `--stages`.
         first_members: those to which NAT sends the programs, until a member stops.
         old_members: those that run the previous release until they restart.
-        command_release: such as "0.5"; None for the tree under test.
+        command_release: a released commit; None for the tree under test.
         is_alone: it measures a promised time, so no other scenario runs meanwhile.
         why_no_ramp: why it runs only as a rollout.
         is_ramp: set by ramps.py.

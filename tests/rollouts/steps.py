@@ -5,6 +5,7 @@ import time
 from tests.conformance.steps import step
 from tests.conformance.world import require
 from tests.lab.nodes import ONEVALUE
+from tests.lab.releases import PREVIOUS
 from tests.rollouts.applications import FLAG, Application, tree
 
 EARLIER_RUNS = 4
@@ -219,7 +220,7 @@ class UseRolloutToken:
     """Create a token with the previous release's command, and give it to the operator."""
 
     def run(self, world):
-        environ = tree("0.14") | {"ONEVALUE_URL": world.members["n1"].host, "ONEVALUE_TOKEN": world.token}
+        environ = tree(PREVIOUS) | {"ONEVALUE_URL": world.members["n1"].host, "ONEVALUE_TOKEN": world.token}
         command = [*ONEVALUE, "token", "create", "ci-shop", "--rollout", f".{FLAG}"]
         variables = [f"{name}={text}" for name, text in environ.items()]
         output = world.operator.run("env", *variables, *command)

@@ -3,7 +3,7 @@
 A node records the hour whenever it serves a selector. That of a flags file is "". Sync messages carry the latest hour
 of each selector, so anti-entropy spreads them, and each node keeps them in its journal.
 
-The hour of "" also travels in place of a feature's digest, where 0.14 looks for it.
+The hour of "" travels in place of a feature's digest, and not with the other selectors.
 """
 
 import re

@@ -13,7 +13,7 @@ SECURED = REACHABLE | WITH_KEY | WITH_TOKENS
 
 Cases = dict[str, tuple[dict[str, str], list[str]]]
 
-READER_CASES: Cases = {
+CASES: Cases = {
     "secured": (SECURED, []),
     "no read token": (SECURED | WITHOUT_READ_TOKEN, ["`read`"]),
     "no read token, declared open": (SECURED | WITHOUT_READ_TOKEN | {"ONEVALUE_INSECURE": "yes"}, []),
@@ -30,10 +30,6 @@ READER_CASES: Cases = {
     "flagd for anyone": (FLAGD | {"ONEVALUE_FLAGD_ANONYMOUS": "yes"}, []),
     "flagd in the original use": (FLAGD | {"ADVERTISE_ADDR": "192.0.2.1"}, []),
     "public flags": ({"ONEVALUE_OFREP_PUBLIC": "0.0.0.0:8017"}, []),
-}
-"""Settings with which the previous release starts."""
-
-CASES: Cases = READER_CASES | {
     "loopback": ({"ONEVALUE_JOIN": "127.0.0.2", "ONEVALUE_REDIS": "6379", "ONEVALUE_RPC": "localhost"}, []),
     "open": (REACHABLE, ["onevalue.key", "onevalue.tokens"]),
     "declared open": (REACHABLE | {"ONEVALUE_INSECURE": "yes"}, []),

@@ -251,7 +251,7 @@ class UseTests(SyncTestCase):
         WebNode(journal=journal, clock=later)
         assert "shop" not in [row.key for row in self.successResultOf(journal.read(read_contents)).rows]
 
-    def test_a_selector_does_not_change_the_digest_that_0_14_compares(self):
+    def test_a_selector_does_not_change_the_digest_in_probe_acks(self):
         assert serving({}, "shop").replicator.ack_digest == serving({}).replicator.ack_digest
 
     def test_the_least_recent_selectors_are_forgotten(self):
