@@ -132,17 +132,8 @@ def make_node_stale(site, size_max=TUNNEL_PACKET_SIZE_MAX):
     site.write("PATCH", {"shop": {"newer": True}, "banner": _large_text(0)})
 
 
-def strand_writes(site):
-    drop_large_packets(site, TUNNEL_PACKET_SIZE_MAX)
-    _write_at_first_node(site)
-
-
 def write_on_both_sides(site):
     make_node_stale(site)
-    _write_at_first_node(site)
-
-
-def _write_at_first_node(site):
     for seed in (1, 2, 3):  # its generation stays the highest, even after the switch
         assert site.nodes[0].request("PATCH", "/v1/value", {"stranded": _large_text(seed)}).status == 200
 

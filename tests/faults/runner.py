@@ -10,63 +10,72 @@ from tests.faults.outcomes import Alarm, Observation
 from tests.lab.alert_rules import would_fire
 
 OUTCOME_TIME_MAX_S = 60
-SETTLED_S = 10  # the last part of that time, in which a full run requires the outcomes
+SETTLED_S = 10  # the last part of that time, throughout which the outcomes must hold
 STEADY_S = 4
 POLL_S = 2
 
-QUICK_WATCH_S = 7
-"""The least time for which CI watches. A missing receipt raises the alarm after 5 s."""
-
 TIMED_WATCH_S = 20
-"""The same for a full run of a timed row. By then programs have left a failed node, and may have lost the switch."""
+"""The least time for which a timed row is watched. By then programs have left a failed node, and may have gone back."""
 
 STARTING = threading.Semaphore(3)
 
 
-def run(fault, site, readers, *, is_quick):
+def run(fault, site, readers):
     """Return what differs from the row, and the time that a typed switch took to reach the last program."""
     with STARTING:
         _prepare(fault, site, readers)
     if fault.inject:
         fault.inject(site)
     if fault.switch:
-        return _type_switch(fault, site, is_quick=is_quick)
+        return _type_switch(fault, site)
     site.write("PATCH", {"shop": {"checkout": False}})
-    return _watch(fault, site, is_quick=is_quick), None
+    return _require_lasting_outcomes(fault, site), None
 
 
-def _type_switch(fault, site, *, is_quick):
+def _type_switch(fault, site):
     time.sleep(fault.switch_after_s)
     typed_s = time.monotonic()
     fault.switch(site)
-    if not is_quick:
-        time.sleep(TIMED_WATCH_S - QUICK_WATCH_S)
-    if mismatches := _watch(fault, site, is_quick=True):
+    if mismatches := _await_outcomes(fault, site):
         return mismatches, None
     timed = [reader for reader in site.readers if reader.name in fault.timed]
     if mismatches := [f"{reader.name}: the switch went back" for reader in timed if _has_gone_back(reader, typed_s)]:
         return mismatches, None
     delivery_s = max(reader.history[-1][0] for reader in timed) - typed_s
-    if delivery_s > fault.delivery_time_max_s and not is_quick:
+    if delivery_s > fault.delivery_time_max_s:
         return [f"the switch took {delivery_s:.1f} s"], delivery_s
     if fault.afterwards:
         fault.afterwards(site)
     return [], delivery_s
 
 
-def _watch(fault, site, *, is_quick):
-    """Unless the watch is quick, it also requires that the outcomes last until the minute is over."""
-    written_s = time.monotonic()
-    time.sleep(QUICK_WATCH_S if is_quick else OUTCOME_TIME_MAX_S - SETTLED_S)
+def _await_outcomes(fault, site):
+    end_s = time.monotonic() + OUTCOME_TIME_MAX_S
+    time.sleep(TIMED_WATCH_S)
+    while (mismatches := _compare(fault, site)) and time.monotonic() < end_s:
+        time.sleep(POLL_S)
+    return mismatches
+
+
+def _require_lasting_outcomes(fault, site):
+    end_s = time.monotonic() + OUTCOME_TIME_MAX_S
+    time.sleep(OUTCOME_TIME_MAX_S - SETTLED_S)
     while True:
-        is_over = time.monotonic() - written_s >= OUTCOME_TIME_MAX_S
-        status = site.status()
-        mismatches = list(_mismatches(fault, site, status))
-        if mismatches and (is_over or not is_quick):
-            return [*mismatches, *(f"`status` says: {line}" for line in status.problems + status.warnings)]
-        if not mismatches and (is_over or is_quick):
+        is_over = time.monotonic() >= end_s
+        if mismatches := _compare(fault, site):
+            return mismatches
+        if is_over:
             return list(_silent_alerts(fault, site))
         time.sleep(POLL_S)
+
+
+def _compare(fault, site):
+    """Return how the readers and the nodes differ from the row, and then what `status` says."""
+    status = site.status()
+    mismatches = list(_mismatches(fault, site, status))
+    if not mismatches:
+        return []
+    return [*mismatches, *(f"`status` says: {line}" for line in status.problems + status.warnings)]
 
 
 def _prepare(fault, site, readers):
@@ -92,6 +101,9 @@ def _mismatches(fault, site, status):
         seen = Observation(program_name(reader.name), _has_switch(reader), status)
         if mismatch := outcome.mismatch(seen):
             yield f"{reader.name}: expected {outcome.word!r}, but {mismatch}"
+    for node in site.nodes:
+        if node.name in fault.healthy_nodes and node.state()["value"]["shop"]["checkout"] is not False:
+            yield f"{node.name}: the node is healthy, but lacks the switch"
     if not (status.passes or fault.may_fail_check or _alerts_of(fault, site)):
         yield "the check fails, although no outcome is an alarm"
 
