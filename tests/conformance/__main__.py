@@ -10,12 +10,10 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from dataclasses import replace
 from functools import partial
 from itertools import islice
 from pathlib import Path
 
-from tests import samples
 from tests.conformance.audit import Audit
 from tests.conformance.count_steps import AllCounted, LetMembersShare
 from tests.conformance.programs import PROGRAMS, PROVIDERS, command_of, version_of
@@ -39,14 +37,6 @@ TITLES = {
 SAMPLES_SHOWN_MAX = 3
 STARTING = threading.Semaphore(2)
 """Starting a world takes most of a scenario's CPU time. The rest is mostly waiting."""
-
-
-def quick_variant(scenario):
-    """Leave the costliest programs out of an audited scenario. The others do not need the machine to themselves."""
-    if not scenario.is_audited:
-        return scenario
-    programs = tuple(name for name in scenario.programs if name not in {"go", "java", "openfeature"})
-    return replace(scenario, programs=programs, is_alone=False)
 
 
 def run(scenario, programs):
@@ -133,9 +123,6 @@ def parse_arguments():
     parser = argparse.ArgumentParser(prog="python -m tests.conformance", description=__doc__)
     parser.add_argument("words", nargs="*", help="run only scenarios with one of these in their name or row")
     parser.add_argument("--programs", type=lambda text: text.split(","), default=PROGRAMS, help=",".join(PROGRAMS))
-    parser.add_argument(
-        "--quick", action="store_true", help="run only CI's sample, and omit some programs where they cost most"
-    )
     parser.add_argument("--jobs", type=int, default=10, help="scenarios at once (default: 10)")
     parser.add_argument("--build", action="store_true", help="only build the drivers, and print their commands")
     arguments = parser.parse_args()
@@ -170,10 +157,7 @@ def main():
     if reason := why_not():
         sys.exit(f"cannot run the conformance suite: {reason}")
     words = arguments.words or [""]
-    scenarios = SCENARIOS
-    if arguments.quick:
-        scenarios = map(quick_variant, samples.sample_of(SCENARIOS, samples.CONFORMANCE))
-    chosen = [scenario for scenario in scenarios if any(word in f"{scenario.row} {scenario.name}" for word in words)]
+    chosen = [scenario for scenario in SCENARIOS if any(word in f"{scenario.row} {scenario.name}" for word in words)]
     chosen = [scenario for scenario in chosen if set(programs) & set(scenario.programs)]
     if not chosen:
         sys.exit(f"no scenario matches {' or '.join(words)}")

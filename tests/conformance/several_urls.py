@@ -1,6 +1,4 @@
-"""A layout without a load balancer, and its steps. Only our clients can take part."""
-
-import sys
+"""A layout without a load balancer, and its step. Only our clients can take part."""
 
 from tests.conformance.balancers import Nat
 from tests.conformance.steps import step
@@ -26,29 +24,3 @@ class NeverOn:
             was_on = any(results[self.flag] == "1" for _, results in program.history)
             if was_on and program.machine is world.pod(self.pod):
                 world.problems[program.name].append(f"started with {self.flag} on")
-
-
-@step
-class PatchInPython:
-    """A program that has all URLs, beginning with the member `first`, writes a patch."""
-
-    changes: dict
-    first: str
-
-    def run(self, world):
-        members = sorted(world.members.values(), key=lambda member: member.name != self.first)
-        code = f"import onevalue; onevalue.Nodes({[member.host for member in members]}).patch({self.changes})"
-        world.pod("writer").run(sys.executable, "-c", code)
-
-
-@step
-class Holds:
-    """A member has this value already, without any wait."""
-
-    member: str
-    flag: str
-    value: object
-
-    def run(self, world):
-        team, key = self.flag.split(".")
-        assert world.members[self.member].value()[team][key] == self.value, f"{self.member} lacks the write"
