@@ -9,6 +9,8 @@ from tests.support.waiting import until
 
 IMPATIENT_S = 1.0
 CAUGHT_UP_WITHIN_S = 10.0
+LAG_ERROR_MAX_S = 2.0
+"""A node measures a stall from the first timer that it misses, so the figure is a little too low."""
 
 
 def stop(exercise: Exercise) -> None:
@@ -41,10 +43,20 @@ def stop(exercise: Exercise) -> None:
     back_s = exercise.all_alive()
     report.seen("n2, log", two.last_line("member joined: n1"))
     report.seen("all, /v1/members", f"all alive, {took_s + caught_s + back_s:.1f} s after it resumed")
+    until(lambda: _has_counted_stall(one, stop_s), CAUGHT_UP_WITHIN_S, "n1 reports its own stall")
+    report.seen("n1, log", one.last_line("stalled for"))
     exercise.work()
     wrong = exercise.failed_lines(one)
     report.require(not wrong, f"a healthy node was declared failed: {wrong}")
     exercise.verify()
+
+
+def _has_counted_stall(node: NodeProcess, stop_s: float) -> bool:
+    status = node.request("GET", "/v1/status").json()
+    reactor = status["reactor"]
+    if not (reactor["stalls"] and status["engine"]["swim"]["counters"]["stalls"]):
+        return False
+    return reactor["lag_max_s"] > stop_s - LAG_ERROR_MAX_S and bool(node.lines("stalled for"))
 
 
 def _read_status(node: NodeProcess) -> str:

@@ -1,4 +1,7 @@
-"""Programs with the unmodified flagd providers of Python and Node.js keep the last written value through failures."""
+"""Programs with the unmodified flagd providers of Python and Node.js keep the last written value through failures.
+
+The conformance suite has the restarts, invalid flags, rollouts and overrides, and the same providers without TLS.
+"""
 
 import json
 import os
@@ -12,7 +15,7 @@ import pytest_twisted
 from tests.lab.certificates import Authority
 from tests.lab.npm import node_modules
 from tests.lab.processes import Process
-from tests.lab.sandbox import SEEN_WITHIN_S, free_address
+from tests.lab.sandbox import SEEN_WITHIN_S
 from tests.support.waiting import at_once, eventually
 from tools.loopback import reserve_port
 
@@ -63,7 +66,6 @@ if not os.fork():
     os._exit(0)
 time.sleep(600)
 """
-INVALID = {"state": "ENABLED", "variants": {"on": True}, "defaultVariant": "missing", "targeting": {"nonsense": []}}
 
 
 class Fleet:
@@ -89,8 +91,8 @@ class Fleet:
 
         assert await eventually(have_printed, SEEN_WITHIN_S, f"the programs print {responses}") == [self.expected] * 2
 
-    async def step(self, name, **other_keys):
-        await self.write("/v1/value?force=true", {"shop": {"step": name}, **other_keys})
+    async def step(self, name):
+        await self.write("/v1/value", {"shop": {"step": name}})
         await self.prints(f"{name} off")
 
     async def counts(self, **expected):
@@ -141,13 +143,10 @@ class Fleet:
         await eventually(has_the_switch, SEEN_WITHIN_S, "the flags file is written")
 
 
-def settings(directory, *, tls):
+def settings(directory):
     environ = {"PATH": os.environ["PATH"], "FLAGD_RESOLVER": "in-process"}
     environ["FLAGD_PROVIDER_ID"] = "checkout-api"
     environ |= {"FLAGD_RETRY_BACKOFF_MS": "100", "FLAGD_RETRY_BACKOFF_MAX_MS": "200", "FLAGD_DEADLINE_MS": "30000"}
-    if not tls:
-        host = free_address()
-        return host, environ | {"FLAGD_HOST": host}
     authority, port = Authority.new(directory), reserve_port()
     environ |= {"FLAGD_HOST": "localhost", "FLAGD_PORT": str(port)}  # gRPC for Node.js cannot use TLS with an address
     environ |= {"FLAGD_TLS": "true", "FLAGD_SERVER_CERT_PATH": str(authority.file)}
@@ -155,12 +154,11 @@ def settings(directory, *, tls):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("tls", [False, True])
 @pytest_twisted.ensureDeferred
-async def test_running_programs_never_get_a_wrong_flag_value(sandbox, tls):
+async def test_running_programs_never_get_a_wrong_flag_value(sandbox):
     """The programs know one address, at which different members listen in turn, as behind a load balancer."""
     (sandbox.directory / "node_modules").symlink_to(node_modules())
-    address, environ = settings(sandbox.directory, tls=tls)
+    address, environ = settings(sandbox.directory)
     options = ["--join-timeout", "600", "--profile", "local"]
     peer, first, second = nodes = await sandbox.cluster(3, options=options)
     fleet = Fleet(peer)
@@ -198,24 +196,6 @@ async def test_running_programs_never_get_a_wrong_flag_value(sandbox, tls):
         shutil.rmtree(sandbox.directory / second.name)
         await fleet.start_while_the_peer_is_paused(second)
         await fleet.step("replaced by an empty node")
-
-        for node in (second, peer):
-            await node.stop()
-            await node.start()
-            await fleet.step(f"restarted {node.name}")
-
-        await fleet.step("invalid", search={"beta": INVALID})
-
-        staged = {"shop": {"step": "canary", "checkout": False}, "search": {"beta": INVALID}}
-        await fleet.write("/v1/rollout", {"id": "r1", "on": [peer.name], "next": staged}, "PUT")
-        await fleet.write("/v1/value", {"shop": {"checkout": True}})
-        await fleet.prints("invalid on")
-        await fleet.write("/v1/rollout", {"id": "r1", "on": [second.name]})
-        await fleet.prints("canary on")
-        await fleet.write("/v1/rollout/promote", {"id": "r1"}, "POST")
-
-        await fleet.write("/v1/value?for=2", {"shop": {"checkout": False}})
-        await fleet.prints("canary off", "canary on")
         assert [each.name for each in nodes if "Traceback" in each.output] == []
     finally:
         await at_once(*(each.kill() for each in fleet.programs))
