@@ -3,14 +3,14 @@
 from functools import lru_cache, partial
 
 from onevalue.common.security.certificate_chains import is_valid_for
+from onevalue.features.schedules.described_forecasts import DescribedForecasts
+from onevalue.features.schedules.rehearsals import Rehearsals
 from onevalue.features.web_ui.feed.node_links import NodeLinks
 from onevalue.features.web_ui.feed.stream import LiveFeed, LiveRoutes
-from onevalue.features.web_ui.forecasts import Forecasts
 from onevalue.features.web_ui.key_routes import KeyRoutes
 from onevalue.features.web_ui.lost_writes import LostWrites
 from onevalue.features.web_ui.override_routes import OverrideRoutes
 from onevalue.features.web_ui.preview_routes import PreviewRoutes
-from onevalue.features.web_ui.rehearsals import Rehearsals
 from onevalue.features.web_ui.schemas import description
 from onevalue.features.web_ui.static_files import PageRoutes
 from onevalue.node.assembly import Parts
@@ -33,7 +33,7 @@ def feature(config: NodeConfig, runtime: Runtime, parts: Parts) -> Feature:
 
 
 def _routes(config: NodeConfig, links: NodeLinks, context: Context, http: HttpParts) -> list[Routes]:
-    forecasts = Forecasts(context.countdown, context.wall_clock)
+    forecasts = DescribedForecasts(context.countdown, context.wall_clock)
     keys = KeyRoutes(
         clock=context.clock, store=context.store, writer=context.writer, journal=context.journal, forecasts=forecasts
     )

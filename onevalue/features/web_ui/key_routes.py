@@ -14,23 +14,21 @@ from onevalue.document.paths import (
     PathError,
     path_of,
 )
+from onevalue.features.schedules.described_forecasts import DescribedForecasts
 from onevalue.features.web_ui.feed.row_updates import Batch, RowUpdates
-from onevalue.features.web_ui.forecasts import Forecasts
 from onevalue.features.web_ui.rows.key_rows import Rows
-from onevalue.features.web_ui.rows.last_writes import LastWrites
-from onevalue.features.web_ui.rows.schema_annotations import Annotations
 from onevalue.store.journal.journal import Journal
 from onevalue.store.state import State
 from onevalue.store.store import Store
+from onevalue.web.key_facts.flag_list import FlagList
+from onevalue.web.key_facts.last_writes import RETRY_AFTER_S, LastWrites
+from onevalue.web.key_facts.schema_annotations import Annotations
 from onevalue.web.openapi.builders import OBJECT, response
 from onevalue.web.requests import text as query_text
 from onevalue.web.responses import respond_json
 from onevalue.web.router import Level, operation
 from onevalue.writing.validation.schema import Schema
 from onevalue.writing.writer import Writer
-
-RETRY_AFTER_S = 5.0
-"""How long rows are cached if the history could not be read, so that tabs do not queue up behind a hanging disk."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,13 +46,14 @@ class KeyRoutes:
     app = Klein()
 
     def __init__(
-        self, *, clock: IReactorTime, store: Store, writer: Writer, journal: Journal, forecasts: Forecasts
+        self, *, clock: IReactorTime, store: Store, writer: Writer, journal: Journal, forecasts: DescribedForecasts
     ) -> None:
         self._forecasts = forecasts
         self._clock = clock
         self._store = store
         self._writer = writer
         self._last_writes = LastWrites(clock, journal)
+        self._flag_list = FlagList(clock=clock, store=store, writer=writer, journal=journal)
         self._lock = DeferredLock()
         self._listed: _Listed | None = None
 
@@ -63,20 +62,20 @@ class KeyRoutes:
     async def list_rows(self, request: IRequest) -> bytes:
         """Respond with the next rows after the cursor `since`. A first request may name a `key` that it needs.
 
-        `onevalue flag` sends only `key`, and gets its brief rows. A request with neither parameter gets all rows.
+        `onevalue flag` sends only `key`, and gets the rows of `FlagList`. A request with neither gets all rows.
         """
         key = query_text(request.args, "key")
         try:
             first = path_of(key or ".")
         except PathError:  # the web UI says that there is no such key
             first = ()
+        cursor = query_text(request.args, "since")
+        if cursor is None and key is not None:
+            return respond_json(request, {"groups": [{"rows": await self._flag_list.rows(first)}]})
         async with self._lock:
             listed = await self._update_rows()
         is_strict = self._writer.voters is not None or listed.state.is_strict
-        cursor = query_text(request.args, "since")
         slices = TimeSlices(self._clock)
-        if cursor is None and key is not None:
-            return respond_json(request, {"groups": [{"rows": await listed.log.brief_rows(slices, first)}]})
         if cursor is None:
             batch = await self._all_rows(listed.log, slices)
         else:

@@ -17,12 +17,12 @@ from onevalue.common.errors import InputError, JournalError
 from onevalue.common.scheduling.work_budget import WorkBudget
 from onevalue.document.paths import ABSENT, patched
 from onevalue.document.values import VALUE_SIZE_MAX, Value, is_same, parse_value
-from onevalue.features.web_ui.rows.last_writes import READ_TIME_MAX_S
 from onevalue.flags.switching import with_switches
 from onevalue.store.countdown import timer_id
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_READ_SIZE_MAX
 from onevalue.store.state import State, context_of
+from onevalue.web.key_facts.last_writes import READ_TIME_MAX_S
 from onevalue.writing.kinds import without_marks
 
 STATES_SEARCHED_MAX = 50  # the generations after the one that the user had seen

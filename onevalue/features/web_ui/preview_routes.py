@@ -26,6 +26,7 @@ from onevalue.document.paths import (
     with_key,
 )
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
+from onevalue.features.schedules.rehearsals import Rehearsals
 from onevalue.features.web_ui.edits.conditional_writes import conditions_of, is_stored_as_shown
 from onevalue.features.web_ui.edits.confirmations import forecast_fields, serialize_review
 from onevalue.features.web_ui.edits.copying import FlagCopy
@@ -50,7 +51,6 @@ from onevalue.features.web_ui.edits.publishing import (
 from onevalue.features.web_ui.edits.schedule_edits import SCHEDULE_ACTIONS, advice_for, plan_schedule
 from onevalue.features.web_ui.feed.descriptions import narrate
 from onevalue.features.web_ui.lost_writes import LostWrite, LostWrites
-from onevalue.features.web_ui.rehearsals import Rehearsals
 from onevalue.features.web_ui.rows.standing_kills import standing_kills
 from onevalue.features.web_ui.user_check import evaluation
 from onevalue.flags.browser_flags import browser_list_path
@@ -180,7 +180,7 @@ class PreviewRoutes:
         author = author_of(request, self._access)
         asked = _Request(path, action, text, authorizer, budget, author=author, for_s=for_s)
         if action == "forecast":
-            return {"forecasts": await self._forecasts_of_patch(state, asked)}
+            return {"forecasts": await self._rehearsals.of_text(state, path, text, author, for_s)}
         if action in _QUESTIONS:
             return _answer_about_key(state, path, body)
         if action == "end":
@@ -201,13 +201,6 @@ class PreviewRoutes:
             review = {**serialize_review(self._reviews.of_plan(state, new, old=state.value))}
             review |= forecast_fields(review, await self._rehearsals.of_document(state, new, undone_tag, for_s))
         return review
-
-    async def _forecasts_of_patch(self, state: State, request: _Request) -> list[dict[str, object]]:
-        """The request's `text` is a merge patch, or empty for the key's future as it is."""
-        if not request.text:
-            return await self._rehearsals.of_nothing(request.path)
-        patch = with_switches(parse_value(request.text.encode(), VALUE_SIZE_MAX), state.value, state.newest)
-        return await self._rehearsals.of_patches(state, request.path, [patch], request.author, request.for_s)
 
     def _plan(self, state: State, request: _Request, base: str | None) -> tuple[Plan, list[str]]:
         path, action, text, *_ = request

@@ -16,7 +16,6 @@ from onevalue.features.web_ui.edits.plans import Plan
 from onevalue.features.web_ui.edits.rule_forms import rule_edit, rule_removal
 from onevalue.features.web_ui.rows.exception_rows import describe_setting
 from onevalue.features.web_ui.rows.flag_rows import describe_state
-from onevalue.features.web_ui.rows.segments import audience_of, flags_by_segment
 from onevalue.flags import controls
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.conditions import NAMES_SHOWN_MAX
@@ -28,6 +27,7 @@ from onevalue.flags.flagd.rules import shown
 from onevalue.flags.review.change_review import included_at
 from onevalue.flags.review.unintended_users import likely_edit, negated_entries
 from onevalue.flags.rule_edits import RuleEdit
+from onevalue.flags.segments import audience_of, flags_by_segment
 from onevalue.flags.shapes import ENABLED_FOR, SPLIT, Kind, is_segment, is_switch
 from onevalue.store.crdt.registers import value_at
 from onevalue.store.state import State, context_of

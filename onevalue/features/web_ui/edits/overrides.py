@@ -6,12 +6,11 @@ from typing import Any
 from onevalue.common.errors import InputError
 from onevalue.document.paths import ABSENT, Path, is_within
 from onevalue.document.values import Value
+from onevalue.features.schedules.described_forecasts import describe_key
 from onevalue.features.web_ui.edits.key_edits import checked_patch, patched_leaves
 from onevalue.features.web_ui.edits.plans import rule_at
-from onevalue.features.web_ui.forecasts import describe_key
-from onevalue.features.web_ui.rows.standing_kills import SWITCH_FIELDS
 from onevalue.flags.controls import flag_around
-from onevalue.flags.shapes import Kind, kind_of
+from onevalue.flags.shapes import SWITCH_FIELDS, Kind, kind_of
 from onevalue.store.countdown import timer_id
 from onevalue.store.crdt.overrides import Layers, precedence
 from onevalue.store.crdt.registers import has_object, overlay, value_at

@@ -11,13 +11,12 @@ from typing import Any
 
 from onevalue.common.errors import InputError
 from onevalue.common.text.wording import abridged, first_few
-from onevalue.document.paths import ABSENT, Path, find, is_within, leaves, patched, path_text, with_key
+from onevalue.document.paths import ABSENT, Path, find, is_within, leaves, patched, path_text, prefixes, with_key
 from onevalue.document.values import Value, is_same
 from onevalue.features.web_ui.edits.copying import FlagCopy
 from onevalue.features.web_ui.edits.flag_edits import require_no_override
 from onevalue.features.web_ui.edits.key_edits import setting, setting_keys
 from onevalue.features.web_ui.edits.plans import Plan, combined
-from onevalue.features.web_ui.rows.segments import audience_of, prefixes
 from onevalue.flags.audiences.conditions import NAMES_SHOWN_MAX, NameList
 from onevalue.flags.audiences.containment import audience_is_within
 from onevalue.flags.browser_flags import is_listed
@@ -27,6 +26,7 @@ from onevalue.flags.export.exported_document import export
 from onevalue.flags.kills import gives_feature
 from onevalue.flags.related_keys import exceptions_of, segments_of
 from onevalue.flags.schedules.steps import PERCENT_FIELD, own_percent
+from onevalue.flags.segments import audience_of
 from onevalue.flags.shapes import (
     DISABLED_FOR,
     ENABLED_FOR,

@@ -14,12 +14,22 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.protocol.limits import FOR_MAX_S
 from onevalue.common.text.durations import duration_in_words
 from onevalue.common.text.escaping import ellipsized
-from onevalue.document.paths import ABSENT, Path, PathError, find, leaves, patch_at, patched, path_of, path_text
+from onevalue.document.paths import (
+    ABSENT,
+    Path,
+    PathError,
+    find,
+    leaves,
+    patch_at,
+    patched,
+    path_of,
+    path_text,
+    prefixes,
+)
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, parse_value
 from onevalue.features.web_ui.feed.rule_descriptions import have_words, rule_phrases, rule_title
 from onevalue.features.web_ui.feed.step_descriptions import has_only_steps, step_phrases
 from onevalue.features.web_ui.rows.exception_rows import exception_subject
-from onevalue.features.web_ui.rows.segments import prefixes
 from onevalue.flags.audiences.conditions import NameList, describe_names
 from onevalue.flags.audiences.rules import AnyRule
 from onevalue.flags.browser_flags import changed_listings

@@ -99,16 +99,6 @@ class RowUpdates:
             removed=[path_text(path) for path, entry in entries.items() if entry.source is None],
         )
 
-    async def brief_rows(self, slices: TimeSlices, key: Path) -> list[Row]:
-        """Return the brief rows at, below and around a key."""
-        rows = self._rows
-        sources = [entry.source for path, entry in self._entries.items() if _are_related(path, key)]
-        brief_rows = []
-        for source in filter(None, sources):
-            brief_rows.append(rows.brief_row(source))
-            await slices.pause_if_due()
-        return brief_rows
-
     def _is_urgent(self, path: Path, first: Path) -> bool:
         """The web UI shows overrides above the list, in words that their rows supply."""
         is_linked = bool(first) and _are_related(path, first)
@@ -129,7 +119,7 @@ def _are_related(one: Path, other: Path) -> bool:
 async def _groups(rows: Rows, sources: list[Source], slices: TimeSlices) -> list[Row]:
     """Make the rows of one state. If the log is updated during a pause, a later batch has the changed rows again."""
     groups: dict[Path, list[Row]] = {}
-    abouts: dict[Path, Row] = {}
+    abouts: dict[Path, dict[str, str]] = {}
     for source in sources:
         groups.setdefault(source.path[:-1], []).append(rows.row(source))
         abouts[source.path[:-1]] = source.group.about

@@ -12,8 +12,9 @@ from onevalue.flags.export.exported_flag import ExportedFlag
 from onevalue.flags.flagd.rules import shown
 from onevalue.flags.generated_names import is_exception_name
 from onevalue.flags.listing import summary_of
-from onevalue.flags.setting_exceptions import ExceptionEntry, can_have_exceptions, has_expired
+from onevalue.flags.setting_exceptions import ExceptionEntry, can_have_exceptions, has_expired, table_of
 from onevalue.flags.shapes import EXCEPTIONS
+from onevalue.web.key_facts.key_facts import has_exceptions
 
 TITLE_PART_LENGTH_MAX = 60  # of the value, and of the users
 
@@ -31,7 +32,7 @@ class ExceptionTables:
         self._flags = flags
         self.entries: dict[Path, ExceptionEntry] = {}
         self.settings_by_flag: dict[Path, list[tuple[str, str]]] = {}
-        for _, setting in flags.having(_has_exceptions):
+        for _, setting in flags.having(has_exceptions):
             for flag, value in setting.exceptions:
                 entry = ExceptionEntry(setting.path[:-1], setting.path[-1], flag.path[-1], value)
                 self.entries[entry.path] = entry
@@ -82,11 +83,6 @@ class ExceptionTables:
         }
 
 
-def table_of(setting: Path) -> Path:
-    """Return the path of the object that has a setting's exceptions."""
-    return (*setting[:-1], EXCEPTIONS, setting[-1])
-
-
 def settings_of(keys: Iterable[Path]) -> Iterator[Path]:
     """Yield the setting of each key that may be a table, or in one."""
     for key in keys:
@@ -128,7 +124,3 @@ def brief_users(flags: Export, path: Path) -> str:
 
 def _users_of(flags: Export, flag: ExportedFlag) -> str:
     return summary_of(flags, flag).audience if flag.enabled else "nobody, because its flag is off"
-
-
-def _has_exceptions(name: str, flag: ExportedFlag) -> bool:
-    return bool(flag.exceptions) and name == flag.name

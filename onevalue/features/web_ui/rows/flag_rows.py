@@ -7,7 +7,6 @@ from onevalue.common.errors import InputError
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value, canonical
 from onevalue.features.web_ui.edits.rule_forms import forms_of
-from onevalue.features.web_ui.rows.segments import audience_of
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.buckets import USER
 from onevalue.flags.audiences.flag_audience import FlagAudience
@@ -21,6 +20,7 @@ from onevalue.flags.lint.entries import mistakes_in_audience
 from onevalue.flags.listing import FlagState, state_of
 from onevalue.flags.review.findings import first_warnings
 from onevalue.flags.schedules.steps import ScheduledStep, steps_of
+from onevalue.flags.segments import audience_of
 
 WHO_LENGTH_MAX = 28  # characters that fit in the list's column
 WHO_WITH_RULES_LENGTH_MAX = 120  # "2 rules" says too little, so rules may take several lines
@@ -59,14 +59,6 @@ def flag_fields(path: Path, flags: Export) -> Row:
     if steps := steps_of(flag.source):
         fields["steps"] = [*map(_serialize_step, steps)]
     return fields | {"audience": audience} | context_fields(flag)
-
-
-def flag_state(path: Path, flags: Export) -> FlagState:
-    """Return the `status` of `flag_fields`, at a fraction of their cost."""
-    try:
-        return state_of(flag_to_turn_off(flags, path))
-    except InputError:
-        return FlagState.INVALID
 
 
 def _serialize_step(step: ScheduledStep) -> Row:

@@ -7,22 +7,17 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain
 from typing import Any, NamedTuple
 
-from onevalue.common.text.escaping import ellipsized
 from onevalue.document.diffs import changed_paths
-from onevalue.document.paths import ABSENT, Path, find, path_text
-from onevalue.document.values import Value, canonical, is_same
+from onevalue.document.paths import ABSENT, Path, find, path_text, prefixes
+from onevalue.document.values import canonical, is_same
+from onevalue.features.schedules.described_forecasts import DescribedForecasts
 from onevalue.features.schedules.forecast import has_future
 from onevalue.features.schedules.timetable import overrides_of
 from onevalue.features.web_ui.edits.plans import is_temporary, rule_at
 from onevalue.features.web_ui.feed.descriptions import override_subject
 from onevalue.features.web_ui.feed.rule_descriptions import rule_title
-from onevalue.features.web_ui.forecasts import Forecasts
-from onevalue.features.web_ui.rows.exception_rows import ExceptionTables, exception_subject, settings_of, table_of
-from onevalue.features.web_ui.rows.flag_rows import Row, flag_fields, flag_state, invalid_fields, segment_fields
-from onevalue.features.web_ui.rows.last_writes import LastWrite, LastWrites
-from onevalue.features.web_ui.rows.schema_annotations import Annotations
-from onevalue.features.web_ui.rows.segments import flags_by_segment, prefixes
-from onevalue.features.web_ui.rows.standing_kills import SWITCH_FIELDS
+from onevalue.features.web_ui.rows.exception_rows import ExceptionTables, exception_subject, settings_of
+from onevalue.features.web_ui.rows.flag_rows import Row, flag_fields, invalid_fields, segment_fields
 from onevalue.flags.audiences.spellings import percent_of
 from onevalue.flags.browser_flags import is_browser_list, served_flags
 from onevalue.flags.controls import is_off_in
@@ -30,15 +25,15 @@ from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.exported_flag import ExportedFlag
 from onevalue.flags.flagd.rules import PERCENT
 from onevalue.flags.lint.near_misses import near_misses
-from onevalue.flags.listing import FlagState, removable_from
-from onevalue.flags.schedules.steps import steps_of
-from onevalue.flags.setting_exceptions import can_have_exceptions
-from onevalue.flags.shapes import ENABLED_FOR, Kind, is_segment, kind_of
+from onevalue.flags.listing import FlagState
+from onevalue.flags.shapes import ENABLED_FOR, SWITCH_FIELDS, Kind, kind_of
 from onevalue.store.crdt.registers import value_at
 from onevalue.store.state import State, context_of
+from onevalue.web.key_facts.key_facts import KeyFacts, is_flag_or_segment, labels_of_group, labels_of_key
+from onevalue.web.key_facts.last_writes import LastWrite, LastWrites
+from onevalue.web.key_facts.schema_annotations import Annotations
 
 LABEL_VALUE_LENGTH_MAX = 12  # a longer value does not fit on a phone's button
-DESCRIPTION_LENGTH_MAX = 300  # characters of a description or an owner
 INLINE_LENGTH_MAX = 200  # a longer string is edited as JSON
 OPTIONS_MAX = 100  # a key with more allowed values gets a text field instead of a list
 
@@ -50,7 +45,7 @@ class Group(NamedTuple):
     """What the rows of one object share. `mistake` says why it is not the flag that it seems to be."""
 
     schema: Annotations
-    about: Row
+    about: dict[str, str]
     mistake: str
 
 
@@ -73,7 +68,7 @@ class Source(NamedTuple):
 class Rows:
     """The rows of one state. A key that an expiry or a rollout will create has one too."""
 
-    def __init__(self, state: State, schema: Annotations, writes: LastWrites, forecasts: Forecasts) -> None:
+    def __init__(self, state: State, schema: Annotations, writes: LastWrites, forecasts: DescribedForecasts) -> None:
         self._forecasts = forecasts
         self._state = state
         self._schema = schema
@@ -84,7 +79,8 @@ class Rows:
             self._documents = _contents((), (state.value, state.newest, state.view.permanent))
         self._flags = export(state.value)
         self._public = {flag.path for flag in served_flags(self._flags).values()}
-        self._flags_by_segment = flags_by_segment(state.value, self._flags)
+        self._facts = KeyFacts(state, self._flags, writes)
+        self._flags_by_segment = self._facts.flags_by_segment
         self._exceptions = ExceptionTables(state.value, self._flags)
         self._deadlines = forecasts.deadlines_of(state)
         self._overridden: dict[Path, set[Path]] = {}  # the overridden keys at or below each key
@@ -144,7 +140,7 @@ class Rows:
 
     def _below(self, path: Path, objects: list[Any], schema: Annotations, owner: str, scope: Scope) -> Iterator[Source]:
         """Yield the sources in a group. `objects` has its current, its pending and its permanent content."""
-        about = _about(schema, {}, owner)
+        about = labels_of_group(schema, owner)
         # Programs may read the keys of a group that is almost a flag, so each keeps its control.
         group = Group(schema, about, next(iter(near_misses(objects[0], path)), ""))
         if scope is None:
@@ -158,12 +154,12 @@ class Rows:
             elif values != (ABSENT, ABSENT, ABSENT) and not self._exceptions.hides(key, values[0]):
                 yield self._source(key, group, values)
         for name, contents in subgroups:
-            yield from self._below((*path, name), contents, schema.of(name), str(about.get("owner", "")), scope[name])
+            yield from self._below((*path, name), contents, schema.of(name), about.get("owner", ""), scope[name])
 
     def _is_group(self, path: Path, values: tuple[Any, ...]) -> bool:
         for value in values:
             if value is not ABSENT:
-                is_one_row = self._is_segment(path) or is_browser_list(value, path)
+                is_one_row = self._facts.is_segment(path) or is_browser_list(value, path)
                 return kind_of(value, path) is Kind.GROUP and bool(value) and not is_one_row
         return False
 
@@ -176,7 +172,7 @@ class Rows:
             group.mistake,
             path in self._public,
             self._writes.recorded(path),
-            self._last_write_of_exceptions(path, values[0]),
+            self._facts.last_write_of_exceptions(path, values[0]),
             stamps.get(path),
             stamps.get((*path, "enabled")),
             self._overridden.get(path),
@@ -193,8 +189,8 @@ class Rows:
     def row(self, source: Source) -> Row:
         path, group = source.path, source.group
         value, pending, permanent, _ = source.parts
-        owner = str(group.about.get("owner", ""))
-        last = self._last_write(path, value)
+        owner = group.about.get("owner", "")
+        last = self._facts.last_write(path, value)
         row = _row(path, value, pending, group.schema.of(path[-1]), owner, last)
         row |= self._flag_fields(path, value)
         row |= self._exception_fields(path)
@@ -206,49 +202,9 @@ class Rows:
             row["is_public"] = True
         if group.mistake:
             row |= invalid_fields([f"{path_text(path[:-1])[1:]} is not a flag: {group.mistake}"]) | {"near_miss": True}
-        return row | self._removal_fields(source, last)
-
-    def brief_row(self, source: Source) -> Row:
-        """Return the fields of `row` that `onevalue flag` cannot take from the document."""
-        path = source.path
-        value = source.parts[0]
-        row: Row = {"names": path}
-        about = _about_key(path, value, source.group.schema.of(path[-1]), str(source.group.about.get("owner", "")))
-        if "owner" in about:
-            row["owner"] = about["owner"]
-        last = self._last_write(path, value)
-        if last is not None:
-            row["by"] = last._asdict()
-        return row | self._removal_fields(source, last)
-
-    def _removal_fields(self, source: Source, last: LastWrite | None) -> Row:
-        path = source.path
-        value, pending, _, _ = source.parts
-        is_changing = path in self._overridden or not is_same(value, pending) or steps_of(value)
-        if last is None or is_changing or source.group.mistake:
-            return {}
-        state = self._flag_state(path, value)
-        is_needed = state is FlagState.ON and path in self._exceptions.settings_by_flag  # although no code names it
-        removable_at = None if is_needed else removable_from(state, last.time)
-        return {} if removable_at is None else {"removable_at": removable_at}
-
-    def _flag_state(self, path: Path, value: Any) -> FlagState:
-        if isinstance(value, bool):
-            return FlagState.ON if value else FlagState.OFF
-        if not _is_flag_or_segment(path, value) or self._is_segment(path):
-            return FlagState.INVALID
-        return flag_state(path, self._flags)
-
-    def _last_write(self, path: Path, value: Any) -> LastWrite | None:
-        """A setting's row also shows its exceptions, so a write of those counts."""
-        writes = [self._writes.of(self._state, path), self._last_write_of_exceptions(path, value)]
-        return max(filter(None, writes), key=lambda write: write.time, default=None)
-
-    def _last_write_of_exceptions(self, path: Path, value: Any) -> LastWrite | None:
-        table = table_of(path)
-        if can_have_exceptions(value) and isinstance(value_at(self._state.value, table), dict):
-            return self._writes.of(self._state, table)
-        return None
+        elif removable_at := self._facts.removable_at(path, value, last):
+            row["removable_at"] = removable_at
+        return row
 
     def _exception_fields(self, path: Path) -> Row:
         fields = self._exceptions.fields(path)
@@ -258,16 +214,13 @@ class Rows:
             expiring.append({"path": path_text(key), "names": key, "subject": subject, "outcome": f"{subject} ends"})
         return fields | {"expiring": expiring} if expiring else fields
 
-    def _is_segment(self, path: Path) -> bool:
-        return "segments" in path and is_segment(self._state.value, path, self._flags_by_segment)
-
     def _flag_fields(self, path: Path, value: Any) -> Row:
         """Return what a row says about a flag or a segment. Empty for other keys."""
         if isinstance(value, bool):
             return {"status": FlagState.ON.value} if value else {"status": FlagState.OFF.value, **self._off_by(path)}
-        if not _is_flag_or_segment(path, value):
+        if not is_flag_or_segment(path, value):
             return {}
-        if self._is_segment(path):
+        if self._facts.is_segment(path):
             fields = segment_fields(path, value, self._flags_by_segment.get(path, []))
         else:
             fields = flag_fields(path, self._flags)
@@ -379,30 +332,13 @@ def _row(path: Path, value: Any, pending: Any, schema: Annotations, owner: str, 
         "path": path_text(path),
         "names": path,
         **_control(value, schema),
-        **_about_key(path, value, schema, owner),
+        **labels_of_key(path, value, schema, owner),
     }
     if value is not ABSENT:
         row["text"] = canonical(value).decode()
     if not is_same(value, pending):
         row["pending"] = None if pending is ABSENT else canonical(pending).decode()
     return row if last is None else {**row, "by": last._asdict()}
-
-
-def _is_flag_or_segment(path: Path, value: Any) -> bool:
-    return isinstance(value, dict) and bool(value) and not is_browser_list(value, path)
-
-
-def _about_key(path: Path, value: Any, schema: Annotations, inherited_owner: str) -> Row:
-    metadata = value if kind_of(value, path) is Kind.AUDIENCE else find(value, ("metadata",))
-    return _about(schema, metadata if isinstance(metadata, dict) else {}, inherited_owner)
-
-
-def _about(schema: Annotations, metadata: dict[str, Value], inherited_owner: str) -> Row:
-    about = {
-        "description": metadata.get("description") or schema.get("description", str),
-        "owner": metadata.get("owner") or schema.get("x-owner", str) or inherited_owner,
-    }
-    return {name: ellipsized(str(text), DESCRIPTION_LENGTH_MAX) for name, text in about.items() if text}
 
 
 def _control(value: Any, schema: Annotations) -> Row:

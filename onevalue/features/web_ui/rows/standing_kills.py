@@ -12,9 +12,8 @@ from onevalue.document.paths import ABSENT, Path, find, with_key
 from onevalue.document.values import Value, is_same
 from onevalue.features.web_ui.feed.descriptions import Change, parse_writes
 from onevalue.flags.controls import is_off_in
+from onevalue.flags.shapes import SWITCH_FIELDS
 from onevalue.store.state import State, context_of
-
-SWITCH_FIELDS = ("enabled", "state", "defaultVariant", "targeting")
 
 _PERMANENT_EVENTS = {"set", "unchanged", "permanent", "promote"}
 _TEMPORARY_EVENTS = {"override", "extend"}

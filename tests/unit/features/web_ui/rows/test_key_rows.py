@@ -5,12 +5,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import JournalError
 from onevalue.common.types import Generation
-from onevalue.features.web_ui.key_routes import RETRY_AFTER_S
-from onevalue.features.web_ui.rows.key_rows import DESCRIPTION_LENGTH_MAX, INLINE_LENGTH_MAX, OPTIONS_MAX
-from onevalue.features.web_ui.rows.last_writes import OVERLAP, READ_TIME_MAX_S, LastWrites
+from onevalue.features.web_ui.rows.key_rows import INLINE_LENGTH_MAX, OPTIONS_MAX
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source
+from onevalue.web.key_facts.key_facts import LABEL_LENGTH_MAX
+from onevalue.web.key_facts.last_writes import OVERLAP, READ_TIME_MAX_S, RETRY_AFTER_S, LastWrites
 from onevalue.writing.validation.schema import Schema
 from tests.support.consensus.strict_cluster import StrictCluster
 from tests.support.features.page_node import ON_OFF, RULES, PageNode
@@ -84,7 +84,7 @@ class RowTests(SynchronousTestCase):
         node = PageNode({"shop": {"a": 1, "b": 1, "f": flag, "g": {**ON_OFF, "metadata": 7}}}, schema)
         assert list(column(node, "owner").values()) == ["ann", "bob", "fay", "ann"]
         descriptions = column(node, "description")
-        assert (len(descriptions[".shop.a"]), descriptions[".shop.f"]) == (DESCRIPTION_LENGTH_MAX, "flag")
+        assert (len(descriptions[".shop.a"]), descriptions[".shop.f"]) == (LABEL_LENGTH_MAX, "flag")
 
     def test_a_reloaded_schema_applies_without_a_write(self):
         node = PageNode({"a": 1})
@@ -181,24 +181,3 @@ class StrictTests(StrictCluster):
         found = node.get("/v1/page/keys").json
         assert found["strict"]
         assert [row["by"]["author"] for row in found["groups"][0]["rows"]] == ["n00001", "n00000"]
-
-
-class BriefRowTests(SynchronousTestCase):
-    def setUp(self):
-        launched = {"enabled": True, "enabled_for": {"percent": 100}, "owner": "ann"}
-        self.node = PageNode({"shop": {"nav": launched, "sale": ON_OFF, "on": True, "limit": 1}, "ads": {"on": True}})
-
-    def brief_rows(self, key):
-        [group] = self.node.get(f"/v1/page/keys?key={key}").json["groups"]
-        return {tuple(row["names"]): row for row in group["rows"]}
-
-    def test_only_the_rows_of_the_key_are_listed(self):
-        assert {names[0] for names in self.brief_rows(".shop")} == {"shop"}
-        assert [*self.brief_rows(".shop.nav")] == [("shop", "nav")]
-
-    def test_they_agree_with_the_whole_rows(self):
-        brief_rows = self.brief_rows(".")
-        assert "removable_at" in brief_rows["shop", "nav"]
-        for row in self.node.rows().values():
-            expected = {field: row[field] for field in ("names", "owner", "by", "removable_at") if field in row}
-            assert brief_rows[tuple(row["names"])] == expected

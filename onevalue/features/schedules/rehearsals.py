@@ -1,4 +1,4 @@
-"""Make the writes that a confirmation would send, without committing them, and compare the forecasts."""
+"""Make the writes that a confirmation or a dry run would send, without committing them, and compare the forecasts."""
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
@@ -8,8 +8,9 @@ from twisted.internet import defer
 from onevalue.common.errors import OneValueError
 from onevalue.common.types import Generation
 from onevalue.document.paths import Path, leaves, patched
-from onevalue.document.values import Value
-from onevalue.features.web_ui.forecasts import Fields, Forecasts
+from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
+from onevalue.features.schedules.described_forecasts import DescribedForecasts, Fields
+from onevalue.flags.switching import with_switches
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.crdt.stamps import Override
 from onevalue.store.state import State
@@ -22,13 +23,20 @@ _FORCED = WriteOptions(force=True)  # The preview itself reports a refusal.
 
 
 class Rehearsals:
-    """Each method returns as `Forecasts.of_change` does. A write that even `force` cannot make has no forecast."""
+    """Each method returns the result of `of_change`. A write that even `force` cannot make has no forecast."""
 
-    def __init__(self, context: Context, forecasts: Forecasts) -> None:
+    def __init__(self, context: Context, forecasts: DescribedForecasts) -> None:
         self._context = context
         self._forecasts = forecasts
 
-    async def of_nothing(self, key: Path) -> list[Fields]:
+    async def of_text(self, state: State, key: Path, text: str, author: str, for_s: float) -> list[Fields]:
+        """`text` is a merge patch from `onevalue flag`, or empty for the key's future as it is."""
+        if not text:
+            return await self._of_nothing(key)
+        patch = with_switches(parse_value(text.encode(), VALUE_SIZE_MAX), state.value, state.newest)
+        return await self.of_patches(state, key, [patch], author, for_s)
+
+    async def _of_nothing(self, key: Path) -> list[Fields]:
         """The caller may have just written a kill, so wait for the cancellation of its raises."""
         with suppress(defer.TimeoutError):
             await self._context.writer.when_idle().addTimeout(COMMIT_WAIT_MAX_S, self._context.clock)

@@ -1,4 +1,4 @@
-"""Put forecasts (features/schedules/forecast.py) into words, for the web UI and for `onevalue flag`.
+"""Put forecasts (forecast.py) into words, for the web UI and for `onevalue flag`.
 
 Times stay numbers, because only the viewer knows its time zone.
 """
@@ -14,11 +14,11 @@ from onevalue.document.paths import ABSENT, Path, path_text, with_key
 from onevalue.document.values import Value, canonical
 from onevalue.features.schedules.forecast import Forecast, forecast, has_future
 from onevalue.features.schedules.timetable import cancelled_times, overrides_of
-from onevalue.features.web_ui.rows.segments import audience_of
 from onevalue.flags.controls import describe, flag_around, is_boolean, is_on
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.partial_documents import around_key
 from onevalue.flags.schedules.steps import is_enabled
+from onevalue.flags.segments import audience_of
 from onevalue.flags.shapes import Kind, has_segment_form, is_inside_segment, kind_of
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.registers import value_at
@@ -40,7 +40,7 @@ class _Result(NamedTuple):
     on: bool | None = None
 
 
-class Forecasts:
+class DescribedForecasts:
     def __init__(self, countdown: Countdown, wall_clock: Callable[[], float]) -> None:
         self._countdown = countdown
         self._wall_clock = wall_clock

@@ -15,14 +15,11 @@ from twisted.internet.interfaces import IReactorTime
 
 from onevalue.common.errors import JournalError
 from onevalue.document.diffs import differences, within_objects
-from onevalue.document.paths import ABSENT, Path, is_within
+from onevalue.document.paths import ABSENT, Path, is_within, prefixes
 from onevalue.document.values import Value, is_same
-from onevalue.features.web_ui.rows.segments import prefixes
-from onevalue.features.web_ui.rows.standing_kills import SWITCH_FIELDS
-from onevalue.features.web_ui.rows.step_reasons import StepReasons
 from onevalue.flags.controls import flag_around, is_off_in
 from onevalue.flags.schedules.changes import ScheduleChange
-from onevalue.flags.shapes import Kind, kind_of
+from onevalue.flags.shapes import SWITCH_FIELDS, Kind, kind_of
 from onevalue.store.crdt.registers import changed_registers, value_at
 from onevalue.store.journal.history.pages import PagedRead
 from onevalue.store.journal.history.queries import HistoryRow, history_rows, place_of
@@ -33,10 +30,14 @@ from onevalue.store.journal.sqlite.rows import skipping_damage
 from onevalue.store.rollout_stage import plain
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Source
+from onevalue.web.key_facts.step_reasons import StepReasons
 from onevalue.writing.kinds import EXPIRY_MESSAGE, is_scheduled_step
 
 READ_TIME_MAX_S = 1.0
-"""How long to wait for the journal. While the disk hangs, the web UI shows authors without their reasons."""
+"""How long to wait for the journal. While the disk hangs, writes have authors, but no reasons."""
+
+RETRY_AFTER_S = 5.0
+"""How long to wait after a failed read, so that requests do not queue up behind a hanging disk."""
 
 KEYS_READ_MAX = 2000
 """Older writes are not read once this many keys have one, because new writes wait for the journal meanwhile."""
@@ -55,7 +56,7 @@ _Offs = dict[Path, LastWrite | None]  # the write that turned each flag off; Non
 
 
 class LastWrites:
-    """Reads the history when a tab needs it, and afterwards only the states that are new.
+    """Reads the history when a request needs it, and afterwards only the states that are new.
 
     Attributes:
         changed: the keys for which the last `update` may have changed what is `recorded`.

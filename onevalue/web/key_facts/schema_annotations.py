@@ -1,7 +1,7 @@
 """Look up what a JSON Schema says about a key: its description, its owner (`x-owner`) and its allowed values.
 
 This follows `properties`, `patternProperties`, `additionalProperties`, `allOf` and `$ref`. Conditional keywords are
-ignored, because the web UI only displays the result. Validation is the job of writing/validation/schema.py.
+ignored, because the result is only displayed. Validation is the job of writing/validation/schema.py.
 """
 
 import posixpath

@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.features.web_ui.rows.schema_annotations import Annotations
+from onevalue.web.key_facts.schema_annotations import Annotations
 
 
 def description(schema, *names, files=None):

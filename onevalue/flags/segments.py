@@ -1,6 +1,6 @@
-"""Find a document's segments, which the web UI shows as lists of members instead of as switches."""
+"""Find a document's segments, and the flags that use each."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from functools import cache, partial
 
 from onevalue.document.paths import Path
@@ -29,8 +29,3 @@ def _segments_of(name: str, flag: ExportedFlag) -> Collection[str]:
 
 def audience_of(segment: Value, path: Path) -> Audience:
     return Audience(segment, name_of(path))
-
-
-def prefixes(path: Path) -> Iterator[Path]:
-    """Yield the path of each key that encloses a key, from the top, and then the path itself."""
-    return (path[:end] for end in range(1, len(path) + 1))
