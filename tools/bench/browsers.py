@@ -12,11 +12,10 @@ from typing import NamedTuple
 
 from tests.lab.processes import Process, environment
 from tests.support.waiting import until
-from tools.bench.day import company
-from tools.bench.latency import WRITE_INTERVAL_S
+from tools.bench.documents import CUSTOMER, FIRST_FLAG, STAFF, targeted_flags
 from tools.bench.load import CONNECTIONS, COUNTER
-from tools.bench.processes import TIMEOUT_S, Server, cluster
-from tools.bench.tables import Ratio, ratio_table, table
+from tools.bench.processes import TIMEOUT_S, WRITE_INTERVAL_S, Server, cluster
+from tools.bench.tables import table
 
 PUBLIC_PORT = 8017
 CROWD_CONNECTIONS = 500
@@ -62,7 +61,7 @@ class Browsers(NamedTuple):
     def command(self, directory: Path, connections: int, duration_s: float) -> list[str]:
         origin = f"http://{self.node.host}:{self.port}"
         headers = [f"wrk.headers[{name!r}] = {value!r}" for name, value in {**HEADERS, "Origin": origin}.items()]
-        body = json.dumps({"context": {"targetingKey": f"user-{COUNTER}", **company.USER}})
+        body = json.dumps({"context": {"targetingKey": f"user-{COUNTER}", **CUSTOMER}})
         script = directory / "browsers.lua"
         script.write_text(
             SCRIPT.format(
@@ -72,10 +71,11 @@ class Browsers(NamedTuple):
         options = ["-t1", f"-c{connections}", f"-d{duration_s:.0f}s", "--timeout=10s", "-s", str(script)]
         return ["wrk", *options, f"{origin}/ofrep/v1/evaluate/flags"]
 
-    def cpu_us(self, directory: Path) -> float:
+    def cpu_us(self, directory: Path, duration_s: float) -> float:
         """Return the node's CPU time for one request."""
         before_s = self.node.cpu_s()
-        output = subprocess.check_output(self.command(directory, CONNECTIONS, 2), text=True, timeout=TIMEOUT_S)
+        command = self.command(directory, CONNECTIONS, duration_s)
+        output = subprocess.check_output(command, text=True, timeout=TIMEOUT_S)
         cpu_s = self.node.cpu_s() - before_s
         found = re.search(r"([1-9]\d*) requests in", output)
         if found is None or "Non-2xx" in output or "Socket errors" in output:
@@ -95,26 +95,17 @@ def browsers(directory: Path, *, quick: bool) -> str:
         ("a switch while polls saturate the port: 95th percentile, ms", polled_ms),
         ("a switch while first visitors saturate it: 95th percentile, ms", visited_ms),
     ]
-    ratios = [
-        Ratio("CPU µs of an unchanged poll of 250 flags, to one of 50", poll, small_poll, 1.2),
-        Ratio("a switch's p95 in ms while polls saturate it, to the quiet median", polled_ms, quiet_ms, 4),
-        Ratio("a switch's p95 in ms while first visitors saturate it, to the same", visited_ms, quiet_ms, 4),
-    ]
-    return table(("The public port", "Figure"), rows) + "\n\n" + ratio_table("The public port's targets", ratios)
-
-
-def _flags(count: int) -> dict[str, object]:
-    return {name: flag for _, name, flag in company.company_flags(count)}
+    return table(("The public port", "Figure"), rows)
 
 
 def _store(node: Server, groups: dict[str, object]) -> None:
-    node.request("PUT", "/v1/value?force=true", json.dumps({**groups, "segments": {"staff": company.STAFF}}).encode())
+    node.request("PUT", "/v1/value?force=true", json.dumps({**groups, "segments": {"staff": STAFF}}).encode())
 
 
 @contextmanager
 def _public_node(directory: Path, flag_count: int, node_count: int = 1) -> Iterator[Server]:
     with cluster(node_count, directory, public_port=PUBLIC_PORT) as [node, *_]:
-        flags = _flags(flag_count)
+        flags = targeted_flags(flag_count)
         _store(node, {"shop": {**flags, "browser_flags": [*flags]}})
         yield node
 
@@ -128,13 +119,14 @@ def _costs_us(directory: Path, *, quick: bool) -> list[float]:
             Browsers(small, PUBLIC_PORT, is_polling=True),
             Browsers(large, PUBLIC_PORT, is_polling=False),
         )
-        rounds = [[load.cpu_us(directory) for load in loads] for _ in range(1 if quick else 5)]
+        round_count, duration_s = (1, 1) if quick else (5, 2)
+        rounds = [[load.cpu_us(directory, duration_s) for load in loads] for _ in range(round_count)]
     return [statistics.median(costs_us) for costs_us in zip(*rounds, strict=True)]
 
 
 def _switches_ms(directory: Path, *, quick: bool) -> tuple[float, float, float]:
     """Return the quiet median, and the 95th percentiles beside polls and beside first visitors."""
-    count = 10 if quick else 100
+    count = 3 if quick else 100
 
     def p95_ms(crowd: Browsers) -> float:
         with _saturating(crowd, directory):
@@ -164,7 +156,7 @@ def _saturating(crowd: Browsers, directory: Path) -> Iterator[None]:
 def _switch_times_ms(node: Server, count: int) -> list[float]:
     times_ms = []
     for number in range(count):
-        patch = {"shop": {company.switch_of(company.TEAMS[0]): {"enabled": number % 2 == 1}}}
+        patch = {"shop": {FIRST_FLAG: {"enabled": number % 2 == 1}}}
         time.sleep(WRITE_INTERVAL_S)
         began_s = time.monotonic()
         node.request("PATCH", "/v1/value?ack=all", json.dumps(patch).encode())

@@ -11,30 +11,27 @@ from typing import NamedTuple
 
 import onevalue
 from tests.lab.http_client import HTTP_PORT
-from tests.lab.releases import PREVIOUS, VERSIONS, module_of
 from tools.bench.processes import addresses, cluster
-from tools.bench.tables import median_ratio, ratio_table, table
+from tools.bench.tables import table
 
 PERCENT = 25
 ROUNDS = 15
 
 ATTRIBUTES = {"plan": "pro", "country": "DE", "app": "2.11.0"}  # these meet all three conditions
 RULE = {"plan": ["pro", "team"], "country": "DE", "app": {"version_at_least": "2.10.0"}, "percent": PERCENT}
-OLDER = f"OneValue {VERSIONS[PREVIOUS]}"
 
 
 class Row(NamedTuple):
-    """A kind of flag, the share of users who get it, and the highest acceptable ratio to the previous release."""
+    """A kind of flag, and the share of users who get it."""
 
     title: str
     percent: int
-    ratio_max: float
 
 
 ROWS = (
-    Row("a switch", 100, 1.25),
-    Row("a percentage", PERCENT, 1.15),
-    Row("three conditions and a percentage", PERCENT, 1.15),
+    Row("a switch", 100),
+    Row("a percentage", PERCENT),
+    Row("three conditions and a percentage", PERCENT),
 )
 
 Check = Callable[[str], bool]
@@ -140,29 +137,22 @@ def checks(directory: Path, *, quick: bool) -> str:
         nav = {"enabled": True, "enabled_for": {"percent": PERCENT}}
         ruled = {**nav, "enabled_for": {"rules": {"r": RULE}}}
         onevalue.Nodes([url]).set({"shop": {"switch": True, "nav": nav, "ruled": ruled}})
-        clients = {
-            "OneValue": stack.enter_context(ours(onevalue.Nodes([url]))),
-            OLDER: stack.enter_context(ours(module_of(PREVIOUS, "client.blocking.nodes").Nodes([url]))),
-        }
+        clients = {"OneValue": stack.enter_context(ours(onevalue.Nodes([url])))}
         for name, start in PEERS.items():
             with suppress(ModuleNotFoundError):
                 clients[name] = stack.enter_context(start(directory))
         rows = []
-        ratios = []
         for index, row in enumerate(ROWS):
-            rounds = _rounds(row, {name: client[index] for name, client in clients.items()}, users)
+            rounds = _rounds(row, {name: client[index] for name, client in clients.items()}, users, quick=quick)
             rows.append(_cells(row, rounds))
-            pairs = [(costs["OneValue"], costs[OLDER]) for costs in rounds]
-            ratios.append(median_ratio(f"{row.title}, CPU µs", pairs, row.ratio_max))
-    figures = table(["CPU microseconds", "OneValue", *PEERS, "Ratio"], rows)
-    return figures + "\n\n" + ratio_table(f"A check, against {OLDER}", ratios)
+    return table(["CPU microseconds", "OneValue", *PEERS, "Ratio"], rows)
 
 
-def _rounds(row: Row, clients: dict[str, Check], users: list[str]) -> list[dict[str, float]]:
+def _rounds(row: Row, clients: dict[str, Check], users: list[str], *, quick: bool) -> list[dict[str, float]]:
     def measure() -> dict[str, float]:
         return {name: _cost_us(name, check, users, row.percent) for name, check in clients.items()}
 
-    return [measure() for _ in range(ROUNDS)]
+    return [measure() for _ in range(1 if quick else ROUNDS)]
 
 
 def _cells(row: Row, rounds: list[dict[str, float]]) -> list[object]:

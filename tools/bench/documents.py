@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator
+from typing import Any
 
 
 def flag_document(count: int, *, rule_every: int = 3) -> bytes:
@@ -35,6 +36,10 @@ LARGE = flag_document(400)
 ALL_RULES = flag_document(60, rule_every=1)
 
 TEAM_COUNT = 20
+FIRST_FLAG = "checkout_step_0000"  # it is on for everyone, so programs see each change of `enabled`
+STAFF = {"users": [], "email": [f"employee.number{number:03}@company.example" for number in range(200)]}
+RULE = {"plan": ["pro", "team"], "country": "DE", "app_version": {"version_at_least": "2.10.0"}, "percent": 10}
+CUSTOMER = {"email": "ann@customer.example", "plan": "pro", "country": "DE", "app_version": "2.11.0"}
 
 
 def described_flags(count: int, group_count: int = TEAM_COUNT) -> Iterator[tuple[str, str, dict[str, object]]]:
@@ -47,3 +52,18 @@ def described_flags(count: int, group_count: int = TEAM_COUNT) -> Iterator[tuple
             "description": f"Shows the redesigned step {number:04} of the checkout to returning customers",
         }
         yield f"team{number % group_count:02}", f"checkout_step_{number:04}", flag
+
+
+def targeted_flags(count: int) -> dict[str, dict[str, Any]]:
+    """Return described flags by name. A fifth of them have a rule, and a tenth use the segment `staff`."""
+    flags = {}
+    flag: dict[str, Any]
+    for number, (_, name, flag) in enumerate(described_flags(count)):
+        flag["description"] = f"Shows the new step {number:04} of the checkout"
+        position = number // TEAM_COUNT
+        if position % 5 == 1:
+            flag["enabled_for"] = {"rules": {"germany": RULE}}
+        elif position % 10 == 2:
+            flag["enabled_for"]["segments"] = ["staff"]
+        flags[name] = flag
+    return flags

@@ -1,4 +1,4 @@
-"""How long a kill switch takes if it is typed just after a fault, beside the previous release, etcd and Consul.
+"""How long a kill switch takes if it is typed just after a fault, beside etcd and Consul.
 
 Every sample has a new cluster. The systems start together, and then get their faults one after the other.
 
@@ -21,11 +21,10 @@ from statistics import median
 
 from tests.lab.network import Host, Network, why_not
 from tests.lab.programs import LIKE_SYSTEMD_S, Program
-from tests.lab.releases import PREVIOUS, code_of
 from tests.support.waiting import becomes_true
 from tools.bench.failover_clusters import Cluster, ConsulCluster, EtcdCluster, OneValueCluster
 from tools.bench.processes import POLL_S, TIMEOUT_S
-from tools.bench.tables import PREVIOUS_RELEASE, table
+from tools.bench.tables import table
 
 ROUNDS = 3
 SETTLING_S = 3.0  # so that no node is still busy with its start, and each watcher has its standby stream
@@ -72,6 +71,7 @@ FAULTS: dict[str, Fault] = {
     "two nodes lose power": _power_off_two,
     f"the same, typed {ALONE_S:g} s later": _leave_one_alone,
 }
+QUICK_FAULT = "one node is killed"
 
 
 class _Watcher(Program):
@@ -100,15 +100,15 @@ class _Watcher(Program):
 
 
 def failover(directory: Path, *, quick: bool) -> str:
-    """A kill switch just after a fault, beside the previous release, etcd and Consul. Needs root."""
+    """A kill switch just after a fault, beside etcd and Consul. Needs root."""
     if reason := why_not():
         return f"--failover is skipped: {reason}"
     systems = _systems()
     rows = []
-    for name, fault in FAULTS.items():
+    for name in [QUICK_FAULT] if quick else FAULTS:
         rounds = []
         for _ in range(1 if quick else ROUNDS):
-            rounds.append(_round(systems, fault, directory))
+            rounds.append(_round(systems, FAULTS[name], directory))
             print(f"{name}:", *map(_format_time, rounds[-1]), sep="\t", file=sys.stderr)
         rows.append([name, *map(_cell, zip(*rounds, strict=True))])
     return table(["From typing a switch to two programs: median (worst), s", *systems], rows)
@@ -117,7 +117,6 @@ def failover(directory: Path, *, quick: bool) -> str:
 def _systems() -> dict[str, NewCluster]:
     """Consul is last, because its repeated command takes the most CPU time from the others."""
     systems: dict[str, NewCluster] = {"OneValue": OneValueCluster}
-    systems[PREVIOUS_RELEASE] = partial(OneValueCluster, code=Path(code_of(PREVIOUS)))
     if shutil.which("etcd") and shutil.which("etcdctl"):
         systems["etcd"] = EtcdCluster
     if shutil.which("consul"):

@@ -95,9 +95,9 @@ class Cluster(ABC):
 class OneValueCluster(Cluster):
     """Nodes with a key and tokens. All clients have three URLs."""
 
-    def __init__(self, network: Network, directory: Path, code: Path = ROOT) -> None:
+    def __init__(self, network: Network, directory: Path) -> None:
         super().__init__(network, directory)
-        self.environ["PYTHONPATH"] = str(code)
+        self.environ["PYTHONPATH"] = str(ROOT)
 
     def start(self) -> None:
         for name, text in {"key": KEY, "tokens": f"write {TOKEN}\nread read-token-of-benchmarks\n"}.items():

@@ -20,11 +20,10 @@ from tests.lab.network import Network, why_not
 from tests.lab.node_provider import provider_command
 from tests.lab.nodes import ONEVALUE
 from tests.lab.processes import Process
-from tests.lab.releases import PREVIOUS, ROOT, code_of
 from tests.support.waiting import becomes_true, until
 from tools.bench.failover import FAULTS, TYPED_AFTER_S, Fault
 from tools.bench.failover_clusters import OneValueCluster
-from tools.bench.tables import PREVIOUS_RELEASE, table
+from tools.bench.tables import table
 
 PYTHON_COUNT = 240
 NODE_COUNT = 60
@@ -63,29 +62,28 @@ def fleet(directory: Path, *, quick: bool) -> str:
     """Two kill switches for 300 real programs in Python and Node.js, whose node fails. Needs root."""
     if reason := why_not():
         return f"--fleet is skipped: {reason}"
-    counts = (PYTHON_COUNT // 20, NODE_COUNT // 20) if quick else (PYTHON_COUNT, NODE_COUNT)
+    counts = (2, 1) if quick else (PYTHON_COUNT, NODE_COUNT)
     rows = []
-    for name in ROWS:
-        current = _last_programs_s(directory, None, FAULTS[name], *counts)
-        previous = _last_programs_s(directory, PREVIOUS, FAULTS[name], *counts)
-        rows += zip((name, f"the same, typed again {SECOND_AFTER_S:g} s later"), current, previous, strict=True)
+    for name in ROWS[-1:] if quick else ROWS:
+        times_s = _last_programs_s(directory, FAULTS[name], *counts, 0 if quick else OTHER_WRITES)
+        rows += zip((name, f"the same, typed again {SECOND_AFTER_S:g} s later"), times_s, strict=True)
         print(*rows[-2:], sep="\n", file=sys.stderr)
-    return table((f"From a write to the last of {sum(counts)} programs, s", "OneValue", PREVIOUS_RELEASE), rows)
+    return table((f"From a write to the last of {sum(counts)} programs, s", "OneValue"), rows)
 
 
 def _last_programs_s(
-    parent: Path, release: str | None, fault: Fault, python_count: int, node_count: int
+    parent: Path, fault: Fault, python_count: int, node_count: int, other_writes: int
 ) -> list[float | str]:
     """Return a figure for each of FLAGS."""
     count = python_count + node_count
     with tempfile.TemporaryDirectory(dir=parent) as directory, closing(Network()) as network:
-        cluster = OneValueCluster(network, Path(directory), Path(code_of(release)) if release else ROOT)
+        cluster = OneValueCluster(network, Path(directory))
         cluster.start()
         cluster.type([*ONEVALUE, "set", *(f".{flag}=true" for flag in FLAGS)]).wait(START_TIME_MAX_S)
         log = Path(directory, "programs.log")
         command = [sys.executable, "-c", PROGRAMS, str(python_count), str(node_count)]
-        _start(cluster, log, command + provider_command(NODE_PROGRAM, release=release), count)
-        for number in range(OTHER_WRITES):
+        _start(cluster, log, command + provider_command(NODE_PROGRAM), count)
+        for number in range(other_writes):
             cluster.type([*ONEVALUE, "set", f".other={number}"]).wait(START_TIME_MAX_S)
             time.sleep(SETTLING_S)
         fault(cluster)

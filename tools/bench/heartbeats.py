@@ -15,13 +15,13 @@ from tools.bench.processes import TIMEOUT_S, Server, serving
 from tools.bench.tables import table
 from tools.loopback import reserve_address
 
-HEADER = (f"{FAST_STREAMS_MAX} idle streams with TLS", "The node's CPU, % of one core")
 HTTPS_PORT = 8443
 
 
 def heartbeats(directory: Path, *, quick: bool) -> str:
     """The idle streams of programs, and their standbys."""
-    time_s = PROGRAM_HEARTBEAT_INTERVAL_S * (1 if quick else 4)
+    time_s = 1.0 if quick else 4 * PROGRAM_HEARTBEAT_INTERVAL_S
+    count = 10 if quick else FAST_STREAMS_MAX
     authority = Authority.new(directory / "ca")
     context = ssl.create_default_context(cafile=authority.file)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
@@ -29,14 +29,15 @@ def heartbeats(directory: Path, *, quick: bool) -> str:
     node = NodeProcess("n1", host, directory, options=["--http", authority.pair("n1", host).endpoint(host, HTTPS_PORT)])
     with serving(host, node.spawn()) as server:
         until(lambda: _open_stream(host, context, "").close() or True, TIMEOUT_S, "the node serves streams")
-        ordinary = _cpu_percent(server, context, "", time_s)
-        fast = _cpu_percent(server, context, f"{FAST_HEARTBEATS_HEADER}: true\r\n", time_s)
-    return table(HEADER, [("a heartbeat every 5 s", ordinary), ("with fast heartbeats", fast)])
+        ordinary = _cpu_percent(server, context, "", count, time_s)
+        fast = _cpu_percent(server, context, f"{FAST_HEARTBEATS_HEADER}: true\r\n", count, time_s)
+    header = (f"{count} idle streams with TLS", "The node's CPU, % of one core")
+    return table(header, [("a heartbeat every 5 s", ordinary), ("with fast heartbeats", fast)])
 
 
-def _cpu_percent(server: Server, context: ssl.SSLContext, more_headers: str, time_s: float) -> float:
+def _cpu_percent(server: Server, context: ssl.SSLContext, more_headers: str, count: int, time_s: float) -> float:
     with ExitStack() as stack:
-        for _ in range(FAST_STREAMS_MAX):
+        for _ in range(count):
             stack.enter_context(closing(_open_stream(server.host, context, more_headers)))
         cpu_s = server.cpu_s()
         time.sleep(time_s)  # the heartbeats fit into the sockets' buffers

@@ -24,19 +24,16 @@ from typing import Any, NamedTuple
 
 from tests.lab.certificates import Authority
 from tests.lab.http_client import HTTP_PORT
-from tests.lab.releases import PREVIOUS, ROOT, code_of
+from tests.lab.releases import ROOT
 from tests.support.flags.company import TEAMS, described_flags
 from tools.bench import peers, production
-from tools.bench.overhead import RATIO_MAX
 from tools.bench.processes import TIMEOUT_S, Credentials, Server, cluster, piped
-from tools.bench.tables import PREVIOUS_RELEASE, Ratio, ratio_table, table
+from tools.bench.tables import table
 
 OURS = "OneValue"
 FLAG_COUNTS = (50, 5000)
 REST_S = 0.25  # before each write, so that caches are cold, as for a real switch
-QUICK_SAMPLE_COUNT = 5
-PREVIOUS_RELEASE_TARGET = 0.65
-SWITCH_TARGET = 1.2  # neither a write's size nor its predecessors should delay it much
+QUICK_SAMPLE_COUNT = 2
 OTHER_WRITES_PER_S = 10
 SETTLE_S = 1.5  # for the other writes to use up any burst allowance
 WRITES_PER_TURN = 10
@@ -86,8 +83,7 @@ class System:
 
 
 class OneValue(System):
-    def __init__(self, servers: Sequence[Server], flags: Flags, code: Path) -> None:
-        self._code = code
+    def __init__(self, servers: Sequence[Server], flags: Flags) -> None:
         self._node = servers[1]
         self._program: selectors.BaseSelector | None = None
         super().__init__(servers, flags)
@@ -99,11 +95,11 @@ class OneValue(System):
         return "PATCH", "/v1/value", json.dumps({team: {name: text}}).encode()
 
     def watch(self) -> None:
-        self._stream = patch_stream(self._watcher)
+        self._stream = _patch_stream(self._watcher)
 
     def receive(self, text: str) -> None:
         if self._program is None:
-            read_until(self._stream, text)
+            _read_until(self._stream, text)
         else:
             _read_line(self._program)
 
@@ -111,7 +107,7 @@ class OneValue(System):
     def program(self, directory: Path) -> Iterator[None]:
         """Replace the watcher with a Python program, whose observer prints a line for each change."""
         self._watcher.close()
-        environ = {"PYTHONPATH": str(self._code), "ONEVALUE_URL": f"http://{self._node.host}:{HTTP_PORT}"}
+        environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": f"http://{self._node.host}:{HTTP_PORT}"}
         if (credentials := self._node.credentials) is not None:
             environ["ONEVALUE_URL"] = f"https://{self._node.host}:{HTTP_PORT}"
             environ["ONEVALUE_CA_FILE"] = credentials.ca_file
@@ -142,7 +138,7 @@ class Etcd(System):
         self._stream = self._watcher.getresponse()
 
     def receive(self, text: str) -> None:
-        read_until(self._stream, _base64(text))
+        _read_until(self._stream, _base64(text))
 
 
 class Consul(System):
@@ -189,59 +185,44 @@ Times = dict[Case, dict[str, list[float]]]  # milliseconds, by the system's name
 
 
 def main_job(directory: Path, *, quick: bool) -> str:
-    """From a write at one server to a watcher at another, beside etcd, Consul and the previous release."""
+    """From a write at one server to a watcher at another, beside etcd and Consul."""
     heading = "From a write to a watcher: median (95th percentile), ms"
-    return _tables(heading, _measure_sizes(directory, None, quick=quick))
+    return _table(heading, _measure_sizes(directory, None, quick=quick))
 
 
 def secure_main_job(directory: Path, *, quick: bool) -> str:
-    """The same with TLS and tokens, beside etcd and the previous release."""
+    """The same with TLS and tokens, beside etcd."""
     heading = "With TLS and tokens: median (95th percentile), ms"
-    return _tables(heading, _measure_sizes(directory, Authority.new(directory / "ca"), quick=quick))
+    return _table(heading, _measure_sizes(directory, Authority.new(directory / "ca"), quick=quick))
 
 
 def _measure_sizes(directory: Path, authority: Authority | None, *, quick: bool) -> dict[int, Times]:
     sizes = {}
-    for flag_count in FLAG_COUNTS:
+    flag_counts = FLAG_COUNTS[:1] if quick else FLAG_COUNTS
+    for flag_count in flag_counts:
         with _systems(directory / str(flag_count), flag_count, authority) as systems:
             times = _measure(systems, (SWITCH, LONG, FETCHED, SERIES), quick=quick)
             times[TO_PYTHON] = _measure_programs(systems, directory, quick=quick)
-            if authority is None and flag_count == max(FLAG_COUNTS):
+            if authority is None and flag_count == max(flag_counts):
                 times[BUSY] = _measure_busy(systems, quick=quick)
         sizes[flag_count] = times
     return sizes
 
 
-def _tables(heading: str, sizes: dict[int, Times]) -> str:
+def _table(heading: str, sizes: dict[int, Times]) -> str:
     names = [*sizes[FLAG_COUNTS[0]][SWITCH]]
     rows = []
-    ratios = []
     for flag_count, times in sizes.items():
         for case, times_ms in times.items():
             rows.append((f"{flag_count:,} flags: {case.label}", *(_summary(times_ms.get(name)) for name in names)))
-        ratios += _ratios(f"{flag_count:,} flags", times)
-    return f"{table((heading, *names), rows)}\n\n{ratio_table('Delivery, ms', ratios)}"
+    return table((heading, *names), rows)
 
 
-def _ratios(workload: str, times: Times) -> Iterator[Ratio]:
-    def median_ms(case: Case, name: str = OURS) -> float:
-        return statistics.median(times[case][name])
-
-    for case in (SWITCH, TO_PYTHON):
-        label = f"{workload}: {case.label}, and {PREVIOUS_RELEASE}"
-        yield Ratio(label, median_ms(case), median_ms(case, PREVIOUS_RELEASE), PREVIOUS_RELEASE_TARGET)
-    for case in (LONG, SERIES):
-        yield Ratio(f"{workload}: {case.label}, and one switch", median_ms(case), median_ms(SWITCH), SWITCH_TARGET)
-    if BUSY in times:
-        label = f"{workload}: {BUSY.label}, and {PREVIOUS_RELEASE}, 95th percentile"
-        yield Ratio(label, _p95(times[BUSY][OURS]), _p95(times[BUSY][PREVIOUS_RELEASE]), RATIO_MAX)
-
-
-def patch_stream(connection: HTTPConnection) -> HTTPResponse:
+def _patch_stream(connection: HTTPConnection) -> HTTPResponse:
     """Watch a node as our clients do, and skip the first event, which has the whole document."""
     connection.request("GET", "/v1/watch", headers={"OneValue-Patches": "1"})
     stream = connection.getresponse()
-    read_until(stream, "data:")
+    _read_until(stream, "data:")
     return stream
 
 
@@ -250,10 +231,8 @@ def _systems(directory: Path, flag_count: int, authority: Authority | None) -> I
     directory.mkdir()
     flags = {team: {**group, "release": "", "other": ""} for team, group in described_flags(flag_count).items()}
     with ExitStack() as stack:
-        systems: dict[str, System] = {}
-        for name, code in {OURS: ROOT, PREVIOUS_RELEASE: Path(code_of(PREVIOUS))}.items():
-            nodes = stack.enter_context(_nodes(directory, code, authority))
-            systems[name] = OneValue(nodes, flags, code)
+        nodes = stack.enter_context(_nodes(directory, authority))
+        systems: dict[str, System] = {OURS: OneValue(nodes, flags)}
         if servers := stack.enter_context(peers.etcd_servers(directory, 3, authority)):
             systems["etcd"] = Etcd(servers, flags)
         if authority is None and (servers := stack.enter_context(peers.consul_servers(directory, 3))):
@@ -266,12 +245,12 @@ def _systems(directory: Path, flag_count: int, authority: Authority | None) -> I
 
 
 @contextmanager
-def _nodes(directory: Path, code: Path, authority: Authority | None) -> Iterator[list[Server]]:
+def _nodes(directory: Path, authority: Authority | None) -> Iterator[list[Server]]:
     with ExitStack() as stack:
         if authority is None:
-            yield stack.enter_context(cluster(3, directory, code=code))
+            yield stack.enter_context(cluster(3, directory))
             return
-        secured = production.Cluster(stack, directory / code.name, code, authority)
+        secured = production.Cluster(stack, directory / "nodes", authority)
         credentials = Credentials(str(authority.file), f"Bearer {secured.write_token}")
         yield [node._replace(credentials=credentials) for node in secured.nodes]
 
@@ -292,13 +271,12 @@ def _measure(systems: Mapping[str, System], cases: Sequence[Case], *, quick: boo
 
 
 def _measure_programs(systems: Mapping[str, System], directory: Path, *, quick: bool) -> dict[str, list[float]]:
-    with ExitStack() as stack:
-        ours = {name: system for name, system in systems.items() if isinstance(system, OneValue)}
-        for system in ours.values():
-            stack.enter_context(system.program(directory))
-            for team in TEAMS:
-                _delivery_ms(system, TO_PYTHON, team, 0.0)
-        return _measure(ours, [TO_PYTHON], quick=quick)[TO_PYTHON]
+    ours = systems[OURS]
+    assert isinstance(ours, OneValue)
+    with ours.program(directory):
+        for team in TEAMS:
+            _delivery_ms(ours, TO_PYTHON, team, 0.0)
+        return _measure({OURS: ours}, [TO_PYTHON], quick=quick)[TO_PYTHON]
 
 
 def _measure_busy(systems: Mapping[str, System], *, quick: bool) -> dict[str, list[float]]:
@@ -307,7 +285,7 @@ def _measure_busy(systems: Mapping[str, System], *, quick: bool) -> dict[str, li
         for name, system in systems.items():
             rng = Random(turn)
             with _other_writes(system):
-                for _ in range(WRITES_PER_TURN):
+                for _ in range(QUICK_SAMPLE_COUNT if quick else WRITES_PER_TURN):
                     rest_s = rng.uniform(0.5, 1.0) * BUSY.rest_s
                     times_ms[name].append(_delivery_ms(system, BUSY, rng.choice(TEAMS), rest_s))
     return times_ms
@@ -364,7 +342,7 @@ def _read_line(program: selectors.BaseSelector) -> None:
         raise ConnectionError("the Python program has not reported a change")
 
 
-def read_until(stream: HTTPResponse, text: str) -> None:
+def _read_until(stream: HTTPResponse, text: str) -> None:
     if not any(text.encode() in line for line in stream):
         raise ConnectionError(f"a stream ended before {text}")
 

@@ -4,7 +4,6 @@ import json
 import re
 import secrets
 import shutil
-import socket
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
@@ -13,9 +12,8 @@ from pathlib import Path
 
 from tests.lab.certificates import Authority, Pair
 from tests.lab.http_client import HTTP_PORT
-from tests.lab.nodes import NodeProcess
 from tests.support.waiting import until
-from tools.bench.processes import TIMEOUT_S, Credentials, Server, addresses, running, serving
+from tools.bench.processes import TIMEOUT_S, Credentials, Server, addresses, running
 
 KLEIN = """
 import sys
@@ -47,9 +45,7 @@ func main() {
 VERSION_COMMANDS = {
     "Consul": ("consul", "version"),
     "etcd": ("etcd", "--version"),
-    "flagd": ("flagd", "version"),
     "Go": ("go", "version"),
-    "Serf": ("serf", "version"),
 }
 
 
@@ -176,28 +172,3 @@ def _require_etcd_token(server: Server) -> str:
 def _is_etcd_leader(server: Server) -> bool:
     status = json.loads(server.request("POST", "/v3/maintenance/status", b"{}"))
     return bool(status["leader"] == status["header"]["member_id"])
-
-
-@contextmanager
-def cluster_with_serf_agents(count: int, directory: Path) -> Iterator[list[Server] | None]:
-    """Run nodes that each gossip through a Serf agent of their own (`--engine agent`)."""
-    if not shutil.which("serf"):
-        yield None
-        return
-    hosts = addresses(count)
-    with ExitStack() as stack:
-        nodes: list[Server] = []
-        for number, host in enumerate(hosts):
-            agent = ["serf", "agent", f"-node=n{number}", f"-bind={host}:7946", f"-rpc-addr={host}:7373"]
-            stack.enter_context(running([*agent, f"-join={hosts[0]}"] if nodes else agent, host, directory))
-            until(lambda host=host: socket.create_connection((host, 7373)).close() is None, TIMEOUT_S, "a Serf agent")
-            options = ["--engine", "agent", "--agent", host, "--http", f"tcp:{HTTP_PORT}:interface={host}"]
-            node = NodeProcess(f"n{number}", host, directory, options=options, advertises=False)
-            nodes.append(stack.enter_context(serving(host, node.spawn())))
-            nodes[-1].wait_for("/readyz")
-        until(lambda: all(_known_nodes(node) == count for node in nodes), TIMEOUT_S, "all nodes know each other")
-        yield nodes
-
-
-def _known_nodes(server: Server) -> int:
-    return sum(member["http"] is not None for member in json.loads(server.request("GET", "/v1/members"))["members"])

@@ -2,7 +2,6 @@
 
 import mmap
 import os
-import selectors
 import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -21,6 +20,9 @@ from tools.loopback import reserve_address
 
 TIMEOUT_S = 60.0
 POLL_S = 0.005  # some waits are measured
+FLAGD_PORT = 8015
+WRITE_INTERVAL_S = 0.22
+"""A node may broadcast as few as 5 values a second. Faster writes would measure that limit."""
 
 
 class Credentials(NamedTuple):
@@ -122,16 +124,6 @@ def piped(command: Sequence[str], environ: Mapping[str, str], directory: Path) -
 
 
 @contextmanager
-def reporting_program(
-    command: Sequence[str], directory: Path, outputs: selectors.BaseSelector, name: str
-) -> Iterator[Server]:
-    """Run a program that prints a number per line, and register its output under a name."""
-    with piped(command, {"PYTHONPATH": str(ROOT)}, directory) as (process, output):
-        outputs.register(output, selectors.EVENT_READ, (name, b"%d\n"))
-        yield Server("", process)
-
-
-@contextmanager
 def cluster(
     count: int,
     directory: Path,
@@ -139,14 +131,13 @@ def cluster(
     strict: bool = False,
     flagd_port: int = 0,
     public_port: int = 0,
-    code: Path = ROOT,
 ) -> Iterator[list[Server]]:
     """Run a cluster, and wait until all nodes are ready. With `strict`, all nodes are voters."""
     hosts, names = addresses(count), [f"n{number}" for number in range(count)]
     with ExitStack() as stack:
         nodes: list[Server] = []
         for host, name in zip(hosts, names, strict=True):
-            node = NodeProcess(name, host, directory / host, options=options, environ={"PYTHONPATH": str(code)})
+            node = NodeProcess(name, host, directory / host, options=options, environ={"PYTHONPATH": str(ROOT)})
             node.directory.mkdir()
             if strict:
                 node.join = hosts

@@ -1,4 +1,4 @@
-"""What programs and the command cost with the production guide's settings, in this release and the previous one."""
+"""What programs and the command cost with the production guide's settings."""
 
 import base64
 import os
@@ -8,10 +8,8 @@ import statistics
 import subprocess
 import sys
 import time
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
-from itertools import product
 from pathlib import Path
 
 from onevalue.client.blocking.nodes import Nodes
@@ -21,13 +19,12 @@ from tests.lab.certificates import Authority
 from tests.lab.http_client import HTTP_PORT
 from tests.lab.nodes import ONEVALUE, NodeProcess
 from tests.lab.processes import environment
-from tests.lab.releases import PREVIOUS, ROOT, code_of
+from tests.lab.releases import ROOT
 from tests.support.flags.company import described_flags
 from tests.support.waiting import until
-from tools.bench.flag_delivery import FLAGD_PORT
-from tools.bench.processes import TIMEOUT_S, Server, addresses, piped, serving
+from tools.bench.processes import FLAGD_PORT, TIMEOUT_S, Server, addresses, piped, serving
 from tools.bench.production_programs import Programs
-from tools.bench.tables import PREVIOUS_RELEASE, table
+from tools.bench.tables import table
 
 PROGRAM_COUNT = 4000
 FLAG_COUNT = 60
@@ -43,12 +40,11 @@ Figures = dict[str, float | str]
 
 
 class Cluster:
-    """Three nodes of one release, with a key, tokens and 60 flags."""
+    """Three nodes with a key, tokens and 60 flags."""
 
-    def __init__(self, stack: ExitStack, directory: Path, code: Path, authority: Authority | None) -> None:
+    def __init__(self, stack: ExitStack, directory: Path, authority: Authority | None) -> None:
         directory.mkdir()
         self.directory = directory
-        self.code = code
         self.hosts = addresses(3)
         self.write_token = secrets.token_hex(16)
         self.read_token = secrets.token_hex(16)
@@ -60,7 +56,7 @@ class Cluster:
         pair = None if authority is None else authority.pair(directory.name, *self.hosts)
         self.nodes: list[Server] = []
         for number, host in enumerate(self.hosts, 1):
-            node = NodeProcess(f"n{number}", host, directory, self.hosts, [*options], {"PYTHONPATH": str(code)})
+            node = NodeProcess(f"n{number}", host, directory, self.hosts, [*options], {"PYTHONPATH": str(ROOT)})
             if pair is not None:
                 node.options += ["--http", pair.endpoint(host, HTTP_PORT), "--flagd", pair.endpoint(host, FLAGD_PORT)]
                 node.options += ["--ofrep-public", pair.endpoint(host, PUBLIC_PORT)]
@@ -92,24 +88,21 @@ class Cluster:
         return self.client(index).patch({"shop": {"feature_0": {"enabled": self._is_on}}}).generation
 
     def variables(self, token: str) -> dict[str, str]:
-        return {"PYTHONPATH": str(self.code), "ONEVALUE_URL": ",".join(self.urls), "ONEVALUE_TOKEN": token}
+        return {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": ",".join(self.urls), "ONEVALUE_TOKEN": token}
 
 
 def production(directory: Path, *, quick: bool) -> str:
-    """Programs and the command with TLS and tokens, in this release and the previous one."""
+    """Programs and the command with TLS and tokens."""
     authority = Authority.new(directory / "ca")
     system_store = _system_store(directory / "certs", authority)
-    count = PROGRAM_COUNT // 20 if quick else PROGRAM_COUNT
-    codes = {"current": ROOT, "previous": Path(code_of(PREVIOUS))}
-    columns = _commands(directory, codes, authority, system_store, 3 if quick else 31)
-    for name, code in codes.items():
-        with ExitStack() as stack:
-            cluster = Cluster(stack, directory / name, code, authority)
-            columns[name] |= _python_programs(cluster, system_store, 3 if quick else 9)
-            columns[name] |= _standbys(cluster, count, 1 if quick else 3)
-            columns[name] |= _many_programs(cluster, count, 1 if quick else 3)
-    header = ("With TLS and tokens", "OneValue", PREVIOUS_RELEASE)
-    return table(header, [(label, figure, columns["previous"][label]) for label, figure in columns["current"].items()])
+    count = PROGRAM_COUNT // 100 if quick else PROGRAM_COUNT
+    figures = _commands(directory, authority, system_store, 1 if quick else 31)
+    with ExitStack() as stack:
+        cluster = Cluster(stack, directory / "programs", authority)
+        figures |= _python_programs(cluster, system_store, 1 if quick else 9)
+        figures |= _standbys(cluster, count, 1 if quick else 3)
+        figures |= _many_programs(cluster, count, 1 if quick else 3)
+    return table(("With TLS and tokens", "OneValue"), figures.items())
 
 
 def _system_store(directory: Path, authority: Authority) -> dict[str, str]:
@@ -124,24 +117,19 @@ def _system_store(directory: Path, authority: Authority) -> dict[str, str]:
     return {"SSL_CERT_FILE": str(bundle), "SSL_CERT_DIR": str(directory)}
 
 
-def _commands(
-    directory: Path, codes: Mapping[str, Path], authority: Authority, system_store: Mapping[str, str], rounds: int
-) -> dict[str, Figures]:
-    """Return each release's figures. The releases take turns, because the machine's speed varies more than they do."""
+def _commands(directory: Path, authority: Authority, system_store: Mapping[str, str], rounds: int) -> Figures:
+    """The clusters take turns, because the machine's speed varies more than they differ."""
     settings = {"`flag KEY off` with the system's trust store, ms": authority, "the same without TLS, ms": None}
-    samples_ms: dict[tuple[str, str], list[float]] = defaultdict(list)
+    samples_ms: dict[str, list[float]] = {label: [] for label in settings}
     with ExitStack() as stack:
         clusters = {}
-        for number, (name, label) in enumerate(product(codes, settings)):
-            clusters[name, label] = Cluster(stack, directory / f"commands{number}", codes[name], settings[label])
+        for number, label in enumerate(settings):
+            clusters[label] = Cluster(stack, directory / f"commands{number}", settings[label])
         for number in range(rounds):
             state = "on" if number % 2 else "off"
-            for cell, cluster in clusters.items():
-                samples_ms[cell].append(_command_ms(cluster, system_store, state))
-    columns: dict[str, Figures] = defaultdict(dict)
-    for (name, label), samples in samples_ms.items():
-        columns[name][label] = statistics.median(samples)
-    return columns
+            for label, cluster in clusters.items():
+                samples_ms[label].append(_command_ms(cluster, system_store, state))
+    return {label: statistics.median(samples) for label, samples in samples_ms.items()}
 
 
 def _command_ms(cluster: Cluster, trust: Mapping[str, str], state: str) -> float:

@@ -13,8 +13,7 @@ from typing import NamedTuple
 
 from onevalue.common.net.tcp_keepalive import KEEPALIVE_IDLE_S
 from tools.bench.documents import SMALL
-from tools.bench.flag_delivery import FLAGD_PORT
-from tools.bench.processes import TIMEOUT_S, Server, cluster, loopback_size
+from tools.bench.processes import FLAGD_PORT, TIMEOUT_S, Server, cluster, loopback_size
 from tools.bench.sync_clients import read_for, sync_request, sync_streams
 from tools.bench.tables import table
 
@@ -27,21 +26,19 @@ HEADER = (
 def receipts(directory: Path, *, quick: bool) -> str:
     """Receipts of 10,000 sync streams on one of three nodes."""
     writes = 2 if quick else 6
-    idle_s = 3 if quick else KEEPALIVE_IDLE_S
-    return table(HEADER, [("10,000 on 1 of 3 nodes", *_row(directory, (10_000, 0, 0), writes, idle_s))])
+    idle_s = 1 if quick else KEEPALIVE_IDLE_S
+    count = 500 if quick else 10_000
+    return table(HEADER, [(f"{count:,} on 1 of 3 nodes", *_row(directory, count, writes, idle_s))])
 
 
-def _row(directory: Path, streams: Sequence[int], writes: int, idle_s: float) -> Sequence[float]:
-    """Measure a cluster whose nodes have these numbers of streams."""
-    count = sum(streams)
-    with cluster(len(streams), directory, flagd_port=FLAGD_PORT) as nodes, ExitStack() as stack:
+def _row(directory: Path, count: int, writes: int, idle_s: float) -> Sequence[float]:
+    """Measure a cluster whose first node has `count` streams."""
+    with cluster(3, directory, flagd_port=FLAGD_PORT) as nodes, ExitStack() as stack:
         nodes[0].request("PUT", "/v1/value?ack=all", SMALL)
         empty_mib = sum(node.rss_mib() for node in nodes)
         empty = _idle(nodes, idle_s / 6)
-        for node, length in zip(nodes, streams, strict=True):
-            if length:
-                selector = stack.enter_context(sync_streams(node.host, FLAGD_PORT, [sync_request()] * length))
-                stack.enter_context(_answering(selector))
+        selector = stack.enter_context(sync_streams(nodes[0].host, FLAGD_PORT, [sync_request()] * count))
+        stack.enter_context(_answering(selector))
         _wait_for_status(nodes[0], count)
         times_ms = []
         busy_ms = []

@@ -24,12 +24,11 @@ from tests.lab.certificates import Authority
 from tests.lab.http_client import HTTP_PORT
 from tests.lab.nodes import ONEVALUE
 from tests.lab.processes import environment
-from tests.lab.releases import PREVIOUS, ROOT, code_of
 from tests.support.waiting import until
 from tools.bench.processes import Server
 from tools.bench.production import SHARING_TIME_S, STORM_POLL_S, Cluster, Figures, time_until
 from tools.bench.production_programs import Programs
-from tools.bench.tables import PREVIOUS_RELEASE, table
+from tools.bench.tables import table
 
 TIME_MAX_S = 60.0
 OVER_TIME_MAX = f"over {TIME_MAX_S:.0f}"
@@ -62,25 +61,24 @@ for _ in watch():
 
 
 def storms(directory: Path, *, quick: bool) -> str:
-    """A kill switch while thousands of programs reconnect, in this release and the previous one."""
+    """A kill switch while thousands of programs reconnect."""
     authority = Authority.new(directory / "ca")
-    divisor = 20 if quick else 1
-    columns: dict[str, Figures] = {}
-    for name, code in {"current": ROOT, "previous": Path(code_of(PREVIOUS))}.items():
-        columns[name] = {}
-        for scene, count in ((_death, SCRIPTED_COUNT), (_freeze, SCRIPTED_COUNT), (_stall, REAL_COUNT)):
-            with ExitStack() as stack:
-                cluster = Cluster(stack, directory / f"{name}{scene.__name__}", code, authority)
-                columns[name] |= scene(cluster, count // divisor)
-    header = ("A storm of connections", "OneValue", PREVIOUS_RELEASE)
-    return table(header, [(label, figure, columns["previous"][label]) for label, figure in columns["current"].items()])
+    divisor = 60 if quick else 1
+    figures: Figures = {}
+    with ExitStack() as stack:
+        figures |= _death(Cluster(stack, directory / "death", authority), SCRIPTED_COUNT // divisor)
+    with ExitStack() as stack:
+        figures |= _freeze(Cluster(stack, directory / "freeze", authority), SCRIPTED_COUNT // divisor)
+    with ExitStack() as stack:
+        figures |= _stall(Cluster(stack, directory / "stall", authority), REAL_COUNT // divisor, quick=quick)
+    return table(("A storm of connections", "OneValue"), figures.items())
 
 
 def _death(cluster: Cluster, count: int) -> Figures:
     victim, survivor, _ = cluster.nodes
     programs = Programs(count, cluster.hosts, HTTP_PORT, cluster.read_token)
     programs.keeps_connections.value = True
-    with _with_standbys(cluster, programs) as groups:
+    with _with_standbys(programs) as groups:
         generation = max(programs.received[:]) + 1
         survivor_before_s = survivor.cpu_s()
         handshakes_before = programs.handshakes.value
@@ -105,18 +103,16 @@ def _death(cluster: Cluster, count: int) -> Figures:
 def _freeze(cluster: Cluster, count: int) -> Figures:
     programs = Programs(count, cluster.hosts, HTTP_PORT, cluster.read_token)
     label = f"a node with {count:,} programs freezes: from the write until the last program reads it, s"
-    if cluster.code != ROOT:
-        return {label: ""}  # the script does not notice silence
-    with _with_standbys(cluster, programs) as groups, _starved(cluster.nodes[0], TIME_MAX_S):
+    with _with_standbys(programs) as groups, _starved(cluster.nodes[0], TIME_MAX_S):
         generation = max(programs.received[:]) + 1
         _flag_off_s(cluster)
         return {label: _last_program_s(cluster, groups, generation)}
 
 
 @contextmanager
-def _with_standbys(cluster: Cluster, programs: Programs) -> Iterator[list[Programs]]:
-    """Run the programs, and yield each group of their streams. The previous release has no standbys."""
-    groups = [programs, replace(programs, are_standbys=True)] if cluster.code == ROOT else [programs]
+def _with_standbys(programs: Programs) -> Iterator[list[Programs]]:
+    """Run the programs, and yield each group of their streams."""
+    groups = [programs, replace(programs, are_standbys=True)]
     with ExitStack() as stack:
         for group in groups:
             stack.enter_context(group.running())
@@ -148,14 +144,14 @@ def _curl_s(cluster: Cluster, delay_s: float) -> float:
     return time.monotonic() - start_s
 
 
-def _stall(cluster: Cluster, count: int) -> Figures:
+def _stall(cluster: Cluster, count: int, *, quick: bool) -> Figures:
     with _real_programs(cluster, count) as log, ExitStack() as stack:
-        time.sleep(FIRST_REPORTS_S)
+        time.sleep(0 if quick else FIRST_REPORTS_S)
         earlier_count = len(log.read_text().split())
         stack.enter_context(_starved(cluster.nodes[0], STALL_S))
         for node in cluster.nodes[1:]:
             stack.enter_context(_starved(node))
-        time.sleep(STALL_S + SWITCH_AFTER_STALL_S)
+        time.sleep(STALL_S if quick else STALL_S + SWITCH_AFTER_STALL_S)
         connections = log.read_text().split()[earlier_count:]
         return {
             f"a slow node with {count} programs stalls: `flag off`, s": _flag_off_s(cluster),

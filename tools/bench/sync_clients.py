@@ -19,7 +19,7 @@ DATA, PING = 0, 6  # frame types
 ACK = 1
 
 
-def sync_request(selector: str = "") -> bytes:
+def sync_request() -> bytes:
     """Return a SyncFlags call whose flow control windows never need an update."""
     client = H2Connection()
     client.initiate_connection()
@@ -33,8 +33,6 @@ def sync_request(selector: str = "") -> bytes:
         "content-type": "application/grpc",
         "user-agent": "grpc-go/1",  # a provider that the node does not pace
     }
-    if selector:
-        headers["flagd-selector"] = selector
     client.send_headers(1, list(headers.items()))
     client.send_data(1, bytes(MESSAGE_PREFIX_SIZE), end_stream=True)
     return client.data_to_send()
@@ -63,7 +61,7 @@ class Stream:
         self._input = data
 
     def _count(self, payload: bytes) -> None:
-        if not self._missing_size:  # both servers begin each document in a new frame
+        if not self._missing_size:  # the node begins each document in a new frame
             self._missing_size = MESSAGE_PREFIX_SIZE + int.from_bytes(payload[1:MESSAGE_PREFIX_SIZE])
         self._missing_size -= len(payload)
         if not self._missing_size:
@@ -80,11 +78,11 @@ def sync_streams(host: str, port: int, requests: Sequence[bytes]) -> Iterator[se
             connection = stack.enter_context(socket.create_connection((host, port), timeout=TIMEOUT_S))
             connection.sendall(request)
             selector.register(connection, selectors.EVENT_READ, Stream(connection))
-        receive_document(selector)
+        _receive_document(selector)
         yield selector
 
 
-def receive_document(selector: selectors.BaseSelector) -> None:
+def _receive_document(selector: selectors.BaseSelector) -> None:
     """Read until every stream has received another document."""
     waiting = {key.data: key.data.documents for key in selector.get_map().values()}
     deadline_s = time.monotonic() + TIMEOUT_S

@@ -2,38 +2,6 @@
 
 import re
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
-
-from tests.lab.releases import PREVIOUS, VERSIONS
-
-PREVIOUS_RELEASE = f"OneValue {VERSIONS[PREVIOUS].removesuffix('.0')}"
-"""The heading of a column that is printed, but is not part of the manual."""
-
-TARGET = "Target"
-"""The last heading of a table for developers. Such a table is printed, but is not part of the manual."""
-
-
-class Ratio(NamedTuple):
-    """A figure, what it is compared with, and the highest acceptable quotient."""
-
-    label: str
-    figure: float
-    base: float
-    target: float
-
-
-def median_ratio(label: str, rounds: Sequence[Sequence[float]], target: float) -> Ratio:
-    """Compare within each round, so that a machine that slows down affects both figures. Return the median round."""
-    figure, base = sorted(rounds, key=lambda pair: pair[0] / pair[1])[len(rounds) // 2]
-    return Ratio(label, figure, base, target)
-
-
-def ratio_table(heading: str, ratios: Iterable[Ratio]) -> str:
-    rows = []
-    for label, figure, base, target in ratios:
-        verdict = "met" if figure / base <= target else "missed"
-        rows.append((label, figure, base, f"{figure / base:#.3g}", f"{target:g}, {verdict}"))
-    return table((heading, "Figure", "Compared with", "Ratio", TARGET), rows)
 
 
 def table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
@@ -50,29 +18,19 @@ def table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
 def with_tables(page: str, tables: str) -> str:
     """Return a page in which each of these tables replaces the one with the same first heading, if any."""
     for new in re.findall(r"(?m)(?:^\|.*\n)+", tables + "\n"):
-        if new.splitlines()[0].endswith(f"| {TARGET} |"):
-            continue
         heading = new[: new.index(" |") + 2]
         old = re.findall(rf"(?m)(?<=\n\n){re.escape(heading)}.*\n(?:\|.*\n)+", page)
         if len(old) > 1:
             raise RuntimeError(f"docs/reference/benchmarks.md has several tables that start with {heading}")
         if old:
-            page = page.replace(old[0], _without_previous_release(new))
+            page = page.replace(old[0], new)
     return page
 
 
 def headings_in(text: str) -> set[str]:
-    """Return the first heading of each table."""
-    return set(re.findall(r"(?m)^\| (.+?) \|.*\n\|---", text))
-
-
-def _without_previous_release(text: str) -> str:
-    rows = [line.split("|") for line in text.splitlines(keepends=True)]
-    headings = [heading.strip() for heading in rows[0]]
-    if PREVIOUS_RELEASE in headings:
-        for row in rows:
-            del row[headings.index(PREVIOUS_RELEASE)]
-    return "".join("|".join(row) for row in rows)
+    """Return the first heading of each table. Numbers become N, because a quick run has smaller workloads."""
+    headings = re.findall(r"(?m)^\| (.+?) \|.*\n\|---", text)
+    return {re.sub(r"\b\d+\b", "N", heading) for heading in headings}
 
 
 def _row(cells: Sequence[object]) -> str:

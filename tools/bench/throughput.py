@@ -8,13 +8,12 @@ same body from its KV store, and etcd by a serializable range request.
 import json
 import time
 from base64 import b64encode
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from tests.support.waiting import until
 from tools.bench import peers
-from tools.bench.day import company
-from tools.bench.documents import ALL_RULES, LARGE, SMALL, describe
+from tools.bench.documents import ALL_RULES, CUSTOMER, LARGE, SMALL, STAFF, describe, targeted_flags
 from tools.bench.load import COUNTER, Load, Result, measure
 from tools.bench.processes import TIMEOUT_S, Server, cluster
 from tools.bench.tables import cell, table
@@ -27,13 +26,15 @@ def reads(directory: Path, *, quick: bool) -> str:
     """Reads of documents and of one key, compared with Consul, etcd and Go."""
     rows = []
     flag = json.dumps(json.loads(LARGE)["flags"][FLAG]).encode()
-    workloads = (
+    workloads: Sequence[tuple[str, bytes, str, bytes, dict[str, bool]]] = (
         (describe(SMALL), SMALL, "", SMALL, {}),
         (describe(LARGE), LARGE, "", LARGE, {}),
         ("one flag of 400, by `?pointer=`", LARGE, f"?pointer=/flags/{FLAG}", flag, {}),
         ("60 flags, with a unique `traceparent`", SMALL, "", SMALL, {"trace": True}),
         ("60 flags, with `Connection: close`", SMALL, "", SMALL, {"close": True}),
     )
+    if quick:
+        workloads = workloads[-2:]
     with (
         cluster(1, directory) as [node],
         peers.consul(directory) as consul,
@@ -82,11 +83,10 @@ def flags(directory: Path, *, quick: bool) -> str:
 
 
 def _bulk(node: Server, count: int, *, quick: bool) -> float:
-    """Return the requests per CPU second for so many of the busy day's flags. wrk would leave too many unfinished."""
-    public = {name: flag for _, name, flag in company.company_flags(count)}
-    document = {"flags": public, "segments": {"staff": company.STAFF}}
+    """Return the requests per CPU second for so many flags with audiences. wrk would leave too many unfinished."""
+    document = {"flags": targeted_flags(count), "segments": {"staff": STAFF}}
     node.request("PUT", "/v1/value?force=true", json.dumps(document).encode())
-    user = json.dumps({"context": USER | company.USER}).encode()
+    user = json.dumps({"context": USER | CUSTOMER}).encode()
     node.request("POST", "/ofrep/v1/evaluate/flags", user)  # the first request prepares the flags
     request_count = 10 if quick else 100
     before_s = node.cpu_s()
@@ -118,7 +118,7 @@ def _writes(directory: Path, count: int, *, quick: bool) -> Iterator[tuple[objec
         servers = "one node" if count == 1 else f"{count} voters"
         yield f"{servers}, `PUT` of an integer", *map(_rate_and_p99, results), ratio
         if count == 1:
-            for document in (SMALL, LARGE):
+            for document in (SMALL,) if quick else (SMALL, LARGE):
                 result = _patches(node, document, quick=quick)
                 yield f"{servers}, `PATCH` of one key in {describe(document)}", _rate_and_p99(result), None, None, None
 
