@@ -30,10 +30,15 @@ QUERY_LENGTH_MAX: Final = 2000  # for more names, the command reads all
 
 
 def notes_on_change(review: Review, nodes: Nodes, *, is_written: bool) -> list[Finding]:
-    return _notes_on(subjects_of(review), nodes, is_written=is_written)
+    subjects = subjects_of(review)
+    try:
+        return _notes_on(subjects, nodes, is_written=is_written)
+    except UnreachableError as error:
+        return notes_without_reports(subjects, str(error), is_written=is_written)
 
 
 def notes_on_flag(flags: Export, flag: ExportedFlag, nodes: Nodes) -> list[Finding]:
+    """Raise UnreachableError if the node provides no reports."""
     return _notes_on([subject_in(flags, flag)], nodes, is_written=False)
 
 
@@ -41,15 +46,12 @@ def _notes_on(subjects: Sequence[Subject], nodes: Nodes, *, is_written: bool) ->
     if not subjects:
         return []
     names = [name for subject in subjects[:SUBJECTS_MAX] for name, _ in subject.names.of(subject.flag)]
-    try:
-        usage = fetch_usage(nodes, names, AFTER_WRITE_TIME_MAX_S if is_written else TIME_MAX_S)
-    except UnreachableError as error:
-        return notes_without_reports(subjects, str(error), is_written=is_written)
-    return [] if usage is None else usage_notes(usage, subjects, is_written=is_written)
+    usage = fetch_usage(nodes, names, AFTER_WRITE_TIME_MAX_S if is_written else TIME_MAX_S)
+    return usage_notes(usage, subjects, is_written=is_written)
 
 
-def fetch_usage(nodes: Nodes, names: Sequence[str] = (), time_max_s: float = TIME_MAX_S) -> Usage | None:
-    """Return None if the node is too old. Raise UnreachableError if it does not respond."""
+def fetch_usage(nodes: Nodes, names: Sequence[str] = (), time_max_s: float = TIME_MAX_S) -> Usage:
+    """Raise UnreachableError if the node does not respond with the reports."""
     query = urlencode([("name", name) for name in dict.fromkeys(names)])
     path = f"{USAGE_PATH}?{query}" if 0 < len(query) <= QUERY_LENGTH_MAX else USAGE_PATH
     outcome = nodes.send(nodes.urls[0], Request("GET", path), time_max_s - nodes.timeout_s)
@@ -59,5 +61,5 @@ def fetch_usage(nodes: Nodes, names: Sequence[str] = (), time_max_s: float = TIM
         raise UnreachableError(f"status {outcome.status}")
     try:
         return parse_usage(document_of(outcome))
-    except ClientError, RemoteProtocolError:
-        return None
+    except (ClientError, RemoteProtocolError) as error:
+        raise UnreachableError(str(error)) from None

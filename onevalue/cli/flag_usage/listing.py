@@ -27,9 +27,9 @@ class LastChecks:
 
     @classmethod
     def fetch(cls, nodes: Nodes, flags: Export, paths: Sequence[Path]) -> Self | None:
-        """Return None if no program reports, or the node is too old. Raise UnreachableError if it does not respond."""
+        """Return None if no program reports. Raise UnreachableError if the node does not say."""
         usage = fetch_usage(nodes)
-        if usage is None or not usage.reporting:
+        if not usage.reporting:
             return None
         return cls(usage, flags, paths)
 

@@ -1,7 +1,9 @@
-"""Print what a flag will do by itself, as the node predicts it (features/web_ui/forecasts.py)."""
+"""Print what a flag will do by itself, as the node predicts it (features/schedules/described_forecasts.py).
+
+A request that fails raises ClientError or RemoteProtocolError.
+"""
 
 from collections.abc import Sequence
-from contextlib import suppress
 from urllib.parse import urlencode
 
 from onevalue.cli.inputs.value_arguments import key_name
@@ -10,7 +12,6 @@ from onevalue.cli.writes.credit import author
 from onevalue.cli.writes.writing import Write
 from onevalue.client.blocking.nodes import Nodes
 from onevalue.client.responses import Document, document_of
-from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.text.escaping import escape_controls
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import canonical
@@ -38,16 +39,14 @@ def planned_future_lines(nodes: Nodes, flag: Path, write: Write) -> list[str]:
 
 
 def _comparison(nodes: Nodes, flag: Path, write: Write | None) -> Document | None:
-    """Return None if the flag has no overrides or steps, or if the node gives no forecast."""
+    """Return None if the flag has no overrides or steps."""
     route = "/v1/page/preview"
     question = {"action": "forecast", "path": path_text(flag)}
     if write is not None:
         route += "?" + urlencode({"author": author(), **({"for": write.for_s} if write.for_s else {})})
         question["text"] = canonical(write.sent).decode()
-    with suppress(ClientError, RemoteProtocolError):
-        comparisons: list[Document] = document_of(nodes.ask(route, question))["forecasts"]
-        return next((comparison for comparison in comparisons if comparison["path"] == path_text(flag)), None)
-    return None
+    comparisons: list[Document] = document_of(nodes.ask(route, question))["forecasts"]
+    return next((comparison for comparison in comparisons if comparison["path"] == path_text(flag)), None)
 
 
 def _describe(periods: Sequence[Document]) -> str:

@@ -75,7 +75,8 @@ class ClusterTests(CommandTestCase):
         ):
             self.script = {"GET /v1/fleet": [outcome]}
             status, out, err = self.run_("members")
-            assert (status, len(out.splitlines()), err) == (0, 2, "")
+            assert (status, len(out.splitlines())) == (0, 2)
+            assert "cannot list the cluster's problems" in err
 
     def test_an_unknown_outcome_is_status_5(self) -> None:
         for path, arguments, what in [

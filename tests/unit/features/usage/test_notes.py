@@ -306,11 +306,11 @@ class ListTests(UsageTestCase):
 
     def test_a_failed_request_is_not_taken_for_an_absence_of_checks(self):
         self.script["GET /v1/usage"] = [Lost("timed out"), json_response(503, {})]
-        assert self.notes("flag .shop") == ["the last checks are unknown: timed out"]
+        assert self.notes("flag .shop") == ["cannot show the last checks: timed out"]
         status, out, err = self.run_("flag", ".shop", "--json")
         assert status == 0
         assert {flag["unchecked"] for flag in json.loads(out)["flags"]} == {None}
-        assert "the last checks are unknown" in err
+        assert "cannot show the last checks" in err
 
     def test_the_page_gets_the_same_ages(self):
         listed = self.node.get("/v1/page/usage").json
