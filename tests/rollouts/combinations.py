@@ -1,6 +1,5 @@
 """Scenarios that combine a layout, a kind of program, a supervisor, a value, and what else happens."""
 
-import random
 from dataclasses import replace
 from itertools import combinations, product, starmap
 from typing import NamedTuple
@@ -106,28 +105,19 @@ class Combination(NamedTuple):
         )
 
 
-FIXED = (
-    Combination(Layout.NAT, "node", AT_ONCE, GOOD, DEPLOYMENT),
-    Combination(Layout.HOSTS, "gunicorn", AT_ONCE, GOOD, RECYCLING),
-    Combination(Layout.HAPROXY, "gunicorn", GIVES_UP, GOOD, RESTART),
-    Combination(Layout.NAT, "gunicorn", BACKS_OFF, CRASH_FROM_CACHE, JOB),
-    Combination(Layout.NAT, "gunicorn", AT_ONCE, LATE_CRASH, SCALING),
-    Combination(Layout.HAPROXY, "node", GIVES_UP, FREEZE, FAILOVER),
-    Combination(Layout.HAPROXY, "node", REPLACES, CRASH, NOTHING),
-    Combination(Layout.HAPROXY, "typescript", AT_ONCE, CRASH, NOTHING),
-)
-"""These have each choice at least once."""
+def possible_combinations():
+    return list(filter(Combination.is_possible, starmap(Combination, product(*CHOICES))))
 
 
-def sample(seed):
-    """Return the FIXED scenarios, and enough others that every possible pair of choices occurs."""
-    candidates = list(filter(Combination.is_possible, starmap(Combination, product(*CHOICES))))
-    random.Random(seed).shuffle(candidates)
-    chosen = list(FIXED)
-    covered = set().union(*(combination.pairs() for combination in chosen))
+def covering_all_pairs(rng):
+    """Return random combinations, enough that every possible pair of choices occurs."""
+    candidates = possible_combinations()
+    rng.shuffle(candidates)
+    chosen = []
+    covered = set()
     while True:
         best = max(candidates, key=lambda candidate: len(candidate.pairs() - covered))
         if best.pairs() <= covered:
-            return [combination.scenario() for combination in chosen]
+            return chosen
         chosen.append(best)
         covered |= best.pairs()

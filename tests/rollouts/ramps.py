@@ -1,4 +1,4 @@
-"""Run each scenario as a ramp too."""
+"""Turn a scenario of a rollout into one of a ramp."""
 
 from dataclasses import replace
 from math import inf
