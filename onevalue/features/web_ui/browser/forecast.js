@@ -1,4 +1,4 @@
-// Format the node's forecasts, in the viewer's time zone. See features/web_ui/forecasts.py.
+// Format the node's forecasts, in the viewer's time zone. See features/schedules/described_forecasts.py.
 
 import { element } from "./dom.js";
 import { endTime, sentence } from "./words.js";
