@@ -10,7 +10,6 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from functools import partial
 from itertools import islice
 from pathlib import Path
 
@@ -35,6 +34,7 @@ TITLES = {
     COUNT: "`status`",
 }
 SAMPLES_SHOWN_MAX = 3
+HEAVY_JOBS_MAX = 2  # one for each core
 STARTING = threading.Semaphore(2)
 """Starting a world takes most of a scenario's CPU time. The rest is mostly waiting."""
 
@@ -135,14 +135,22 @@ def idle_s(scenario):
     return sum(step.seconds for step in scenario.steps if isinstance(step, Idle))
 
 
+def step_count(scenario):
+    return len(scenario.steps)
+
+
+def run_together(scenarios, programs, jobs):
+    with ThreadPoolExecutor(jobs) as pool:
+        running = {scenario.name: pool.submit(run, scenario, programs) for scenario in scenarios}
+    return {name: future.result() for name, future in running.items()}
+
+
 def run_all(scenarios, arguments):
-    """Return each scenario with its finished world."""
-    run_one = partial(run, programs=arguments.programs)
-    longest_first = sorted(scenarios, key=idle_s, reverse=True)
-    with ThreadPoolExecutor(arguments.jobs) as pool:
-        running = {scenario.name: pool.submit(run_one, scenario) for scenario in longest_first if not scenario.is_alone}
-    worlds = {name: future.result() for name, future in running.items()}
-    worlds |= {scenario.name: run_one(scenario) for scenario in scenarios if scenario.is_alone}
+    """Return each scenario with its finished world. The longest start first."""
+    light = sorted((scenario for scenario in scenarios if not scenario.is_heavy), key=idle_s, reverse=True)
+    heavy = sorted((scenario for scenario in scenarios if scenario.is_heavy), key=step_count, reverse=True)
+    worlds = run_together(light, arguments.programs, arguments.jobs)
+    worlds |= run_together(heavy, arguments.programs, min(arguments.jobs, HEAVY_JOBS_MAX))
     return [(scenario, worlds[scenario.name]) for scenario in scenarios]
 
 
