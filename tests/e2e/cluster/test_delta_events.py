@@ -52,7 +52,7 @@ async def test_a_patch_event_needs_no_fetch(sandbox: Sandbox) -> None:
 
 @pytest.mark.without("value-dir")
 @pytest_twisted.ensureDeferred
-async def test_the_previous_release_fetches_a_write_whose_attachment_it_ignores(sandbox: Sandbox) -> None:
+async def test_a_write_with_an_attachment_reaches_the_previous_release(sandbox: Sandbox) -> None:
     writer, reader = await sandbox.cluster(2, options=EVENTS_ONLY)
     environ = {"PYTHONPATH": code_of(PREVIOUS)}
     old = await sandbox.node("old", join=[writer], options=EVENTS_ONLY, environ=environ).start()
