@@ -101,7 +101,6 @@ def test_a_seed_is_deterministic_across_processes() -> None:
     assert " n00000 " in seen[0]
 
 
-@pytest.mark.extended
 def test_a_campaign_reports_what_failed_and_how_to_reproduce_it(capsys: pytest.CaptureFixture[str]) -> None:
     out = io.StringIO()
     assert campaign((8, 18), 2, out) == []

@@ -30,7 +30,6 @@ def test_twenty_writes_that_must_all_be_fetched_arrive_too():
     run.await_delivery(writes, 3 * DELIVERY_MAX_S)
 
 
-@pytest.mark.extended
 def test_the_checker_detects_a_dropped_state_that_sorts_lower():
     fetch_context = Dissemination._fetch_context
 

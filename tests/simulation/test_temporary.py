@@ -21,7 +21,6 @@ def test_the_checker_detects_a_host_that_forgets_overrides():
         assert simulate(0)[1] is not None
 
 
-@pytest.mark.extended
 def test_the_checker_detects_expiry_by_wall_clock():
     """The injected bug expires overrides early on hosts whose clock is ahead."""
     track = Countdown._track

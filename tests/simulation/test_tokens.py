@@ -14,7 +14,6 @@ def test_no_revoked_token_returns(seed):
     assert (violation, bool(tokens), bool(revocations)) == (None, True, True)
 
 
-@pytest.mark.extended
 def test_the_checker_detects_a_revived_token():
     """If the entry that arrives last won, so that a grant could replace its revocation."""
     with patch("onevalue.features.tokens.ledger._rank", side_effect=count()):

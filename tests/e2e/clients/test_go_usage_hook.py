@@ -126,7 +126,6 @@ def script_facts(node, executable):
     return facts_by_name(node, "script")
 
 
-@pytest.mark.extended
 def test_a_script_reports_types_defaults_and_attributes(script_facts):
     attributes = {"attribute:targetingKey", "attribute:plan", "attribute:*"}
     assert script_facts["shop.checkout"] == {"type:boolean", "default:true", *attributes}
@@ -134,7 +133,6 @@ def test_a_script_reports_types_defaults_and_attributes(script_facts):
     assert script_facts["shop.title"] == {"type:number"}
 
 
-@pytest.mark.extended
 def test_only_ten_missing_flags_are_reported(script_facts):
     missing = script_facts.keys() - {"shop.checkout", "shop.limit", "shop.title"}
     assert missing == {"shop.nav.variant", *(f"shop.typo{number}" for number in range(9))}

@@ -36,7 +36,6 @@ def comes_to_read(program, is_on):
     return becomes_true(lambda: program.ask(questions) == str(int(is_on)), DELIVERY_TIME_MAX_S, poll_s=0.005)
 
 
-@pytest.mark.extended
 @pytest.mark.without("value-file", "value-dir", "flags-file", "audit-file")  # they would only slow each write
 @pytest_twisted.ensureDeferred
 async def test_each_client_applies_thousands_of_documents(sandbox):

@@ -194,7 +194,6 @@ def test_node_js_agrees_with_python(make, tmp_path):
         assert site.disagreements(contexts_of(members, 20)) == []
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("name", DOCUMENTS | BENCHMARK)
 def test_node_js_agrees_with_python_for_a_thousand_users(name, tmp_path):
     document, members = (DOCUMENTS | BENCHMARK)[name]()
@@ -202,7 +201,6 @@ def test_node_js_agrees_with_python_for_a_thousand_users(name, tmp_path):
         assert site.disagreements(contexts_of(members, 1000)) == []
 
 
-@pytest.mark.extended
 def test_node_js_agrees_with_python_for_a_document_of_almost_1_mib(tmp_path):
     document, members = one_segment(4000, uuids(19_800))
     with Site(tmp_path, document) as site:
@@ -213,8 +211,8 @@ def test_node_js_agrees_with_python_for_a_document_of_almost_1_mib(tmp_path):
     ("node_release", "provider_release"),
     [
         (None, None),
-        pytest.param(PREVIOUS, None, marks=pytest.mark.extended),
-        pytest.param(None, PREVIOUS, marks=pytest.mark.extended),
+        (PREVIOUS, None),
+        (None, PREVIOUS),
     ],
     ids=["current", "previous node", "previous provider"],
 )

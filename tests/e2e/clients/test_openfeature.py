@@ -114,7 +114,7 @@ async def test_programs_in_two_languages_query_their_local_nodes(sandbox: Sandbo
     ("edit", "tab_count"),
     [
         # Six streams would take all of Chromium's connections.
-        pytest.param(("30000", "500"), 7, id="polling", marks=pytest.mark.extended),
+        pytest.param(("30000", "500"), 7, id="polling"),
         pytest.param(("'polling'", "'sse'"), 1, id="stream"),  # the test ends before its first poll
     ],
 )

@@ -3,8 +3,6 @@
 import sys
 from contextlib import ExitStack, closing
 
-import pytest
-
 from tests.lab.node_provider import link_packages
 from tests.lab.nodes import NodeProcess, start_all
 from tests.lab.programs import Program
@@ -42,7 +40,6 @@ def await_gauges(programs, condition, what):
         until(lambda lines=program.lines: lines and condition(float(lines[-1])), TIME_MAX_S, f"{program.name} {what}")
 
 
-@pytest.mark.extended
 def test_the_gauges_are_high_only_without_a_node(tmp_path):
     link_packages(tmp_path / "node_modules")
     (tmp_path / "gauge.mjs").write_text(example_in("node.md") + PRINT_IN_NODE)

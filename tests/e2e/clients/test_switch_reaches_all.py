@@ -138,7 +138,6 @@ async def test_a_switch_reaches_every_kind_of_program(sandbox: Sandbox) -> None:
     )
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_switch_in_a_closed_and_strict_cluster(sandbox: Sandbox) -> None:
     skip_if_missing(None if shutil.which("redis-cli") else "install Debian's package redis-tools")

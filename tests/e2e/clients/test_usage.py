@@ -190,7 +190,6 @@ async def test_no_flag_that_was_read_is_called_unchecked_without_its_reader(sand
     assert "HTTP clients" in (await findings_of(node, f".{silent.name}.nav"))[0]["text"]
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_replica_with_other_code_ends_the_checks_of_the_one_that_it_replaces(sandbox):
     nodes = await sandbox.cluster(2)

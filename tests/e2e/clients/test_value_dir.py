@@ -4,7 +4,6 @@ import os
 import shutil
 from pathlib import Path
 
-import pytest
 import pytest_twisted
 
 from tests.lab.processes import Process
@@ -44,7 +43,6 @@ func main() {
 
 
 @pytest_twisted.ensureDeferred
-@pytest.mark.extended
 async def test_a_configmap_reloader_works_with_the_value_directory(sandbox: Sandbox) -> None:
     if shutil.which("go") is None or not (GO_LIBRARIES / "src/github.com/spf13/viper").is_dir():
         skip_if_missing("no Go with viper: install Debian's packages golang-go and golang-github-spf13-viper-dev")

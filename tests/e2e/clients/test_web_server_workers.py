@@ -200,7 +200,6 @@ async def test_no_thread_runs_while_gevent_patches_and_observers_continue_afterw
     assert program.output.splitlines() == ["threads during the patch: 1", "observed: second"]
 
 
-@pytest.mark.extended
 @pytest.mark.seeded  # it looks for a race, so each repetition is a new attempt
 @pytest.mark.parametrize("entry", ["observer", "provider", "provider-waiting"])
 @pytest_twisted.ensureDeferred
@@ -215,7 +214,6 @@ async def test_no_uwsgi_worker_hangs_when_it_starts_under_writes(sandbox, entry)
             await server.kill()
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_observers_run_in_uwsgi_workers_that_get_no_request(sandbox):
     async def is_observed(mode, processes):

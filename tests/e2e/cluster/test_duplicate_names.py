@@ -36,7 +36,6 @@ async def known_at(watchers: Sequence[Node], name: str, host: str, within_s: flo
     await eventually(check, within_s, f"{name} is known at {host}")
 
 
-@pytest.mark.extended
 @pytest.mark.interop
 @pytest_twisted.ensureDeferred
 async def test_a_second_node_with_the_same_name_waits_until_the_name_is_free(sandbox: Sandbox) -> None:
@@ -63,7 +62,6 @@ async def test_a_second_node_with_the_same_name_waits_until_the_name_is_free(san
     await eventually(twin.is_ready, PROMPTLY_S, "the twin accepts writes")
 
 
-@pytest.mark.extended
 @pytest.mark.interop
 @pytest_twisted.ensureDeferred
 async def test_an_agent_that_takes_the_name_of_a_node_is_voted_out(sandbox: Sandbox) -> None:
@@ -84,7 +82,6 @@ async def test_an_agent_that_takes_the_name_of_a_node_is_voted_out(sandbox: Sand
     assert n1.process.running
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_node_that_was_killed_is_soon_known_at_its_new_address(sandbox: Sandbox) -> None:
     nodes = await sandbox.cluster(3)

@@ -83,7 +83,6 @@ async def has_everywhere(node, document):
     await eventually(check, SEEN_WITHIN_S, f"{node.name} has the document")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_company_survives_a_rollout_a_partition_a_new_member_and_a_restore(sandbox, network):
     document = company()
@@ -132,7 +131,6 @@ async def test_a_company_survives_a_rollout_a_partition_a_new_member_and_a_resto
     assert [node.name for node in sandbox.nodes if "Traceback" in node.output] == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_new_member_gets_the_document_over_a_slow_link(sandbox, network):
     (sandbox.directory / "company.json").write_bytes(canonical(company()))
@@ -144,7 +142,6 @@ async def test_a_new_member_gets_the_document_over_a_slow_link(sandbox, network)
     await has_everywhere(await fleet.start("n2", join=[one]), company())
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("size", [1, 3])
 @pytest_twisted.ensureDeferred
 async def test_an_empty_node_is_not_ready_before_a_slow_transfer_ends(sandbox, network, size):

@@ -71,7 +71,7 @@ class Fleet:
 
 
 @pytest_twisted.ensureDeferred
-@pytest.mark.parametrize("count", [3, pytest.param(8, marks=pytest.mark.extended)])
+@pytest.mark.parametrize("count", [3, 8])
 async def test_a_hotfix_survives_a_partition(sandbox: Sandbox, network: Network, count: int) -> None:
     fleet = Fleet(sandbox, network)
     await fleet.start(count)
@@ -194,7 +194,6 @@ async def test_a_partitioned_rollback_says_what_it_knows_and_beats_the_promotion
     await fleet.hold(new)
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_keys_merge_at_any_depth_and_a_new_host_joins_by_key(sandbox: Sandbox, network: Network) -> None:
     """web-3 boots without a network and takes three writes. Later it is partitioned, and writes a nested key."""
@@ -218,7 +217,6 @@ async def test_keys_merge_at_any_depth_and_a_new_host_joins_by_key(sandbox: Sand
         await eventually(lambda at=at: fleet.command(at, "status", "--check"), 10, f"web-{at} has no conflict")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_ambiguous_generation_is_not_undone(sandbox: Sandbox, network: Network) -> None:
     """Both sides of a partition used the number. Only a tag identifies one write."""

@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 
-import pytest
 import pytest_twisted
 
 from tests.lab.network import Network
@@ -38,7 +37,6 @@ async def forgets(node: Node, names: Sequence[str]) -> None:
     await eventually(check, FORGOTTEN_WITHIN_S, f"{node.name} has forgotten {names}")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_partition_longer_than_every_timeout_heals_by_itself(sandbox: Sandbox, network: Network) -> None:
     """The only join address belongs to a node that is gone by then, so redialling it cannot heal the partition."""

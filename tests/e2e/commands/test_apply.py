@@ -64,7 +64,6 @@ async def test_nodes_of_the_previous_release(sandbox):
     await tells_a_retry_from_a_relaunch(sandbox, *nodes)
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_strict_cluster(sandbox):
     """Its generations do not start at 0."""
@@ -73,7 +72,6 @@ async def test_a_strict_cluster(sandbox):
     await tells_a_retry_from_a_relaunch(sandbox, n1, n2)
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_stages_while_someone_else_writes(sandbox):
     n1, n2 = await sandbox.cluster(2)

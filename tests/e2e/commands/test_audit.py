@@ -33,7 +33,6 @@ async def write(nodes: list[Node], numbers: range) -> None:
     await gatherResults([Deferred.fromCoroutine(client(index)) for index in range(CLIENTS)], consumeErrors=True)
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 @pytest.mark.timed
 async def test_every_host_lists_every_write_once(sandbox: Sandbox) -> None:

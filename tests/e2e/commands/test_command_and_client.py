@@ -40,7 +40,6 @@ from tests.support.waiting import eventually, reactor
 from tools.loopback import reserve_address
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_any_stored_value_round_trips_through_get_and_set(sandbox: Sandbox) -> None:
     """The limit applies to the canonical size, regardless of escapes and indentation."""

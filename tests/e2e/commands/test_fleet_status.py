@@ -3,7 +3,6 @@
 import os
 import sys
 
-import pytest
 import pytest_twisted
 
 from tests.lab.command_process import COMMAND_TIME_MAX_S, ROOT, run
@@ -23,7 +22,6 @@ async def shell(node: Node, sandbox: Sandbox, line: str) -> tuple[int, str]:
     return await process.ended(COMMAND_TIME_MAX_S), process.output
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_each_problem_is_reported_to_people_cron_and_monitoring(sandbox: Sandbox) -> None:
     one, two, three = await sandbox.cluster(3)

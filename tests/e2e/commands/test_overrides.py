@@ -67,7 +67,6 @@ async def test_overrides_behave_like_timers_on_keys(sandbox: Sandbox) -> None:
     assert (await one.call("GET", "/v1/value")).json()["message"] == "override expired"
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_another_host_expires_the_override(sandbox: Sandbox) -> None:
     """The writing host is killed immediately, and restarts much later."""
@@ -88,7 +87,6 @@ async def remaining_s(node: Node, skew_s: float = 0.0) -> dict[str, float]:
     return {each["path"]: each["until"] - skew_s - time.time() for each in overrides}
 
 
-@pytest.mark.extended
 @pytest.mark.skipif(clock_skip_reason() is not None, reason=str(clock_skip_reason()))
 @pytest_twisted.ensureDeferred
 async def test_a_host_whose_clock_is_two_hours_ahead(sandbox: Sandbox) -> None:
@@ -112,7 +110,6 @@ async def test_a_host_whose_clock_is_two_hours_ahead(sandbox: Sandbox) -> None:
     await eventually(is_named, 60.0, "n1 names the host with the wrong clock")
 
 
-@pytest.mark.extended
 @pytest.mark.skipif(clock_skip_reason() is not None, reason=str(clock_skip_reason()))
 @pytest_twisted.ensureDeferred
 async def test_a_ttl_survives_an_upgrade_and_a_restart(sandbox: Sandbox) -> None:

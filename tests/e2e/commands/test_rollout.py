@@ -66,7 +66,6 @@ async def fleet(sandbox: Sandbox, nodes: Sequence[Node]) -> AsyncIterator[Fleet]
             await command.ended()
 
 
-@pytest.mark.extended
 @pytest.mark.timed
 @pytest_twisted.ensureDeferred
 async def test_a_release_that_fails_everywhere_reaches_two_of_twelve_hosts(sandbox: Sandbox) -> None:
@@ -94,7 +93,6 @@ async def test_a_release_that_fails_everywhere_reaches_two_of_twelve_hosts(sandb
                 assert "Rolled back on all nodes: n1: sh failed with status 1" in command.errors
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_watcher_that_hangs_fails_the_stage_although_another_succeeds(sandbox: Sandbox) -> None:
     async with fleet(sandbox, await sandbox.cluster(2)) as found:
@@ -110,7 +108,6 @@ async def _has_printed(command: Command, text: str) -> bool:
     return text in command.errors
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_release_that_works_reaches_all_hosts_in_stages(sandbox: Sandbox) -> None:
     async with fleet(sandbox, await sandbox.cluster(3)) as found:
@@ -135,7 +132,6 @@ async def test_a_release_that_works_reaches_all_hosts_in_stages(sandbox: Sandbox
         assert "$rollout" not in (await n1.value())["value"]
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_rollout_continues_while_another_team_writes_at_another_node(sandbox: Sandbox) -> None:
     """Canaries see the other keys at once. Neither the promotion nor a rollback reverts one, or ends its TTL."""
@@ -211,7 +207,6 @@ async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten
     await eventually(partial(read, both, *nodes), 10, "all hosts have the kill switch and the release")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_repeated_check_ends_a_long_stage_early(sandbox: Sandbox) -> None:
     fails_the_second_time = """sh -c 'echo "$ONEVALUE_CANARIES" >> checked; test $(wc -l < checked) -lt 2'"""

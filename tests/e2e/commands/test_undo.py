@@ -60,7 +60,6 @@ async def test_a_member_undoes_writes_that_it_missed_during_a_restart(sandbox):
 
 
 @pytest_twisted.ensureDeferred
-@pytest.mark.extended
 @pytest.mark.parametrize("older", ["n1", "n2"])
 async def test_a_missed_write_is_undone_during_an_upgrade(sandbox, older):
     hosts = {"n1": free_address(), "n2": free_address()}
@@ -84,7 +83,6 @@ async def test_a_missed_write_is_undone_during_an_upgrade(sandbox, older):
 
 
 @pytest_twisted.ensureDeferred
-@pytest.mark.extended
 async def test_another_teams_writes_defeat_neither_undo_nor_flag(sandbox):
     one, two = await sandbox.cluster(2)
     flags = {f"flag{number}": {"enabled": True, "enabled_for": {"percent": 10}} for number in range(600)}

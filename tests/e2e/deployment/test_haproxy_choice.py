@@ -130,8 +130,8 @@ def still_open(sessions):
         HTTP,
         FLAGD,
         LOCAL_FLAGD,
-        pytest.param(LOCAL_BROWSERS, marks=pytest.mark.extended),
-        pytest.param(LOCAL_OFREP, marks=pytest.mark.extended),
+        LOCAL_BROWSERS,
+        LOCAL_OFREP,
     ],
 )
 def test_sessions_from_a_time_without_a_majority_leave_a_partitioned_node(start, entrance):
@@ -145,7 +145,7 @@ def test_sessions_from_a_time_without_a_majority_leave_a_partitioned_node(start,
 
 
 @pytest.mark.parametrize("entrance", [HTTP, FLAGD, LOCAL_FLAGD])
-@pytest.mark.parametrize("others", [2, pytest.param(1, marks=pytest.mark.extended)])
+@pytest.mark.parametrize("others", [2, 1])
 def test_the_last_survivor_keeps_its_sessions_and_gets_new_ones(start, entrance, others):
     cluster = start(entrance, Fault.NONE, *[Fault.NONE] * others)
     sessions = cluster.connect()

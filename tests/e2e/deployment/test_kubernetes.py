@@ -96,7 +96,6 @@ async def create_secret(sandbox):
     return sandbox.directory / "onevalue-admin.token"
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_daemon_set_pods_find_each_other_and_keep_the_value(sandbox):
     if os.geteuid() != 0 or shutil.which("unshare") is None:
@@ -150,7 +149,7 @@ GUIDES_OPTIONS = {
 
 
 @pytest.mark.parametrize(("manifest", "kind"), [(STATEFUL_SET, "StatefulSet"), (DAEMON_SET, "DaemonSet")])
-@pytest.mark.parametrize("has_options", [False, pytest.param(True, marks=pytest.mark.extended)])
+@pytest.mark.parametrize("has_options", [False, True])
 @pytest_twisted.ensureDeferred
 async def test_a_pod_starts_with_the_guides_patch(sandbox, network, manifest, kind, has_options):
     await create_secret(sandbox)
@@ -238,7 +237,6 @@ class StatefulSet:
         assert self.program.output.splitlines() == self.steps
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_stateful_set_forms_and_survives_an_update_and_a_lost_volume(sandbox, network):
     """The Service sends the program to pod 0 even before that is ready, which is the worst case."""

@@ -57,7 +57,6 @@ async def test_a_node_runs_as_on_macos(sandbox: Sandbox) -> None:
     assert "Traceback" not in node.output
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_command_runs_as_on_windows(sandbox: Sandbox) -> None:
     node = await sandbox.node("n").start()

@@ -21,8 +21,6 @@ from tests.support.manual.production import ADDRESSES, APPLICATIONS, NODES, OPER
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.extended
-
 BEHIND_MAX_S = 5
 WRITE_GAP_MAX_S = 10  # a stopping node refuses writes, and HAProxy takes up to 6 s to notice
 NOTICE_TIME_MAX_S = 60

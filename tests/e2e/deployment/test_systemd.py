@@ -76,7 +76,6 @@ def activated(sandbox: Sandbox, host: str, names: str, http: str) -> Node:
     return sandbox.node("n1", host=host, prefix=launch, options=["--http", http])
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_readiness_watchdog_reload_and_stop_are_notified(sandbox: Sandbox) -> None:
     systemd = Systemd(sandbox.directory)

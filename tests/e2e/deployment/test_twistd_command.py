@@ -107,7 +107,6 @@ async def test_a_damaged_journal_stops_the_start(sandbox: Sandbox) -> None:
     assert path.read_bytes() == b"garbage" * 1000
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_log_is_readable_and_names_no_python_objects(sandbox: Sandbox) -> None:
     late = sandbox.node("late")

@@ -136,7 +136,6 @@ def test_a_second_run_is_refused(fleet):
     assert fleet.upgraded == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_no_real_node_is_upgraded_while_another_is_stopped(sandbox: Sandbox):
     one, two = await sandbox.cluster(2)

@@ -10,8 +10,6 @@ from tests.drills.strict import Drill
 from tests.lab import network
 from tests.support.skips import skip_if_missing
 
-pytestmark = pytest.mark.extended
-
 PAUSE_MAX_S = 0.1  # Porcupine's memory grows with the square of a history's length
 OPERATIONS_MIN = 50
 

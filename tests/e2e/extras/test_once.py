@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from random import Random
 
-import pytest
 import pytest_twisted
 
 from onevalue.client.task_attempt import BUSY, FAILED
@@ -72,7 +71,6 @@ async def cut(network: Network, hosts: Sequence[Host], rng: Random) -> None:
 
 
 @pytest_twisted.ensureDeferred
-@pytest.mark.extended
 async def test_a_command_never_runs_twice(sandbox: Sandbox, network: Network) -> None:
     hosts = [network.host() for _ in range(5)]
     callers, rng = await fleet(sandbox, hosts), Random(ROUNDS)
@@ -99,7 +97,6 @@ async def test_a_command_never_runs_twice(sandbox: Sandbox, network: Network) ->
         assert set(statuses) <= {FAILED if lost else STATUS, *(each.status for each in killed)}, (number, results)
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_task_is_run_again_only_on_request(sandbox: Sandbox) -> None:
     join = [free_address() for _ in range(3)]

@@ -157,11 +157,6 @@ PROGRAMS = {
 }
 
 
-def with_cost(name: str) -> object:
-    """The clients for Node.js must be downloaded."""
-    return pytest.param(name, marks=pytest.mark.extended if PROGRAMS[name][0] == "node" else ())
-
-
 async def node_with_redis(sandbox: Sandbox, *lines: str) -> Node:
     options = []
     if lines:
@@ -182,7 +177,7 @@ async def output(command: Sequence[str], **environ: str) -> str:
     return out.decode()
 
 
-@pytest.mark.parametrize("name", list(map(with_cost, PROGRAMS)))
+@pytest.mark.parametrize("name", PROGRAMS)
 @pytest_twisted.ensureDeferred
 async def test_a_client_reads_writes_and_is_notified_of_changes(sandbox: Sandbox, name: str) -> None:
     environ = {"NODE_PATH": str(node_modules())} if PROGRAMS[name][0] == "node" else {}

@@ -38,7 +38,6 @@ async def decides(node: Node, value: Value) -> bool:
     return True
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_of_all_hosts_one_wins_and_lost_disks_are_replaced(sandbox: Sandbox) -> None:
     nodes = await strict_cluster(sandbox)
@@ -88,7 +87,6 @@ async def is_primary(sandbox: Sandbox, node: Node, lines: str) -> bool:
     return "I am it" in shell.output
 
 
-@pytest.mark.extended
 @pytest.mark.skipif(shutil.which("jq") is None, reason="the page uses jq")
 @pytest_twisted.ensureDeferred
 async def test_one_host_becomes_the_primary(sandbox: Sandbox) -> None:
@@ -102,7 +100,6 @@ async def test_one_host_becomes_the_primary(sandbox: Sandbox) -> None:
     assert (await nodes[0].value())["value"]["checkout"] is True
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_open_cluster_becomes_strict_and_open_again(sandbox: Sandbox) -> None:
     nodes = await sandbox.cluster(3)

@@ -46,12 +46,10 @@ def test_a_killed_node_recovers_all_acknowledged_writes_from_its_disk() -> None:
     assert broken_by("kill") == []
 
 
-@pytest.mark.extended
 def test_a_stalled_node_catches_up_and_accuses_no_member() -> None:
     assert broken_by("stop") == []
 
 
-@pytest.mark.extended
 def test_a_node_with_a_full_disk_recovers_when_there_is_space() -> None:
     assert broken_by("full") == []
 
@@ -61,32 +59,26 @@ def test_a_node_whose_disk_turned_readonly_keeps_what_it_had_acknowledged() -> N
     assert broken_by("readonly") == []
 
 
-@pytest.mark.extended
 def test_a_jump_of_the_wall_clock_changes_only_the_time_of_writes() -> None:
     assert broken_by("clock") == []
 
 
-@pytest.mark.extended
 def test_a_node_whose_port_is_taken_never_joins() -> None:
     assert broken_by("port") == []
 
 
-@pytest.mark.extended
 def test_after_a_partition_the_later_write_wins() -> None:
     assert broken_by("partition") == []
 
 
-@pytest.mark.extended
 def test_status_names_the_program_that_a_power_loss_keeps_from_a_kill_switch() -> None:
     assert broken_by("power") == []
 
 
-@pytest.mark.extended
 def test_acknowledged_writes_survive_a_power_cut_of_all_nodes() -> None:
     assert broken_by("blackout") == []
 
 
-@pytest.mark.extended
 def test_the_power_cut_exposes_a_journal_that_does_not_sync(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for package in ("onevalue", "twisted"):
         shutil.copytree(ROOT / package, tmp_path / package)
@@ -98,27 +90,22 @@ def test_the_power_cut_exposes_a_journal_that_does_not_sync(tmp_path: Path, monk
     assert any("which is not on its disk" in fault for fault in broken_by("blackout"))
 
 
-@pytest.mark.extended
 def test_a_node_whose_data_directory_was_removed_acknowledges_nothing() -> None:
     assert broken_by("folder") == []
 
 
-@pytest.mark.extended
 def test_programs_keep_running_while_a_destroyed_cluster_is_restored() -> None:
     assert broken_by("restore") == []
 
 
-@pytest.mark.extended
 def test_a_staged_value_that_crashes_its_readers_stays_on_the_canary() -> None:
     assert broken_by("canary") == []
 
 
-@pytest.mark.extended
 def test_the_audit_files_have_every_acknowledged_write_despite_rotations_and_kills() -> None:
     assert broken_by("audit") == []
 
 
-@pytest.mark.extended
 def test_an_interrupted_drill_leaves_nothing_behind(tmp_path: Path) -> None:
     environ = {**os.environ, "TMPDIR": str(tmp_path)}
     command = [sys.executable, "-u", "-m", "tests.drills", "--quick", "stop"]
@@ -136,7 +123,6 @@ def test_an_interrupted_drill_leaves_nothing_behind(tmp_path: Path) -> None:
     assert processes_of(tmp_path) == []
 
 
-@pytest.mark.extended
 def test_a_short_soak_passes_its_checks_and_leaves_only_its_logs(tmp_path: Path) -> None:
     skip_if_missing(network.why_not())
     environ = {**os.environ, "TMPDIR": str(tmp_path)}

@@ -182,7 +182,6 @@ def test_every_caller_gets_past_its_first_url(fleet, state):
         fleet.check_callers(requesters() + watchers(), url, *fleet.urls[1:])
 
 
-@pytest.mark.extended
 def test_every_caller_skips_another_cluster_and_status_reports_it(fleet):
     urls = [fleet.lone_node("staging", "--cluster-name=staging"), *fleet.urls[1:]]
     fleet.check_callers(requesters() + watchers(), *urls)

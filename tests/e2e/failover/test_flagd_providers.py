@@ -9,7 +9,6 @@ import re
 import shutil
 import sys
 
-import pytest
 import pytest_twisted
 
 from tests.lab.certificates import Authority
@@ -153,7 +152,6 @@ def settings(directory):
     return authority.pair("flagd", "localhost").endpoint("127.0.0.1", port), environ
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_running_programs_never_get_a_wrong_flag_value(sandbox):
     """The programs know one address, at which different members listen in turn, as behind a load balancer."""

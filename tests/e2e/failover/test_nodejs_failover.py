@@ -15,6 +15,7 @@ from tests.lab.node_provider import provider_command
 from tests.support.client import moving_programs
 from tests.support.client.flag_streams import FlagStream, audience
 from tests.support.client.moving_programs import shop, with_rollout, with_whole
+from tests.support.seeds import seeds
 from tests.support.store.writes import EMPTY, write
 from tests.support.web.node import WALL_TIME_S, WebNode
 
@@ -253,7 +254,8 @@ class TestWhatCanGoBack:
         assert program.read("k0") == "v1"
 
 
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.extended) for seed in range(2, 30))])
+@pytest.mark.parametrize("seed", seeds(6))
+@pytest.mark.seeded
 def test_switches_agree_with_the_python_client_through_random_partitions(program, seed):
     rng = random.Random(seed)
     states = [FIRST] * 3

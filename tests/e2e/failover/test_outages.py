@@ -4,7 +4,6 @@ import sys
 from importlib.util import find_spec
 from pathlib import Path
 
-import pytest
 import pytest_twisted
 
 from tests.lab.node_provider import provider_command
@@ -51,7 +50,6 @@ async def test_the_provider_for_node_does_so(sandbox):
     await check_outages(node, sandbox.directory, command, {"provider": Expected(), "provider_waiting": Expected()})
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_documented_async_service_does_so(sandbox):
     skip_if_missing(None if find_spec("fastapi") else "no fastapi: pip install fastapi")
@@ -60,7 +58,6 @@ async def test_the_documented_async_service_does_so(sandbox):
     await check_outages(node, sandbox.directory, [sys.executable, "-c", example + SERVE], {"fastapi": Expected()})
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_watch_command_does_so(sandbox):
     report = "import json, sys; print('read exec', json.load(sys.stdin)['shop']['source'])"

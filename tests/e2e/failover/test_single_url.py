@@ -77,7 +77,6 @@ def test_a_running_program_keeps_its_flags_until_it_restarts(site):
     site.await_line("staging")
 
 
-@pytest.mark.extended
 def test_a_program_that_runs_on_its_cache_file_waits_for_its_own_cluster(site):
     site.program.stop()
     site.stop_node()

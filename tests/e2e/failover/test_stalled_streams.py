@@ -82,7 +82,7 @@ def values_read(scripts):
     return [[value for value, _ in groupby(sequence)] for sequence in values.values()]
 
 
-AT_THE_LIMIT = pytest.param(FAST_STREAMS_MAX, False, marks=pytest.mark.extended)
+AT_THE_LIMIT = (FAST_STREAMS_MAX, False)
 """A rollout makes each program send a request a second. With TLS, both ends of so many would not fit on two cores."""
 
 

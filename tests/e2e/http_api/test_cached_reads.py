@@ -3,7 +3,6 @@
 import re
 from typing import Any
 
-import pytest
 import pytest_twisted
 
 from tests.lab.sandbox import Node, Sandbox
@@ -44,7 +43,6 @@ async def test_a_read_after_a_write_shows_it_on_every_connection(sandbox: Sandbo
     assert await count(node) > WRITES * CLIENTS / 2
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_slow_reader_uses_bounded_memory_and_gets_responses_in_order(sandbox: Sandbox) -> None:
     node = await sandbox.node("n1", keep=False).start()

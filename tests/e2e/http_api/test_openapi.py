@@ -9,7 +9,6 @@ import re
 import sys
 from pathlib import Path
 
-import pytest
 import pytest_twisted
 
 from tests.lab.processes import Process
@@ -44,7 +43,6 @@ def test_the_description_is_valid_openapi() -> None:
     schemathesis.openapi.from_dict(description).validate()
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_node_responses_match_the_openapi_description(sandbox: Sandbox) -> None:
     node = await sandbox.node("n1", options=["--cluster-size", "1"]).start()
@@ -53,7 +51,6 @@ async def test_node_responses_match_the_openapi_description(sandbox: Sandbox) ->
     assert await node.get() == "43"
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_task_responses_match_the_openapi_description(sandbox: Sandbox) -> None:
     first, *_ = await sandbox.cluster(3, options=["--task-voters", "n1,n2,n3"])
@@ -69,7 +66,6 @@ async def test_task_responses_match_the_openapi_description(sandbox: Sandbox) ->
     assert "began" in (await first.call("GET", "/v1/tasks")).text
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_key_responses_match_the_openapi_description(sandbox: Sandbox) -> None:
     """The node needs a key, or no key operation would succeed."""

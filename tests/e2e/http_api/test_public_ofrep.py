@@ -141,7 +141,6 @@ async def shown_after_one_poll(browser, tab, since_s):
     return polls()[1]["shown"]
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_every_visitor_gets_a_kill_switch_within_one_poll(sandbox, stack):
     if not (CHROMIUM and CHROMEDRIVER and NGINX and shutil.which("haproxy")):
@@ -184,7 +183,6 @@ async def test_every_visitor_gets_a_kill_switch_within_one_poll(sandbox, stack):
     assert set(browser.script("return shown")) == {"false"}
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_open_tab_uses_its_default_once_its_flag_is_removed_or_private(sandbox, stack):
     if not (CHROMIUM and CHROMEDRIVER and NGINX):

@@ -137,7 +137,6 @@ async def test_shutdown_ends_streams_and_long_polls(sandbox: Sandbox) -> None:
     client.close()
 
 
-@pytest.mark.extended
 @pytest.mark.without("redis", "flagd", "ofrep-public")  # their clients have a part of the connections
 @pytest_twisted.ensureDeferred
 async def test_connection_limits_follow_from_the_open_file_limit(sandbox: Sandbox) -> None:

@@ -32,7 +32,7 @@ def reader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Reader:
         ("sh", "bash", "echo $((6 * 7))"),
         ("python", "python3", "print(6 * 7)"),
         ("js", "node", "console.log(await Promise.resolve(6 * 7))"),
-        pytest.param("go", "go", GO, marks=pytest.mark.extended),
+        ("go", "go", GO),
     ],
 )
 def test_a_block_is_run_in_its_language(reader: Reader, language: str, program: str, code: str) -> None:

@@ -274,7 +274,6 @@ def recover(company, visitor):
     assert company.order("ann") == 200
 
 
-@pytest.mark.extended
 def test_all_three_programs_agree_about_each_customer_for_a_week(site, tmp_path):
     with site.router.inside(), closing(Browser(tmp_path / "chromium")) as browser:
         company = Company(tmp_path, site)
@@ -380,7 +379,6 @@ def remove_a_flag_that_is_still_checked(shop):
     shop.check_causes(f"{prune}; onevalue apply new.yaml --base prod.yaml --prune --dry-run", *causes)
 
 
-@pytest.mark.extended
 def test_the_command_and_the_page_name_the_cause_of_a_change_without_effect(site, tmp_path):
     with site.router.inside(), closing(Browser(tmp_path / "chromium")) as browser:
         shop = ShopWithTypos(tmp_path, site, browser)
@@ -390,7 +388,6 @@ def test_the_command_and_the_page_name_the_cause_of_a_change_without_effect(site
         ramp_a_flag_that_nobody_checks(shop)
 
 
-@pytest.mark.extended
 def test_the_commands_that_make_shop_prints_change_the_shop(site, tmp_path):
     environ = variables(tmp_path)
     # npm has no network here, so it needs the user's cache and settings.

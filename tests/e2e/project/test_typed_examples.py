@@ -8,8 +8,6 @@ import sys
 from importlib.util import find_spec
 from pathlib import Path
 
-import pytest
-
 from tests.support.manual.blocks import PAGES, ROOT, code_of
 from tests.support.skips import skip_if_missing
 
@@ -59,7 +57,6 @@ async def write(hosts: list[str], limits: Limits, client: Client) -> None:
 """
 
 
-@pytest.mark.extended
 def test_all_examples_and_the_types_of_get_pass_strict_mypy(tmp_path):
     skip_if_missing(None if find_spec("mypy") else "run `make lint` first")
     (tmp_path / "types_of_get.py").write_text(TYPES)

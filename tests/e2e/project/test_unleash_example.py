@@ -299,9 +299,7 @@ def random_edits_and_reverts():
     return [random_export(Random(seed)) for seed in (0, 1, 0, 1, 2)]
 
 
-@pytest.mark.parametrize(
-    "exports", [two_strategies_then_one, pytest.param(random_edits_and_reverts, marks=pytest.mark.extended)]
-)
+@pytest.mark.parametrize("exports", [two_strategies_then_one, random_edits_and_reverts])
 @pytest_twisted.ensureDeferred
 async def test_repeating_the_guide_gives_the_newer_export(exports, sandbox):
     [node] = await sandbox.cluster(1)

@@ -31,20 +31,17 @@ async def check_costs(sandbox: Sandbox, requests: dict[object, CostlyRequest]) -
         assert cost.memory_mib < MEMORY_MAX_MIB, name
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_known_shapes(sandbox: Sandbox) -> None:
     await check_costs(sandbox, {name: make() for name, make in KNOWN.items()})
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_seeds_that_have_stalled_a_node(sandbox: Sandbox) -> None:
     seeds = (937703, 1010, 1071, 436999, 541492, 541493)  # the last dry run prunes the tombstones of 63,000 keys
     await check_costs(sandbox, {f"seed {seed}": random_request(seed) for seed in seeds})
 
 
-@pytest.mark.extended
 @pytest.mark.seeded
 @pytest_twisted.ensureDeferred
 async def test_random_shapes(sandbox: Sandbox) -> None:

@@ -50,7 +50,7 @@ while not served:  # a browser also opens connections on which it asks for nothi
 @pytest_twisted.ensureDeferred
 @pytest.mark.parametrize(
     ("name", "expected", "value"),
-    [("evil.example", "421 .*; 421 ", "42"), pytest.param(None, "200 42; 200 ", "666", marks=pytest.mark.extended)],
+    [("evil.example", "421 .*; 421 ", "42"), (None, "200 42; 200 ", "666")],
 )
 async def test_a_page_served_under_another_name_can_neither_read_nor_write(
     sandbox: Sandbox, network: Network, tmp_path: Path, name: str | None, expected: str, value: str

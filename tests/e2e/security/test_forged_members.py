@@ -36,7 +36,6 @@ async def gossip(node: Node) -> Any:
 @pytest.mark.without("key-file", "label")  # the attacker sends plain packets
 @pytest.mark.parametrize("has_key", [False, True])
 @pytest_twisted.ensureDeferred
-@pytest.mark.extended
 async def test_members_agree_again_soon_after_an_attacker_has_left(sandbox: Sandbox, has_key: bool) -> None:
     """This holds even if the attacker had the key and used the largest incarnation number."""
     key = os.urandom(32)

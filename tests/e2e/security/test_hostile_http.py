@@ -245,7 +245,6 @@ async def drip(raw: Raw, data: bytes) -> None:
         await pause(DRIP_S)
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_incomplete_requests_time_out_while_others_are_served(sandbox: Sandbox) -> None:
     node = await sandbox.node("n").start()

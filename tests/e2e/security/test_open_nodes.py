@@ -63,7 +63,6 @@ async def test_the_original_use_needs_no_option_and_takes_keys_only_by_replicati
     assert "onevalue.tokens" in await refusal_of(one)
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_node_that_remembers_peers_is_not_sent_to_init(sandbox, network):
     first = await original(sandbox, "first", network.host()).start()
@@ -82,7 +81,6 @@ def documented_restarts():
         yield with_key.replace("--token-file FILE", "--token-file secrets/onevalue.tokens").split()
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_manual_secures_a_running_cluster_while_writes_keep_arriving(sandbox, network):
     hosts = [network.host() for _ in range(3)]

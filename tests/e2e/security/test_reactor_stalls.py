@@ -332,7 +332,6 @@ async def test_forged_members_and_a_long_state(sandbox: Sandbox) -> None:
         await watch.assert_unharmed()
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_forged_members_and_long_states(sandbox: Sandbox) -> None:
     async with Watch(sandbox) as watch:
@@ -355,7 +354,6 @@ async def test_forged_members_and_long_states(sandbox: Sandbox) -> None:
 
 
 @pytest_twisted.ensureDeferred
-@pytest.mark.extended
 async def test_expensive_packets_do_not_stall_http(sandbox: Sandbox) -> None:
     """Pings queue behind these packets, so only HTTP is measured."""
     async with Watch(sandbox) as watch:

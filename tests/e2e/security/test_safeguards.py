@@ -116,7 +116,6 @@ async def test_a_node_does_not_use_an_unencrypted_agent(sandbox, network):
     await production.until(node, "set", ".checkout=false", ADMIN)
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_copied_data_directory_waits_until_its_name_is_free(sandbox, network):
     production = Production(sandbox, network)

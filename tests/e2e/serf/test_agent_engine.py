@@ -46,7 +46,6 @@ async def all_tagged(node: Node, names: Sequence[str]) -> None:
     await eventually(check, 20, f"{node.name} sees {names}")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_write_spreads_through_agents_without_anti_entropy(sandbox: Sandbox) -> None:
     nodes = await three(sandbox, *NO_ANTI_ENTROPY)
@@ -63,7 +62,6 @@ async def test_a_write_spreads_through_agents_without_anti_entropy(sandbox: Sand
     assert [json.loads(each)["value"] for each in json.loads(text)["Responses"].values()] == [102] * 3
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_node_survives_a_restart_of_its_agent(sandbox: Sandbox) -> None:
     """The node keeps serving and replicating meanwhile, and makes the agent rejoin without an operator."""
@@ -96,7 +94,6 @@ async def test_a_node_survives_a_restart_of_its_agent(sandbox: Sandbox) -> None:
     assert "\nonevalue_agent_connected 1.0\n" in metrics
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_node_that_starts_without_its_agent_contacts_the_members_of_its_last_run(sandbox: Sandbox) -> None:
     nodes = await three(sandbox)
@@ -114,7 +111,6 @@ async def test_a_node_that_starts_without_its_agent_contacts_the_members_of_its_
     await at_once(*(all_tagged(node, ["a1", "a2", "a3"]) for node in nodes))
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_stalled_agent_counts_as_unavailable_until_it_resumes(sandbox: Sandbox) -> None:
     node = await beside(sandbox, "a1")
@@ -155,7 +151,6 @@ async def test_a_cluster_of_both_engines_holds_one_value(sandbox: Sandbox) -> No
     assert confirmed.status == 200, confirmed.text
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_node_switches_to_the_embedded_engine_and_back(sandbox: Sandbox) -> None:
     nodes = await three(sandbox)
@@ -178,7 +173,6 @@ async def test_a_node_switches_to_the_embedded_engine_and_back(sandbox: Sandbox)
     assert await moved.get() == "401"
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_agent_is_notified_when_its_node_stops(sandbox: Sandbox) -> None:
     node = await beside(sandbox, "a1")
@@ -186,7 +180,6 @@ async def test_the_agent_is_notified_when_its_node_stops(sandbox: Sandbox) -> No
     assert (await node.agent.members())["a1"]["tags"] == {"kind": "agent"}
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_missing_rpc_key_and_a_wrong_name_are_reported_clearly(sandbox: Sandbox) -> None:
     config = sandbox.directory / "agent.json"
@@ -220,7 +213,6 @@ async def test_a_missing_rpc_key_and_a_wrong_name_are_reported_clearly(sandbox: 
     assert (await right.engine())["connected"] is True
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_large_document_and_its_changes_spread_through_agents(sandbox: Sandbox) -> None:
     first, *others = await three(sandbox, *NO_ANTI_ENTROPY)

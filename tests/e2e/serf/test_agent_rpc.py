@@ -127,7 +127,6 @@ REFUSALS = [
 ]
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_every_command_matches_a_real_agent_in_status_and_output(sandbox: Sandbox) -> None:
     both = await pairs(sandbox)
@@ -147,7 +146,6 @@ async def test_every_command_matches_a_real_agent_in_status_and_output(sandbox: 
     await compare(both, "rtt", "two", "one")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_join_force_leave_and_leave_match_a_real_agent(sandbox: Sandbox) -> None:
     both = await pairs(sandbox)
@@ -270,7 +268,6 @@ REFUSED = {
 }
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_rejections_match_a_real_agent_byte_for_byte(sandbox: Sandbox, tmp_path: Path) -> None:
     config, file = tmp_path / "agent.json", tmp_path / "auth"

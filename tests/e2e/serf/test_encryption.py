@@ -109,7 +109,6 @@ async def test_keys_rotate_from_either_side_with_nothing_lost(sandbox: Sandbox) 
     assert (await n1.call("GET", "/v1/status")).json()["engine"]["encryption"]["keys"] == [print_of(third)]
 
 
-@pytest.mark.extended
 @pytest.mark.interop
 @pytest_twisted.ensureDeferred
 async def test_queries_acks_and_relays_cross_an_encrypted_mix(sandbox: Sandbox) -> None:
@@ -155,7 +154,6 @@ async def test_queries_acks_and_relays_cross_an_encrypted_mix(sandbox: Sandbox) 
 
 @pytest.mark.without("key-file")  # the cluster is plain at first
 @pytest_twisted.ensureDeferred
-@pytest.mark.extended
 async def test_a_cluster_moves_from_plain_to_encrypted_without_a_failed_member(sandbox: Sandbox) -> None:
     nodes = await sandbox.cluster(3)
     keys = ["--key-file", key_file(sandbox, new_key())]
@@ -191,7 +189,6 @@ async def test_a_cluster_moves_from_plain_to_encrypted_without_a_failed_member(s
     assert await nodes[0].get() == str(value)
 
 
-@pytest.mark.extended
 @pytest.mark.interop
 @pytest_twisted.ensureDeferred
 async def test_a_mixed_cluster_moves_from_plain_to_encrypted(sandbox: Sandbox) -> None:

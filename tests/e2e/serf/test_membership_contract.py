@@ -81,7 +81,6 @@ async def _has_tag(partner: SerfAgent) -> bool:
     return bool((await partner.members())["mine"]["tags"] == tags)
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_joins_failures_forced_leaves_and_departures_are_reported(make: Make, sandbox: Sandbox) -> None:
     ours, partner = await make()
@@ -135,7 +134,6 @@ async def test_value_events_of_others_are_delivered(make: Make) -> None:
     assert [(each.name, each.payload) for each in ours.events] == [("onevalue", b'{"generation": 5}')]
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_queries_get_responses(make: Make) -> None:
     ours, partner = await make()

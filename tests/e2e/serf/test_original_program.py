@@ -86,7 +86,6 @@ async def test_writes_cross_both_ways(sandbox: Sandbox, original: Callable[[str]
     assert {method for method, *_ in notifications} == {"POST"}
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_original_program_is_sent_nothing_while_the_value_is_not_an_integer(
     sandbox: Sandbox, original: Callable[[str], Original]
@@ -106,7 +105,6 @@ async def test_an_original_program_is_sent_nothing_while_the_value_is_not_an_int
     await all_hold(101, 3, nodes, (only,))
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_stray_key_stays_until_someone_replaces_it_on_purpose(
     sandbox: Sandbox, original: Callable[[str], Original]
@@ -122,7 +120,6 @@ async def test_a_stray_key_stays_until_someone_replaces_it_on_purpose(
     await all_hold(9, 4, nodes, (only,))
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_tie_that_our_nodes_win_is_resolved_by_raising_the_generation(
     sandbox: Sandbox, original: Callable[[str], Original]
@@ -139,7 +136,6 @@ async def test_a_tie_that_our_nodes_win_is_resolved_by_raising_the_generation(
     assert state["origin"] in {"n1", "n2"}
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_our_nodes_accept_a_tie_that_the_original_wins(
     sandbox: Sandbox, original: Callable[[str], Original]

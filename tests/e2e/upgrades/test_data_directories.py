@@ -2,7 +2,6 @@
 
 import shutil
 
-import pytest
 import pytest_twisted
 
 from tests.lab.command_process import printed
@@ -28,7 +27,6 @@ async def test_a_host_from_an_image_learns_the_value(sandbox: Sandbox) -> None:
     assert "this data directory was last used by image: " in host.output
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_copy_under_another_name_joins_only_when_told_to(sandbox: Sandbox) -> None:
     production, original = await sandbox.cluster(2)
@@ -58,7 +56,6 @@ class Container(Node):
         return words[:position] + words[position + 2 :]
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_container_with_a_new_host_name_runs_alone_but_accepts_peers(
     sandbox: Sandbox, network: Network

@@ -54,7 +54,6 @@ async def proxied(sandbox: Sandbox, node: Node, more_locations: str = "") -> Asy
         await nginx.kill()
 
 
-@pytest.mark.extended
 @pytest.mark.without("value-dir")  # with a scalar value, the page would report a stale directory
 @pytest_twisted.ensureDeferred
 async def test_the_page_works_below_a_path(sandbox: Sandbox, browser: Browser) -> None:
@@ -86,7 +85,6 @@ async def test_the_page_works_below_a_path(sandbox: Sandbox, browser: Browser) -
         assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_page_explains_a_missing_slash_and_an_expired_session(sandbox: Sandbox, browser: Browser) -> None:
     skip_if_missing(None if NGINX else "install Debian's package nginx")
@@ -129,7 +127,6 @@ def stream_from(node):
     return f"location = /onevalue/v1/live {{ proxy_pass {node.url}/v1/live; proxy_buffering off; }}"
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_receipt_counts_a_write_at_another_node_than_the_stream_s(sandbox, browser):
     skip_if_missing(None if NGINX else "install Debian's package nginx")

@@ -56,7 +56,6 @@ async def test_an_overwritten_change_can_be_restored(sandbox: Sandbox, browser: 
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest.mark.without("key-file")  # the test speaks as another node does
 @pytest_twisted.ensureDeferred
 async def test_a_hidden_long_change_is_shown_as_a_diff_and_restored(sandbox: Sandbox, browser: Browser) -> None:
@@ -81,7 +80,6 @@ async def test_a_hidden_long_change_is_shown_as_a_diff_and_restored(sandbox: San
     assert (await node.call("GET", "/v1/status")).json()["temporary"] == []
 
 
-@pytest.mark.extended
 @pytest.mark.without("key-file")  # the test speaks as another node does
 @pytest_twisted.ensureDeferred
 async def test_a_restored_kill_keeps_its_reason(sandbox: Sandbox, browser: Browser) -> None:

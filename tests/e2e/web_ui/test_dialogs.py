@@ -10,7 +10,7 @@ from tests.support.browser.actions import NEEDS_BROWSER, patch, value_of
 from tests.support.browser.rules_page import RulesPage, node_with
 from tests.support.flags.examples import on_for
 
-pytestmark = [*NEEDS_BROWSER, pytest.mark.extended]
+pytestmark = NEEDS_BROWSER
 
 EXCEPTION = "upload_mb_custom_999_6ef6c6"
 LAPTOP = {"width": 1280, "height": 800, "deviceScaleFactor": 1, "mobile": False}

@@ -1,6 +1,5 @@
 """On a phone, each of a product manager's usual edits takes one action, and reaches exactly the users whom it means."""
 
-import pytest
 import pytest_twisted
 
 from onevalue import FixedFlags
@@ -98,7 +97,6 @@ async def remove_a_flag(page):
     page.check_accessibility("removal")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_usual_edits_on_a_phone(sandbox, browser):
     node = await node_with(sandbox, {"shop": SHOP})

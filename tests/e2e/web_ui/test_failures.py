@@ -146,7 +146,6 @@ async def test_forcing_applies_only_to_the_refused_text(sandbox: Sandbox, browse
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_failed_fetch_of_a_large_value_is_retried(sandbox: Sandbox, browser: Browser) -> None:
     node = await sandbox.node("n1").start()
@@ -160,7 +159,6 @@ async def test_a_failed_fetch_of_a_large_value_is_retried(sandbox: Sandbox, brow
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_value_that_is_being_fetched_cannot_be_copied_yet(sandbox: Sandbox, browser: Browser) -> None:
     """Neither the copy button nor a search brings back the previous value."""
@@ -183,7 +181,6 @@ async def test_a_value_that_is_being_fetched_cannot_be_copied_yet(sandbox: Sandb
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest.mark.without("cluster-name")  # the title of the tab begins with the name of the node then
 @pytest_twisted.ensureDeferred
 async def test_a_tab_that_was_hidden_says_how_old_its_value_is(sandbox: Sandbox, browser: Browser) -> None:
@@ -229,7 +226,6 @@ async def test_saving_an_invalid_flag_shows_a_warning(sandbox: Sandbox, browser:
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_host_that_returns_with_another_key_is_listed_first(sandbox: Sandbox, browser: Browser) -> None:
     two = await sandbox.node("n2").start()
@@ -244,7 +240,6 @@ async def test_a_host_that_returns_with_another_key_is_listed_first(sandbox: San
     assert browser.script(NAMES) == ["n2", "n1"]
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_unhealthy_host_is_listed_first_with_its_reason(sandbox: Sandbox, browser: Browser) -> None:
     missing = free_address()
@@ -271,7 +266,6 @@ async def test_an_unhealthy_host_is_listed_first_with_its_reason(sandbox: Sandbo
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_page_follows_a_rebuilt_cluster(sandbox: Sandbox, browser: Browser) -> None:
     node = await sandbox.node("n1").start()

@@ -17,7 +17,6 @@ VISIBLE_CONTROLS = """
 """
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_details_appear_on_request_and_hosts_when_one_fails(sandbox, browser):
     (node, other), page = await shop(sandbox, 2), Switchboard(browser)
@@ -68,7 +67,6 @@ async def test_a_flag_shows_its_full_name_and_how_to_read_it(sandbox, browser):
     await page.shows("#usage-copy", "Copied")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_first_view_has_no_empty_owner_column_and_no_generated_names(sandbox, browser):
     node, page = await sandbox.node("n1").start(), Switchboard(browser)
@@ -88,7 +86,6 @@ async def test_the_first_view_has_no_empty_owner_column_and_no_generated_names(s
     await page.shows("#rules", "pro_3fa9c2")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_ramp_is_shown_until_someone_sets_the_percentage(sandbox, browser):
     [node], page = await shop(sandbox), Switchboard(browser)
@@ -122,7 +119,6 @@ async def test_a_frozen_node_is_reported_before_the_page_reconnects(sandbox, bro
     await page.lacks("#change-silence")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_idle_node_with_a_failed_disk_points_to_another(sandbox, browser):
     (node, other), page = await shop(sandbox, 2), Switchboard(browser)
@@ -135,7 +131,6 @@ async def test_an_idle_node_with_a_failed_disk_points_to_another(sandbox, browse
     await page.shows("#seen", other.name, 20)
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_node_without_a_majority_says_so_and_keeps_its_switches(sandbox, browser):
     (node, other), page = await shop(sandbox, 2), Switchboard(browser)
@@ -149,7 +144,6 @@ async def test_a_node_without_a_majority_says_so_and_keeps_its_switches(sandbox,
     assert (await value_of(node))["shop"]["checkout"] is False
 
 
-@pytest.mark.extended
 @pytest.mark.without("value-dir")  # thousands of files take seconds to write
 @pytest_twisted.ensureDeferred
 async def test_search_and_links_reach_flags_that_are_not_drawn(sandbox, browser):

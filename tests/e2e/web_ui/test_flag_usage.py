@@ -72,7 +72,6 @@ async def checked_shop(sandbox):
     return node
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_confirmations_show_notes_apart_from_warnings(sandbox, browser, page):
     node = await checked_shop(sandbox)
@@ -97,7 +96,6 @@ async def test_confirmations_show_notes_apart_from_warnings(sandbox, browser, pa
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_edit_and_an_undo_show_notes_and_do_not_count_as_a_program(sandbox, browser, page):
     node = await checked_shop(sandbox)
@@ -114,7 +112,6 @@ async def test_an_edit_and_an_undo_show_notes_and_do_not_count_as_a_program(sand
     assert "HTTP clients" not in (await node.call("GET", "/v1/page/usage")).json()["not_reporting"]
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_note_that_changes_neither_delays_nor_fails_a_write(sandbox, browser, page):
     node = await checked_shop(sandbox)
@@ -132,7 +129,6 @@ async def test_a_note_that_changes_neither_delays_nor_fails_a_write(sandbox, bro
     await page.shows("#flag-state", "team")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_key_shows_its_notes_and_suggests_the_attributes_that_programs_pass(sandbox, browser, page):
     node = await checked_shop(sandbox)
@@ -160,7 +156,7 @@ async def test_a_key_shows_its_notes_and_suggests_the_attributes_that_programs_p
     assert page.each("#change-fields option[label*=programs]", "value") == ["tier"]
 
 
-@pytest.mark.parametrize("is_phone", [pytest.param(False, marks=pytest.mark.extended), True])
+@pytest.mark.parametrize("is_phone", [False, True])
 @pytest_twisted.ensureDeferred
 async def test_the_list_shows_last_checks_and_creates_an_unknown_name(sandbox, browser, page, is_phone):
     node = await checked_shop(sandbox)
@@ -191,7 +187,6 @@ async def test_the_list_shows_last_checks_and_creates_an_unknown_name(sandbox, b
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_only_names_within_the_scope_of_the_token_can_be_created(sandbox, browser, page):
     node = await secured(sandbox, f"write {ADMIN} ann\nread {READER}\n")
@@ -244,7 +239,6 @@ async def test_the_list_polls_every_ten_seconds_while_it_is_visible(sandbox, bro
     await page.shows(row(".shop.checkout", ".last-check"), "checked now")
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("has_reports", [False, True])
 @pytest_twisted.ensureDeferred
 async def test_without_reports_or_with_failing_requests_the_page_has_nothing_new(sandbox, browser, page, has_reports):
@@ -272,7 +266,6 @@ async def test_without_reports_or_with_failing_requests_the_page_has_nothing_new
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_flag_that_was_just_created_is_not_called_unchecked(sandbox, browser, page):
     node = await checked_shop(sandbox)

@@ -1,6 +1,5 @@
 """A flag's own view in Chromium."""
 
-import pytest
 import pytest_twisted
 from selenium.webdriver.common.keys import Keys
 
@@ -16,7 +15,6 @@ NAV = {"enabled": True, "enabled_for": {"percent": 25, "users": {"acme": True, "
 CANCEL = "document.getElementById('change-cancel').click()"
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_audience_is_edited_and_evaluated_without_json(sandbox, browser):
     node, page = await secured(sandbox, f"write {ADMIN} ann\n"), Switchboard(browser)
@@ -69,7 +67,6 @@ WRITE_BEFORE_EACH_PATCH = """
 """A colleague's writes, each of which arrives between the user's click and the page's request."""
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_colleague_neither_resets_a_form_nor_loses_an_edit(sandbox, browser):
     [node], page = await shop(sandbox), Switchboard(browser)
@@ -99,7 +96,6 @@ async def test_a_colleague_neither_resets_a_form_nor_loses_an_edit(sandbox, brow
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_plain_switch_gets_trials_that_end_one_by_one(sandbox, browser):
     [node], page = await shop(sandbox), Switchboard(browser)
@@ -130,7 +126,6 @@ async def test_a_plain_switch_gets_trials_that_end_one_by_one(sandbox, browser):
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_preview_does_not_move_the_form_above_it(sandbox, browser):
     node, page = await sandbox.node("n1").start(), Switchboard(browser)
@@ -157,7 +152,6 @@ async def test_the_first_flag_replaces_the_initial_value(sandbox, browser):
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_new_cluster_can_start_with_the_segment_of_its_first_flag(sandbox, browser):
     node, page = await sandbox.node("n1").start(), Switchboard(browser)
@@ -190,7 +184,6 @@ document.getElementById(arguments[0]).dispatchEvent(new ClipboardEvent("paste", 
 """
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_pasted_column_is_shown_and_written_as_separate_names(sandbox, browser):
     node = await secured(sandbox, f"write {ADMIN} ann\n")
@@ -210,7 +203,6 @@ async def test_a_pasted_column_is_shown_and_written_as_separate_names(sandbox, b
     assert set(value["shop"]["nav"]["disabled_for"]["users"]) == {"1001", "1002", "Acme, Inc."}
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_variants_are_edited_and_a_change_says_who_moves(sandbox, browser):
     [node], page = await shop(sandbox), Switchboard(browser)

@@ -107,7 +107,6 @@ async def test_an_on_over_a_longer_kill_says_that_the_flag_goes_off_again(sandbo
         await gets(program, False)
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_covered_kill_has_its_own_button(sandbox, browser, page):
     node = await node_with(sandbox, shop(100))
@@ -126,7 +125,6 @@ async def test_a_covered_kill_has_its_own_button(sandbox, browser, page):
         await gets(program, True)
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_short_kill_does_not_promise_that_the_flag_returns(sandbox, browser, page):
     node = await node_with(sandbox, shop(100))
@@ -144,7 +142,6 @@ async def test_a_short_kill_does_not_promise_that_the_flag_returns(sandbox, brow
         assert "turns on" not in browser.text("temporary") + page.get(row(SALE), "innerText")
 
 
-@pytest.mark.extended
 @pytest.mark.slow
 @pytest_twisted.ensureDeferred
 async def test_a_launch_that_an_override_holds_comes_when_the_row_says(sandbox, browser, page):
@@ -168,7 +165,6 @@ async def test_a_launch_that_an_override_holds_comes_when_the_row_says(sandbox, 
     await page.shows(row(SALE, ".last"), "Spring sale")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_0_at_0_names_the_launch_that_it_cancels_and_a_paste_keeps_it(sandbox, browser, page):
     node = await node_with(sandbox, shop(0, schedule={LAUNCH: 100}))
@@ -193,7 +189,6 @@ async def test_0_at_0_names_the_launch_that_it_cancels_and_a_paste_keeps_it(sand
         await gets(program, False)
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_undo_and_turn_on_say_that_a_cancelled_launch_is_lost(sandbox, browser, page):
     node = await node_with(sandbox, shop(99, schedule={LAUNCH: 100}))
@@ -216,7 +211,6 @@ async def test_undo_and_turn_on_say_that_a_cancelled_launch_is_lost(sandbox, bro
         assert await schedule_of(node) == {}
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_flag_in_flagds_format_has_one_banner_and_it_reverts_all(sandbox, browser, page):
     geo = {"state": "DISABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
@@ -237,7 +231,6 @@ async def test_a_flag_in_flagds_format_has_one_banner_and_it_reverts_all(sandbox
         await eventually(has_reverted, 5, "the program has the flag as it was")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_step_moves_from_its_own_time(sandbox, browser, page):
     node = await node_with(sandbox, shop(0, schedule={LAUNCH: 100}))
@@ -252,7 +245,6 @@ async def test_a_step_moves_from_its_own_time(sandbox, browser, page):
         assert await schedule_of(node) == {}
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("is_rule_first", [True, False])
 @pytest_twisted.ensureDeferred
 async def test_a_segment_s_rule_that_keeps_out_all_users_of_a_program_is_a_warning(
@@ -289,7 +281,6 @@ async def test_a_segment_s_rule_that_keeps_out_all_users_of_a_program_is_a_warni
     await page.shows("#check-result", "tier is missing")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_list_and_the_history_find_reasons_and_authors(sandbox, browser, page):
     node = await node_with(sandbox, {"shop": {"sale": True, "nav": True}})
@@ -305,7 +296,6 @@ async def test_the_list_and_the_history_find_reasons_and_authors(sandbox, browse
         assert len(page.each("#audit-entries > li", "tagName")) == 1
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_dialog_says_that_its_kill_has_expired(sandbox, browser, page):
     page.expects_errors = True
@@ -320,7 +310,6 @@ async def test_a_dialog_says_that_its_kill_has_expired(sandbox, browser, page):
         await page.shows("#change-problem", "has expired, or someone has ended it. Now .shop.sale is on for everyone")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_dialog_says_that_its_token_was_revoked(sandbox, browser, page):
     page.expects_errors = True
@@ -336,7 +325,6 @@ async def test_a_dialog_says_that_its_token_was_revoked(sandbox, browser, page):
         await gets(program, True, name="shop.checkout")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_phone_shows_the_history_above_the_fold_and_an_import_by_its_groups(sandbox, browser, page):
     flags = {f"f{number}": True for number in range(84)}

@@ -1,6 +1,5 @@
 """The page as the on-call uses it: many links, a phone, a strict browser, and colleagues who write meanwhile."""
 
-import pytest
 import pytest_twisted
 
 from tests.lab.secured_processes import ADMIN, secured
@@ -16,7 +15,6 @@ BLOCK_SITE_DATA = """
 """
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_pages_in_the_back_forward_cache_release_their_connections(sandbox, browser):
     [node], page = await shop(sandbox), Switchboard(browser)

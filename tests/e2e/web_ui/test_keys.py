@@ -4,7 +4,6 @@ import json
 import re
 from itertools import count
 
-import pytest
 import pytest_twisted
 from selenium.webdriver.common.keys import Keys
 
@@ -66,7 +65,6 @@ async def test_a_switch_counts_the_hosts_and_can_be_undone(sandbox: Sandbox, bro
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_each_kind_of_key_can_be_changed(sandbox: Sandbox, browser: Browser) -> None:
     [node], page = await shop(sandbox), Switchboard(browser)
@@ -116,7 +114,6 @@ async def test_each_kind_of_key_can_be_changed(sandbox: Sandbox, browser: Browse
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_other_writers_do_not_get_in_the_way(sandbox: Sandbox, browser: Browser) -> None:
     """Someone writes 10 times a second. Text, focus and errors survive, and a change and its undo touch one key."""
@@ -168,7 +165,6 @@ async def test_other_writers_do_not_get_in_the_way(sandbox: Sandbox, browser: Br
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_overrides_and_rollouts_are_badges(sandbox: Sandbox, browser: Browser) -> None:
     [node], page = await shop(sandbox), Switchboard(browser)
@@ -204,7 +200,6 @@ async def test_overrides_and_rollouts_are_badges(sandbox: Sandbox, browser: Brow
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_every_view_has_a_url(sandbox: Sandbox, browser: Browser) -> None:
     [node], page = await shop(sandbox), Switchboard(browser)
@@ -256,7 +251,6 @@ async def test_while_a_node_is_down_the_history_of_a_key_leads_to_the_latest_cha
     await page.shows("#history li")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_page_recovers_from_failed_requests(sandbox: Sandbox, browser: Browser) -> None:
     [node], page = await shop(sandbox), Switchboard(browser)
@@ -282,7 +276,6 @@ async def test_the_page_recovers_from_failed_requests(sandbox: Sandbox, browser:
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_no_pasted_reason_blocks_a_switch(sandbox: Sandbox, browser: Browser) -> None:
     [node], page = await shop(sandbox, 1), Switchboard(browser)
@@ -298,7 +291,6 @@ async def test_no_pasted_reason_blocks_a_switch(sandbox: Sandbox, browser: Brows
         assert state.get("message", "") == recorded
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_strict_cluster_offers_no_duration(sandbox: Sandbox, browser: Browser) -> None:
     """It has no overrides."""

@@ -138,7 +138,6 @@ async def find_the_old_flags(page):
     page.check_accessibility("the list")
 
 
-@pytest.mark.extended
 @pytest.mark.without("key-file")  # the test speaks as another node does
 @pytest_twisted.ensureDeferred
 async def test_a_feature_is_launched_without_json(sandbox, browser):
@@ -166,7 +165,6 @@ async def confirm_without_warning(page, outcome, button):
     await page.confirm()
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_no_step_of_a_correct_launch_looks_like_a_mistake(sandbox, browser):
     countries = {"wallet": "DE", "invoices": "DE", "misspelt": "de"}

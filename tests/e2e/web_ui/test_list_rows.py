@@ -10,7 +10,7 @@ from tests.support.browser.actions import NEEDS_BROWSER, patch, shop, value_of, 
 from tests.support.browser.chromium import DISCONNECTED_WITHIN_S, Browser
 from tests.support.browser.switchboard import Switchboard, row, switch
 
-pytestmark = [*NEEDS_BROWSER, pytest.mark.extended]
+pytestmark = NEEDS_BROWSER
 
 BOX = "return document.querySelector(arguments[0]).getBoundingClientRect()"
 

@@ -7,7 +7,7 @@ from tests.support.browser.actions import NEEDS_BROWSER, patch, replace, value_o
 from tests.support.browser.rules_page import RulesPage, node_with
 from tests.support.browser.switchboard import row, switch
 
-pytestmark = [*NEEDS_BROWSER, pytest.mark.extended]
+pytestmark = NEEDS_BROWSER
 
 DOCUMENT = {"shop": {"nav": True, "upload_mb": 25}}
 LOSE_NEXT_WRITE = """

@@ -15,7 +15,6 @@ from tests.support.browser.switchboard import Switchboard
 pytestmark = NEEDS_BROWSER
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> None:
     node = await sandbox.node("n1").start()
@@ -50,7 +49,6 @@ async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> N
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest.mark.slow
 @pytest_twisted.ensureDeferred
 async def test_end_uncovers_a_colleagues_kill(sandbox: Sandbox, browser: Browser) -> None:

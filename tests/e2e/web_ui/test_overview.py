@@ -39,7 +39,6 @@ HOLD_REVIEW_TIMER = """
 """The page ignores Enter for 800 ms after it shows a diff. On a busy machine the test needs longer than that."""
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_page_shows_the_value_and_the_hosts(sandbox: Sandbox, browser: Browser) -> None:
     nodes = await sandbox.cluster(3, options=["--cluster-name", "shop", "--tag", "rack=b"])
@@ -70,7 +69,6 @@ async def test_the_page_shows_the_value_and_the_hosts(sandbox: Sandbox, browser:
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_failed_host_can_be_removed(sandbox: Sandbox, browser: Browser) -> None:
     """Ask for confirmation. Until then, the node expects the host even after a restart; afterwards only --join does."""
@@ -169,7 +167,6 @@ async def test_the_editor_merges_concurrent_changes(sandbox: Sandbox, browser: B
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_write_that_reverts_a_missed_write_says_so(sandbox: Sandbox, browser: Browser) -> None:
     one, two = await sandbox.cluster(2)
@@ -184,7 +181,6 @@ async def test_a_write_that_reverts_a_missed_write_says_so(sandbox: Sandbox, bro
     await browser.wait_for_text("history", "missed earlier writes")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_impossible_undo_offers_earlier_states(sandbox: Sandbox, browser: Browser) -> None:
     """A later write changed the same key. The page says so, and reverts only on request."""
@@ -220,7 +216,6 @@ async def write_to_paused_node(sandbox: Sandbox, browser: Browser) -> tuple[Node
     return node, node.process
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_late_response_does_not_affect_a_reopened_dialog(sandbox: Sandbox, browser: Browser) -> None:
     """The dialog keeps its text, and reports that the value has changed."""
@@ -237,7 +232,6 @@ async def test_a_late_response_does_not_affect_a_reopened_dialog(sandbox: Sandbo
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_busy_button_keeps_the_focus(sandbox: Sandbox, browser: Browser) -> None:
     """Keyboard users keep their place while the node is stalled or stopped."""
@@ -256,7 +250,6 @@ async def test_a_busy_button_keeps_the_focus(sandbox: Sandbox, browser: Browser)
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_large_value_folds_and_can_be_searched(sandbox: Sandbox, browser: Browser) -> None:
     node = await sandbox.node("n1").start()
@@ -287,7 +280,6 @@ async def test_a_large_value_folds_and_can_be_searched(sandbox: Sandbox, browser
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_unreachable_node_is_reported(sandbox: Sandbox, browser: Browser) -> None:
     node = await sandbox.node("n1").start()
@@ -324,7 +316,6 @@ async def test_a_joining_node_does_not_claim_to_be_in_sync(sandbox: Sandbox, bro
 
 @pytest.mark.without("value-dir")  # with a scalar value, the page would report a stale directory
 @pytest_twisted.ensureDeferred
-@pytest.mark.extended
 async def test_hidden_tabs_release_their_connections(sandbox: Sandbox, browser: Browser) -> None:
     """A browser has six connections per host. A tab reconnects when it is shown, without announcing a disconnect."""
     node = await sandbox.node("n1").start()
@@ -343,7 +334,6 @@ async def test_hidden_tabs_release_their_connections(sandbox: Sandbox, browser: 
         browser.close_tabs()
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("layouts", [[(320, True)], [(1280, False), (768, True), (320, False)]])
 @pytest_twisted.ensureDeferred
 async def test_the_json_view_is_accessible(sandbox: Sandbox, browser: Browser, layouts: list[tuple[int, bool]]) -> None:
@@ -377,7 +367,6 @@ async def test_the_javascript_unit_tests_pass(sandbox: Sandbox, browser: Browser
     assert browser.driver.execute_async_script(LOGIC) == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_value_that_the_schema_refuses_can_be_forced(sandbox: Sandbox, browser: Browser) -> None:
     schema = sandbox.directory / "schema.json"

@@ -8,7 +8,6 @@ from pathlib import Path
 from ssl import VERIFY_X509_STRICT, create_default_context
 from typing import Any
 
-import pytest
 import pytest_twisted
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from cryptography.x509 import load_pem_x509_certificate
@@ -23,7 +22,7 @@ from tests.support.browser.chromium import Browser
 from tests.support.browser.switchboard import Switchboard, row, switch
 from tests.support.waiting import at_once
 
-pytestmark = [*NEEDS_BROWSER, pytest.mark.extended]
+pytestmark = NEEDS_BROWSER
 
 PORT = 8443
 NOTICED_WITHIN_S = 40

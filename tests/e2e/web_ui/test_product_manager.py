@@ -82,7 +82,6 @@ async def copy_and_paste(browser, staging, production, *, is_phone=False):
     return page
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_flag_is_promoted_without_its_trial_and_without_undoing_a_kill(sandbox, browser):
     wallet = on_for(percent=5, segments=["testers", "vip"])
@@ -118,7 +117,6 @@ async def test_a_flag_is_promoted_without_its_trial_and_without_undoing_a_kill(s
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_phone_turns_a_flag_off_until_monday_morning(sandbox, browser_in_india):
     browser = browser_in_india
@@ -160,7 +158,6 @@ async def test_a_flag_that_is_kept_off_shows_no_end(sandbox, browser):
     assert page.get(row(WALLET, ".why"), "textContent").endswith(": INC-7")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_list_tells_a_flag_at_zero_from_a_killed_flag(sandbox, browser):
     cluster = await Cluster.start(

@@ -3,7 +3,6 @@
 import sys
 from itertools import count
 
-import pytest
 import pytest_twisted
 
 from tests.lab.processes import Process
@@ -34,7 +33,6 @@ def watch(sandbox, node, name="program", **environ):
     return Process("program", command, {"ONEVALUE_URL": node.url, **environ}, sandbox.directory)
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_receipt_of_a_switch_ignores_later_writes(sandbox, browser):
     (node,), page = await shop(sandbox, 1), Switchboard(browser)
@@ -73,7 +71,6 @@ async def test_the_last_program_disconnects(sandbox, browser):
     await page.lacks("#hosts-card")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_suspected_crash_loop_is_a_folded_warning(sandbox, browser):
     (node,), page = await shop(sandbox, 1), Switchboard(browser)
@@ -95,7 +92,6 @@ async def test_a_suspected_crash_loop_is_a_folded_warning(sandbox, browser):
         await program.kill()
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_programs_of_a_failed_member_are_listed(sandbox, browser):
     nodes, page = await shop(sandbox, 3), Switchboard(browser)
@@ -122,7 +118,6 @@ async def test_the_programs_of_a_failed_member_are_listed(sandbox, browser):
         await program.kill()
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_receipt_is_pending_before_it_is_overdue(sandbox, browser):
     nodes, page = await shop(sandbox, 2), Switchboard(browser)
@@ -141,7 +136,6 @@ async def test_a_receipt_is_pending_before_it_is_overdue(sandbox, browser):
         await program.kill()
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_under_steady_writes_the_last_full_count_is_shown(sandbox, browser):
     nodes, page, numbers = await shop(sandbox, 2), Switchboard(browser), count()
@@ -158,7 +152,6 @@ async def test_under_steady_writes_the_last_full_count_is_shown(sandbox, browser
     await page.until("document.getElementById('hosts-lag').textContent === ''", within_s=10)
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_program_with_a_revoked_token_is_named_at_the_top_and_listed_first(sandbox, browser):
     node = await secured(sandbox, f"write {ADMIN} ann\nread {READER}\n")

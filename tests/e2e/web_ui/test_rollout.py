@@ -2,7 +2,6 @@
 
 import re
 
-import pytest
 import pytest_twisted
 from selenium.webdriver.common.keys import Keys
 
@@ -24,7 +23,6 @@ async def begin(sandbox: Sandbox, *hosts: str) -> Node:
     return node
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_rollout_is_shown_and_rolled_back(sandbox: Sandbox, browser: Browser) -> None:
     node = await begin(sandbox, "n1")
@@ -86,7 +84,6 @@ async def test_a_rollout_may_advance_while_the_rollback_dialog_is_open(sandbox: 
 
 
 @pytest_twisted.ensureDeferred
-@pytest.mark.extended
 async def test_a_large_value_is_shown_without_its_rollout(sandbox: Sandbox, browser: Browser) -> None:
     """The page fetches the value from a host that is in the stage."""
     node = await sandbox.node("n1").start()
@@ -117,7 +114,6 @@ async def test_a_host_where_a_program_failed_is_marked_with_the_reason(sandbox: 
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_other_writes_leave_a_rollout_with_an_id_running(sandbox: Sandbox, browser: Browser) -> None:
     node = await sandbox.node("n1").start()

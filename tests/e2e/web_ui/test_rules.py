@@ -112,7 +112,6 @@ async def check_program(flags):
     assert not flags.enabled("shop.export", plan="free")
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("screen", ["phone", "desktop"])
 @pytest_twisted.ensureDeferred
 async def test_six_audiences_need_no_json(sandbox, browser, screen):
@@ -154,7 +153,6 @@ async def test_six_audiences_need_no_json(sandbox, browser, screen):
     )  # last, since axe's canvas makes Chromium log a hint
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_rules_are_edited_overridden_and_removed_as_a_whole(sandbox, browser):
     node = await node_with(sandbox, {"nav": with_rule(plan=["pro", "team"], percent=10)})
@@ -206,7 +204,6 @@ async def test_rules_are_edited_overridden_and_removed_as_a_whole(sandbox, brows
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_an_exception_for_a_flag_is_made_permanent_edited_and_removed(sandbox, browser):
     node = await node_with(sandbox, {"theme": "light", "beta": on_for(users=["ann"])})
@@ -231,7 +228,6 @@ async def test_an_exception_for_a_flag_is_made_permanent_edited_and_removed(sand
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_new_segment_takes_a_rule_and_ignores_other_overrides(sandbox, browser):
     node = await node_with(sandbox, {"sale": False})
@@ -250,7 +246,6 @@ async def test_a_new_segment_takes_a_rule_and_ignores_other_overrides(sandbox, b
     page.check_accessibility("segment")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_each_example_is_shown_and_its_rules_survive_their_form(sandbox, browser):
     examples = {f"team{number}": example for number, example in enumerate(EXAMPLES.values())}

@@ -44,7 +44,6 @@ async def arrives(program, at, *, is_on):
     assert time.time() >= at
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_launch_and_its_end_arrive_at_a_program(sandbox, browser, page):
     nodes = await sandbox.cluster(3)
@@ -85,7 +84,6 @@ async def test_the_end_of_a_sale_names_who_keeps_the_flag(sandbox, browser, page
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_step_has_the_offset_of_its_own_day_and_can_be_cancelled(sandbox, browser, page):
     node = await node_with(sandbox, shop_with({}))
@@ -120,7 +118,6 @@ async def test_a_step_has_the_offset_of_its_own_day_and_can_be_cancelled(sandbox
     await page.shows("#audit-entries", "Cancelled the raise to 100% that was scheduled for")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_kill_takes_one_confirmation_and_names_the_raises_that_it_cancels(sandbox, browser, page):
     end = {f"{YEAR}-01-17T22:00Z": False}
@@ -143,7 +140,6 @@ async def test_a_kill_takes_one_confirmation_and_names_the_raises_that_it_cancel
     assert await schedule_of(node) == end
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_step_that_cannot_happen_is_refused_and_now_still_works(sandbox, browser, page):
     node = await node_with(sandbox, shop_with({}))

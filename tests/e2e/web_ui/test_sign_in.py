@@ -1,6 +1,5 @@
 """Signing in to the page with each kind of token."""
 
-import pytest
 import pytest_twisted
 
 from tests.lab.sandbox import Sandbox
@@ -61,7 +60,6 @@ async def test_the_page_offers_what_the_token_allows(sandbox: Sandbox, browser: 
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_the_history_offers_to_undo_only_changes_within_the_scope(sandbox: Sandbox, browser: Browser) -> None:
     node, page = await secured(sandbox, f"write {ADMIN} ann\nread {READER}\n"), Switchboard(browser)
@@ -85,7 +83,6 @@ async def test_the_history_offers_to_undo_only_changes_within_the_scope(sandbox:
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_tabs_share_a_sign_in(sandbox: Sandbox, browser: Browser) -> None:
     node, page = await secured(sandbox, f"write {ADMIN} ann\n", "--insecure"), Switchboard(browser)

@@ -7,7 +7,7 @@ from tests.lab.secured_processes import ADMIN, AS_ADMIN, READER, issue, secured,
 from tests.support.browser.actions import NEEDS_BROWSER, violations
 from tests.support.browser.switchboard import Switchboard, row
 
-pytestmark = [*NEEDS_BROWSER, pytest.mark.extended]
+pytestmark = NEEDS_BROWSER
 
 
 @pytest_twisted.ensureDeferred

@@ -25,7 +25,6 @@ async def is_durable(node: Node, generation: object) -> bool:
     return any(each["generation"] == generation for each in history)
 
 
-@pytest.mark.extended
 @pytest.mark.without("key-file")  # the test speaks as another node does
 @pytest_twisted.ensureDeferred
 async def test_a_stale_switch_is_listed(sandbox: Sandbox, browser: Browser) -> None:

@@ -11,7 +11,7 @@ from tests.support.browser.chromium import Browser
 from tests.support.browser.switchboard import Switchboard, row, switch
 from tests.support.store import writes
 
-pytestmark = [*NEEDS_BROWSER, pytest.mark.extended]
+pytestmark = NEEDS_BROWSER
 
 NAV = {"enabled": True, "enabled_for": {"percent": 10}}
 ROWS = "document.querySelectorAll('#audit-entries > li').length"

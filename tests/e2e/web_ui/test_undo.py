@@ -1,6 +1,5 @@
 """Undoing a change from the page's history, and with the shortcut."""
 
-import pytest
 import pytest_twisted
 from selenium.webdriver.common.keys import Keys
 
@@ -65,7 +64,6 @@ async def test_an_undo_leaves_a_second_kill_alone(sandbox: Sandbox, browser: Bro
     assert page.is_locked("#writing-go")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_row_keeps_the_focus_and_explains_that_it_is_too_old(sandbox: Sandbox, browser: Browser) -> None:
     [node] = await shop(sandbox, options=["--history-max", "10"])
@@ -84,7 +82,6 @@ async def test_a_row_keeps_the_focus_and_explains_that_it_is_too_old(sandbox: Sa
     assert page.is_locked("#writing-go")
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_a_scoped_token_is_offered_only_its_own_changes(sandbox: Sandbox, browser: Browser) -> None:
     node = await secured(sandbox, f"write {ADMIN} ann\n")
@@ -121,7 +118,6 @@ async def test_a_scoped_token_is_offered_only_its_own_changes(sandbox: Sandbox, 
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_confirmations_name_the_flags_that_use_a_segment(sandbox: Sandbox, browser: Browser) -> None:
     [node] = await shop(sandbox, schema={})

@@ -59,7 +59,6 @@ async def test_a_kill_switch_takes_three_taps_on_a_phone(sandbox: Sandbox, brows
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest_twisted.ensureDeferred
 async def test_keys_are_changed_by_keyboard_alone(sandbox: Sandbox, browser: Browser) -> None:
     [node], page = await shop(sandbox), Switchboard(browser)
@@ -119,7 +118,6 @@ async def test_names_descriptions_and_messages_stay_text(sandbox: Sandbox, brows
     assert browser.console_errors() == []
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(
     "layouts",
     [((1280, False), (390, True)), ((1280, True), (390, False))],
@@ -172,7 +170,6 @@ async def with_2000_keys(sandbox: Sandbox) -> Node:
     return node
 
 
-@pytest.mark.extended
 @pytest.mark.without("value-dir")  # 2,000 files take seconds to write
 @pytest_twisted.ensureDeferred
 async def test_a_change_touches_only_its_row(sandbox: Sandbox, browser: Browser) -> None:
@@ -193,7 +190,6 @@ async def test_a_change_touches_only_its_row(sandbox: Sandbox, browser: Browser)
 
 
 @pytest.mark.timed
-@pytest.mark.extended  # the test above shows the same keys
 @pytest.mark.without("value-dir")  # as above
 @pytest_twisted.ensureDeferred
 async def test_2000_keys_are_shown_on_each_load(sandbox: Sandbox, browser: Browser) -> None:

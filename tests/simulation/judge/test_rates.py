@@ -19,7 +19,6 @@ def test_routine_events_stop_no_good_value():
     assert wrong(routine) == 0
 
 
-@pytest.mark.extended
 def test_with_a_check_any_event_rarely_stops_a_good_value():
     assert wrong(set(events.HARMLESS) - {events.busy_fleet}, has_checks=True) <= 3
 

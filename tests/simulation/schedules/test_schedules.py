@@ -38,7 +38,6 @@ def test_no_timer_overrules_a_person(seed):
     assert kill_count
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("name", BUGS)
 def test_the_checker_detects_an_injected_bug(name):
     first_seed, symptom = DETECTIONS[name]
