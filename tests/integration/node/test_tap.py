@@ -49,7 +49,7 @@ class WholeNodeTests(WholeNodeTestCase):
 
         yield self.until(lambda: seen(Status.ALIVE), "the second is a member")
         yield self.until(lambda: not other.learning, "the second takes writes")
-        yield self.part(second, Broadcaster).writer.write(7)
+        yield second.parts.writer.write(7)
         yield self.until(lambda: one.sync_message().state.value == 7, "the value is on the first")
         yield second.stopService()
         yield self.until(lambda: seen(Status.LEFT), "the second has left")
@@ -120,7 +120,7 @@ class WholeNodeTests(WholeNodeTestCase):
         path = self.directory / "value"
         node = self.start("n", f"--value-file={path}", host="127.0.0.1")
         yield self.until(lambda: path.exists() and path.read_text() == "42\n", "the value is in the file")
-        writer = self.part(node, Broadcaster).writer
+        writer = node.parts.writer
         written = writer.write(7)
         yield node.stopService()
         yield written

@@ -62,7 +62,7 @@ class NodeBesideAgentTests(TestCase):
     @inlineCallbacks
     def test_it_starts_and_takes_writes_without_its_agent(self) -> Any:
         node = self.start()
-        writer = self.part(node, Broadcaster).writer
+        writer = node.parts.writer
         while writer.not_ready is not None:
             yield deferLater(reactor, 0.02, lambda: None)
         state = yield writer.write(7)
