@@ -6,7 +6,7 @@ import random
 from itertools import pairwise
 
 import pytest
-from hypothesis import assume
+from hypothesis import assume, example
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -103,13 +103,24 @@ class OrderTests(SynchronousTestCase):
         assert canonical(json.loads(canonical(value))) == canonical(value)
 
 
+def joined(left: State, right: State) -> State:
+    store = Store(left)
+    store.merge(right, Source.NOTIFY)
+    return store.current
+
+
+def has_keys_and_a_number(seen: list[State]) -> bool:
+    """Then the keys win against the number, whichever is newer, so the states have no total order."""
+    has_keys = any(isinstance(one.value, dict) and one.value for one in seen)
+    return has_keys and any(one.is_integer for one in seen)
+
+
 class MergeTests(SynchronousTestCase):
     @pytest.mark.slow
     @PROPERTY
     @given(st.lists(any_states, min_size=1, max_size=6), st.randoms(use_true_random=False))
     def test_merge_is_commutative_and_idempotent(self, seen: list[State], chance: random.Random) -> None:
-        has_keys = any(isinstance(one.value, dict) and one.value for one in seen)
-        assume(not (has_keys and any(one.is_integer for one in seen)))  # then the keys win, whichever is newer
+        assume(not has_keys_and_a_number(seen))
         again = seen + chance.choices(seen, k=5)
         chance.shuffle(again)
         for order in (seen, again):
@@ -122,12 +133,18 @@ class MergeTests(SynchronousTestCase):
     @PROPERTY
     @given(any_states, any_states, any_states)
     def test_merge_is_associative(self, one: State, other: State, third: State) -> None:
-        def joined(left: State, right: State) -> State:
-            store = Store(left)
-            store.merge(right, Source.NOTIFY)
-            return store.current
-
+        assume(not has_keys_and_a_number([one, other, third]))
         assert joined(joined(one, other), third) == joined(one, joined(other, third))
+
+    @pytest.mark.slow
+    @PROPERTY
+    @example(State(Generation(3), 0), State(Generation(2), None), State(Generation(1), {"a": 1}))
+    @given(any_states, any_states, any_states)
+    def test_nodes_that_merged_in_different_orders_agree_after_one_exchange(self, one, other, third) -> None:
+        """In the example, one node keeps the keys against the number. The other has already replaced them with null."""
+        left = joined(joined(one, other), third)
+        right = joined(one, joined(other, third))
+        assert joined(left, right) == joined(right, left)
 
     def test_merge_returns_whether_it_changed_anything(self) -> None:
         store = Store(State(Generation(3), 5, "here", 1.0))
