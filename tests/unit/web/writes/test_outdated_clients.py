@@ -50,6 +50,9 @@ class OutdatedClientTests(SynchronousTestCase):
         assert self.send({"rps": 20}, message=JOB, kind="apply") == 200
         assert self.state.message == JOB
 
+    def test_an_empty_kind_is_not_taken_for_a_stated_one(self):
+        assert self.send({"rps": 20}, message=JOB, kind="") == 400
+
     def test_a_write_without_a_mark_needs_no_kind(self):
         assert self.send({"rps": 20}) == 200
         assert self.send({"rps": 30}, message="INC-412") == 200
