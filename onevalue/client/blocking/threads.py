@@ -9,6 +9,8 @@ from collections import deque
 from collections.abc import Callable
 from pathlib import Path
 
+from onevalue.client.blocking import signal_mask
+
 OBSERVERS_HEAD_START_S = 0.002
 """How long a receipt and a cache file wait after a change. Their threads would compete with observers for the GIL."""
 
@@ -26,6 +28,7 @@ def start_thread(target: Callable[[], object]) -> bool:
     """
 
     def run() -> None:
+        signal_mask.adopt(blocked)
         if (tracer := threading.gettrace()) is not None:  # for debuggers, as in `threading.Thread`
             sys.settrace(tracer)
         try:
@@ -36,7 +39,8 @@ def start_thread(target: Callable[[], object]) -> bool:
 
     _RUNNING[run] = os.getpid()
     try:
-        _thread.start_new_thread(run, ())
+        with signal_mask.blocking() as blocked:
+            _thread.start_new_thread(run, ())
     except RuntimeError:
         del _RUNNING[run]
         return False

@@ -1,12 +1,16 @@
 """The threads of `onevalue.watch()`: they end with the watch, restart if they are gone, and outlast observers."""
 
 import os
+import pickle
+import signal
+import subprocess
 import sys
 import threading
 from queue import Queue
 from types import SimpleNamespace
 from unittest import mock
 
+import pytest
 from openfeature import api
 
 import onevalue
@@ -15,6 +19,17 @@ from onevalue.client.responses import HostIdentity
 from onevalue.openfeature import Provider
 from tests.support.client.blocking_client import PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
 from tests.support.client.scripted_node import event
+
+BLOCKING_PROGRAM = """
+import os, signal, sys
+import onevalue
+
+flags = onevalue.Nodes([sys.argv[1]]).watch()
+flags.value
+signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+os.kill(os.getpid(), signal.SIGTERM)  # this ends the process, if any thread accepts it
+print(*(number.name for number in signal.sigpending()))
+"""
 
 
 class ThreadTestCase(BlockingClientTestCase):
@@ -55,6 +70,10 @@ class LifetimeTests(ThreadTestCase):
         unsubscribe()
         del unsubscribe
         self.wait_until_freed(member)
+
+    def test_pickling_says_what_to_do_instead(self):
+        with pytest.raises(TypeError, match="in each process"):
+            pickle.dumps(self.watch(self.member(stream_of(1, 1)).url))
 
     def test_an_observer_does_not_restart_a_stopped_watch(self):
         watched = self.watch(self.member(stream_of(1, 1)).url)
@@ -149,6 +168,22 @@ class ObserverTests(ThreadTestCase):
             assert seen.get(timeout=PATIENCE_S).value == generation
         assert self.take_log() == ["an observer of the value failed"] * 2
         assert len(self.node.connections) == 1
+
+
+class SignalTests(ThreadTestCase):
+    def test_a_signal_that_the_program_blocks_stays_pending(self):
+        member = self.member(stream_of(1, 1))
+        command = [sys.executable, "-c", BLOCKING_PROGRAM, member.url]
+        assert subprocess.check_output(command, text=True, timeout=PATIENCE_S) == "SIGTERM\n"
+
+    def test_an_observer_has_the_mask_of_the_program(self):
+        before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGUSR2})
+        self.addCleanup(signal.pthread_sigmask, signal.SIG_SETMASK, before)
+        masks = Queue()
+        watched = self.watch(self.member(stream_of(1, 1)).url)
+        watched.observe(lambda _: masks.put(signal.pthread_sigmask(signal.SIG_BLOCK, ())), initial=True)
+        assert masks.get(timeout=PATIENCE_S) == before | {signal.SIGUSR2}
+        assert signal.pthread_sigmask(signal.SIG_BLOCK, ()) == before | {signal.SIGUSR2}
 
 
 class SharedValueTests(ThreadTestCase):
