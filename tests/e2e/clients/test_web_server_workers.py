@@ -35,7 +35,6 @@ SERVERS = {
     "multiprocessing-fork": (PoolServer, "python -m pool_server {address} fork"),
     "multiprocessing-spawn": (PoolServer, "python -m pool_server {address} spawn"),
 }
-IMPORTING_IN_EACH_WORKER = {"gunicorn", "gunicorn-gevent", "gevent", "uvicorn", "uwsgi-lazy", "multiprocessing-spawn"}
 
 SKIPPING_EXIT_HANDLERS = {"gevent", "uvicorn", "celery", "multiprocessing-fork"}
 """Their workers end by a signal or by `os._exit`. So one that ends just after it has connected counts as partial."""
@@ -118,13 +117,10 @@ async def all_read(server, workers, mode):
     return True
 
 
-async def new_workers(server, mode, *, may_be_unready=False):
+async def new_workers(server, mode):
     """Check what the workers read from their very first job, and return their pids."""
     readings = await server.readings()
-    allowed = {mode, "default"} if may_be_unready else {mode}
-    assert set().union(*readings.values()) <= allowed
-    if may_be_unready:
-        await eventually(lambda: all_read(server, readings, mode), RECONNECTED_WITHIN_S, "every worker is ready")
+    assert set().union(*readings.values()) == {mode}
     return set(readings)
 
 
@@ -160,13 +156,11 @@ async def check_not_partial(node, entry, witness):
 @pytest.mark.parametrize(("name", "entry"), CASES)
 @pytest_twisted.ensureDeferred
 async def test_requests_read_the_newest_value_under_writes_and_with_a_silent_node(sandbox, name, entry):
-    # The SDK returns defaults while `set_provider` initializes a provider in the same process.
-    may_be_unready = entry == "provider" and name in IMPORTING_IN_EACH_WORKER
     node = await start_node(sandbox)
     async with server_for(node, name, entry) as server:
         async with writes_flowing(node):
             await server.start()
-            first_workers = await new_workers(server, "first", may_be_unready=may_be_unready)
+            first_workers = await new_workers(server, "first")
             await switch(node, server, first_workers, "second", entry)
         await wait_for_report(node, server)
         await check_not_partial(node, entry, "after-start")
@@ -174,7 +168,7 @@ async def test_requests_read_the_newest_value_under_writes_and_with_a_silent_nod
         node.process.signal("STOP")
         await all_read(server, first_workers, "second")
         await server.recycle(first_workers)
-        workers = await new_workers(server, "second", may_be_unready=may_be_unready)  # uWSGI's master has "first"
+        workers = await new_workers(server, "second")  # uWSGI's master has "first"
         assert workers.isdisjoint(first_workers)
 
         await node.kill()

@@ -176,6 +176,7 @@ class EventTests(ProviderTestCase):
         member.send(stream_of(1, {"checkout": True}), index=1)
         self.next_event(ProviderEvent.PROVIDER_READY)
         assert self.client.get_boolean_value("checkout", default_value=False) is True
+        assert self.next_event(ProviderEvent.PROVIDER_CONFIGURATION_CHANGED).flags_changed == ["checkout"]
 
     def test_it_starts_from_the_cache_file_and_becomes_stale(self):
         directory = self.enterContext(tempfile.TemporaryDirectory())
@@ -190,8 +191,6 @@ class EventTests(ProviderTestCase):
         provider = Provider(watched)
         statuses = []
         provider.attach(lambda _provider, status, _details: statuses.append(status))
-        provider.get_provider_hooks()
-        assert statuses == []
         with mock.patch("os.getpid", return_value=os.getpid() + 1):
             provider.get_provider_hooks()
             watched.stop()
