@@ -1,7 +1,7 @@
 // The file from which a program starts while no node responds.
 //
 // There is one for each selector and set of URLs, which any number of processes may share. In the default directory,
-// there is also one for each token and user. It has a line of header and a line of flags, and is replaced atomically.
+// there is also one for each user. It has a line of header and a line of flags, and is replaced atomically.
 // Its modification time says when a process last knew it to be current.
 import { createHash, randomUUID } from "node:crypto";
 import { constants, type Stats } from "node:fs";
@@ -38,6 +38,8 @@ export class CacheFile {
   /** Why `load` has ignored a file of the default directory, which matters only in an outage. */
   whyIgnored = "";
   readonly #stem: string;
+  /** Where releases up to 0.15 have saved the file. */
+  readonly #earlierStem: string;
   readonly #isDefault: boolean;
   readonly #content: () => Saved | undefined;
   readonly #trouble = new Trouble();
@@ -54,9 +56,10 @@ export class CacheFile {
   #saving: Promise<unknown> = Promise.resolve();
 
   constructor({ cacheDir, isDefaultCache, urls, select, token }: Settings, content: () => Saved | undefined) {
-    const owner = [select, [...urls].sort()];
-    if (isDefaultCache) owner.push(token);
-    this.#stem = join(cacheDir, `flags-${hashOf(JSON.stringify(owner))}`);
+    const stemOf = (...more: string[]) =>
+      join(cacheDir, `flags-${hashOf(JSON.stringify([select, [...urls].sort(), ...more]))}`);
+    this.#stem = isDefaultCache ? stemOf("") : stemOf();
+    this.#earlierStem = isDefaultCache ? stemOf(token) : this.#stem;
     this.#isDefault = isDefaultCache;
     this.#content = content;
   }
@@ -76,7 +79,7 @@ export class CacheFile {
     try {
       if (this.#isDefault) this.#userSuffix = await userSuffix(dirname(this.path));
       await this.#removeAbandoned().catch(() => undefined); // the directory is new, or another process was faster
-      const { header, body, modifiedMs } = await this.#read(FILE_SIZE_MAX);
+      const { header, body, modifiedMs } = await read(await this.#pathToLoad(), FILE_SIZE_MAX);
       this.#checksum = header.checksum; // also of a damaged file, so that any flags replace it
       if (header.checksum !== hashOf(body)) throw new Error("it was edited or damaged: its checksum does not match");
       this.#currentAtMs ||= modifiedMs;
@@ -88,6 +91,11 @@ export class CacheFile {
       else warn(message);
       return undefined;
     }
+  }
+
+  async #pathToLoad(): Promise<string> {
+    const status = await fs.lstat(this.path).catch(() => undefined);
+    return status ? this.path : `${this.#earlierStem}${this.#userSuffix}.jsonl`;
   }
 
   /** Records that the flags are up to date. The file says so within a minute. */
@@ -142,25 +150,12 @@ export class CacheFile {
 
   /** Returns whether another running process has saved a later write, as when this one's node is partitioned. */
   async #hasNewerThan(ours: Header): Promise<boolean> {
-    const found = await this.#read(HEADER_SIZE_MAX).catch(() => undefined);
+    const found = await read(this.path, HEADER_SIZE_MAX).catch(() => undefined);
     if (!found || found.header.checksum === this.#checksum) return false;
     if (found.modifiedMs > this.#currentAtMs + REFRESH_INTERVAL_MS) return true; // this process keeps lost writes
     if (Date.now() - found.modifiedMs > 2 * REFRESH_INTERVAL_MS) return false; // no process keeps that file current
     const isRepetition = ours.checksum === this.#checksum;
     return found.header.time > ours.time && (isRepetition || found.header.generation > ours.generation);
-  }
-
-  async #read(sizeMax: number): Promise<{ header: Header; body: string; modifiedMs: number }> {
-    const file = await fs.open(this.path, constants.O_RDONLY | constants.O_NONBLOCK);
-    try {
-      const status = await file.stat();
-      requirePrivate(status);
-      const { buffer } = await file.read({ buffer: Buffer.alloc(Math.min(status.size, sizeMax)) });
-      const [first = "", body = ""] = buffer.toString().split("\n");
-      return { header: headerIn(first), body, modifiedMs: status.mtimeMs };
-    } finally {
-      await file.close();
-    }
   }
 
   async #replace(text: string): Promise<void> {
@@ -186,6 +181,19 @@ export class CacheFile {
       const path = join(directory, name);
       if (Date.now() - (await fs.stat(path)).ctimeMs > ABANDONED_AFTER_MS) await fs.unlink(path);
     }
+  }
+}
+
+async function read(path: string, sizeMax: number): Promise<{ header: Header; body: string; modifiedMs: number }> {
+  const file = await fs.open(path, constants.O_RDONLY | constants.O_NONBLOCK);
+  try {
+    const status = await file.stat();
+    requirePrivate(status);
+    const { buffer } = await file.read({ buffer: Buffer.alloc(Math.min(status.size, sizeMax)) });
+    const [first = "", body = ""] = buffer.toString().split("\n");
+    return { header: headerIn(first), body, modifiedMs: status.mtimeMs };
+  } finally {
+    await file.close();
   }
 }
 

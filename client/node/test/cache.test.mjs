@@ -84,13 +84,20 @@ test("a share that shows every file as 0777 is refused at the first save", async
 
 const DEFAULT = { isDefaultCache: true, token: "one" };
 
-test("only in the default directory does a file belong to a token", async () => {
+test("a file outlasts its token, and a default file is never taken for a named one", async () => {
   await save(cacheWith(1, DEFAULT));
   await save(cacheWith(2, { token: "one" }));
   assert.equal(await savedTag(DEFAULT), "1-a");
-  assert.equal(await savedTag({ ...DEFAULT, token: "two" }), undefined);
+  assert.equal(await savedTag({ ...DEFAULT, token: "two" }), "1-a");
   assert.equal(await savedTag({ ...DEFAULT, select: "ads" }), undefined);
   assert.equal(await savedTag({ token: "two" }), "2-a");
+});
+
+test("the default file that 0.15 named after the token is read until there is a new one", async () => {
+  fs.renameSync(await save(cacheWith(1, DEFAULT)), join(cacheDir, "flags-3fbc6fb3f37ce137.jsonl"));
+  assert.equal(await savedTag(DEFAULT), "1-a");
+  await save(cacheWith(2, DEFAULT));
+  assert.equal(await savedTag(DEFAULT), "2-a");
 });
 
 test("the modes that Kubernetes sets for fsGroup are accepted", async () => {

@@ -10,6 +10,7 @@ from queue import Queue
 from unittest import mock
 
 import pytest
+from openfeature import api
 from openfeature.evaluation_context import EvaluationContext
 from openfeature.exception import ProviderNotReadyError
 
@@ -22,7 +23,8 @@ from onevalue.client.streams.held_state import Held
 from onevalue.client.twisted.watch_runner import CLOSE_TIME_MAX_S
 from onevalue.openfeature import Provider
 from tests.lab.command_process import NOBODY
-from tests.support.client.blocking_client import PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
+from tests.lab.releases import commit_of, module_of
+from tests.support.client.blocking_client import FROZEN, PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
 from tests.support.client.scripted_node import Net, event, state_json
 from tests.support.skips import skip_if_missing
 
@@ -112,6 +114,13 @@ class OutageTests(HomeTestCase):
 
         self.check_results(enabled)
 
+    def test_the_first_evaluation_of_a_provider_that_nobody_has_waited_for(self):
+        frozen = self.member(FROZEN)
+        self.save(frozen.url)
+        self.addCleanup(api.clear_providers)
+        api.set_provider(Provider(self.watch(frozen.url, timeout_s=0.5)))
+        assert api.get_client().get_boolean_value("shop.checkout", default_value=True) is False
+
     def test_the_log_says_whether_the_file_or_the_default_gave_the_result(self):
         self.save()
         ways = (
@@ -157,9 +166,18 @@ class OutageTests(HomeTestCase):
         wait_until(lambda: file.load_document() == {"shop": {"sale": False}})
         assert stat.S_IMODE(self.directory.stat().st_mode) == 0o700
 
-    def test_the_file_of_another_token_is_not_read(self):
-        self.save(token="staging")
-        assert self.watch(NOBODY).enabled("shop.checkout", default=True)
+    def test_the_file_outlasts_a_rotation_of_the_token(self):
+        self.save(token="old")
+        assert self.file(token="new").load_document() == SAVED
+
+    def test_the_file_that_0_15_named_after_the_token_is_read_until_there_is_a_new_one(self):
+        previous = module_of(commit_of("0.15"), "client.blocking.cache_location")
+        self.save().path.rename(previous.cache_file_for(None, onevalue.Nodes([NOBODY]).urls, "token").path)
+        file = self.file(token="token")
+        assert file.load_document() == SAVED
+        file.save(Held(reading_of(state_json(5, {"shop": {}}))))
+        assert self.file(token="token").load_document() == {"shop": {}}
+        assert self.file(token="rotated").load_document() == {"shop": {}}
 
 
 class SavingTests(HomeTestCase):
