@@ -133,7 +133,7 @@ class SchemaError(WriteRefusedError):
 
 
 class BlindWriteError(WriteRefusedError):
-    """A write without a condition would remove keys that it does not name, or turn a flag on. `reason` says which."""
+    """A write without a condition would remove keys that it does not name, or revive a flag. `reason` says which."""
 
     def __init__(self, reason: str) -> None:
         remedy = "send If-Match with the tag that you have read, or else `*`. For `onevalue set`, add --yes"

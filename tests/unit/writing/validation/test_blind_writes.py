@@ -42,6 +42,8 @@ REFUSED_DOCUMENTS = (
     (changed((".shop.coupons", False), (".pay.segments.spare", ABSENT)), "would remove .pay.segments.spare"),
     (changed((".shop.checkout", True)), "would turn on .shop.checkout"),
     (changed((".shop.dark.enabled_for.percent", 50)), "would turn on .shop.dark"),
+    (changed((".shop.nav.enabled_for.percent", 50)), "would give .shop.nav to more users"),
+    (changed((".shop.nav.enabled_for.users.eve", True)), "would give .shop.nav to more users"),
     (changed((".shop.sale", MENU)), "would remove .shop.sale.targeting.if, and turn on .shop.sale"),
 )
 
@@ -126,6 +128,11 @@ class WholeRules:
     def test_it_may_not_raise_a_flag_from_zero_that_still_lists_users(self):
         self.hold(changed((".shop.nav.enabled_for.percent", 0)))
         assert "would turn on .shop.nav" in self.refusal(self.replace, VALUE)
+
+    def test_an_earlier_copy_does_not_let_an_excluded_customer_back_in(self):
+        self.hold(changed((".shop.nav.disabled_for", {"users": ["acme", "eve"]})))
+        stale = changed((".shop.nav.disabled_for", {"users": ["eve"]}))
+        assert "would give .shop.nav to more users" in self.refusal(self.replace, stale)
 
     def test_its_refusal_suggests_no_command_that_reverts_other_writes(self):
         message = self.refusal(self.replace, changed((".shop.checkout", True), (".pay.rps", 3)))
@@ -266,6 +273,14 @@ class CommandTests(WholeRules, PatchRules, BlindTestCase):
         self.change({"shop": {"coupons": False}})
         for command in ("set", "rollout"):
             assert "would turn on .shop.coupons" in self.refusal(self.command, command, stale)
+        self.command("set", stale, "--yes")
+        assert self.value == VALUE
+
+    def test_a_stale_copy_of_a_group_needs_yes_to_raise_a_flag_again(self):
+        stale = f".shop={json.dumps(VALUE['shop'])}"
+        self.change({"shop": {"nav": {"enabled_for": {"percent": 1}}}})
+        for command in ("set", "rollout"):
+            assert "would give .shop.nav to more users" in self.refusal(self.command, command, stale)
         self.command("set", stale, "--yes")
         assert self.value == VALUE
 
