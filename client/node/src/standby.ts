@@ -7,7 +7,7 @@ import { between, type Request, within } from "./http";
 import type { Nodes, Stream } from "./nodes";
 import { clusterOf, parseFlagsEvent, type Place } from "./protocol";
 import type { FlagStore } from "./store";
-import { areComparable, type Version } from "./versions";
+import { shareHistory, type Version } from "./versions";
 
 const HEAD_START_MS = 20;
 const OPENS_AFTER_MS = [250, 2000] as const;
@@ -189,7 +189,7 @@ export class Standby {
     if (kind !== "flags") return;
     this.store.receiveFromStandby(parseFlagsEvent(data));
     const { facts, standbyVersion: version } = this.store;
-    if (facts?.isWritten && version) this.#isRelated ||= version.tag === facts.tag || areComparable(version, facts);
+    if (facts?.isWritten && version) this.#isRelated ||= shareHistory(version, facts);
     if (this.#hasNews || version?.tag === facts?.tag) return;
     if (this.#ownUrl) this.#reportAfterHeadStart();
     else this.onNews();

@@ -11,9 +11,15 @@ export interface Version {
 const writersOf = ({ cursor }: Version) => Object.keys(cursor).filter((name) => name.startsWith(WRITER_PREFIX));
 
 /** Returns whether the cursors of two states show that they come from one history. */
-export function areComparable(one: Version, other: Version): boolean {
+function areComparable(one: Version, other: Version): boolean {
   if (!writersOf(one).length || !writersOf(other).length) return false;
   return ["epoch", "founded", "adopted"].every((name) => one.cursor[name] === other.cursor[name]);
+}
+
+/** Staging may have the same file at the same generation. So an equal tag counts only where cursors list no writers. */
+export function shareHistory(one: Version, other: Version): boolean {
+  if (writersOf(one).length || writersOf(other).length) return areComparable(one, other);
+  return one.tag === other.tag;
 }
 
 /** States without comparable cursors must be known to share a cluster. */

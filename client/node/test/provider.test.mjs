@@ -199,7 +199,7 @@ test("a node that catches up with the standby takes nothing back, and repeats no
   assert.deepEqual(warnings, []);
 });
 
-test("a standby of another history gives nothing", async () => {
+test("a standby of another history gives nothing, even if it has had the same tag", async () => {
   const [first, second] = [await nodeWith(GOOD), await nodeWith(GOOD)];
   const started = start(first.url, second.url);
   const [own] = await once(first, "stream");
@@ -208,6 +208,7 @@ test("a standby of another history gives nothing", async () => {
   await started;
   const [standby] = await once(second, "standby");
   standby.write('event: cursors\ndata: {"fast_heartbeat_s":0.5}\n\n');
+  sendWrites(standby, 1, { "@b": 1, founded: 2 });
   sendWrites(standby, 9, { "@b": 9, founded: 2 });
   await once(second, "standby"); // so the program has read the first, and has then found it silent
   assert.equal(await client.getNumberValue("limit", 0), 1);

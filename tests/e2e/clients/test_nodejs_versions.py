@@ -5,15 +5,15 @@ import subprocess
 from itertools import product
 
 from onevalue.client.responses import reading_of
-from onevalue.client.streams.held_state import Held, are_comparable, has_all_writes
+from onevalue.client.streams.held_state import Held, has_all_writes, share_history
 from tests.lab.node_provider import provider_command
 
 SCRIPT = """
 import { text } from "node:stream/consumers";
-import { areComparable, hasAllWrites } from "../dist/versions.js";
+import { shareHistory, hasAllWrites } from "../dist/versions.js";
 
 const pairs = JSON.parse(await text(process.stdin));
-console.log(JSON.stringify(pairs.map((pair) => [areComparable(...pair), hasAllWrites(...pair)])));
+console.log(JSON.stringify(pairs.map((pair) => [shareHistory(...pair), hasAllWrites(...pair)])));
 """
 
 WRITES = ({"@a": 10}, {"@a": 20}, {"@b": 15}, {"@a": 10, "@b": 15}, {"@a": 20, "@b": 30})
@@ -34,6 +34,6 @@ def test_both_clients_order_states_alike(tmp_path):
     script.write_text(SCRIPT)
     versions = [[{"tag": held.reading.tag, "cursor": held.cursor} for held in pair] for pair in pairs]
     output = subprocess.check_output(provider_command(script), input=json.dumps(versions), text=True)
-    expected = [[are_comparable(*pair), has_all_writes(*pair)] for pair in pairs]
+    expected = [[share_history(*pair), has_all_writes(*pair)] for pair in pairs]
     assert {*map(tuple, expected)} == {*product([False, True], repeat=2)}
     assert json.loads(output) == expected

@@ -250,14 +250,15 @@ class SpreadTests(StandbyTestCase):
 
 
 class OtherClusterTests(StandbyTestCase):
-    def check(self, own_name, other_name):
+    def check(self, own_name, other_name, *, is_on_in_staging=True):
         self.cluster = ServedCluster(cluster_name=own_name)
         staging = ServedCluster(cluster_name=other_name)
         staging.run_for(1)
         self.cluster.call(0, "PUT /v1/value", {"checkout": False})
-        staging.call(1, "PUT /v1/value", {"checkout": True})
+        staging.call(1, "PUT /v1/value", {"checkout": is_on_in_staging})
         self.urls = SimulatedUrls([self.cluster, staging], {URLS[0]: Node(self.cluster, 0), URLS[1]: Node(staging, 1)})
         program = self.urls.twisted_client(self, rng=Random(1)).watch(name="shop")
+        self.urls.run_for(SETTLE_S)
         for number in range(10):
             self.urls.run_for(1)
             staging.call(1, "PATCH /v1/value", {"a": number})
@@ -269,6 +270,9 @@ class OtherClusterTests(StandbyTestCase):
 
     def test_nor_does_one_of_another_history(self):
         self.check("", "")
+
+    def test_nor_does_one_with_the_same_document_at_the_same_generation(self):
+        self.check("", "", is_on_in_staging=False)
 
 
 class RolloutTests(StandbyTestCase):
