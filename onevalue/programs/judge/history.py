@@ -129,11 +129,12 @@ class History:
         return max(0, max(1, size) - len(whole))
 
     def _settled_size_at(self, time_s: float) -> int:
-        """Return the number of whole replicas, or 0 if the application was only just starting."""
+        """Return the number of whole replicas once the application has started, or 0 if it was not running."""
         # Two replicas start 0.1 s apart. Counted in between, the second would look like a deployment's extra pod.
-        if not any(run.runs_at(time_s - AT_ONCE_S) for run in self.runs):
-            return 0
-        return len(self.whole_at(time_s))
+        if any(run.runs_at(time_s - AT_ONCE_S) for run in self.runs):
+            return len(self.whole_at(time_s))
+        starts_s = [run.began_s for run in self.runs if run.runs_at(time_s)]
+        return len(self.whole_at(min(starts_s) + AT_ONCE_S)) if starts_s else 0
 
     def _last_running_s(self) -> float:
         """Return the start of the stage, or the application's last exit if it was down then."""

@@ -98,6 +98,9 @@ class SuddenExitTests(SynchronousTestCase):
     def test_a_replica_that_was_added_just_before_the_stage_may_be_removed(self):
         assert symptom([old("b", -63.1), new("a", -59, ended_s=1)], 70) is None
 
+    def test_so_may_one_of_an_application_that_started_just_over_the_patience_ago(self):
+        assert symptom([old("b", -61), new("a", -10, ended_s=1)], 70) is None
+
     def test_the_patience_is_the_stage_but_at_most_60_s(self):
         runs = [new("a", ended_s=1), *many(new, "web", 4)]
         for every_s, due_s in ((20, 24), (600, 64)):
