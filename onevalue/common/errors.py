@@ -137,7 +137,7 @@ class BlindWriteError(WriteRefusedError):
 
     def __init__(self, reason: str) -> None:
         remedy = "send If-Match with the tag that you have read, or else `*`. For `onevalue set`, add --yes"
-        super().__init__(f"{reason}. To replace it on purpose, {remedy}")
+        super().__init__(f"{reason}. To write it on purpose, {remedy}")
         self.reason = reason
 
 

@@ -1,6 +1,7 @@
 """Refuse the writes of our commands and clients before 0.15 that this node would misread.
 
 They send neither `kind` nor `literal`. A write that only takes away must still go through, so the routes check that.
+The command of 0.15 is understood, except that it cannot say that its user has confirmed a removal.
 """
 
 from dataclasses import replace
@@ -9,7 +10,7 @@ from twisted.web.iweb import IRequest
 
 from onevalue.document.values import Value
 from onevalue.store.state import MESSAGE_SIZE_MAX, State
-from onevalue.web.requests import is_own_client, note
+from onevalue.web.requests import is_own_client, note, text
 from onevalue.web.responses import ProblemError
 from onevalue.web.writes.options import key_tags_of
 from onevalue.writing.booleans import meant_patch
@@ -40,3 +41,11 @@ def has_unstated_literal(request: IRequest, patch: Value, current: State, option
         return False
     literal = replace(options, is_literal=True, is_blind=bool(seen), seen=seen)
     return meant_patch(patch, current.value, current, literal) != meant_patch(patch, current.value, current, options)
+
+
+def may_have_confirmed_removals(request: IRequest) -> bool:
+    """Return whether a patch may come from the command of 0.15, which asks its user, but then adds no condition.
+
+    Later clients mark each patch that has no condition with `literal=false`.
+    """
+    return is_own_client(request) and text(request.args, "literal") != "false"

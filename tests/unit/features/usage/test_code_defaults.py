@@ -1,9 +1,12 @@
 """The removal of a killed flag, while a program reports that the default in its code is true."""
 
 import json
+from urllib.parse import urlencode
 
+from onevalue.document.key_tags import key_tags
 from onevalue.features.usage import notes
 from onevalue.flags.review.findings import Code
+from tests.support.features.page_node import JSON
 from tests.support.features.usage_node import DAY_S, UsageNode, UsageTestCase, check
 
 FLAGD = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
@@ -67,9 +70,36 @@ class RemovalTests(UsageTestCase):
         self.node.clock.advance(2 * DAY_S)
         assert self.run_("set", ".shop.refunds=null")[0] == 0
 
-    def test_the_node_does_not_refuse(self):
-        self.node.write("PATCH", {"shop": {"refunds": None}})
-        assert "refunds" not in self.shop()
+    def send_patch(self, patch, query="", **headers):
+        headers = {**JSON, **{name.replace("_", "-"): text for name, text in headers.items()}}
+        return self.node.request("PATCH", f"/v1/value?{query}", json.dumps(patch).encode(), headers).status
+
+    def test_the_node_refuses_a_patch_without_a_condition(self):
+        for patch in (*({"shop": {name: None}} for name in KILLED), {"shop": None}, {"shop": []}):
+            for query in ("", "force=true", "for=60"):
+                assert self.send_patch(patch, query) == 428, (patch, query)
+        assert self.shop() == DOCUMENT["shop"]
+
+    def test_the_node_accepts_a_removal_that_turns_nothing_on(self):
+        assert self.send_patch({"shop": dict.fromkeys(OTHERS)}) == 200
+
+    def test_a_condition_must_cover_the_flag(self):
+        def if_key(*path):
+            return urlencode({"if_key": key_tags(DOCUMENT, [path])}, doseq=True)
+
+        assert self.send_patch({"shop": {"refunds": None}}, if_key("billing")) == 428
+        assert self.send_patch({"shop": {"refunds": None}}, if_key("shop")) == 200
+        assert self.send_patch({"shop": {"nav": None}}, if_key("shop", "nav")) == 200
+        assert self.send_patch({"shop": {"ads": None}}, If_Match="*") == 200
+
+    def test_the_command_of_the_last_release_removes_it_after_its_own_question(self):
+        assert self.send_patch({"shop": {"refunds": None}}, User_Agent="onevalue") == 200
+
+    def test_yes_also_passes_the_dry_run_of_warnings_as_errors(self):
+        assert self.run_("set", ".shop.refunds=null", "--yes", "--warnings-as-errors")[0] == 0
+
+    def test_yes_removes_its_group(self):
+        assert self.run_("set", ".shop=null", "--yes")[0] == 0
 
     def test_each_flag_has_a_finding_even_if_the_notes_are_abridged(self):
         self.patch(notes, "SUBJECTS_MAX", 1)

@@ -12,6 +12,7 @@ from onevalue import Nodes, RefusedError
 from onevalue.document.paths import ABSENT, command_for, leaves, path_of, with_key
 from tests.support.client.one_node import URL, FailureError, OneNodeTestCase
 from tests.support.features.redis_node import TurnReactor, connect, make_service
+from tests.support.features.usage_node import check
 from tests.support.web.secured_node import ADMIN
 from tests.support.web.whole_writes import BLIND
 
@@ -175,6 +176,12 @@ class PatchRules:
 
     def test_a_plain_value_does_not_replace_a_group(self):
         assert "would remove .pay.rps, .pay.segments" in self.refusal(self.change, {"pay": False})
+
+    def test_a_killed_flag_is_not_removed_while_its_default_is_true(self):
+        self.send("POST /v1/usage", {"program": "api", "checks": [check("shop.checkout", default=True)]})
+        assert "its default in api is true" in self.refusal(self.change, {"shop": {"checkout": None}})
+        self.change({"shop": {"dark": None}})
+        assert self.value == changed((".shop.dark", ABSENT))
 
     def test_a_repeated_off_passes(self):
         self.change({"shop": {"checkout": False, "sale": False}})
