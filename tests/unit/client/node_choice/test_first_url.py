@@ -175,6 +175,74 @@ class HurryTests(FirstUrlTestCase):
         assert self.servers[SECOND].writes == []
 
 
+class NewFlagTests(FirstUrlTestCase):
+    """The first node has missed the flag's creation, and has not yet noticed its partition."""
+
+    def setUp(self):
+        super().setUp()
+        self.cluster.isolate(0)
+        self.cluster.call(
+            1, "PATCH /v1/value", {"nav": {"enabled": True, "enabled_for": {"percent": 10, "org": ["a"]}}}
+        )
+        self.cluster.run_for(0.1)
+
+    def check_killed(self):
+        assert self.cluster.value(2)["nav"] == {"enabled": False, "enabled_for": {"percent": 10, "org": ["a"]}}
+        assert self.servers[FIRST].writes == []
+
+    def test_the_command_finds_the_flag(self):
+        self.output_of("flag", ".nav", "off")
+        self.check_killed()
+
+    def test_the_blocking_client_finds_it(self):
+        Nodes(URLS).set_enabled("nav", enabled=False)
+        self.check_killed()
+
+    def test_the_twisted_client_finds_it(self):
+        self.urls.result_of(self.urls.twisted_client(self).set_enabled("nav", enabled=False))
+        self.check_killed()
+
+    def test_an_exclusion_finds_it(self):
+        self.output_of("flag", ".nav", "--exclude", "users=bob")
+        assert "disabled_for" in self.cluster.value(2)["nav"]
+
+    def test_zero_percent_does_not_create_it_again(self):
+        self.cluster.call(1, "PATCH /v1/value", {"nav": False})
+        self.cluster.run_for(0.1)
+        self.output_of("flag", ".nav", "0%")
+        assert self.cluster.value(2)["nav"] == {"enabled": False, "enabled_for": {"percent": 0, "org": ["a"]}}
+
+    def test_a_frozen_node_does_not_delay_it(self):
+        self.lead_to(Server(), SECOND)
+        began_s = self.urls.now_s
+        arrivals_s = []
+        self.cluster.parts(2).store.observe(lambda _: arrivals_s.append(self.urls.now_s))
+        self.output_of("flag", ".nav", "off")
+        assert arrivals_s[0] - began_s < 1.5
+        self.check_killed()
+
+    def test_a_flag_that_no_node_has_is_still_missing(self):
+        self.lead_to(Other(200, b"<html>Sign in</html>"), THIRD)
+        status, _, err = self.command("flag", ".sale", "off")
+        assert status == 1
+        assert "there is no flag" in err
+
+    def test_the_flag_of_another_cluster_does_not_count(self):
+        for name in ("staging", ""):
+            self.lead_to_staging(THIRD, name)
+            self.urls.clusters[-1].call(0, "PATCH /v1/value", {"sale": True})
+            assert self.command("flag", ".sale", "off")[0] == 1
+            assert self.servers[THIRD].writes == []
+
+
+class RemovedFlagTests(FirstUrlTestCase):
+    def test_a_node_that_has_only_missed_the_removal_does_not_count(self):
+        self.cluster.isolate(2)
+        self.cluster.call(0, "PATCH /v1/value", {"checkout": None})
+        self.cluster.run_for(DETECTION_TIME_S)
+        assert "there is no flag" in self.command("flag", ".checkout", "off")[2]
+
+
 class TableTests(FirstUrlTestCase):
     def inject(self, fault):
         fault.inject(self)
