@@ -1,7 +1,7 @@
 """Mirror the value to a file, which local programs can read without HTTP, even while the node is down.
 
-The file is written at startup and on every change, and restored if another process modifies or removes it. It is
-replaced atomically, so it is always complete, even after a crash.
+The file is written when this service starts and on every change, and restored if another process modifies or removes
+it. It is replaced atomically, so it is always complete, even after a crash.
 """
 
 import errno

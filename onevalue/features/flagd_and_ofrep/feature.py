@@ -4,16 +4,11 @@
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from functools import partial
-from typing import Any
-
-from twisted.application.service import MultiService
 
 from onevalue.common.monitoring.logs import class_log
 from onevalue.common.monitoring.problems import Problem
 from onevalue.common.net.addresses import HttpAddress
 from onevalue.common.scheduling.repeating_service import RepeatingService
-from onevalue.common.scheduling.scheduler import cancel
-from onevalue.features.flagd_and_ofrep.freshness import Freshness
 from onevalue.features.flagd_and_ofrep.health import FlagHealth
 from onevalue.features.flagd_and_ofrep.warm_up import WarmUp
 from onevalue.flags.export.exported_document import export
@@ -23,8 +18,10 @@ from onevalue.node.cluster.join_targets import join_targets
 from onevalue.node.feature import Feature
 from onevalue.node.options.config import NodeConfig
 from onevalue.node.runtime import Runtime
+from onevalue.node.sync_gate import SyncGate
 from onevalue.node.value_file import FILE_READERS, HEALTHY_HELP, ValueFile
 from onevalue.programs.streams.records import UnlistedReader
+from onevalue.replication.freshness import Freshness
 from onevalue.store.state import State
 from onevalue.web.context import Context
 from onevalue.web.extension import HttpParts
@@ -39,14 +36,17 @@ WITHHELD_HELP = "1 while the node exports no flags, because its value may be old
 def feature(config: NodeConfig, runtime: Runtime, parts: Parts) -> list[Feature]:
     """Build the OFREP routes, the public port, the sync server and the flags file, as far as options enable them."""
     health = FlagHealth(parts, has_flagd=bool(config.flagd or config.flags_file))
-    built = Feature(serves_flags=True, checks=[health.problems])
+    has_exports = bool(config.flagd or config.flags_file or config.ofrep_public)
+    has_peers = bool(join_targets(config, runtime))
+    gate = (ExportGate if has_exports else SyncGate)(parts, has_peers=has_peers, join_timeout_s=config.join_timeout_s)
+    built = Feature(serves_flags=True, checks=[health.problems], copies=[gate])
     if config.ofrep:
-        built = replace(built, routes=partial(_ofrep_routes, health, parts), write_guards=[hidden_by_flags])
+        routes = partial(_ofrep_routes, health, parts, gate.freshness)
+        built = replace(built, routes=routes, write_guards=[hidden_by_flags])
         built = replace(built, status=health.ofrep_status, description=_ofrep_description)
-    if not (config.flagd or config.flags_file or config.ofrep_public):
+    if not isinstance(gate, ExportGate):
         return [built]
-    gate = ExportGate(parts, has_peers=bool(join_targets(config, runtime)), join_timeout_s=config.join_timeout_s)
-    built = replace(built, copies=[gate], gauges=gate.gauges)
+    built = replace(built, gauges=gate.gauges)
     if config.flagd or config.flags_file:
         built = _with_flagd(built, config, runtime, parts, health, gate)
     if config.ofrep_public:
@@ -54,7 +54,9 @@ def feature(config: NodeConfig, runtime: Runtime, parts: Parts) -> list[Feature]
     return [built]
 
 
-def _ofrep_routes(health: FlagHealth, parts: Parts, context: Context, http: HttpParts) -> list[Routes]:
+def _ofrep_routes(
+    health: FlagHealth, parts: Parts, freshness: Freshness, context: Context, http: HttpParts
+) -> list[Routes]:
     from onevalue.features.flagd_and_ofrep.ofrep.routes import OfrepRoutes
 
     routes = OfrepRoutes(
@@ -64,6 +66,7 @@ def _ofrep_routes(health: FlagHealth, parts: Parts, context: Context, http: Http
         access=context.access,
         watchers=http.watchers,
         health=health,
+        freshness=freshness,
         on_use=partial(parts.readers.add, UnlistedReader("OFREP clients")),
     )
     return [routes]
@@ -145,32 +148,18 @@ class UseRecorder(RepeatingService):
                 self._flagd_selectors.record(selector)
 
 
-class ExportGate(MultiService):
-    """Holds back the sync stream, the public port and the flags file until `Freshness` allows them."""
+class ExportGate(SyncGate):
+    """Holds back the sync stream, the public port and the flags file until the value is fresh."""
 
     _log = class_log("onevalue.features.flags.feature.ExportGate")
-    _timeout = None
-
-    def __init__(self, context: Context, *, has_peers: bool, join_timeout_s: float) -> None:
-        super().__init__()
-        self.freshness = Freshness(context.store, has_peers=has_peers)
-        self._clock = context.clock
-        self._join_timeout_s = join_timeout_s
-        context.replicator.sync_messages.connect(self.freshness.message_received)
-        context.replicator.observe_ready(self._initial_sync_ended)
-
-    def stopService(self) -> Any:
-        cancel(self._timeout)
-        return super().stopService()
 
     def gauges(self) -> dict[str, tuple[str, float]]:
         return {"onevalue_flags_withheld": (WITHHELD_HELP, not self.freshness.is_fresh)}
 
     def _initial_sync_ended(self) -> None:
-        self.freshness.initial_sync_ended()
+        super()._initial_sync_ended()
         if not self.freshness.is_fresh:
             self._log.info("not exporting flags until a value is written here or received from a member")
-            self._timeout = self._clock.callLater(self._join_timeout_s, self.freshness.stop_waiting)
 
 
 class FlagsFile(ValueFile):

@@ -7,9 +7,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.membership.members import EVENT_NAME, UserEvent
 from onevalue.common.types import Generation
-from onevalue.features.flagd_and_ofrep.freshness import Freshness
 from onevalue.node.embedding import EmbeddedValue
 from onevalue.replication.events.payloads import encode_event
+from onevalue.replication.freshness import Freshness
 from onevalue.replication.settings import ReplicationSettings
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.state import State

@@ -23,7 +23,6 @@ from onevalue.common.text.wording import and_more, counted
 from onevalue.features.flagd_and_ofrep.flagd_sync.caller_identity import Origin
 from onevalue.features.flagd_and_ofrep.flagd_sync.documents import RecentWrites, StagedDocuments
 from onevalue.features.flagd_and_ofrep.flagd_sync.protocol import METHODS, READ_TIME_MAX_S, Status, SyncConnection
-from onevalue.features.flagd_and_ofrep.freshness import Freshness
 from onevalue.features.flagd_and_ofrep.health import FlagHealth
 from onevalue.flags.export.flagd_document import room_problems
 from onevalue.flags.flagd.rules import shown
@@ -34,6 +33,7 @@ from onevalue.node.options.http_endpoint import endpoint_of
 from onevalue.node.runtime import Runtime
 from onevalue.programs.refusals.refused_programs import REFUSAL_SHOWN_S
 from onevalue.programs.streams.records import Ending
+from onevalue.replication.freshness import Freshness
 from onevalue.web.access import digest_in
 
 TICK_S: Final = 0.25  # the precision of deadlines. Only connections that have one are checked

@@ -14,7 +14,6 @@ from onevalue.common.net.early_ports import EarlyPorts
 from onevalue.common.net.services import STOP_GRACE_S, ListeningService, readable_address, share_of
 from onevalue.common.scheduling.scheduler import RequestTime
 from onevalue.common.text.wording import first_few
-from onevalue.features.flagd_and_ofrep.freshness import Freshness
 from onevalue.features.flagd_and_ofrep.ofrep.bulk_queue import BulkQueue, WriteActivity
 from onevalue.features.flagd_and_ofrep.ofrep.listed_flags import ListedFlags, Reply
 from onevalue.features.flagd_and_ofrep.ofrep.public_connection import PublicChannel
@@ -25,6 +24,7 @@ from onevalue.flags.export.exported_document import export
 from onevalue.flags.flagd.rules import shown_name
 from onevalue.node.options.http_endpoint import endpoint_of
 from onevalue.node.runtime import Runtime
+from onevalue.replication.freshness import Freshness
 from onevalue.web.context import Context
 from onevalue.web.counters import Served, Traffic
 from onevalue.web.responses import ErrorLog

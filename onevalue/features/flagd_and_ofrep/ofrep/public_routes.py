@@ -12,11 +12,11 @@ from twisted.web.http import NOT_MODIFIED
 from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET
 
-from onevalue.features.flagd_and_ofrep.freshness import Freshness
 from onevalue.features.flagd_and_ofrep.ofrep.bulk_queue import BulkQueue, OverloadedError
 from onevalue.features.flagd_and_ofrep.ofrep.listed_flags import ListedFlags, Reply
 from onevalue.features.flagd_and_ofrep.ofrep.routes import FLAGS_PATH, RETRY_AFTER_S
 from onevalue.health.fleet import Fleet
+from onevalue.replication.freshness import Freshness
 from onevalue.web.requests import is_true, tags_of
 from onevalue.web.responses import ProblemError, respond_json_bytes
 from onevalue.web.safety_parameters import FRESHNESS

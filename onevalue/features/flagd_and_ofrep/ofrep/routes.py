@@ -6,6 +6,10 @@ For example, `POST /ofrep/v1/evaluate/flags/sale` with `{"context": {"targetingK
 If the document has a top-level `flags`, only its keys are served. It may also be a list of flags that each have a
 `key`. Streams are limited to a share of the node's connections, and further tabs poll.
 
+A node that has just started may have missed a kill switch. Until it has caught up, it serves what is off, and holds
+back a response that has something on. An error would give the client its default, which may be true, so the request
+waits for the correct value first.
+
 The protocol: https://github.com/open-feature/protocol. flagd's format: https://flagd.dev/reference/flag-definitions.
 """
 
@@ -17,9 +21,10 @@ from contextlib import suppress
 from klein import Klein
 from openfeature.evaluation_context import EvaluationContext
 from openfeature.exception import FlagNotFoundError, GeneralError, InvalidContextError, OpenFeatureError, ParseError
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
+from twisted.web.http import OK, SERVICE_UNAVAILABLE
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.features.flagd_and_ofrep.evaluation import Flag, Response, error_response, evaluate_in_batches
@@ -31,7 +36,10 @@ from onevalue.features.flagd_and_ofrep.ofrep.bulk_queue import (
     WriteActivity,
 )
 from onevalue.features.flagd_and_ofrep.ofrep.public_flags import PublicFlags, concerns_browsers
+from onevalue.features.flagd_and_ofrep.ofrep.withholding import is_on
 from onevalue.flags.audiences.spellings import attribute_text
+from onevalue.node.sync_gate import SYNC_WAIT_MAX_S
+from onevalue.replication.freshness import Freshness
 from onevalue.store.state import generation_of
 from onevalue.store.store import Store
 from onevalue.web.access import Access
@@ -56,7 +64,12 @@ CATCH_UP_TIME_MAX_S = 3.0
 It then gets this node's flags.
 """
 
+BULK_SYNC_WAIT_MAX_S = 2.0
+"""How long a bulk request waits for the initial sync. If its client gave up, it would lose the flags that are off."""
+
 RETRY_AFTER_S = 5
+STARTING = "starting"  # in place of a tag, so that browsers fetch their flags again when the node has caught up
+WITHHELD = "this node is starting, and may have missed a kill switch. Retry, or use another node"
 
 FLAGS_PATH = "/ofrep/v1/evaluate/flags"
 EVENTS = "/ofrep/v1/events"
@@ -67,18 +80,23 @@ PAUSE_IN_BACKGROUND_S = 120  # time after which a hidden browser tab closes its 
 class Refetch:
     """The event stream topic that makes browsers fetch their flags again."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, freshness: Freshness) -> None:
         self._last_change = LastChange(store, concerns_browsers)
+        self._freshness = freshness
+
+    @property
+    def _tag(self) -> str:
+        return self._last_change.tag if self._freshness.has_caught_up else STARTING
 
     @property
     def version(self) -> bytes:
         """The tag of the last change on this host that browsers can see."""
-        return self._last_change.tag.encode()
+        return self._tag.encode()
 
     @property
     def event(self) -> bytes:
         """The change notification, in the format that OFREP specifies."""
-        tag = self._last_change.tag
+        tag = self._tag
         return event(tag, json.dumps({"type": "refetchEvaluation", "etag": f'"{tag}"'}).encode())
 
 
@@ -96,6 +114,7 @@ class OfrepRoutes:
         access: Access,
         watchers: Watchers,
         health: FlagHealth,
+        freshness: Freshness,
         on_use: Callable[[], None],
     ) -> None:
         self._on_use = on_use
@@ -103,26 +122,40 @@ class OfrepRoutes:
         self._access = access
         self._watchers = watchers
         self._health = health
-        self._topics = (Refetch(store),)
+        self._freshness = freshness
+        freshness.caught_up.connect(watchers.notify)
+        self._topics = (Refetch(store, freshness),)
         self._flags: PublicFlags | None = None
         self._queue: BulkQueue[bytes] = BulkQueue(clock, WriteActivity(clock, store, writer).pause_s)
 
     @app.route(f"{FLAGS_PATH}/<path:key>", methods=["POST"])
     @operation(Level.READ)
-    def evaluate(self, request: LimitedRequest, key: str) -> bytes:
+    def evaluate(self, request: LimitedRequest, key: str) -> bytes | Deferred[bytes]:
         self._on_use()
+        body = request.content.read()
+        response = self._response_for(key, body)
+        if response[0] == OK or self._freshness.has_caught_up:  # a missing flag may have been created since
+            return _respond(request, response)
+        waiting = self._wait_for_sync(request, SYNC_WAIT_MAX_S)
+        return waiting.addCallback(lambda _: _respond(request, self._response_for(key, body)))
+
+    def _wait_for_sync(self, request: LimitedRequest, wait_s: float) -> Deferred[None]:
+        try:
+            return self._watchers.wait(request, lambda _: self._freshness.has_caught_up, wait_s)
+        except ProblemError:  # there is no room to wait
+            return succeed(None)
+
+    def _response_for(self, key: str, body: bytes) -> Response:
         try:
             public = self._current()
             if not public.export.is_public(key):
                 self._health.requested(key)
                 raise FlagNotFoundError(f"the document has no flag {key!r}")
             flag = public.prepared(key)
-            *_, last_batch = evaluate_request([flag], request.content.read())
-            status, text = last_batch[flag]
+            *_, last_batch = evaluate_request([flag], body)
         except OpenFeatureError as error:
-            status, text = error_response(error, key)
-        request.setResponseCode(status)
-        return respond_json_bytes(request, text)
+            return error_response(error, key)
+        return last_batch[flag] if self._freshness.has_caught_up else _unless_on(flag, last_batch[flag])
 
     @app.route(FLAGS_PATH, methods=["POST"])
     @app.route(f"{FLAGS_PATH}/", methods=["POST"])
@@ -134,6 +167,9 @@ class OfrepRoutes:
         """
         self._on_use()
         self._watchers.limit_keep_alive(request)
+        if not self._freshness.has_caught_up:
+            waiting = self._wait_for_sync(request, BULK_SYNC_WAIT_MAX_S)
+            return waiting.addCallback(lambda _: self._bulk_response(request))
         tag = request.args.get(b"flagConfigEtag", [b""])[0].decode(errors="replace").strip('"')
         if self._lacks(tag):
             with suppress(ProblemError):  # without room to wait, the current flags are better than an error
@@ -159,15 +195,14 @@ class OfrepRoutes:
     def _bulk_steps(self, request: LimitedRequest) -> Generator[None, None, bytes]:
         """Evaluate all flags for the user in the request body. Respond with 304 if the client's copy is current."""
         responses: dict[Flag, Response] = {}
+        has_caught_up = self._freshness.has_caught_up  # as of the state that is evaluated
         try:
             flags = yield from self._current().prepare_all()
             for batch in evaluate_request(flags, request.content.read()):
-                responses |= batch
+                responses |= batch if has_caught_up else {flag: _unless_on(flag, batch[flag]) for flag in batch}
                 yield
         except OpenFeatureError as error:
-            status, text = error_response(error)
-            request.setResponseCode(status)
-            return respond_json_bytes(request, text)
+            return _respond(request, error_response(error))
         found = b", ".join([responses[flag][1] for flag in flags])
         text = b'{"flags": [%b], "eventStreams": %b}' % (found, json.dumps(self._streams()).encode())
         with suppress(ProblemError):  # the protocol's own example has an unquoted tag; treat it as a mismatch
@@ -200,6 +235,21 @@ class OfrepRoutes:
         if not isinstance(flags, dict) and flags != [] and not export.public:
             raise ParseError("`flags` must be an object, or a list of flags with a `key`")
         return self._flags
+
+
+def _unless_on(flag: Flag, response: Response) -> Response:
+    if not is_on(flag, response):
+        return response
+    _, text = error_response(GeneralError(WITHHELD), flag.exported.name)
+    return SERVICE_UNAVAILABLE, text
+
+
+def _respond(request: LimitedRequest, response: Response) -> bytes:
+    status, text = response
+    request.setResponseCode(status)
+    if status == SERVICE_UNAVAILABLE:
+        request.setHeader(b"Retry-After", b"%d" % RETRY_AFTER_S)
+    return respond_json_bytes(request, text)
 
 
 def evaluate_request(flags: Sequence[Flag], body: bytes) -> Iterator[dict[Flag, Response]]:

@@ -21,11 +21,11 @@ from onevalue.features.flagd_and_ofrep.flagd_sync.protocol import (
     SyncConnection,
 )
 from onevalue.features.flagd_and_ofrep.flagd_sync.server import HOST_CHECK_INTERVAL_S
-from onevalue.features.flagd_and_ofrep.freshness import Freshness
 from onevalue.programs import registry
 from onevalue.programs.refusals.refused_programs import REFUSAL_SHOWN_S
 from onevalue.programs.streams.records import Ending
 from onevalue.programs.tally import Tally
+from onevalue.replication.freshness import Freshness
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.rollout_stage import Stage, staged
 from onevalue.store.store import Source, Store
