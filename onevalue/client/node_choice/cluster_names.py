@@ -63,6 +63,11 @@ class ClusterNames:
         if not self.own or (has_majority and not self._is_kept):
             self.own = name
 
+    def name_at(self, url: str) -> str:
+        """Return the cluster name in the last response from this URL; "" if there was none."""
+        seen = self._sightings.get(url)
+        return "" if seen is None else seen.name
+
     def is_foreign(self, url: str) -> bool:
         """Return whether the last response from this URL named another cluster. An unnamed node matches."""
         seen = self._sightings.get(url)
