@@ -175,6 +175,53 @@ class HurryTests(FirstUrlTestCase):
         assert self.servers[SECOND].writes == []
 
 
+class OtherKillsTests(FirstUrlTestCase):
+    """A kill by 0% or in flagd's format is as quick as that of a boolean."""
+
+    def setUp(self):
+        super().setUp()
+        sale = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
+        menu = {**sale, "targeting": {"in": [{"var": "plan"}, ["pro"]]}}
+        nav = {"enabled": True, "enabled_for": {"percent": 10}}
+        self.cluster.call(0, "PATCH /v1/value", {"nav": nav, "sale": sale, "menu": menu})
+        self.cluster.run_for(0.5)
+
+    def time_to_arrive_s(self, write, *arguments):
+        began_s = self.urls.now_s
+        arrivals_s = []
+        self.cluster.parts(2).store.observe(lambda _: arrivals_s.append(self.urls.now_s))
+        write(*arguments)
+        return arrivals_s[0] - began_s
+
+    def time_of_hand_off_s(self, write, *arguments):
+        self.cluster.isolate(0)
+        return self.time_to_arrive_s(write, *arguments)
+
+    def test_zero_percent_passes_a_frozen_node(self):
+        self.lead_to(Server())
+        assert self.time_to_arrive_s(self.output_of, "flag", ".nav", "0%") < 0.15
+
+    def test_zero_percent_is_handed_off(self):
+        assert self.time_of_hand_off_s(self.output_of, "flag", ".nav", "0%") < 0.15
+
+    def test_a_default_variant_is_handed_off(self):
+        assert self.time_of_hand_off_s(self.output_of, "flag", ".sale", "off") < 0.15
+
+    def test_wrapped_rules_are_handed_off(self):
+        assert self.time_of_hand_off_s(self.output_of, "flag", ".menu", "off") < 0.15
+
+    def test_a_library_brings_them_to_the_minority_too(self):
+        self.cluster.isolate(2)
+        Nodes(URLS).patch({"nav": {"enabled_for": {"percent": 0}}})
+        assert self.cluster.value(2)["nav"]["enabled_for"]["percent"] == 0
+        Nodes(URLS).patch({"sale": {"defaultVariant": "off"}})
+        assert self.cluster.value(2)["sale"]["defaultVariant"] == "off"
+
+    def test_a_write_that_also_gives_does_not_hurry(self):
+        words = ("set", ".nav.enabled_for.percent=0", ".source=new")
+        assert self.time_of_hand_off_s(self.output_of, *words) > 0.2
+
+
 class NewFlagTests(FirstUrlTestCase):
     """The first node has missed the flag's creation, and has not yet noticed its partition."""
 
