@@ -8,6 +8,7 @@ from onevalue.common.errors import ConfigError, JournalError
 from onevalue.node import process
 from onevalue.node.monitoring.log_output import unblocked
 from onevalue.node.service import Node
+from onevalue.node.storage.copy_mark import CopyMark
 from onevalue.node.systemd import SystemdNotifier, take_notify_socket
 from onevalue.web.server.factory import CALLERS_MAX, CONNECTIONS_MAX, FILES_RESERVED, SPARE_FILES_MAX
 
@@ -40,6 +41,7 @@ def makeService(options: tap.Options) -> Node:
         sys.stdout = unblocked(sys.stdout, reactor)  # twistd is about to begin its log there
     reloader = node.getServiceNamed("reloader")
     node.add(process.ProcessService(reactor, reloader.reload))
+    node.getServiceNamed(CopyMark.name).marked.connect(lambda: process.stop(reactor))
     if systemd is not None:
         notices = SystemdNotifier(reactor, systemd, node.parts)
         reloader.around = notices.reloading

@@ -22,10 +22,11 @@ from onevalue.daemon import makeService
 from onevalue.node.monitoring.log_output import unblocked
 from onevalue.node.options.run_options import RunOptions
 from onevalue.node.process import stop
+from onevalue.node.storage.copy_mark import CopyMark
 
 
 def run(words: Sequence[str]) -> int:
-    """Run a node until SIGINT or SIGTERM, and return the exit status.
+    """Run a node until SIGINT or SIGTERM, or until it turns out to be a copy. Return the exit status.
 
     Raises:
         SystemExit: the node cannot start. The reason is one line on standard error.
@@ -49,7 +50,7 @@ def run(words: Sequence[str]) -> int:
     reactor.addSystemEventTrigger("before", "shutdown", node.stopService)
     reactor.callWhenRunning(_stop_at_signals, reactor)
     reactor.run()
-    return Exit.DONE
+    return Exit.ERROR if node.getServiceNamed(CopyMark.name).is_copy else Exit.DONE
 
 
 def _stop_at_signals(reactor: Any) -> None:

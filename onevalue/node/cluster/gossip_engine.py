@@ -17,6 +17,8 @@ from onevalue.node.cluster.join_targets import is_single_node_at
 from onevalue.node.options.config import NodeConfig
 from onevalue.node.runtime import Runtime
 from onevalue.node.storage.snapshot import lost_members, peer_targets, remembered
+from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.records import state_at_start
 
 
 class BuiltinGossip(NamedTuple):
@@ -84,4 +86,10 @@ def _serf(config: NodeConfig, runtime: Runtime) -> Serf:
         held_events=[EVENT_NAME],
         envelope=runtime.envelope,
         lost=lost_members(kept.peers),
+        has_writes=partial(_has_writes, runtime.journal),
     )
+
+
+def _has_writes(journal: Journal) -> bool:
+    stored = journal.durable or state_at_start(journal.contents)
+    return stored is not None and stored.count > 0

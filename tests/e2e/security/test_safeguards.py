@@ -5,6 +5,8 @@ import shutil
 import pytest
 import pytest_twisted
 
+from onevalue.gossip.swim.name_ownership import COPY_AFTER_S
+from onevalue.node.storage.copy_mark import MARK_NAME
 from tests.lab.agent_sidecar import NodeWithAgent
 from tests.lab.command_process import NOBODY, printed, run
 from tests.lab.every_option import KEY
@@ -117,7 +119,7 @@ async def test_a_node_does_not_use_an_unencrypted_agent(sandbox, network):
 
 
 @pytest_twisted.ensureDeferred
-async def test_a_copied_data_directory_waits_until_its_name_is_free(sandbox, network):
+async def test_a_copied_data_directory_replaces_its_original_only_by_an_explicit_step(sandbox, network):
     production = Production(sandbox, network)
     await production.init()
     original = production.node("n1", 0)
@@ -136,9 +138,17 @@ async def test_a_copied_data_directory_waits_until_its_name_is_free(sandbox, net
     taken = f"the node at {original.host}:7946 has the name n1"
     await production.until(copy, "status", "--check", READER, succeeds=False, says=taken)
     await production.until(copy, "set", ".checkout=true", "--timeout=1", ADMIN, succeeds=False, says=taken)
+    await original.stop()
+    await production.start(original)
     await production.until(original, "set", ".banner=1", "--ack=all", ADMIN)
+    await copy.process.ended(COPY_AFTER_S + SEEN_WITHIN_S)
+    assert "is a copy" in copy.process.output
     await production.until(other, "get", ".checkout", READER, says="false")
 
     await original.kill()
+    assert await copy.spawn().ended(START_WITHIN_S) == 1
+    assert "is a copy" in copy.process.output
+    (sandbox.directory / "copy" / MARK_NAME).unlink()
+    copy.spawn()
     await production.until(copy, "set", ".banner=2", "--ack=all", ADMIN)
     await production.until(copy, "get", ".checkout", READER, says="false")

@@ -5,6 +5,7 @@ from random import Random
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import NotReadyError
+from onevalue.gossip.swim.name_ownership import COPY_AFTER_S
 from onevalue.simulation.cluster import Cluster, Host, Settings
 from onevalue.simulation.disk import Disk
 from onevalue.simulation.network import LATENCIES, Link
@@ -125,6 +126,76 @@ class TakenNameTests(SynchronousTestCase):
         self.run_for(LONG_S)
         self.assert_suspended(copy)
         self.assert_production_is_unaffected()
+
+    def suspended_copy(self, size):
+        self.begin(size)
+        copy = self.copy_of(self.original)
+        self.start(copy, self.production)
+        self.run_for(5.0)
+        return copy
+
+    def restart_original(self, down_s, join):
+        self.cluster.stop(self.original)
+        self.run_for(down_s)
+        self.start(self.original, join)
+
+    def assert_only_the_copy_gives_up(self, copy):
+        self.run_for(LONG_S)
+        self.assert_production_is_unaffected()
+        self.assert_suspended(copy)
+        assert copy.node.parts.membership.is_copy
+        assert not self.original.node.parts.membership.is_copy
+
+    def test_a_copy_does_not_take_over_while_the_original_restarts(self):
+        copy = self.suspended_copy(3)
+        self.restart_original(15.0, self.production)
+        self.assert_only_the_copy_gives_up(copy)
+
+    def test_a_copy_does_not_take_over_while_the_original_recovers_from_a_crash(self):
+        copy = self.suspended_copy(3)
+        self.cluster.crash(self.original, power=True)
+        self.run_for(20.0)
+        self.cluster.power_on(self.original)
+        self.start(self.original, self.production)
+        self.assert_only_the_copy_gives_up(copy)
+
+    def test_a_restart_at_the_end_of_the_check_is_not_taken_for_a_move(self):
+        copy = self.suspended_copy(3)
+        self.run_for(COPY_AFTER_S - 10.0)
+        self.restart_original(15.0, self.production)
+        self.assert_only_the_copy_gives_up(copy)
+
+    def test_a_lone_original_keeps_its_name_if_it_dials_the_copy_after_a_restart(self):
+        copy = self.suspended_copy(1)
+        self.restart_original(15.0, [copy])
+        self.assert_only_the_copy_gives_up(copy)
+
+    def test_a_detected_copy_never_takes_over(self):
+        copy = self.suspended_copy(3)
+        self.run_for(COPY_AFTER_S)
+        self.cluster.stop(self.original)
+        self.run_for(3 * LONG_S)
+        self.assert_suspended(copy)
+        assert self.production[1].node.current.value == OFF
+
+    def test_a_copy_replaces_an_original_that_stops_during_the_check(self):
+        copy = self.suspended_copy(3)
+        self.cluster.stop(self.original)
+        self.run_for(COPY_AFTER_S + 15.0)
+        self.successResultOf(self.write(copy, {"banner": "moved"}))
+        assert self.production[1].node.current.value == {"banner": "moved"}
+
+    def test_clients_avoid_a_suspended_node(self):
+        copy = self.suspended_copy(3)
+        assert copy.node.parts.health.fitness().may_be_stale
+
+    def test_a_node_with_an_empty_directory_is_never_a_copy(self):
+        self.begin(3)
+        replacement = self.namesake_of(self.original)
+        self.start(replacement, self.production)
+        self.run_for(LONG_S)
+        self.assert_suspended(replacement)
+        assert not replacement.node.parts.membership.is_copy
 
     def test_a_replacement_syncs_before_it_accepts_writes(self):
         self.begin(3)
