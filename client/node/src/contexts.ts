@@ -67,6 +67,7 @@ function plain(given: unknown, fields: Fields): unknown {
   if (Array.isArray(given)) return plainList(given, fields);
   if (fields.size) return withPlainFields(given, fields);
   if (given instanceof Set) return plainList([...given], fields);
+  if (isDate(given)) return printedDate(given);
   return printedId(given) ?? given;
 }
 
@@ -75,9 +76,25 @@ function plainList(list: unknown[], fields: Fields): unknown[] {
   return converted.every((element, index) => element === list[index]) ? list : converted;
 }
 
-/** Returns undefined for an object that has no way of printing of its own, and for a date of any library. */
+/** A date of any library. */
+interface Moment {
+  toISOString(): unknown;
+}
+
+function isDate(object: object): object is Moment {
+  return "toISOString" in object && typeof object.toISOString === "function";
+}
+
+/** Returns what Python prints for the same time in UTC, such as "2027-01-10 03:00:00+00:00"; null if it is invalid. */
+function printedDate(date: Moment): string | null {
+  if (Number.isNaN(date.valueOf())) return null;
+  const text = String(date.toISOString());
+  return text.replace("T", " ").replace(/\.(\d{3})Z$/, (_, ms) => (ms === "000" ? "+00:00" : `.${ms}000+00:00`));
+}
+
+/** Returns undefined for an object that has no way of printing of its own. */
 function printedId(object: { toString?: unknown }): string | undefined {
-  if (typeof object.toString !== "function" || "toISOString" in object) return undefined;
+  if (typeof object.toString !== "function") return undefined;
   const text = String(object.toString.call(object));
   return text.startsWith("[object ") ? undefined : text;
 }

@@ -51,8 +51,16 @@ test("an object whose fields a flag reads keeps them", () => {
   assert.equal(org.id, 7n);
 });
 
-test("a date and a plain object do not become strings", () => {
-  for (const since of [new Date(0), {}, Object.create(null)]) {
+test("a date is the string that Python prints for that time in UTC", () => {
+  const since = new Date("2027-01-10T04:00:00+01:00");
+  assert.ok(matches(isListed("since", "2027-01-10 03:00:00+00:00"), { since }));
+  assert.ok(matches(isListed("since", "1970-01-01 00:00:00.250000+00:00"), { since: [new Date(250)] }));
+  assert.ok(matches({ starts_with: [{ var: "since" }, "2027-01"] }, { since }));
+  assert.ok(matches({ "===": [{ var: "since" }, null] }, { since: new Date(NaN) }));
+});
+
+test("a plain object does not become a string", () => {
+  for (const since of [{}, Object.create(null)]) {
     assert.equal(matches({ starts_with: [{ var: "since" }, ""] }, { since }), false);
   }
 });
