@@ -37,7 +37,8 @@ type Round = Callable[[int, float], str]
 
 
 def seeded_tests(seed: int, _left_s: float) -> str:
-    listing = ["git", "grep", "-l", "tests.support.seeds", "--", "tests/*/test_*.py", ":!*/test_seeds.py"]
+    marks = "mark.seeded|seeds import .*given"
+    listing = ["git", "grep", "-lE", marks, "--", "tests/*/test_*.py", ":!*/test_seeds.py"]
     file = random.choice(subprocess.check_output(listing, cwd=ROOT, text=True).splitlines())
     return f"SEED={seed} PYTHONHASHSEED={seed} {PYTHON} -m pytest -m seeded {file}"
 
