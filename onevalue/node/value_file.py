@@ -19,7 +19,7 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from onevalue.common.files.atomic import creating, replacing
+from onevalue.common.files.atomic import PRIVATE_MODE, creating, replacing
 from onevalue.common.files.disk_threads import daemon_thread_pool
 from onevalue.common.monitoring.log_text import reason
 from onevalue.common.monitoring.problems import Problem
@@ -33,7 +33,7 @@ from onevalue.programs.streams.records import UnlistedReader
 from onevalue.store.state import State
 from onevalue.store.store import Store
 
-MODE = 0o644  # the permissions of a new file: world-readable, regardless of the umask
+MODE = 0o644  # the permissions of a new file, before the umask
 MTIME_STEPS_NS = (1_000_000, 2_000_000_000)  # the second is for file systems that round times to one or two seconds
 RETRY_MIN_S = 0.5
 RETRY_MAX_S = 30.0
@@ -43,6 +43,8 @@ CHECK_INTERVAL_S = 3.0
 """Interval between checks. It doubles, up to RETRY_MAX_S, while another process keeps modifying the file."""
 
 REMEDY = "Check that onevalue's user can write there and that the disk is not full"
+
+PRIVATE_REMEDY = "if other users' programs read it, chmod it, and start the node with umask 022 (systemd: UMask=0022)"
 
 SLOW_S = 10.0  # if disk I/O takes longer than this, the file is reported as unhealthy until the I/O completes
 FILE_READERS = UnlistedReader("readers of files")
@@ -71,7 +73,8 @@ class ValueFile(Service):
     """Keeps the file at `path` in sync with this host's value.
 
     A dedicated daemon thread does all I/O, and writes only the latest state. A hung disk blocks neither the node nor
-    process exit. Subclasses with another layout override `name`, `write`, `is_current`, `fingerprint` and `exists`.
+    process exit. Subclasses with another layout override `name`, `write`, `is_current`, `fingerprint`, `exists` and
+    `private_path`.
 
     Attributes:
         problem: why the file is stale, or None.
@@ -88,6 +91,7 @@ class ValueFile(Service):
         self._written: State | None = None  # the state last known to be in the file
         self._tried: State | None = None  # the latest state attempted
         self._known: tuple[State, Fingerprint | None, FileResult] | None = None  # last check; thread only
+        self._private: Path | None = None  # the last result of `private_path`; only the thread sets it
         self._keeps_existing = False  # an existing file is being kept
         self._busy = False
         self._backoff = Backoff(RETRY_MIN_S, RETRY_MAX_S)
@@ -122,6 +126,10 @@ class ValueFile(Service):
     def exists(self) -> bool:
         """Return whether the path already has content, which a cluster's initial value must not overwrite."""
         return self._path.is_file()
+
+    def private_path(self) -> Path | None:
+        """Return a file or directory whose permissions shut out all other users, if any. Runs in the worker thread."""
+        return self._path if is_private(self._path) else None
 
     def startService(self) -> None:
         """Write the file now and on every change. An existing file is kept until a value has been written."""
@@ -165,6 +173,13 @@ class ValueFile(Service):
             text = f"the {self.name} of {self._store.host} is stale: {self.problem.rstrip('. ')}"
             yield Problem(text, "fix its directory: the node retries automatically", here=True)
 
+    def advisories(self) -> Iterator[Problem]:
+        """Its readers may be the node's own user, so a private file fails no health check."""
+        if (path := self._private) is not None:
+            yield Problem(
+                f"only the node's user can read the {self.name} of {self._store.host}: {path}", PRIVATE_REMEDY
+            )
+
     @property
     def _is_outdated(self) -> bool:
         return self._store.here != self._tried
@@ -187,7 +202,12 @@ class ValueFile(Service):
         synced.addCallback(self._ended).addErrback(self._log_bug)
 
     def _sync(self, state: State) -> FileResult:
-        """Bring the file up to date with this state. Runs in the worker thread."""
+        """Bring the file up to date with this state, and check its permissions. Runs in the worker thread."""
+        outcome = self._update(state)
+        self._private = self.private_path()
+        return outcome
+
+    def _update(self, state: State) -> FileResult:
         fingerprint = self.fingerprint()
         if self._known is not None and self._known[:2] == (state, fingerprint):
             return self._known[2]
@@ -315,6 +335,16 @@ def status_of(path: Path) -> os.stat_result | None:
         return None
 
 
+def is_private(path: Path) -> bool:
+    """Return whether this process's user owns a file or directory, and neither its group nor others may read it."""
+    status = status_of(path)
+    if status is None or status.st_uid != os.geteuid():
+        return False
+    if stat.S_ISDIR(status.st_mode):
+        return not status.st_mode & (stat.S_IXGRP | stat.S_IXOTH)
+    return not status.st_mode & (stat.S_IRGRP | stat.S_IROTH)
+
+
 def fingerprint_of(status: os.stat_result | None) -> Fingerprint | None:
     """Return the metadata that changes with the content. Mode and owner are excluded: users may change them."""
     if status is None:
@@ -333,15 +363,15 @@ def _holds(path: Path, text: bytes) -> bool:
 
 
 def write_synced(path: Path, data: bytes, old: os.stat_result | None) -> None:
-    """Create and fsync a file with the same permissions as the old one.
+    """Create and fsync a file with the same permissions as the old one. Without an old one, obey the umask.
 
     Raises:
         InTheWayError: the old file is not world-readable, and this user cannot preserve its owner.
     """
-    with creating(path) as file:
+    with creating(path, MODE if old is None else PRIVATE_MODE) as file:
         if old is not None:
             _keep_owner(file.fileno(), old)
-        os.fchmod(file.fileno(), MODE if old is None else old.st_mode & 0o777)
+            os.fchmod(file.fileno(), old.st_mode & 0o777)
         file.write(data)
 
 

@@ -37,6 +37,7 @@ def feature(config: NodeConfig, runtime: Runtime, parts: Parts) -> Feature:
         },
         written=gate.written,
         checks=[copy.problems for copy in copies.values()],
+        advisory_checks=[copy.advisories for copy in copies.values()],
         readers=[FILE_READERS],
     )
 

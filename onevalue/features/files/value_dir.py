@@ -14,6 +14,7 @@ import errno
 import os
 import re
 import shutil
+import stat
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -29,13 +30,14 @@ from onevalue.node.value_file import (
     UnfitStateError,
     ValueFile,
     fingerprint_of,
+    is_private,
     status_of,
     write_synced,
 )
 from onevalue.store.state import State
 
 DATA = "..data"
-DIRECTORY_MODE = 0o755
+DIRECTORY_MODE = 0o755  # before the umask
 
 LEFT_OUT_SHOWN_MAX = 10  # maximum number of skipped keys that /v1/status lists
 _NAME = re.compile(r"(?!\.\.|\.\Z)[-._a-zA-Z0-9]{1,253}")  # a valid ConfigMap key
@@ -65,6 +67,13 @@ class ValueDir(ValueFile):
 
     def exists(self) -> bool:
         return os.path.lexists(self._path / DATA)
+
+    def private_path(self) -> Path | None:
+        data = self._path / DATA
+        paths = [self._path, data]
+        with suppress(FileNotFoundError):
+            paths += data.iterdir()
+        return next(filter(is_private, paths), None)
 
     def status(self) -> Mapping[str, object]:
         """Extend ValueFile's status with the keys that are not valid file names."""
@@ -116,8 +125,7 @@ def replace_files(directory: Path, files: Mapping[str, bytes]) -> None:
             repointed.
     """
     if not directory.is_dir():
-        directory.mkdir()
-        directory.chmod(DIRECTORY_MODE)  # regardless of the umask
+        directory.mkdir(DIRECTORY_MODE)
         sync_name(directory)
     missing = _missing_links(directory, files)
     present = _files_in(directory / DATA)
@@ -157,12 +165,14 @@ def _is_link(path: Path) -> bool:
 def _make_dated(directory: Path, files: Mapping[str, bytes], present: Mapping[str, bytes]) -> str:
     """Write and sync the files in a new timestamped directory, and return its name.
 
-    Unchanged files are hard-linked, because each new file costs an fsync. Changed files keep their permissions.
+    Unchanged files are hard-linked, because each new file costs an fsync. The directory and changed files keep their
+    permissions.
     """
     seconds, nanoseconds = divmod(time.time_ns(), 10**9)
     dated = directory / f"{time.strftime('..%Y_%m_%d_%H_%M_%S', time.gmtime(seconds))}.{nanoseconds:09}"
-    dated.mkdir()
-    dated.chmod(DIRECTORY_MODE)
+    dated.mkdir(DIRECTORY_MODE)
+    if (old := status_of(directory / DATA)) is not None:
+        dated.chmod(stat.S_IMODE(old.st_mode))
     for name, content in files.items():
         if present.get(name) == content:
             (dated / name).hardlink_to(directory / DATA / name)

@@ -99,7 +99,7 @@ def _with_flagd(
         built = replace(built, checks=[*built.checks, file.problems, partial(_file_problems, health)])
         recorder.uses.append(lambda: [""])
         built = replace(built, gauges=lambda: gate.gauges() | file.gauges())
-        built = replace(built, written=file.written, readers=[FILE_READERS])
+        built = replace(built, written=file.written, readers=[FILE_READERS], advisory_checks=[file.advisories])
     if config.flagd is not None:
         from onevalue.features.flagd_and_ofrep.flagd_sync.server import SyncService
 

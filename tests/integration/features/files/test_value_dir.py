@@ -64,13 +64,20 @@ class ReplaceTests(DirectoryTestCase):
     """`replace_files`."""
 
     def test_the_layout_is_that_of_a_configmap(self) -> None:
-        self.addCleanup(os.umask, os.umask(0o077))
+        self.addCleanup(os.umask, os.umask(0o027))
         replace_files(self.path, {"mode": b"on"})
         dated = (self.path / "..data").readlink()
         assert [os.fspath(each) for each in ((self.path / "mode").readlink(), dated)] == ["..data/mode", str(dated)]
         assert sorted(each.name for each in self.path.iterdir()) == sorted(["..data", str(dated), "mode"])
         modes = [oct(each.stat().st_mode)[-3:] for each in (self.path, self.path / dated, self.path / "mode")]
-        assert modes == ["755", "755", "644"]
+        assert modes == ["750", "750", "640"]
+
+    def test_an_existing_directory_stays_readable_despite_the_umask(self) -> None:
+        self.addCleanup(os.umask, os.umask(0o022))
+        replace_files(self.path, {"mode": b"on"})
+        os.umask(0o077)
+        replace_files(self.path, {"mode": b"off"})
+        assert oct((self.path / "..data").stat().st_mode)[-3:] == "755"
 
     def test_keys_are_added_and_removed(self) -> None:
         replace_files(self.path, {"a": b"1", "b": b"2"})
@@ -102,6 +109,7 @@ class ReplaceTests(DirectoryTestCase):
         assert contents(self.path) == {"a": "1"}
 
     def test_restricted_permissions_are_preserved(self) -> None:
+        self.addCleanup(os.umask, os.umask(0o022))
         replace_files(self.path, {"a": b"1", "b": b"1"})
         (self.path / "a").chmod(0o600)
         replace_files(self.path, {"a": b"2", "b": b"2"})
@@ -175,6 +183,18 @@ class FollowTests(FollowedStoreTestCase):
         self.store.merge(state(1, {"a": 1, "b/c": 2}), Source.EVENT)
         yield self.quiet()
         assert (contents(self.path), self.service.status()["left_out"]) == ({"a": "1"}, ["b/c"])
+
+    @inlineCallbacks
+    def test_a_new_key_that_only_the_node_can_read_gets_a_warning(self) -> Steps:
+        self.addCleanup(os.umask, os.umask(0o022))
+        self.service.startService()
+        yield self.quiet()
+        assert [*self.service.advisories()] == []
+        os.umask(0o077)
+        self.store.merge(state(1, {"new": 1}), Source.EVENT)
+        yield self.quiet()
+        [warning] = self.service.advisories()
+        assert warning.text.endswith("..data/new")
 
     @inlineCallbacks
     def test_a_non_object_value_changes_no_file(self) -> Steps:

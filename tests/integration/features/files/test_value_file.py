@@ -48,8 +48,6 @@ from tests.support.store.open_journal import Steps
 
 class ReplaceTests(DirectoryTestCase):
     def test_the_file_is_one_line_of_json(self) -> None:
-        before = os.umask(0o077)
-        self.addCleanup(os.umask, before)
         table: list[tuple[Value, str]] = [
             (43, "43\n"),
             ({"b": [1.5], "a": "\u00e4"}, '{"a":"\u00e4","b":[1.5]}\n'),
@@ -58,7 +56,22 @@ class ReplaceTests(DirectoryTestCase):
         for value, text in table:
             replace_text(self.path, canonical(value))
             assert self.path.read_text(encoding="utf-8") == text
-            assert (self.names(), oct(self.path.stat().st_mode)[-3:]) == (["value"], "644")
+            assert self.names() == ["value"]
+
+    def test_a_new_file_obeys_the_umask_and_only_its_owner_may_write(self) -> None:
+        self.addCleanup(os.umask, os.umask(0))
+        for umask, mode in ((0o077, "600"), (0o027, "640"), (0, "644")):
+            os.umask(umask)
+            replace_text(self.path, b"1")
+            assert oct(self.path.stat().st_mode)[-3:] == mode
+            self.path.unlink()
+
+    def test_an_existing_file_stays_readable_despite_the_umask(self) -> None:
+        self.addCleanup(os.umask, os.umask(0o022))
+        replace_text(self.path, b"1")
+        os.umask(0o077)
+        replace_text(self.path, b"2")
+        assert oct(self.path.stat().st_mode)[-3:] == "644"
 
     def test_the_mtime_increases_after_a_backward_clock_step(self) -> None:
         replace_text(self.path, canonical(1))
@@ -275,6 +288,20 @@ class FollowTests(FollowedStoreTestCase):
         assert self.clock.getDelayedCalls() == []
 
 
+class PrivateFileTests(FollowedStoreTestCase):
+    @inlineCallbacks
+    def test_a_file_that_only_the_node_can_read_gets_a_warning_until_it_is_opened(self) -> Steps:
+        self.addCleanup(os.umask, os.umask(0o077))
+        self.service.startService()
+        yield self.quiet()
+        [warning] = self.service.advisories()
+        assert str(self.path) in warning.text
+        assert [*self.service.problems()] == []
+        self.path.chmod(0o640)
+        yield self.after(CHECK_INTERVAL_S)
+        assert [*self.service.advisories()] == []
+
+
 class Logged(FollowedStoreTestCase):
     def setUp(self) -> None:
         super().setUp()
@@ -426,7 +453,7 @@ class FailureTests(Logged):
 
     @inlineCallbacks
     def test_an_unexpected_error_is_logged_and_retried(self) -> Steps:
-        with mock.patch("os.fchmod", side_effect=ZeroDivisionError("x")):
+        with mock.patch("os.fsync", side_effect=ZeroDivisionError("x")):
             self.service.startService()
             yield self.quiet()
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
