@@ -46,7 +46,7 @@ from onevalue.programs.reports.exec_results import failure_clause
 from onevalue.programs.streams.changes import ChangeLog, Changes
 from onevalue.programs.streams.copies import Copies, Copy
 from onevalue.programs.streams.records import REMEMBERED_S, Ending, Stream
-from onevalue.programs.streams.unconfirmed import unconfirmed_warning
+from onevalue.programs.streams.unconfirmed import unconfirmed_problem
 from onevalue.programs.tally import Tally
 from onevalue.store.store import Store
 
@@ -408,16 +408,13 @@ class ProgramCount:
     def advisories(self) -> Iterator[Problem]:
         if suspects := possibly_cut_off(self.missing(), self._programs.table):
             yield proxy_warning(suspects, is_shared=all(self._is_shared(program.stream) for program in suspects))
-        if streams := self._programs.table.unconfirmed.retrying(self._seconds()):
-            yield unconfirmed_warning(streams, is_shared=all(map(self._is_shared, streams)))
 
     def problems(self) -> list[Problem]:
-        """Return the problems of missing programs. One that is `here` is also reported to the other hosts."""
+        """Return the problems of missing and unconfirmed programs. One that is `here` is reported to other hosts."""
         seen_by_all = []
         only_here = []
         for program in self.missing():
-            is_alone = not self.peers and program.stream.member == self._store.host
-            if is_alone or not self._is_shared(program.stream):
+            if self._is_only_here(program.stream):
                 only_here.append(program)
             else:
                 seen_by_all.append(program)
@@ -425,7 +422,14 @@ class ProgramCount:
         problems = problems_of(seen_by_all, now, here=False)
         if not problems and (witness := self._witness(len(self._shared_missing()))):
             problems = reported_problems(witness.name, witness.losses)
-        return [*problems, *problems_of(only_here, now, here=True)]
+        problems += problems_of(only_here, now, here=True)
+        if streams := self._programs.table.unconfirmed.retrying(now):
+            problems.append(unconfirmed_problem(streams, here=any(map(self._is_only_here, streams))))
+        return problems
+
+    def _is_only_here(self, stream: Stream) -> bool:
+        is_alone = not self.peers and stream.member == self._store.host
+        return is_alone or not self._is_shared(stream)
 
 
 def _lacks_a_loss(copy: Copy, table: SharedTable | None) -> bool:

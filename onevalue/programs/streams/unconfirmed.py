@@ -9,7 +9,7 @@ from math import inf
 from operator import attrgetter
 from typing import Final
 
-from onevalue.common.monitoring.problems import NAMED_MAX, Problem, SharedProblem
+from onevalue.common.monitoring.problems import NAMED_MAX, Problem
 from onevalue.common.text.wording import first_few
 from onevalue.programs.streams.records import UNCONFIRMED, Stream
 
@@ -63,7 +63,8 @@ class UnconfirmedStreams:
         return sorted(found, key=attrgetter("program"))
 
 
-def unconfirmed_warning(streams: Sequence[Stream], *, is_shared: bool) -> Problem:
+def unconfirmed_problem(streams: Sequence[Stream], *, here: bool) -> Problem:
+    """The node has accepted these programs' tokens, and they probably have no flags, so this fails the health check."""
     programs = list(dict.fromkeys(stream.program for stream in streams))
     text = f"a program keeps connecting, but never confirms the value: {first_few(programs, NAMED_MAX)}"
-    return SharedProblem(text, _REMEDY) if is_shared else Problem(text, _REMEDY)
+    return Problem(text, _REMEDY, here)

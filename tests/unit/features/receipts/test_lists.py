@@ -178,30 +178,30 @@ class UnconfirmedTests(ClusterTestCase):
             programs.disconnect("key", Ending.CLOSED)
         self.cluster.run_for(2)
 
-    def test_a_client_that_never_confirms_is_named_and_makes_the_count_incomplete(self):
+    def test_a_client_that_never_confirms_is_a_problem_and_makes_the_count_incomplete(self):
         self.attempt("p1", "p1")
         status = self.cluster.status(2)
-        assert status["warnings"] == ["a program keeps connecting, but never confirms the value: api on 10.2.0.7"]
+        assert status["problems"] == ["a program keeps connecting, but never confirms the value: api on 10.2.0.7"]
         assert status["incomplete"] == ["a program keeps connecting without confirming"]
-        assert status["problems"] == []
+        assert status["warnings"] == []
 
     def test_rollouts_do_not_take_its_attempts_for_an_exit(self):
         self.attempt("p1", "p1")
         assert runs_of(self.cluster.parts(2).programs.table, (), lambda stream: stream.began_s) == []
 
-    def test_the_warning_ends_with_a_receipt(self):
+    def test_the_problem_ends_with_a_receipt(self):
         self.attempt("p1", "p1")
         self.cluster.connect(2, process="p1")
-        assert self.cluster.status(2)["warnings"] == []
+        assert self.cluster.status(2)["problems"] == []
 
-    def test_the_warning_ends_after_the_last_attempt(self):
+    def test_the_problem_ends_after_the_last_attempt(self):
         self.attempt("p1", "p1")
         self.cluster.run_for(GONE_AFTER_S)
-        assert self.cluster.status(2)["warnings"] == []
+        assert self.cluster.status(2)["problems"] == []
 
-    def test_jobs_that_exit_before_their_receipts_get_no_warning(self):
+    def test_jobs_that_exit_before_their_receipts_are_no_problem(self):
         self.attempt("p1", "p2", "p3")
-        assert self.cluster.status(2)["warnings"] == []
+        assert self.cluster.status(2)["problems"] == []
 
 
 class ListTests(ClusterTestCase):
