@@ -21,7 +21,7 @@ NAMES: Mapping[str, Mapping[str, str]] = {
     },
     "Windows": {
         "os": "O_NONBLOCK fchmod fchown fork geteuid getuid killpg register_at_fork",
-        "signal": "SIGALRM SIGHUP SIGKILL alarm setitimer",
+        "signal": "SIGALRM SIGHUP SIGKILL alarm pthread_sigmask setitimer",
         "socket": "EAI_ADDRFAMILY EAI_OVERFLOW EAI_SYSTEM TCP_INFO TCP_USER_TIMEOUT",
         "time": "clock_gettime",
     },
