@@ -138,12 +138,17 @@ async def test_ctrl_c_reaches_the_command_once_and_ends_a_shell_loop(sandbox: Sa
     node = sandbox.node("laptop", options=("--task-voters", "laptop"))
     await node.start()
     log = sandbox.directory / "log"
-    script = f"trap 'echo interrupted >> {log}' INT; (echo started >> {log}; exec sleep 60); sleep 0.5; exit 130"
+    wrapper = sandbox.directory / "wrapper.pid"
+    script = (
+        f"trap 'echo interrupted >> {log}' INT; echo $PPID > {wrapper};"
+        f" (echo started >> {log}; exec sleep 60); sleep 0.5; exit 130"
+    )
     loop = f'for name in first second; do {ONEVALUE} once --url {node.host} $name sh -c "$0"; done'
     shell = Process("loop", ["/bin/bash", "-c", loop, script], ENVIRON, sandbox.directory, terminal=True)
 
     async def has_started() -> bool:
-        return log.exists()
+        """Until `once` waits for its command, it forwards any signal, which may have come before the command began."""
+        return log.exists() and "(sleeping)" in Path("/proc", wrapper.read_text().strip(), "status").read_text()
 
     await eventually(has_started, BEGUN_WITHIN_S, "the first task runs")
     shell.write(b"\x03")
