@@ -29,6 +29,10 @@ ENDED_WITHIN_S = 150.0
 """Seconds that a call may take: it gives up after two minutes at the latest."""
 
 
+def is_sleeping(pid: int) -> bool:
+    return "(sleeping)" in Path(f"/proc/{pid}/status").read_text()
+
+
 @dataclass
 class Caller:
     node: Node
@@ -148,7 +152,7 @@ async def test_ctrl_c_reaches_the_command_once_and_ends_a_shell_loop(sandbox: Sa
 
     async def has_started() -> bool:
         """Until `once` waits for its command, it forwards any signal, which may have come before the command began."""
-        return log.exists() and "(sleeping)" in Path("/proc", wrapper.read_text().strip(), "status").read_text()
+        return log.exists() and is_sleeping(int(wrapper.read_text()))
 
     await eventually(has_started, BEGUN_WITHIN_S, "the first task runs")
     shell.write(b"\x03")
