@@ -2,6 +2,8 @@
 
 import pytest
 import pytest_twisted
+from selenium.webdriver.common.by import By
+from selenium.webdriver.common.keys import Keys
 from twisted.internet.defer import Deferred
 
 from tests.lab.command_process import run
@@ -152,7 +154,8 @@ async def test_search_and_links_reach_flags_that_are_not_drawn(sandbox, browser)
     browser.open(node.url, calm=True)
     await page.shows("#switches-count", "1200 partly on", within_s=20)
     await page.lacks(switch(".team1.flag000"))
-    await page.click("#switches-more")
+    # Scrolling to the button lays out the rows above it, which moves it away from a click.
+    browser.driver.find_element(By.ID, "switches-more").send_keys(Keys.ENTER)
     await page.shows("#switches-more", "400 left")
 
     page.fill("#search", "team2.flag399")
