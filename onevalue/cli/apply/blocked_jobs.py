@@ -15,9 +15,9 @@ from onevalue.cli.apply.report import ReviewedReport
 from onevalue.cli.writes.reviews import accepted
 from onevalue.document.paths import Path, with_keys
 from onevalue.document.values import Value, is_same
-from onevalue.flags.kills import gives_feature
 from onevalue.flags.review.change_review import Review
 from onevalue.flags.review.findings import Code, Finding
+from onevalue.flags.revivals import gives_feature
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import value_at
 

@@ -9,8 +9,9 @@ from onevalue.document.paths import ABSENT, Path, is_within, with_key, with_keys
 from onevalue.document.values import Value, is_same
 from onevalue.flags.controls import flag_around
 from onevalue.flags.export.partial_documents import around_changes, flag_alone
-from onevalue.flags.kills import gives_feature, only_takes_away, revived_flags
+from onevalue.flags.kills import only_takes_away
 from onevalue.flags.review.change_review import Review
+from onevalue.flags.revivals import gives_feature, revived_flags
 from onevalue.flags.shapes import is_audience_flag, segment_around
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import value_at

@@ -13,7 +13,7 @@ from onevalue.cli.apply.audiences import respelled
 from onevalue.cli.apply.plan import Action, Policy, Step, plan
 from onevalue.document.paths import Path, with_key
 from onevalue.document.values import Value, is_same
-from onevalue.flags.kills import gives_feature
+from onevalue.flags.revivals import gives_feature
 from onevalue.store.crdt.registers import value_at
 
 

@@ -32,11 +32,7 @@ OPENING_QUERY_TIME_MAX_S = 1.0  # shorter, because the program has no stream mea
 BLANK_QUERY_TIME_MAX_S = 4.0  # longer, because a blank node would only give the program its defaults
 NAME_QUERY_TIME_MAX_S = 0.5  # shorter still, because the program only waits for a second opinion
 OPENING_QUERIES_MAX = 3
-DELIVERY_TIME_MAX_S = 4.0
-"""How long the old stream goes unread, waiting for the first state of the new one.
-
-The program then stays at its node, and tries again.
-"""
+DELIVERY_TIME_MAX_S = 4.0  # for the first state of a new stream. The program then stays at its node, and tries again
 
 FAREWELL_TIME_MAX_S = 12.0
 """How long the old connection stays open for an unconfirmed farewell. A stalled node would take its end for an exit."""

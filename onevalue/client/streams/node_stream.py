@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from math import inf
 from typing import Any
 
 from onevalue.client.responses import Reading, decode
@@ -10,7 +11,10 @@ from onevalue.client.streams.patching import patched_reading, whole_reading
 from onevalue.client.streams.sse import SILENCE_MAX_S, EventParser, ServerSentEvent
 from onevalue.common.errors import InvalidResponseError
 from onevalue.common.protocol.fitness import FAST_HEARTBEAT_INTERVAL_S
+from onevalue.document.paths import Path
+from onevalue.store.crdt.causal_parser import table_from_json
 from onevalue.store.crdt.registers import patch_from_json
+from onevalue.store.crdt.stamps import Stamp
 
 STREAM_HEADERS = {"Accept": "text/event-stream", "Cache-Control": "no-cache"}
 
@@ -28,6 +32,10 @@ class NodeStream:
         has_cursors: whether each state is followed by a `cursor` event.
         heartbeat_s: the interval of its most frequent heartbeats.
         state: the node's newest state, once its cursor has arrived too.
+        writes: the stamps of the keys that were written since the program last had all of the node's writes. None if
+            the node has not said, because it could not compare its state with the program's.
+        older_until: the time up to which a write at this node may precede one that the program has from another node.
+            It never exceeds the node's clock, so a write that is made from now on is later.
     """
 
     def __init__(self, presented: Held | None = None) -> None:
@@ -35,16 +43,30 @@ class NodeStream:
         self.has_cursors = False
         self.heartbeat_s = SILENCE_MAX_S / SILENT_HEARTBEATS_MAX
         self.state: Held | None = None
+        self.writes: dict[Path, Stamp] | None = {}
+        self.older_until = 0.0
+        self._clock_offset_s: float | None = None  # from the program's monotonic clock to the node's wall clock
         self._reading = presented.reading if presented else None
         self._cluster_name = ""
 
-    def announce(self, fields: Mapping[str, Any]) -> None:
+    def announce(self, fields: Mapping[str, Any], now_s: float) -> None:
         """Take the fields of the `cursors` event."""
+        if "clock" in fields:
+            self._clock_offset_s = float(fields["clock"]) - now_s
         self.has_cursors = True
         self._cluster_name = str(fields.get("cluster_name", ""))
         self.heartbeat_s = max(HEARTBEAT_MIN_S, float(fields["heartbeat_s"]))
         if "fast_heartbeat_s" in fields:
             self.heartbeat_s = max(FAST_HEARTBEAT_INTERVAL_S, float(fields["fast_heartbeat_s"]))
+
+    def note_other_state(self, state: Held, now_s: float) -> None:
+        """Record that the program has a state that has not come from this stream."""
+        clock = inf if self._clock_offset_s is None else now_s + self._clock_offset_s
+        self.older_until = max(self.older_until, min(state.newest, clock))
+
+    def note_taken(self) -> None:
+        """Record that the program has all writes of `state`."""
+        self.writes = {}
 
     def take_reading(self, event: ServerSentEvent) -> Reading:
         """Take a `message` or a `patch` event."""
@@ -61,6 +83,12 @@ class NodeStream:
         last = self.state or Held(self._reading)
         hidden = patch_from_json(fields["hidden"]) if "hidden" in fields else last.hidden
         self.state = Held(self._reading, changed_cursor(last.cursor, fields["changes"]), hidden, self._cluster_name)
+        if "writes" not in fields:
+            self.writes = None
+        elif self.writes is not None:
+            self.writes.update(table_from_json([fields["writes"]]).flat())
+        elif "update" in fields:  # the node's state has just become comparable with the presented cursor
+            self.writes = table_from_json([fields["writes"]]).flat()
         return self.state
 
 

@@ -13,7 +13,7 @@ from onevalue.common.types import Generation
 from onevalue.document.paths import Path
 from onevalue.document.switches import is_off, is_position
 from onevalue.document.values import Value
-from onevalue.store.crdt.cursor import Cursor, update_for
+from onevalue.store.crdt.cursor import Cursor, unseen_writes, update_for
 from onevalue.store.crdt.registers import EMPTY_OBJECT, register_text
 from onevalue.store.crdt.stamps import Timer
 from onevalue.store.state import State, context_of
@@ -50,7 +50,7 @@ class NewWrites(NamedTuple):
 
 
 def new_writes(cursor: Cursor, state: State, expired: Collection[Timer]) -> NewWrites:
-    update = update_for(cursor, state, expired)
+    update = update_for(cursor, state, unseen_writes(cursor, state), expired)
     written = {*update.removed, *(path for path, text in update.written.items() if text != EMPTY_OBJECT)}
     before = _overridden(cursor)
     after = _overridden(update.cursor)

@@ -12,7 +12,8 @@ from typing import NamedTuple
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value
 from onevalue.flags.controls import flag_around
-from onevalue.flags.kills import off_keys, revived_flags
+from onevalue.flags.kills import off_keys
+from onevalue.flags.revivals import revived_flags
 from onevalue.flags.shapes import is_inside_segment, name_of
 from onevalue.store.crdt.overrides import Layers
 from onevalue.store.crdt.rebasing import overlaps

@@ -10,7 +10,7 @@ from onevalue.document.diffs import MergeConflictError, changed_paths, differenc
 from onevalue.document.paths import Path, path_text, text_at
 from onevalue.document.values import Value
 from onevalue.flags.controls import flag_around, is_off_in
-from onevalue.flags.kills import revived_flags
+from onevalue.flags.revivals import revived_flags
 from onevalue.flags.schedules.changes import without_passed_steps
 from onevalue.flags.shapes import only_turns_off
 from onevalue.store.crdt.attribution import credited_to, last_write

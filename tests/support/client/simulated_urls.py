@@ -76,12 +76,13 @@ class Other(Server):
         return connection
 
 
-@dataclass
+@dataclass(eq=False)
 class _Connection:
     server: Server
     request: Request
     began_s: float
     wire: Wire | None = None
+    has_delivered: bool = False
 
     def advance(self, now_s):
         if self.wire is None and not self.server.is_paused and now_s >= self.began_s + self.server.delay_s:
@@ -107,10 +108,14 @@ class SimulatedUrls:
         test.enterContext(patch.object(plan_runner, "run", self._run_plan))
         test.enterContext(patch.object(wire, "exchange", self.exchange))
 
-    def twisted_client(self, test, **options):
-        client = Client(self._net, list(self.servers), **options)
+    def twisted_client(self, test, urls=None, **options):
+        client = Client(self._net, list(urls or self.servers), **options)
         test.addCleanup(client.stop)
         return client
+
+    def streams(self):
+        """Return the Twisted clients' open streams that have delivered a state, the oldest first."""
+        return [connection for _, connection in self._peers if connection.has_delivered]
 
     def run_for(self, seconds):
         end_s = self.now_s + seconds
@@ -204,7 +209,9 @@ class SimulatedUrls:
             connection.advance(self.now_s)
             is_flowing = connection.wire is not None and not connection.server.is_paused
             if is_flowing and not peer.closed and peer.producerState == "producing":
-                peer.send("", connection.wire.take_bytes())
+                data = connection.wire.take_bytes()
+                connection.has_delivered |= b"event: cursor\n" in data
+                peer.send("", data)
             if peer.closed or not connection.server.accepts or (is_flowing and connection.wire.disconnected):
                 self._peers.remove((peer, connection))
                 connection.close()

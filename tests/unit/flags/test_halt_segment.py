@@ -2,7 +2,8 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.flags.kills import gives_feature, only_takes_away, revived_flags
+from onevalue.flags.kills import only_takes_away
+from onevalue.flags.revivals import gives_feature, revived_flags
 
 
 def document(halted_percent):

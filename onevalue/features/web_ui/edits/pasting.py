@@ -23,8 +23,8 @@ from onevalue.flags.browser_flags import is_listed
 from onevalue.flags.controls import flag_at, is_off_in, written_audience
 from onevalue.flags.edits import audience_patch
 from onevalue.flags.export.exported_document import export
-from onevalue.flags.kills import gives_feature
 from onevalue.flags.related_keys import exceptions_of, segments_of
+from onevalue.flags.revivals import gives_feature
 from onevalue.flags.schedules.steps import PERCENT_FIELD, own_percent
 from onevalue.flags.segments import audience_of
 from onevalue.flags.shapes import (

@@ -70,12 +70,12 @@ class CacheTests(BlockingClientTestCase):
             assert saved.cursor
             assert saved.cluster_name == "prod"
 
-    def test_the_cursor_is_presented_only_while_the_file_is_current(self):
+    def test_a_file_is_outdated_until_a_process_confirms_it(self):
         file = self.file()
         file.save(held(4, 1))
-        assert file.load().held.cursor == {"@a": 4}
+        assert not file.load().held.is_outdated
         make_older(file.path, CURRENT_FOR_S + 60)
-        assert (file.load().held.cursor, file.load().held.is_outdated) == ({}, True)
+        assert file.load().held.is_outdated
         file.save(held(4, 1))
         assert not file.load().held.is_outdated
 

@@ -94,8 +94,8 @@ class OversizedCursorTests(WholeNodeTestCase):
         super().setUp()
         self.node_url = self.url(self.start("node", host="127.0.0.1"))
         self.held = Held(reading_of(state_json(0, "held")), {"overrides": "x" * MERGED_SIZE_MAX})
-        self.patch(updater, "StateFollower", lambda *_: StateFollower(self.held))
-        self.patch(watched_value, "StateFollower", lambda *_: StateFollower(self.held))
+        self.patch(updater, "StateFollower", lambda *_, **__: StateFollower(self.held))
+        self.patch(watched_value, "StateFollower", lambda *_, **__: StateFollower(self.held))
         return deferToThread(onevalue.Nodes([self.node_url]).set, "written")
 
     @inlineCallbacks

@@ -8,10 +8,12 @@ from unittest.mock import patch
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.client.streams.catching_up import LEAVE_AFTER_S
+from onevalue.client.streams.node_stream import SILENT_HEARTBEATS_MAX
 from onevalue.client.streams.standby import OPENS_AFTER_S
 from onevalue.common.protocol.fitness import STANDBY_HEADER
 from onevalue.common.protocol.pacing import RECEIPT_DELAY_MAX_S, SPREAD_MAX_S
+from onevalue.store.crdt import causal
+from onevalue.web.watch.watchers import PROGRAM_HEARTBEAT_INTERVAL_S
 from tests.support.client.simulated_urls import Node, SimulatedUrls
 from tests.support.environment.isolation import use_virtual_time
 from tests.support.simulation.served_cluster import ServedCluster
@@ -20,6 +22,7 @@ URLS = [f"http://10.0.0.{number}:{80 + number}" for number in (1, 2, 3)]
 OWN = 0  # the program's node
 SETTLE_S = max(OPENS_AFTER_S) + 0.2
 QUICK_S = 0.15
+SILENCE_S = SILENT_HEARTBEATS_MAX * PROGRAM_HEARTBEAT_INTERVAL_S
 
 pytestmark = pytest.mark.slow
 
@@ -39,8 +42,8 @@ class StandbyTestCase(SynchronousTestCase):
     def watch(self, seed):
         self.urls = SimulatedUrls([self.cluster], dict(zip(URLS, self.servers, strict=True)))
         self.program = self.urls.twisted_client(self, rng=Random(seed)).watch(name="shop")
-        self.seen = []
-        self.program.observe(lambda reading: self.seen.append(reading.value))
+        self.seen = seen = []
+        self.program.observe(lambda reading: seen.append(reading.value))
         self.urls.run_for(SETTLE_S)
 
     def standbys_at(self, index):
@@ -126,7 +129,7 @@ class DeliveryTests(StandbyTestCase):
         self.time_until(a=1)
         self.freeze(OWN)
         self.write(self.third, checkout=False)
-        assert self.time_until(checkout=False, a=1) < 0.5
+        assert self.time_until(checkout=False, a=1) < QUICK_S
 
     def test_a_kill_at_the_own_node_arrives_after_a_write_of_a_partitioned_standby(self):
         standby = self.standby
@@ -134,7 +137,7 @@ class DeliveryTests(StandbyTestCase):
         self.write(standby, a=1)
         self.time_until(a=1)
         self.write(OWN, checkout=False)
-        assert self.time_until(checkout=False, a=1) < 0.5
+        assert self.time_until(checkout=False, a=1) < QUICK_S
 
     def test_a_node_that_resumes_does_not_take_the_program_back(self):
         self.servers[OWN].is_paused = True
@@ -150,7 +153,7 @@ class DeliveryTests(StandbyTestCase):
         standby = self.standby
         self.freeze(OWN)
         self.write(standby, checkout=False)
-        self.urls.run_for(2.5)
+        self.urls.run_for(SILENCE_S)
         assert len(self.own_streams()) == 2
         self.heal()
         self.urls.run_for(15)
@@ -159,6 +162,53 @@ class DeliveryTests(StandbyTestCase):
         counts = [self.programs_at(index) for index in range(3)]
         assert [count["connected"] for count in counts] == [1, 1, 1]
         assert [count["have"] for count in counts] == [1, 1, 1]
+
+    def test_a_short_stall_opens_no_connection(self):
+        self.servers[OWN].is_paused = True
+        self.write(self.third, checkout=False)
+        assert self.time_until(checkout=False) < QUICK_S
+        self.urls.run_for(5)
+        self.heal()
+        self.urls.run_for(20)
+        assert len(self.own_streams()) == 1
+
+    def test_a_pruned_version_vector_opens_no_connection(self):
+        self.patch(causal, "WRITERS_MAX", 2)
+        for number in range(1, 13):
+            self.servers[OWN].is_paused = number % 2 == 0  # the standby delivers every other write
+            self.write(number % 3, a=number)
+            assert self.time_until(a=number) < QUICK_S
+            self.heal()
+            self.urls.run_for(2)
+            assert self.program.trouble is None
+        assert self.cluster.parts(OWN).store.current.context.versions_floor
+        assert len(self.own_streams()) == 1
+
+    def test_a_partitioned_standby_s_older_on_does_not_reach_a_new_program(self):
+        for index in (1, 2):
+            self.cluster.isolate(index)
+        self.write(OWN, checkout=False)
+        self.urls.run_for(0.1)
+        for index in (1, 2):
+            self.write(index, checkout=True, b=1)
+        self.urls.run_for(0.1)
+        self.write(OWN, checkout=False)
+        self.watch(seed=2)
+        self.write(1, c=1)
+        self.write(2, c=1)
+        self.time_until(b=1, c=1)
+        self.urls.run_for(30)
+        assert {value["checkout"] for value in self.seen} == {False}
+
+    def test_an_override_of_a_standby_that_has_died_expires(self):
+        standby = self.standby
+        self.cluster.isolate(standby)
+        self.write(standby, "for=20", checkout=False)
+        self.time_until(checkout=False)
+        self.freeze(standby)
+        self.urls.run_for(10)
+        assert "keeping .checkout" in self.program.trouble
+        assert 9 < self.time_until(checkout=True) < 10 + PROGRAM_HEARTBEAT_INTERVAL_S
 
     def test_the_standby_leaves_a_node_without_a_majority(self):
         third = self.third
@@ -209,7 +259,7 @@ class CrowdedNodeTests(StandbyTestCase):
         self.freeze(OWN)
         self.write(self.third, checkout=False)
         assert self.time_until(checkout=False) < QUICK_S
-        assert 5 < self.time_until_move() < LEAVE_AFTER_S + SPREAD_MAX_S
+        assert SILENCE_S < self.time_until_move() < SILENCE_S + SPREAD_MAX_S
 
     def test_the_wait_ends_when_the_standby_is_lost(self):
         standby = self.standby
@@ -229,7 +279,7 @@ class CrowdedNodeTests(StandbyTestCase):
         self.write(survivor, checkout=False)
         assert self.time_until(checkout=False) < 2
 
-    def test_the_wait_ends_when_a_node_must_merge_the_kill_with_a_write_of_the_dead_node(self):
+    def test_a_kill_is_merged_with_a_write_of_the_dead_node_during_the_wait(self):
         self.cluster.isolate(OWN)
         self.write(OWN, b=1)
         self.time_until(b=1)

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.store.crdt.causal import CausalContext
+from onevalue.store.crdt.causal import WRITERS_MAX, CausalContext
 from onevalue.store.crdt.cursor import Cursor, update_for
 from onevalue.store.crdt.merging import contains, is_ancestor, is_bare, is_intact, merge
 from onevalue.store.crdt.overrides import seems_expired
@@ -105,8 +105,22 @@ class CursorTests(SynchronousTestCase):
         assert not Cursor.of(FIRST).is_unrelated(Cursor.of(pruned))
 
     def test_the_changes_of_a_cursor_omit_its_unchanged_fields(self):
-        assert Cursor.of(FIRST).changes_to(Cursor.of(write(FIRST, {"x": 2}))) == {"@a": 2}
+        assert Cursor.of(FIRST).changes_to(Cursor.of(write(FIRST, {"x": 2}, time=5.0))) == {"@a": 2, "newest": 5.0}
+
+    def test_a_write_by_a_slow_clock_does_not_lower_the_time_of_the_newest_write(self):
+        killed = write(FIRST, {"x": False}, time=500.0)
+        assert Cursor.of(killed).newest == 500.0
+        assert Cursor.of(write(killed, {"y": 1}, "slow", time=20.0)).newest == 500.0
+
+    def test_a_state_covers_its_predecessor_at_each_pruning(self):
+        state = FIRST
+        for number in range(WRITERS_MAX + 5):
+            earlier = state
+            state = write(state, {"x": number}, f"run-{number}")
+            assert Cursor.of(earlier).is_covered_by(Cursor.of(state))
+        assert state.context.versions_floor > 2
+        assert not Cursor.of(write(FIRST, {"y": 1}, "offline")).is_covered_by(Cursor.of(state))
 
     def test_a_cursor_keeps_a_rollout_that_the_member_has_not_seen(self):
         cursor = replace(Cursor.of(write(FIRST, {"x": 2})), rollout=(2, "a"))
-        assert update_for(cursor, FIRST).cursor.rollout == (2, "a")
+        assert update_for(cursor, FIRST, {}).cursor.rollout == (2, "a")
