@@ -200,7 +200,10 @@ class SimulatedUrls:
         by_port = {urlsplit(url).port: server for url, server in self.servers.items()}
         while net.taken < len(net.attempts):
             server = by_port[net.attempts[net.taken]]
-            if server.accepts:
+            net.advance(0)
+            if net.connectors[net.taken].stoppedConnecting:  # the client has given up
+                net.taken += 1
+            elif server.accepts:
                 peer = net.accept()
                 self._peers.append((peer, _Connection(server, _parsed(peer.request), self.now_s)))
             else:
