@@ -24,14 +24,15 @@ SWITCHES = ("checkout", "search")
 FLAGS = (*SWITCHES, "nav")
 FIRST = {"checkout": True, "search": True, "nav": {"enabled": True, "enabled_for": {"percent": 100}}, "noise": 0}
 
-ACTION_COUNT = 60
-PROGRAMS_MAX = 4
-TTL_S = 8
+PARTITION_COUNT = 3
+ACTIONS_PER_PARTITION = 30
+PROGRAMS_MAX = 6
+TTL_S = 10
 SKEW_MAX_S = 1.0
 
 OWN_DELAY_MAX_S = 2.5 * STEP_S  # what a program without a standby needs here
 STANDBY_DELAY_MAX_S = 1.0
-SETTLE_S = 40
+SETTLE_S = 30
 
 pytestmark = [pytest.mark.slow, pytest.mark.seeded]
 
@@ -46,7 +47,7 @@ def is_off(document, flag):
 
 @dataclass(eq=False)
 class Kill:
-    """The last write of a flag, as long as nothing may turn it on."""
+    """It counts until `ends_s`, or until someone turns the flag on."""
 
     flag: str
     dot: tuple[int, str]
@@ -94,28 +95,31 @@ class History:
         self.down = set()
         self.stalled = set()
         self.programs = []
-        self.kills = {}
+        self.kills = []
         self.checked_count = 0
         self._raised_s = dict.fromkeys(FLAGS, 0.0)
         self._log = [f"seed {seed}"]
 
     def run(self):
-        self.start_program()
+        for _ in INDEXES:
+            self.start_program()
         self.run_for(2.5)
         actions = {
-            self.kill: 8,
-            self.turn_on: 6,
-            self.write_other_key: 5,
-            self.partition: 3,
-            self.stall: 2,
-            self.heal: 2,
-            self.lose_disk: 1,
+            self.kill: 10,
+            self.turn_on: 10,
+            self.write_other_key: 4,
+            self.stall: 5,
             self.start_program: 2,
+            self.partition: 1,
+            self.lose_disk: 1,
         }
-        for action in self._rng.choices([*actions], [*actions.values()], k=ACTION_COUNT):
-            action()
-            self.run_for(self._rng.choice((STEP_S, 0.05, 0.3, 0.3, 1.2, 2.5)))
-        self.heal()
+        for _ in range(PARTITION_COUNT):
+            self.partition()
+            for action in self._rng.choices([*actions], [*actions.values()], k=ACTIONS_PER_PARTITION):
+                action()
+                self.run_for(self._rng.choice((STEP_S, 0.05, 0.3, 0.3, 1.2, 2.5)))
+            self.heal()
+            self.run_for(self._rng.choice((0.3, 5)))
         self.run_for(SETTLE_S)
 
     def note(self, text):
@@ -192,15 +196,12 @@ class History:
         dot = self.write(assignment(flag, 0), for_s)
         # If their clocks may order the two writes differently, nodes too may let the "on" win.
         is_later = began_s - self._raised_s[flag] >= 2 * self._skew_max_s
-        if dot is not None and is_later and flag not in self.kills:
-            ends_s = began_s + for_s - 2 * self._skew_max_s if for_s else inf
-            self.kills[flag] = Kill(flag, dot, ends_s)
-        elif for_s and flag in self.kills and self.kills[flag].ends_s < inf:
-            self.kills[flag].ends_s = min(self.kills[flag].ends_s, began_s + for_s - 2 * self._skew_max_s)
+        if dot is not None and is_later:
+            self.kills.append(Kill(flag, dot, began_s + for_s - 2 * self._skew_max_s if for_s else inf))
 
     def turn_on(self):
         flag = self._rng.choice(FLAGS)
-        self.kills.pop(flag, None)
+        self.kills = [kill for kill in self.kills if kill.flag != flag]
         self.write(assignment(flag, self._rng.choice((5, 50, 100))), self._rng.choice((0, 0, TTL_S)))
         self._raised_s[flag] = self.cluster.clock.now
 
@@ -212,7 +213,7 @@ class History:
     def run_for(self, seconds):
         for _ in range(round(seconds / STEP_S)):
             self.urls.run_for(STEP_S / 2)
-            self.kills = {flag: kill for flag, kill in self.kills.items() if self.cluster.clock.now < kill.ends_s}
+            self.kills = [kill for kill in self.kills if self.cluster.clock.now < kill.ends_s]
             for number, program in enumerate(self.programs):
                 self._check(number, program)
 
@@ -221,14 +222,14 @@ class History:
         offered_s = {}
         for stream, delay_max_s in self._flowing_streams(program):
             context = self.cluster.parts(stream.server.index).store.current.context
-            for kill in self.kills.values():
+            for kill in self.kills:
                 generation, writer = kill.dot
                 if context is not None and context.lists(writer, generation):
                     since_s = offered_s[stream, kill] = program.offered_s.get((stream, kill), now_s)
                     if now_s - since_s > delay_max_s:
                         program.due.add(kill)
         program.offered_s = offered_s
-        for kill in program.due.intersection(self.kills.values()):
+        for kill in program.due.intersection(self.kills):
             self.checked_count += 1
             assert is_off(program.watch.value, kill.flag), self.explained(f"program {number} has {kill.flag} on")
 
