@@ -151,6 +151,7 @@ def _stall(cluster: Cluster, count: int, *, quick: bool) -> Figures:
         stack.enter_context(_starved(cluster.nodes[0], STALL_S))
         for node in cluster.nodes[1:]:
             stack.enter_context(_starved(node))
+        cluster.client(1).patch({"banner": "sale"})  # the standbys deliver this write first
         time.sleep(STALL_S if quick else STALL_S + SWITCH_AFTER_STALL_S)
         connections = log.read_text().split()[earlier_count:]
         return {

@@ -1,4 +1,4 @@
-"""Programs leave a node that stalls during a rollout, and nobody takes that for harm."""
+"""Programs wait out a node that stalls during a rollout, and nobody takes that for harm."""
 
 import sys
 from collections import defaultdict
@@ -122,15 +122,10 @@ async def test_a_stall_during_a_rollout_causes_no_alarm_rollback_or_gap(sandbox,
     async def have_canaries_read():
         return values_read(scripts).count(["old", "new"]) >= count // 2
 
-    async def has_any_moved():
-        return any("moved to" in script.output for script in scripts)
-
     await eventually(have_canaries_read, SEEN_WITHIN_S, "the canaries have the new value")
     stalling.process.signal("STOP")
-    # Programs leave a stalled node once their standbys have delivered a write.
     assert (await others[0].call("PATCH", "/v1/value", json={"banner": "sale"}, headers=AS_ADMIN)).status == 200
     await pause(STALL_S)
-    await eventually(has_any_moved, 10, "a program has moved")
     stalling.process.signal("CONT")
 
     alarms = []
@@ -143,5 +138,6 @@ async def test_a_stall_during_a_rollout_causes_no_alarm_rollback_or_gap(sandbox,
     assert alarms == []
     await eventually(are_all_counted, SEEN_WITHIN_S, "each program is counted once")
     assert values_read(scripts) == [["old", "new"]] * count
+    assert [script.name for script in scripts if "moved to" in script.output] == []
     assert [script.name for script in scripts if "no node has sent" in script.output] == []
     assert [process.name for process in (*scripts, *nodes) if "Traceback" in process.output] == []

@@ -153,8 +153,8 @@ class History:
         self.note(f"n{index} restarts with an empty disk")
         host = self.cluster.hosts[index]
         self.down.add(index)
+        self.run_for(2 * STEP_S)  # its connections close
         self.cluster.crash(host)
-        self.run_for(2 * STEP_S)
         host.disk = Disk(Random(0))
         self.cluster.start_node(index)
         self.down.remove(index)
