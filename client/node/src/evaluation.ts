@@ -3,6 +3,7 @@ import { FeatureFlag, type Flag, MemoryStorage } from "@openfeature/flagd-core";
 import { DefaultLogger, type EvaluationContext, type FlagMetadata, type Logger } from "@openfeature/server-sdk";
 import { type Fields, fieldsReadBy, plainContext } from "./contexts";
 import type { SharedRule } from "./protocol";
+import { offValue } from "./revivals";
 import type { FlagStore } from "./store";
 
 /** The evaluator nests the code for each operand of `or` in that of the last, and thousands overflow the stack. */
@@ -41,7 +42,9 @@ export class CompiledFlags extends MemoryStorage {
     const { definition } = entry;
     const variants = structuredClone(definition.variants); // callers get these objects, and the store edits its own
     const metadata = { ...this.getFlagSetMetadata(), ...definition.metadata };
-    const flag = this.#compile(name, { ...definition, variants, metadata }, entry.uses);
+    const own = { ...definition, variants, metadata };
+    const compile = (each: Flag) => this.#compile(name, each, entry.uses);
+    const flag = entry.limits ? new LimitedFlag(name, own, entry.limits, compile) : compile(own);
     this.#compiled.set(name, flag);
     return flag;
   }
@@ -108,6 +111,25 @@ function bucketInputsOf(flag: Flag): BucketInput[] {
 type SharedTest = (id: string, context: EvaluationContext) => boolean | undefined;
 
 type Evaluation = ReturnType<FeatureFlag["evaluate"]>;
+
+/** A flag that is off for a user unless some other definitions also give it to that user. */
+class LimitedFlag extends FeatureFlag {
+  readonly #own: FeatureFlag;
+  readonly #off: Evaluation;
+  readonly #limits: { flag: FeatureFlag; off: unknown }[];
+
+  constructor(name: string, own: Flag, limits: Flag[], compile: (definition: Flag) => FeatureFlag) {
+    super(name, { ...own, targeting: undefined }, logger);
+    this.#own = compile(own);
+    this.#off = { value: offValue(own), reason: "TARGETING_MATCH", flagMetadata: own.metadata } as Evaluation;
+    this.#limits = limits.map((limit) => ({ flag: compile(limit), off: offValue(limit) }));
+  }
+
+  override evaluate(context: EvaluationContext, log?: Logger): Evaluation {
+    const isOff = this.#limits.some(({ flag, off }) => flag.evaluate(context, log).value === off);
+    return isOff ? this.#off : this.#own.evaluate(context, log);
+  }
+}
 
 /** A flag that depends on the context. */
 class RuleFlag extends FeatureFlag {

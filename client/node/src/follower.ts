@@ -13,20 +13,29 @@ import { Nodes, type Stream } from "./nodes";
 import type { Settings } from "./options";
 import { UrlOrder } from "./order";
 import { moveDelayMs } from "./pacing";
-import { clusterOf, cursorText, type FlagsEvent, parseFlagsEvent, type Place, wellFormed } from "./protocol";
+import {
+  type Announcement,
+  clusterOf,
+  cursorText,
+  type FlagsEvent,
+  parseFlagsEvent,
+  type Place,
+  wellFormed,
+} from "./protocol";
 import { Receipts } from "./receipts";
 import type { Recorder } from "./recorder";
 import { KillChanges, RememberedKills } from "./remembered_kills";
 import { Reports } from "./reports";
 import { Standby } from "./standby";
-import type { FlagStore } from "./store";
+import type { FlagStore, Saved } from "./store";
 
 const START_TIME_MAX_MS = 5000;
-const CACHED_START_TIME_MAX_MS = 3000;
-const SILENCE_MAX_MS = 12_000; // heartbeats come every 5 s
+export const CACHED_START_TIME_MAX_MS = 3000;
+export const LOAD_TIME_MAX_MS = 1000; // how long the first request waits for the default file
+export const SILENCE_MAX_MS = 12_000; // heartbeats come every 5 s
 const RETRY_MIN_MS = 250;
 const RETRY_MAX_MS = 2000;
-const CACHE_CURRENT_FOR_MS = 600_000; // any written state replaces an older file
+export const CACHE_CURRENT_FOR_MS = 600_000; // only the kills of an older file count at a node that lacks its writes
 
 export interface Listener {
   onChange(names: string[]): void;
@@ -58,7 +67,6 @@ export class Follower {
   readonly #processId = randomUUID();
   readonly #nodes: Nodes;
   readonly #standby: Standby;
-  readonly #catchUp: CatchUp;
   readonly #cache: CacheFile | undefined;
   /** Undefined unless the cache file is in the default directory. */
   readonly #killChanges: KillChanges | undefined;
@@ -81,7 +89,6 @@ export class Follower {
     this.#nodes = new Nodes(settings);
     const onNews = () => this.#takeFromStandby();
     this.#standby = new Standby(this.#nodes, store, headersOf(this.#wanted()), onNews, this.#stopped.signal);
-    this.#catchUp = new CatchUp(store, this.#standby);
     if (settings.cacheDir) this.#cache = new CacheFile(settings, () => store.saved());
     else if (settings.isDefaultCache) warnOfMissingHome();
     if (this.#cache && settings.isDefaultCache) this.#killChanges = new KillChanges(store);
@@ -89,15 +96,18 @@ export class Follower {
 
   /** Returns once a node has sent flags, all have failed, or the time is up. It never throws. */
   async start(): Promise<void> {
+    const startedMs = performance.now();
     const loading = this.#load();
     const diskDeadline = pause(START_TIME_MAX_MS, this.#stopped.signal); // a home may be on a share that hangs
     this.loaded = Promise.race([loading, diskDeadline]);
-    const isRestored = !this.settings.isDefaultCache && (await loading); // it has the cursor for the first request
+    if (this.settings.isDefaultCache) await this.#awaitDefaultFile(loading);
+    const isRestored = !this.settings.isDefaultCache && (await loading) !== undefined;
     if (this.#isStopped()) return;
     this.#nodes.names.own = clusterOf(this.store.facts?.cursor).name;
     const waitMs = isRestored ? CACHED_START_TIME_MAX_MS : START_TIME_MAX_MS;
     const reason = `${this.settings.urls.join(", ")}: no response within ${waitMs / 1000} s`;
-    const timer = setTimeout(() => this.#reportOutage(reason), waitMs); // also keeps the process alive meanwhile
+    const leftMs = this.settings.isDefaultCache ? startedMs + waitMs - performance.now() : waitMs;
+    const timer = setTimeout(() => this.#reportOutage(reason), Math.max(1, leftMs)); // keeps the process alive
     await new Promise<void>((resolve) => {
       this.#endStart = resolve;
       void this.#run();
@@ -107,17 +117,26 @@ export class Follower {
     await (this.settings.isDefaultCache ? Promise.race([saving, diskDeadline]) : saving);
   }
 
-  /** Returns whether there was a file. */
-  async #load(): Promise<boolean> {
+  /** The first request presents the file's cursor. A file that comes later counts only until a node has flags. */
+  async #awaitDefaultFile(loading: Promise<Saved | undefined>): Promise<void> {
+    const deadline = Promise.withResolvers<undefined>();
+    const timer = setTimeout(() => deadline.resolve(undefined), LOAD_TIME_MAX_MS);
+    const saved = await Promise.race([loading, deadline.promise]);
+    clearTimeout(timer);
+    if (saved && !this.store.facts?.isWritten) this.store.rememberKills(saved);
+  }
+
+  async #load(): Promise<Saved | undefined> {
     const cached = await this.#cache?.load();
-    if (!cached || this.#isStopped()) return false;
+    if (!cached || this.#isStopped()) return undefined;
     if (this.settings.isDefaultCache) {
       if (!this.store.facts?.isWritten) this.kills = new RememberedKills(cached.saved);
     } else if (!this.store.facts) {
       this.store.restore(cached.saved);
+      if (cached.ageMs > CACHE_CURRENT_FOR_MS) this.store.rememberKills(cached.saved);
       this.#cacheAgeMs = cached.ageMs;
     }
-    return true;
+    return cached.saved;
   }
 
   async stop(): Promise<void> {
@@ -141,11 +160,10 @@ export class Follower {
       try {
         const stream = successor ?? (await openStream(this.#nodes, order.urls, this.#request(), signal));
         const ended = new AbortController();
-        const mover = new Mover(this.#nodes, stream, () => this.#request(), ended.signal);
+        const mover = new Mover(this.#nodes, stream, () => this.#request(), ended.signal, signal);
         const failure = await Promise.race([this.#follow(stream, mover, ended.signal), mover.moved]);
         ended.abort();
         this.#standby.accompany(undefined);
-        this.#catchUp.accompany(undefined);
         successor = await mover.finish();
         order.noteLoss(stream.url, !failure);
         const isRepeated = broken.has(stream.url);
@@ -172,7 +190,7 @@ export class Follower {
   }
 
   #request(): Request {
-    const { facts } = this.store;
+    const { facts, presented, hasOutdatedFile } = this.store;
     const about: Record<string, string> = {
       ...this.#wanted(),
       Program: this.settings.name,
@@ -188,9 +206,13 @@ export class Follower {
     }
     if (this.recorder) about.Usage = "reports";
     if (facts) about.Held = facts.tag;
-    if (this.#cacheAgeMs !== undefined)
-      about.Cache = this.#cacheAgeMs > CACHE_CURRENT_FOR_MS ? "outdated" : "current";
-    return { path: "/v1/flags", body: cursorText(facts?.cursor ?? {}), headers: headersOf(about), presented: facts };
+    if (hasOutdatedFile) {
+      about.Cache = "outdated";
+      about["Keeps-Kills"] = "1";
+    } else if (this.#cacheAgeMs !== undefined) {
+      about.Cache = "current";
+    }
+    return { path: "/v1/flags", body: cursorText(presented?.cursor ?? {}), headers: headersOf(about), presented };
   }
 
   /**
@@ -201,13 +223,14 @@ export class Follower {
     const { url, address, response } = stream;
     let hasFlags = false;
     let failure = "the response has no flags";
+    const catchUp = new CatchUp(this.store, mover, ended);
     this.store.beginStream(stream.presented);
     try {
       addAbortSignal(this.#stopped.signal, response);
       if (!response.destroyed) response.setTimeout(SILENCE_MAX_MS);
       for await (const [kind, data] of stream.events()) {
-        while (mover.handover) await mover.handover;
         if (mover.hasMoved) continue;
+        if (kind === "cursors") this.store.announce(JSON.parse(data) as Announcement, performance.now());
         if (kind === "unfit") mover.noteUnfit(data);
         if (kind === "receipts") mover.receipts = new Receipts(this.settings, url, address, data, ended);
         if (kind === "place") this.#standby.notePlace((this.#place = JSON.parse(data) as Place));
@@ -216,9 +239,9 @@ export class Follower {
           this.#receive(parseFlagsEvent(data), url, mover.receipts);
           if (!hasFlags) this.#startReports(stream, ended);
           if (!hasFlags) this.#standby.accompany(url);
-          this.#catchUp.accompany(mover);
           hasFlags = true;
         }
+        catchUp.review();
         if (hasFlags && this.#isCurrent) this.#cache?.markCurrent();
       }
     } catch (error) {
@@ -240,25 +263,22 @@ export class Follower {
       changed = [...new Set([...changed, ...this.kills.names])];
       this.kills = undefined;
     }
-    const isIgnored = event.behind?.cursor === null;
     const kept = firstFew(store.kept.map((name) => `.${name}`));
-    const keepsLostWrites = kept !== "" && event.behind?.reaches_all === true;
-    this.#isCurrent = !isIgnored && !keepsLostWrites;
+    const keepsLostWrites = kept !== "" && !store.isAhead && event.behind?.reaches_all === true;
+    this.#isCurrent = !store.isIgnoring && !keepsLostWrites;
     this.#retryMs = RETRY_MIN_MS;
     const affectsCache = this.#announce(changed);
-    if (isIgnored && store.facts) {
+    if (store.isIgnoring && store.facts) {
       receipts?.confirm(store.facts.tag, "");
     } else {
-      const isSkipped = store.isAhead && store.nodeVersion && store.lacks(store.nodeVersion);
-      if (!isSkipped) receipts?.confirm(event.tag, kept);
+      if (!store.cannotMerge) receipts?.confirm(event.tag, kept);
       this.#cacheAgeMs = undefined;
       this.#keepCluster();
       if (affectsCache) this.#cache?.saveSoon();
     }
 
-    this.#troubles.kept.report(
-      kept && `the node lacks newer writes; keeping ${kept}. If they are lost, write these keys again`,
-    );
+    const trouble = kept && `the node lacks newer writes; keeping ${kept}. If they are lost, write these keys again`;
+    if (!store.isAhead) this.#troubles.kept.report(trouble); // until then, the node has time to catch up
     if (this.outage) {
       this.outage = "";
       this.#troubles.outage.report("");
@@ -270,9 +290,8 @@ export class Follower {
 
   #takeFromStandby(): void {
     const mayTake = this.#standby.version !== undefined && this.#cacheAgeMs === undefined;
-    const changed = mayTake ? this.store.takeFromStandby() : undefined;
+    const changed = mayTake ? this.store.takeFromStandby(performance.now()) : undefined;
     if (changed && this.#announce(changed)) this.#cache?.saveSoon();
-    this.#catchUp.review();
   }
 
   /** Returns whether the cache file must be written again. */

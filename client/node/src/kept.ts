@@ -3,7 +3,8 @@
 // A definition is compiled from several keys, so the two cannot be merged. The program keeps its own until the node
 // has a new write of one of those keys, and never lets a switch move that the node has not written.
 //
-// So an edit at a lagging node can bring back an older part of the same flag, until that node catches up:
+// revivals.ts limits what older writes can do. But a later edit at a lagging node can bring back an older part of the
+// same flag, until that node catches up:
 //
 // - A write of a flag's switch, audience, segment or split brings the node's version of the last three. Likewise for a
 //   flag's `targeting` and `variants`, and for a setting and its exceptions.
@@ -63,7 +64,7 @@ export function switchedOff(entry: Entry, key: Path): Entry {
 }
 
 /** Returns whether a switch of this entry is in its off position. */
-function isOff({ definition }: Entry, [, position]: Switch): boolean {
+export function isOff({ definition }: Entry, [, position]: Switch): boolean {
   if (typeof position === "boolean") return !position;
   if (definition.state === "DISABLED") return true;
   const hasRule = Object.keys(definition.targeting ?? {}).length > 0;

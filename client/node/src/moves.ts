@@ -9,7 +9,7 @@ const QUERY_TIME_MAX_MS = 2000;
 const OPENING_QUERY_TIME_MAX_MS = 1000; // shorter, because the program has no stream meanwhile
 const BLANK_QUERY_TIME_MAX_MS = 4000; // longer, because a blank node would only give the program its defaults
 const OPENING_QUERIES_MAX = 3;
-const DELIVERY_TIME_MAX_MS = 4000; // how long the old stream goes unread, waiting for the flags of the new one
+export const DELIVERY_TIME_MAX_MS = 4000; // for the first flags of a new stream. The program then stays at its node
 
 /** Queries these nodes in turn, for `ms` each, and yields those that a reader should prefer. */
 async function* betterNodes(nodes: Nodes, urls: string[], ours: Fitness, ms: number, signal: AbortSignal) {
@@ -55,13 +55,8 @@ export async function openBest(
   return nodes.open(url, asking, signal);
 }
 
-/** Looks for the successor of one stream. */
+/** Looks for the successor of one stream. The program reads the old one until the new one has flags. */
 export class Mover {
-  /**
-   * The reader must take no event while this is set, nor once the stream has moved, so that the new node compares its
-   * flags with the program's newest cursor.
-   */
-  handover: Promise<void> | undefined;
   /** Those of the old stream, once it has named its id. */
   receipts: Receipts | undefined;
   #onMove = (): void => undefined;
@@ -70,12 +65,16 @@ export class Mover {
   #searching: Promise<void> | undefined;
   #successor: Stream | undefined;
 
-  /** @param ended is aborted when the old stream ends, or has moved. */
+  /**
+   * @param ended is aborted when the old stream ends, or has moved.
+   * @param stopped is aborted when the provider closes. A move that has begun outlasts the old stream.
+   */
   constructor(
     private readonly nodes: Nodes,
     private readonly old: Stream,
     private readonly request: () => Request,
     private readonly ended: AbortSignal,
+    private readonly stopped: AbortSignal,
   ) {}
 
   get url(): string {
@@ -93,11 +92,10 @@ export class Mover {
     void this.#searchOnce(() => this.#search(fitness, complaint));
   }
 
-  /** Presents the program's cursor at this node, which may be its own. */
-  catchUpAt(url: string): Promise<void> {
-    let text = `moved to ${url}, because ${this.url} has not delivered a write`;
-    if (url === this.url) text = `reconnected to ${url}, which lacks a write of another node`;
-    return this.#searchOnce(() => this.#move(url, undefined, text));
+  /** Presents the program's cursor to its own node. */
+  reconnect(): Promise<void> {
+    const text = `reconnected to ${this.url}, which lacks a write of another node`;
+    return this.#searchOnce(() => this.#move(this.url, this.old.address, text));
   }
 
   /** Returns any successor of a stream that has ended or moved. The caller must close it. */
@@ -122,21 +120,15 @@ export class Mover {
   }
 
   async #move(url: string, address: string | undefined, text: string): Promise<void> {
-    if (this.hasMoved) return;
-    this.handover = this.#handOver(url, address);
-    await this.handover;
-    this.handover = undefined;
+    if (this.ended.aborted) return;
+    const request = { ...withFitness(this.request(), "true"), address };
+    this.#successor = await within(DELIVERY_TIME_MAX_MS, this.stopped, (signal) => {
+      return this.nodes.open(url, request, signal, true);
+    });
     if (this.#successor === undefined) return;
     warn(text);
     this.#onMove();
     void this.#leave();
-  }
-
-  async #handOver(url: string, address: string | undefined): Promise<void> {
-    const request = { ...withFitness(this.request(), "true"), address };
-    this.#successor = await within(DELIVERY_TIME_MAX_MS, this.ended, (signal) => {
-      return this.nodes.open(url, request, signal, true);
-    });
   }
 
   /** A node that has only stalled would take the end of the connection for an exit, so the farewell comes first. */

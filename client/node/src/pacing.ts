@@ -2,10 +2,10 @@
 import { between } from "./http";
 
 export const RECEIPTS_PER_S = 1000;
-const FIRST_RECEIPTS_PER_S = 250;
-const RECEIPT_DELAY_MAX_MS = 1200;
-const MOVES_PER_S = 30;
-const SPREAD_MAX_MS = 10_000;
+export const FIRST_RECEIPTS_PER_S = 250;
+export const RECEIPT_DELAY_MAX_MS = 1200;
+export const MOVES_PER_S = 30;
+export const SPREAD_MAX_MS = 10_000;
 
 /** Returns how long a program waits before it confirms a change. */
 export function receiptDelayMs(programCount: number): number {

@@ -32,7 +32,13 @@ export function applyEdit(root: JsonValue | undefined, [[name, ...rest], value]:
   }
 }
 
-function isObject(value: JsonValue | undefined): value is JsonObject {
+/** Returns the values in a tree that are not objects with keys. */
+export function leavesOf(value: JsonValue, path: Path = []): [Path, JsonValue][] {
+  if (!isObject(value) || !Object.keys(value).length) return [[path, value]];
+  return Object.entries(value).flatMap(([name, item]) => leavesOf(item, [...path, name]));
+}
+
+export function isObject(value: JsonValue | undefined): value is JsonObject {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 

@@ -8,8 +8,11 @@ const INFLATED_SIZE_MAX = 500 * 1024 * 1024; // about the longest string that V8
 
 export type Path = string[];
 
-/** Says which writes some flags contain. Only nodes interpret its fields. */
+/** Says which writes some flags contain. See versions.ts and overrides.ts. */
 export type Cursor = Record<string, JsonValue>;
+
+/** Identifies a write. */
+export type Dot = [generation: number, writer: string];
 
 /** The key of a switch, and its position. */
 export type Switch = [Path, JsonValue];
@@ -37,6 +40,8 @@ export interface Entry {
   /** The flag's own switches, or those of a setting's exceptions. */
   switches: Switch[];
   is_group?: true;
+  /** Other definitions, which no node sends. A user gets the flag only if they all agree (revivals.ts). */
+  limits?: Flag[];
 }
 
 export interface FlagsEvent {
@@ -58,13 +63,33 @@ export interface FlagsEvent {
   overridden: [Path, boolean][];
   /** Null if the node has all of the program's writes. */
   behind: Behind | null;
+  /**
+   * The permanent writes since the stream's last event, or else since the presented cursor. Null if the node cannot
+   * compare its state with either. A node of 0.15 omits the field.
+   */
+  writes?: Write[] | null;
+}
+
+export interface Write {
+  dot: Dot;
+  /** When it was made, in seconds by the clock of its node. */
+  time: number;
+  /** The keys that it has set or removed, and that nobody has written since. */
+  keys: Path[];
+  /** Whether it has started, advanced or ended a rollout. */
+  is_stage?: true;
+}
+
+/** The data of the `cursors` event, with which a stream begins. A node of 0.15 sends it only to a standby. */
+export interface Announcement {
+  /** The node's wall clock, in seconds. A node of 0.15 omits it. */
+  clock?: number;
+  fast_heartbeat_s?: number;
 }
 
 export interface Behind {
   /** The keys whose last write at the node is new to the program. */
   written: Path[];
-  /** The switches that are on at the node because an override has ended. */
-  resumed: Path[];
   stage: "take" | "keep" | "drop";
   /** How the program's next cursor differs from the node's. Null if the program takes nothing. */
   cursor: Cursor | null;

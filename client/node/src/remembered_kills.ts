@@ -1,4 +1,4 @@
-// What a program takes from a file of the default directory: only that a flag is off.
+// What a program takes from a file of the default directory until a node has flags: only that a flag is off.
 //
 // Nobody has chosen that file, so it may be months old, or come from a test at the same URL. Its other values could
 // bring a killed feature back, or be another cluster's settings.

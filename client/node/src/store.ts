@@ -1,16 +1,20 @@
 // The flags that a program reads, across successive streams and without I/O.
+// See onevalue/client/streams/event_stream.py, whose rules these are.
 import { isDeepStrictEqual } from "node:util";
 import type { FlagMetadata } from "@openfeature/server-sdk";
-import { choose, isTouched, offPosition, switchedOff } from "./kept";
-import { applyEdit, idOf, Writes } from "./paths";
-import type { Behind, Cursor, Entry, FlagsEvent, Path, SharedRule } from "./protocol";
+import { choose, isTouched, switchedOff } from "./kept";
+import { NodeState } from "./node_state";
+import { idOf } from "./paths";
+import type { Announcement, Cursor, Entry, FlagsEvent, SharedRule } from "./protocol";
+import { hasLaterWrite, limitedBy, withoutRevivals } from "./revivals";
+import { type Changes, changesOf, type Update, updateFrom, updateIn } from "./updates";
 import { hasAllWrites, type Version } from "./versions";
 
 /**
  * How long a program remembers writes that its node lacks, once their flags agree. Agreement alone proves too little:
  * a switch went off, on and off again, and the node may yet receive the second write without the third.
  */
-const CATCH_UP_TIME_MAX_MS = 600_000;
+export const CATCH_UP_TIME_MAX_MS = 600_000;
 
 /** What describes the program's flags, apart from themselves. */
 export interface Facts {
@@ -21,6 +25,8 @@ export interface Facts {
   metadata: FlagMetadata;
   /** Whether each overridden switch is on when its override ends, by the id of its key. */
   isOnBeneath: Record<string, boolean>;
+  /** Whether the rollout's stage comes from an older write, and so must give a flag to nobody. */
+  isStageOlder?: boolean | undefined;
 }
 
 /** The content of the cache file. It has no rollout's values, because they may be what crashed the last process. */
@@ -30,44 +36,26 @@ export interface Saved extends Facts {
   shared?: [string, SharedRule][];
 }
 
-/** What the node of one stream has. */
-class NodeState {
-  readonly flags = new Map<string, Entry>();
-  cursor: Cursor = {};
-  /** The newest event. Its `stage` and its facts are complete. */
-  event: FlagsEvent | undefined;
-  version: Version | undefined;
-  agreesSinceMs = Infinity;
-
-  /** Returns the names that the event changes. */
-  apply(event: FlagsEvent): string[] {
-    for (const [name, entry] of Object.entries(event.flags)) put(this.flags, name, entry);
-    for (const [name, edits] of Object.entries(event.groups)) {
-      for (const edit of edits) applyEdit(this.flags.get(name)?.definition.variants.value, edit);
-    }
-    this.cursor = changedCursor(this.cursor, event.cursor);
-    this.event = { ...event, flags: {}, groups: {}, shared: {} };
-    this.version = { tag: event.tag, cursor: this.cursor };
-    return [...Object.keys(event.flags), ...Object.keys(event.groups)];
-  }
-
-  get entries(): (Entry | null)[] {
-    return [...this.flags.values(), ...Object.values(this.event?.stage ?? {})];
-  }
-}
+type Stage = Map<string, Entry | null>;
 
 export class FlagStore {
   /** Undefined until a node or the cache file has supplied flags. */
   facts: Facts | undefined;
   /** The flags in which the program has newer writes than its node. */
   kept: string[] = [];
-  /** Whether the program has taken flags from its standby, and its own stream has not caught up since. */
+  /** Whether the program has writes of which its node knows nothing, such as its standby's. */
   isAhead = false;
+  /** Whether the program is ahead, and needs a new stream to take the state of its node. */
+  cannotMerge = false;
+  /** Whether the program takes nothing from the state of its node. */
+  isIgnoring = false;
+  /** The content of a cache file of which only the kills count, until a node has sent a written state. */
+  #outdated: Saved | undefined;
   #node = new NodeState();
   #standby = new NodeState();
   /** The node's own map, once that has all of the program's writes. */
   #flags = new Map<string, Entry>();
-  #stage = new Map<string, Entry | null>();
+  #stage: Stage = new Map();
   /** By id. It has at least those that the flags of both nodes, the program's and the stage use. */
   #shared = new Map<string, SharedRule>();
 
@@ -89,10 +77,24 @@ export class FlagStore {
     return found;
   }
 
-  restore({ flags, shared, ...facts }: Saved): void {
+  restore({ flags, shared = [], ...facts }: Saved): void {
     this.#flags = new Map(flags);
-    this.#shared = new Map(shared);
+    this.#shared = new Map([...shared, ...this.#shared]);
     this.facts = facts;
+  }
+
+  /** Keeps the kills of a file that may be old, if the first node with a written state lacks some of its writes. */
+  rememberKills(saved: Saved): void {
+    this.#outdated = saved;
+  }
+
+  get hasOutdatedFile(): boolean {
+    return this.#outdated !== undefined;
+  }
+
+  /** What the program presents to a node. */
+  get presented(): Facts | undefined {
+    return this.#outdated ?? this.facts;
   }
 
   saved(): Saved | undefined {
@@ -116,17 +118,26 @@ export class FlagStore {
 
   /** Returns whether a state has writes that the program does not have. */
   lacks(version: Version): boolean {
-    return this.facts !== undefined && this.facts.tag !== version.tag && !hasAllWrites(this.facts, version);
+    return this.facts !== undefined && !hasAllWrites(this.facts, version);
   }
 
   /** @param presented is what the program had when it made the request. */
-  beginStream(presented = this.facts): void {
-    this.#node = new NodeState();
-    this.isAhead = presented !== this.facts;
+  beginStream(presented: Facts | undefined): void {
+    this.#node = new NodeState(this.presented);
+    this.isAhead = presented !== this.presented;
+    this.cannotMerge = false;
+  }
+
+  announce(announcement: Announcement, nowMs: number): void {
+    this.#node.announce(announcement, nowMs);
   }
 
   beginStandby(): void {
-    this.#standby = new NodeState();
+    this.#standby = new NodeState(this.facts);
+  }
+
+  announceStandby(announcement: Announcement, nowMs: number): void {
+    this.#standby.announce(announcement, nowMs);
   }
 
   receiveFromStandby(event: FlagsEvent): void {
@@ -134,17 +145,25 @@ export class FlagStore {
     this.#takeRules(Object.entries(event.shared));
   }
 
-  /** Takes the standby's flags if they are newer in every way. Returns the names of those that have changed. */
-  takeFromStandby(): string[] | undefined {
+  /** Takes the standby's writes that the program lacks. Returns the names that have changed, if it has taken any. */
+  takeFromStandby(nowMs: number): string[] | undefined {
+    const standby = this.#standby;
+    const { version } = standby;
     const { facts } = this;
-    const { event, flags, version } = this.#standby;
-    if (!facts || !event || !version || !this.lacks(version) || !hasAllWrites(version, facts)) return undefined;
+    if (!facts || !version || this.#outdated) return undefined;
+    if (!this.lacks(version)) {
+      standby.noteTaken();
+      return undefined;
+    }
     const before = { flags: this.#flags, stage: this.#stage, facts };
-    // Later events edit the standby's groups in place.
-    const copies = [...flags].map(
-      ([name, entry]) => [name, entry.is_group ? structuredClone(entry) : entry] as const,
-    );
-    this.#takeAll(event, new Map(copies), version.cursor);
+    if (hasAllWrites(version, facts)) {
+      this.#takeAll(standby, standby.copyOfFlags());
+    } else {
+      const update = updateFrom(facts, standby);
+      if (!update) return undefined;
+      this.#takeNewWrites(standby, update, facts);
+    }
+    this.#node.noteOtherState(standby, nowMs);
     this.isAhead = true;
     return this.#changedSince(before, differing(before.flags, this.#flags));
   }
@@ -152,27 +171,69 @@ export class FlagStore {
   /** Applies an event of the current stream, and returns the names of the flags that have changed. */
   receive(event: FlagsEvent, nowMs: number): string[] {
     const node = this.#node;
-    const { facts } = this;
-    const before = { flags: this.#flags, stage: this.#stage, facts };
+    const before = { flags: this.#flags, stage: this.#stage, facts: this.facts };
     const changedAtNode = node.apply(event);
-    const isFollowing = before.flags === node.flags;
-    const hasWaited = nowMs >= node.agreesSinceMs + CATCH_UP_TIME_MAX_MS;
-    if (this.isAhead && facts) {
-      // The node has compared its state with an older cursor.
-      if (hasAllWrites({ tag: event.tag, cursor: node.cursor }, facts)) this.#takeAll(event, node.flags, node.cursor);
-    } else if (!event.behind || !facts || isFollowing || hasWaited) {
-      this.#takeAll(event, node.flags, node.cursor);
-    } else {
-      this.#takeNewWrites(event, event.behind, facts);
-      const agrees = event.behind.cursor && !this.kept.length;
-      node.agreesSinceMs = agrees ? Math.min(node.agreesSinceMs, nowMs) : Infinity;
-    }
+    const outdated = this.#outdated;
+    this.isIgnoring = false;
+    this.cannotMerge = false;
+    if (outdated && event.is_written) this.#replaceOutdated(outdated);
+    else this.#takeFromNode(event, nowMs);
+    this.#standby.noteOtherState(node, nowMs);
     this.#takeRules(Object.entries(event.shared));
-    return this.#changedSince(before, isFollowing ? changedAtNode : differing(before.flags, this.#flags));
+    const changed = before.flags === this.#flags ? [] : differing(before.flags, this.#flags);
+    return this.#changedSince(before, before.flags === node.flags ? [...changedAtNode, ...changed] : changed);
+  }
+
+  #takeFromNode(event: FlagsEvent, nowMs: number): void {
+    const node = this.#node;
+    const { facts } = this;
+    const isFollowing = this.#flags === node.flags;
+    const hasWaited = node.agreesSinceMs !== undefined && nowMs >= node.agreesSinceMs + CATCH_UP_TIME_MAX_MS;
+    if (facts?.isWritten && this.isAhead) {
+      this.#takeWhileAhead({ tag: event.tag, cursor: node.cursor }, facts);
+    } else if (!facts?.isWritten || !event.behind || isFollowing || hasWaited) {
+      this.#takeAll(node, node.flags);
+    } else {
+      const update = updateIn(node);
+      if (update) this.#takeNewWrites(node, update, facts);
+      this.isIgnoring = !update;
+      this.#noteKept();
+      node.agreesSinceMs = update && !this.kept.length ? (node.agreesSinceMs ?? nowMs) : undefined;
+    }
+  }
+
+  /** The node has compared its state with an older cursor. */
+  #takeWhileAhead(version: Version, facts: Facts): void {
+    const node = this.#node;
+    if (hasAllWrites(version, facts)) {
+      this.#takeAll(node, node.flags);
+    } else if (this.lacks(version)) {
+      const update = updateFrom(facts, node);
+      this.cannotMerge = !update;
+      if (!update) return;
+      this.#takeNewWrites(node, update, facts);
+      this.#noteKept();
+    } else {
+      node.noteTaken();
+    }
+  }
+
+  /** Takes the node's flags, except for what they would turn on after a merge with the file. */
+  #replaceOutdated(file: Saved): void {
+    const node = this.#node;
+    const update = updateIn(node);
+    this.#outdated = undefined;
+    if (!update) {
+      this.#takeAll(node, node.flags);
+      return;
+    }
+    this.restore({ ...file, metadata: node.event?.metadata ?? {} });
+    this.#takeNewWrites(node, update, this.facts as Facts, { keepsOnlyKills: true });
+    this.#noteKept();
   }
 
   /** Adds the flags that a stage or new metadata has changed. */
-  #changedSince(before: { stage: Map<string, unknown>; facts: Facts | undefined }, changed: string[]): string[] {
+  #changedSince(before: { stage: Stage; facts: Facts | undefined }, changed: string[]): string[] {
     const relabelled = isDeepStrictEqual(before.facts?.metadata, this.facts?.metadata) ? [] : this.#flags.keys();
     return [...new Set([...changed, ...differing(before.stage, this.#stage), ...relabelled])];
   }
@@ -185,67 +246,69 @@ export class FlagStore {
     this.#shared = this.rulesUsedBy([...this.#node.entries, ...this.#standby.entries, ...ours]);
   }
 
-  #takeAll(event: FlagsEvent, flags: Map<string, Entry>, cursor: Cursor): void {
-    const { tag, time, is_written: isWritten, metadata, overridden, stage } = event;
+  #takeAll(node: NodeState, flags: Map<string, Entry>): void {
+    const { tag, time, is_written: isWritten, metadata, overridden, stage } = node.event as FlagsEvent;
     this.isAhead = false;
     this.#flags = flags;
     this.#stage = new Map(Object.entries(stage));
     this.kept = [];
     const isOnBeneath = Object.fromEntries(overridden.map(([key, isOn]) => [idOf(key), isOn]));
-    this.facts = { tag, time, isWritten, metadata, cursor, isOnBeneath };
+    this.facts = { tag, time, isWritten, metadata, cursor: node.cursor, isOnBeneath };
+    node.noteTaken();
   }
 
-  #takeNewWrites(event: FlagsEvent, behind: Behind, facts: Facts): void {
-    const theirs = this.#node.flags;
-    const isKilled = (key: Path) => facts.isOnBeneath[idOf(key)] === false;
-    const killed = behind.resumed.filter(isKilled);
-    const writes = new Writes([...behind.written, ...behind.resumed.filter((key) => !isKilled(key))]);
-    if (behind.cursor) {
-      this.facts = {
-        ...facts,
-        time: Math.max(facts.time, event.time),
-        cursor: changedCursor(this.#node.cursor, behind.cursor),
-        isOnBeneath: this.#nextBeneath(event, behind, facts),
-      };
-    }
+  #takeNewWrites(node: NodeState, update: Update, facts: Facts, { keepsOnlyKills = false } = {}): void {
+    const ours = this.#flags === this.#node.flags ? this.#node.copyOfFlags() : this.#flags;
+    const changes = changesOf(update, node, { ...facts, flags: ours });
+    this.facts = {
+      ...facts,
+      time: Math.max(facts.time, node.event?.time ?? 0),
+      cursor: update.cursor,
+      isOnBeneath: changes.isOnBeneath,
+      isStageOlder: changes.isStageOlder ?? facts.isStageOlder,
+    };
+    this.#flags = mergedFlags(ours, node.flags, changes);
+    if (keepsOnlyKills) this.#flags = withoutRevivals(this.#flags, node.copyOfFlags());
 
-    const ours = this.#flags;
-    this.#flags = new Map();
-    for (const name of namesIn(ours, theirs)) {
-      const chosen = choose(ours.get(name), theirs.get(name), writes);
-      put(this.#flags, name, chosen && killed.reduce(switchedOff, chosen));
-    }
-    const kept = new Set(differing(this.#flags, theirs));
-    this.kept = [...kept].filter((name) => !(this.#flags.get(name) ?? theirs.get(name))?.is_group).sort();
-
-    if (behind.stage === "take") {
-      this.#stage = new Map(Object.entries(event.stage).filter(([name]) => !kept.has(name)));
-    } else if (behind.stage === "keep") {
-      this.#stage = new Map(
-        [...this.#stage].filter(([name]) => !isTouched(this.get(name) ?? ours.get(name), writes)),
+    if (update.stage === "take") {
+      this.#stage = this.#stageOf(node);
+    } else if (update.stage === "keep") {
+      const untouched = [...this.#stage].filter(
+        ([name]) => !isTouched(this.get(name) ?? ours.get(name), changes.all),
       );
+      this.#stage = new Map(untouched);
     } else {
       this.#stage = new Map();
     }
+    node.noteTaken();
   }
 
-  /** Beneath a new override of the node lies the program's own position, which may be newer than the node's. */
-  #nextBeneath(event: FlagsEvent, behind: Behind, facts: Facts): Facts["isOnBeneath"] {
-    const changed = new Set([...behind.written, ...behind.resumed].map(idOf));
-    const next = Object.fromEntries(Object.entries(facts.isOnBeneath).filter(([id]) => !changed.has(id)));
-    const begun = new Set(event.overridden.map(([key]) => idOf(key)).filter((id) => changed.has(id)));
-    if (!begun.size) return next;
-    for (const [key, position] of [...this.#flags.values()].flatMap((entry) => entry.switches)) {
-      const id = idOf(key);
-      if (begun.has(id)) next[id] = facts.isOnBeneath[id] ?? position !== offPosition([key, position]);
+  /** A staged flag is compiled from the node's keys, so it applies only where the program has the same ones. */
+  #stageOf(node: NodeState): Stage {
+    const stage: Stage = new Map();
+    for (const [name, entry] of Object.entries(node.event?.stage ?? {})) {
+      if (!isDeepStrictEqual(this.#flags.get(name), node.flags.get(name))) continue;
+      stage.set(name, this.facts?.isStageOlder ? (limitedBy(entry ?? undefined, this.get(name)) ?? null) : entry);
     }
-    return next;
+    return stage;
+  }
+
+  #noteKept(): void {
+    const theirs = this.#node.flags;
+    const isGroup = (name: string) => (this.#flags.get(name) ?? theirs.get(name))?.is_group;
+    this.kept = differing(this.#flags, theirs)
+      .filter((name) => !isGroup(name))
+      .sort();
   }
 }
 
-function put(flags: Map<string, Entry>, name: string, entry: Entry | null | undefined): void {
-  if (entry) flags.set(name, entry);
-  else flags.delete(name);
+function mergedFlags(ours: Map<string, Entry>, theirs: Map<string, Entry>, changes: Changes): Map<string, Entry> {
+  const merged = new Map<string, Entry>();
+  for (const name of namesIn(ours, theirs)) {
+    const chosen = choose(ours.get(name), theirs.get(name), changes.all);
+    if (chosen) merged.set(name, changes.killed.reduce(switchedOff, chosen));
+  }
+  return withoutRevivals(ours, merged, hasLaterWrite(changes.all, changes.later));
 }
 
 function namesIn(one: Map<string, unknown>, other: Map<string, unknown>): Set<string> {
@@ -254,8 +317,4 @@ function namesIn(one: Map<string, unknown>, other: Map<string, unknown>): Set<st
 
 function differing(one: Map<string, unknown>, other: Map<string, unknown>): string[] {
   return [...namesIn(one, other)].filter((name) => !isDeepStrictEqual(one.get(name), other.get(name)));
-}
-
-function changedCursor(cursor: Cursor, changes: Cursor): Cursor {
-  return Object.fromEntries(Object.entries({ ...cursor, ...changes }).filter(([, field]) => field !== null));
 }

@@ -9,6 +9,7 @@ import { json } from "node:stream/consumers";
 import { afterEach, beforeEach, mock, test } from "node:test";
 import { OpenFeature, ProviderEvents } from "@openfeature/server-sdk";
 import { OneValueProvider } from "onevalue-provider";
+import { CATCH_UP_MS } from "../dist/catching_up.js";
 import { eventsOf } from "../dist/http.js";
 
 const client = OpenFeature.getClient();
@@ -85,7 +86,7 @@ async function nodeWith(fitness) {
     if (fitness) response.setHeader("OneValue-Fitness", JSON.stringify(fitness));
     const isDeclined = fitness === PARTITIONED && request.headers["onevalue-fitness"] === "required";
     if (request.headers["onevalue-standby"]) return scripted.emit("standby", response, request);
-    if (request.url === "/v1/flags" && !isDeclined) return scripted.emit("stream", response);
+    if (request.url === "/v1/flags" && !isDeclined) return scripted.emit("stream", response, request);
     if (scripted.isFrozen) return scripted.emit("unanswered", response, request);
     if (request.url === "/v1/heartbeat") scripted.emit("receipt", await json(request));
     if (request.method === "HEAD") scripted.emit("query");
@@ -103,19 +104,19 @@ async function startAt(first, ...others) {
   return stream;
 }
 
-test("a stream moves once the new one delivers, and takes nothing from the old one meanwhile", async () => {
+test("a stream moves once the new one delivers, and reads the old one meanwhile", async () => {
   const [first, older, good] = [await nodeWith(GOOD), await nodeWith(undefined), await nodeWith(GOOD)];
   const states = [];
   first.on("receipt", ({ state }) => states.push(state));
   const old = await startAt(first, older, good);
   const closed = once(old, "close");
-  const changed = next(ProviderEvents.ConfigurationChanged);
   old.write(UNFIT);
   const [stream] = await once(good, "stream");
-  send(old, 3);
-  send(stream, 2);
-  await changed;
-  assert.equal(await client.getNumberValue("limit", 0), 2);
+  send(old, 2);
+  assert.equal(await nextLimit(), 2);
+  assert.deepEqual(warnings, []);
+  send(stream, 3);
+  assert.equal(await nextLimit(), 3);
   await closed;
   assert.ok(states.includes("moved"));
   assert.equal(warnings.length, 1);
@@ -182,8 +183,10 @@ async function unansweredFarewell(frozen) {
   }
 }
 
-test("a standby repeats the program's place, and does not name the program", async () => {
-  const { headers } = (await startWithStandby()).request;
+test("a standby repeats the program's place and cursor, and does not name the program", async () => {
+  const { request } = await startWithStandby();
+  const { headers } = request;
+  assert.equal((await json(request))["@a"], 1);
   assert.deepEqual(JSON.parse(decodeURIComponent(headers["onevalue-standby"])), PLACE);
   assert.equal(headers["onevalue-program"], undefined);
 });
@@ -214,27 +217,69 @@ test("a standby of another history gives nothing, even if it has had the same ta
   assert.equal(await client.getNumberValue("limit", 0), 1);
 });
 
-test("the standby's node merges a write that is concurrent with the program's", async () => {
-  const { second, own, standby } = await startWithStandby();
-  sendWrites(own, 2, { "@a": 2 });
+/** What a node sends with a state whose last write has set the limit. */
+const writing = (dot) => ({ writes: [{ dot, time: 2, keys: [["limit"]] }] });
+
+function streamsOf(...nodes) {
+  const streams = [];
+  for (const each of nodes) each.on("stream", (stream) => streams.push(stream));
+  return streams;
+}
+
+test("a program merges the concurrent writes of its two streams without a connection", async () => {
+  const { first, second, own, standby } = await startWithStandby();
+  const streams = streamsOf(first, second);
+  sendWrites(own, 2, { "@a": 2 }, writing([2, "a"]));
   await nextLimit();
-  sendWrites(standby, 3, { "@a": 1, "@b": 3 });
-  const [stream] = await once(second, "stream");
-  assert.equal(await client.getNumberValue("limit", 0), 2);
-  sendWrites(stream, 4, { "@a": 2, "@b": 3 });
+  sendWrites(standby, 3, { "@a": 1, "@b": 3 }, writing([3, "b"]));
+  assert.equal(await nextLimit(), 3);
+  sendWrites(own, 4, { "@a": 4 }, writing([4, "a"]));
   assert.equal(await nextLimit(), 4);
+  assert.deepEqual(streams, []);
+  assert.deepEqual(warnings, []);
 });
 
-test("a program leaves a silent node, and keeps its connection until the farewell is confirmed", async () => {
+test("a node of 0.15 gets the cursor at once for a concurrent write", async () => {
+  const { first, own, standby } = await startWithStandby();
+  sendWrites(standby, 2, { "@a": 1, "@b": 2 });
+  await nextLimit();
+  sendWrites(own, 3, { "@a": 3 });
+  const [stream, request] = await once(first, "stream", { signal: AbortSignal.timeout(CATCH_UP_MS - 100) });
+  assert.equal((await json(request))["@b"], 2);
+  const behind = { written: [["limit"]], stage: "drop", cursor: { "@b": 2 }, reaches_all: false };
+  sendWrites(stream, 3, { "@a": 3 }, { behind });
+  assert.equal(await nextLimit(), 3);
+});
+
+test("a program opens no connection while its node stalls and its standby delivers", async () => {
   const { first, second, own, standby } = await startWithStandby();
-  first.isFrozen = true;
+  const streams = streamsOf(first, second);
+  const endMs = performance.now() + 3000;
+  let value = 1;
+  while (performance.now() < endMs) {
+    sendWrites(standby, ++value, { "@a": value });
+    assert.equal(await nextLimit(), value);
+  }
+  sendWrites(own, value + 1, { "@a": value + 1 });
+  assert.equal(await nextLimit(), value + 1);
+  assert.deepEqual(streams, []);
+  assert.deepEqual(warnings, []);
+});
+
+test("a program reconnects to its own node if that responds without a write, and then sends a farewell", async () => {
+  const { first, own, standby } = await startWithStandby();
   sendWrites(standby, 2, { "@a": 2 });
   assert.equal(await nextLimit(), 2);
-  const [stream] = await once(second, "stream");
+  const respondedMs = performance.now();
+  own.write(":\n\n");
+  const [stream, request] = await once(first, "stream");
+  assert.ok(performance.now() - respondedMs > CATCH_UP_MS - 50);
+  assert.equal((await json(request))["@a"], 2);
+  first.isFrozen = true;
   const farewell = unansweredFarewell(first);
   sendWrites(stream, 2, { "@a": 2 });
   (await farewell).writeHead(503).end();
-  assert.match(warnings.join(), /moved to .* has not delivered a write/);
+  assert.match(warnings.join(), /reconnected to .* lacks a write of another node/);
 
   sendWrites(own, 3, { "@a": 3 });
   const repeated = await unansweredFarewell(first);
@@ -248,8 +293,7 @@ test("a program leaves a silent node, and keeps its connection until the farewel
 async function loseCrowdedNode(context) {
   const { first, second, own, standby } = await startWithStandby(0.3);
   context.mock.method(Math, "random", () => 0.99);
-  const streams = [];
-  for (const each of [first, second]) each.on("stream", (stream) => streams.push(stream));
+  const streams = streamsOf(first, second);
   sendWrites(own, 2, { "@a": 2 });
   assert.equal(await nextLimit(), 2);
   own.destroy();
@@ -265,7 +309,8 @@ async function loseCrowdedNode(context) {
 const ENDS_OF_COVER = {
   "is lost": (standby) => standby.destroy(),
   "lacks a majority": (standby) => standby.write(UNFIT),
-  "has a concurrent write": (standby) => sendWrites(standby, 1, { "@a": 1, "@b": 1 }, { tag: "1-b" }),
+  "has a concurrent write that only its node can merge": (standby) =>
+    sendWrites(standby, 1, { "@a": 1, "@b": 1 }, { tag: "1-b" }),
 };
 
 for (const [name, end] of Object.entries(ENDS_OF_COVER)) {

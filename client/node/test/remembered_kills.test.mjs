@@ -5,7 +5,7 @@ import * as fs from "node:fs";
 import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { text } from "node:stream/consumers";
+import { json } from "node:stream/consumers";
 import { afterEach, beforeEach, mock, test } from "node:test";
 import { OpenFeature, ProviderEvents, ProviderStatus } from "@openfeature/server-sdk";
 import { OneValueProvider } from "onevalue-provider";
@@ -22,15 +22,19 @@ const SAVED = { killed: constant(false), launched: constant(true), limit: consta
 
 let base, server, respond, warnings;
 
-function send(response, definitions, generation = 7) {
+function switchesOf(name, { variants: { value } }) {
+  return typeof value === "boolean" ? [[[name], value]] : [];
+}
+
+function send(response, definitions, generation = 7, more = {}) {
   const entries = Object.entries(definitions).map(([name, definition]) => [
     name,
-    { definition, key: [name], sources: [[name]], switches: [] },
+    { definition, key: [name], sources: [[name]], switches: switchesOf(name, definition) },
   ]);
   const empty = { groups: {}, stage: {}, metadata: {}, shared: {}, overridden: [], behind: null };
   const state = { tag: `${generation}-a`, time: generation, is_written: generation > 0 };
   const event = { ...state, flags: Object.fromEntries(entries), cursor: { state: [generation, 1, 1, ""] }, ...empty };
-  response.write(`event: flags\ndata: ${JSON.stringify(event)}\n\n`);
+  response.write(`event: flags\ndata: ${JSON.stringify({ ...event, ...more })}\n\n`);
 }
 
 const refuse = (response) => response.writeHead(503).end();
@@ -112,18 +116,29 @@ for (const isNamed of [false, true]) {
   });
 }
 
-test("a node learns nothing of the file", async () => {
+test("a node gets the file's cursor, but does not count the program as having that state", async () => {
   let headers, cursor;
   await restart(async (response, request) => {
     ({ headers } = request);
-    cursor = await text(request);
+    cursor = await json(request);
     refuse(response);
   });
-  assert.equal(cursor, "{}");
+  assert.deepEqual(cursor, { state: [7, 1, 1, ""] });
+  assert.equal(headers["onevalue-cache"], "outdated");
   assert.equal(headers["onevalue-held"], undefined);
 });
 
-test("any written state replaces the file's, even an older one", async () => {
+test("a kill that the node lacks stays through two restarts, unlike the file's other values", async () => {
+  const behind = { written: [], stage: "drop", cursor: {}, reaches_all: true };
+  for (let count = 0; count < 2; count++) {
+    await restart((response) => send(response, { killed: constant(true), limit: constant(9) }, 6, { behind }));
+    assert.equal(await client.getBooleanValue("killed", true), false);
+    assert.equal(await client.getBooleanValue("launched", false), false);
+    assert.equal(await client.getNumberValue("limit", 1), 9);
+  }
+});
+
+test("a state of another history replaces the file's, even an older one", async () => {
   await restart((response) => send(response, { killed: constant(true) }, 1));
   assert.equal(await client.getBooleanValue("killed", false), true);
   await restart(refuse);

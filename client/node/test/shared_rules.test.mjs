@@ -46,8 +46,8 @@ test("a rule is dropped after its last use", () => {
 
 test("a program keeps its version of a segment at a node that lags, and takes the node's once it is written", () => {
   const store = storeWith({ flags: flag("nav", "ann"), shared: segment("ann") });
-  const behind = { written: [], resumed: [], stage: "drop", cursor: {}, reaches_all: false };
-  store.beginStream();
+  const behind = { written: [], stage: "drop", cursor: {}, reaches_all: false };
+  store.beginStream(store.presented);
   receive(store, { flags: flag("nav", "bob"), shared: segment("bob"), behind });
   assert.equal(check(store, "nav", "ann").value, true);
   receive(store, { behind: { ...behind, written: [["nav"]] } });

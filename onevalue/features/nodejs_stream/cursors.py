@@ -4,7 +4,7 @@ The Python client orders states itself when their version vectors cannot be comp
 program, with the same code, so the cursor has one more field, `state`.
 """
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple
 
 from onevalue.client.responses import Reading
@@ -14,8 +14,9 @@ from onevalue.document.paths import Path
 from onevalue.document.switches import is_off, is_position
 from onevalue.document.values import Value
 from onevalue.store.crdt.cursor import Cursor, unseen_writes, update_for
-from onevalue.store.crdt.registers import EMPTY_OBJECT, register_text
-from onevalue.store.crdt.stamps import Timer
+from onevalue.store.crdt.registers import EMPTY_OBJECT, OBJECT, register_text
+from onevalue.store.crdt.stamps import Stamp, Timer
+from onevalue.store.rollout_stage import STAGE_PATH
 from onevalue.store.state import State, context_of
 
 
@@ -39,7 +40,7 @@ class NewWrites(NamedTuple):
     Attributes:
         written: the keys that were set or removed.
         resumed: the switches that the end of an override turns on. That is not a write: beneath the override, the
-            program may have a newer one that turned the switch off.
+            program may have a newer one that turned the switch off. Only 0.15's provider reads this.
         cursor: the program's cursor afterwards.
     """
 
@@ -58,6 +59,24 @@ def new_writes(cursor: Cursor, state: State, expired: Collection[Timer]) -> NewW
     ended = {path for path, _ in before - after} - written
     resumed = {path for path in ended if _may_be_on(path, register_text(state.value, path))}
     return NewWrites(sorted(written | (ended - resumed)), sorted(resumed), update.takes_rollout, update.cursor)
+
+
+def writes_field(state: State, writes: Mapping[Path, Stamp], may_concern: Callable[[Path], bool]) -> list[Value]:
+    """Return the field `writes`, with one item for all keys of a write. The cursor has the overrides."""
+    keys: dict[Stamp, list[Value]] = {}
+    for path, stamp in writes.items():
+        text = register_text(state.view.permanent, path)
+        is_needed = not text or may_concern(path)  # after a removal, only the program may still have the flag
+        if is_needed and text != OBJECT and path != STAGE_PATH:
+            keys.setdefault(stamp, []).append([*path])
+    items: list[Value] = [{**_write_fields(stamp), "keys": paths} for stamp, paths in keys.items()]
+    if STAGE_PATH in writes:
+        items.append({**_write_fields(writes[STAGE_PATH]), "keys": [], "is_stage": True})
+    return items
+
+
+def _write_fields(stamp: Stamp) -> dict[str, Value]:
+    return {"dot": [*stamp.dot], "time": stamp.wall_time}
 
 
 def overridden_switches(state: State, cursor: Cursor) -> list[tuple[Path, bool]]:

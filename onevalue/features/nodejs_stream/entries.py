@@ -18,6 +18,7 @@ from onevalue.document.values import Value, object_text
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.exported_flag import ExportedFlag, VariantFlag, ascii_json
 from onevalue.flags.export.key_tree import replaced_keys
+from onevalue.flags.export.selectors import selects_all
 from onevalue.flags.flagd.shared_rules import SharedRule, with_their_uses
 from onevalue.flags.shapes import (
     AUDIENCE,
@@ -49,12 +50,24 @@ class Entries:
         exported = export(value)
         self.metadata = exported.metadata
         self._value = value
+        self._selector = selector
         self._flags = exported.flags_for(selector)
         self._segment_sources: dict[Path, list[Path]] = {}
 
     @cached_property
     def _rules(self) -> dict[str, SharedRule]:
         return _rules_of(self._flags.values())
+
+    @cached_property
+    def _top_keys(self) -> set[Path]:
+        """The top-level keys that contain the sources of these flags."""
+        flags = [*self._flags.values()]
+        flags += [exception.flag for flag in flags for exception in flag.exceptions]
+        return {flag.path[:1] for flag in flags} | {("segments",), ("$evaluators",), (EXCEPTIONS,)}
+
+    def may_depend_on(self, path: Path) -> bool:
+        """Return False only for a key within a top-level group that has none of these flags."""
+        return selects_all(self._selector) or len(path) <= 1 or path[:1] in self._top_keys
 
     def lacking(self, rules: dict[str, SharedRule]) -> dict[str, SharedRule]:
         """Return the rules that a program with these entries may not have."""

@@ -15,12 +15,21 @@ from onevalue.client.streams.held_state import Held, foreign_state, supersedes
 from onevalue.client.streams.replica import place_of
 from onevalue.common.protocol.fitness import STANDBY_HEADER
 from onevalue.document.values import object_text
-from onevalue.features.nodejs_stream.cursors import NewWrites, held_of, new_writes, overridden_switches, state_field
+from onevalue.features.nodejs_stream.cursors import (
+    NewWrites,
+    held_of,
+    new_writes,
+    overridden_switches,
+    state_field,
+    writes_field,
+)
 from onevalue.features.nodejs_stream.entries import Changes, Entries, rules_text
 from onevalue.flags.export.exported_flag import ascii_json
-from onevalue.store.crdt.cursor import Cursor
+from onevalue.store.crdt.cursor import Cursor, unseen_writes
+from onevalue.store.crdt.stamp_table import StampTable
 from onevalue.store.crdt.stamps import Timer
 from onevalue.store.rollout_stage import Place
+from onevalue.store.state import context_of
 from onevalue.web.requests import header
 from onevalue.web.responses import ProblemError
 from onevalue.web.server.request import LimitedRequest
@@ -42,10 +51,12 @@ class _Variant(NamedTuple):
 
     Attributes:
         behind: the JSON of that field.
+        writes: likewise.
         may_deflate: whether the program can read `deflated_flags` and `deflated_shared`.
     """
 
     behind: bytes
+    writes: bytes
     is_in_stage: bool
     may_deflate: bool
 
@@ -57,6 +68,7 @@ class Version:
         state = snapshot.state
         self.entries = Entries(state.value, selector)
         self.cursor = snapshot.cursor
+        self.stamps = context_of(state).stamps
         self._selector = selector
         self._staged_value = state.newest
         self._state_field = state_field(state, cluster_name)
@@ -93,6 +105,7 @@ class Version:
         fields["cursor"] = _json({**cursor, "state": self._state_field})
         fields["shared"] = rules_text(rules)
         fields["behind"] = variant.behind
+        fields["writes"] = variant.writes
         for name in ("flags", "shared"):
             if variant.may_deflate and len(fields[name]) >= DEFLATED_SIZE_MIN:
                 fields[f"deflated_{name}"] = b'"%b"' % b64encode(zlib.compress(fields.pop(name), zlib.Z_BEST_SPEED))
@@ -129,7 +142,9 @@ class FlagEvents(CursorEvents):
         text = request.content.read()
         cache = request.getHeader(b"OneValue-Cache")
         is_outdated = cache == b"outdated"
-        super().__init__(cursors, states, None if is_outdated else cursors.admit(text, states))
+        # 0.15's provider would keep all values of an outdated file, and not only its kills.
+        may_merge = not is_outdated or request.getHeader(b"OneValue-Keeps-Kills") == b"1"
+        super().__init__(cursors, states, cursors.admit(text, states) if may_merge else None)
         self.place = _place_of_standby(request)
         self._feed = feed
         self._held = _held_in(text, is_cached=cache is not None, is_outdated=is_outdated or is_rebuilt)
@@ -142,13 +157,22 @@ class FlagEvents(CursorEvents):
         snapshot = self._states.snapshot
         stage = snapshot.state.stage
         is_in_stage = stage is not None and stage.includes(self.place)
-        behind = self._behind(snapshot, is_in_stage=is_in_stage)
-        variant = _Variant(behind, is_in_stage=is_in_stage, may_deflate=self._may_deflate)
         sent = self._last
         self._last = self._feed.at(snapshot)
+        writes = self._writes(snapshot, self._last, sent)  # first, because `_behind` advances the program's cursor
+        behind = self._behind(snapshot, is_in_stage=is_in_stage)
+        variant = _Variant(behind, writes, is_in_stage=is_in_stage, may_deflate=self._may_deflate)
         if sent is None:  # this event is large, and the snapshot limits how many it remembers
             return snapshot.derived(_first_event, self._last, variant)
         return self._last.event_since(sent, variant)
+
+    def _writes(self, snapshot: Snapshot, version: Version, sent: Version | None) -> bytes:
+        """Return the field `writes`. With that, a program can merge two streams itself."""
+        if sent is not None and sent.cursor.is_comparable(snapshot.cursor):
+            return snapshot.derived(_writes_since_version, version, sent)
+        if (cursor := self._comparable_cursor(snapshot)) is not None:
+            return snapshot.derived(_writes_since, version, cursor)
+        return b"null"
 
     def _behind(self, snapshot: Snapshot, *, is_in_stage: bool) -> bytes:
         """Return the field `behind`, and advance the program's cursor. Once it is null, it stays so."""
@@ -215,6 +239,17 @@ def _held_in(text: bytes, *, is_cached: bool, is_outdated: bool) -> Held | None:
 
 def _first_event(_snapshot: Snapshot, version: Version, variant: _Variant) -> bytes:
     return version.encode(None, variant)
+
+
+def _writes_since_version(snapshot: Snapshot, version: Version, sent: Version) -> bytes:
+    return _writes_since(snapshot, version, sent.cursor, sent.stamps)
+
+
+def _writes_since(snapshot: Snapshot, version: Version, cursor: Cursor, stamps: StampTable | None = None) -> bytes:
+    if cursor == snapshot.cursor:
+        return b"[]"
+    writes = unseen_writes(cursor, snapshot.state, stamps)
+    return _json(writes_field(snapshot.state, writes, version.entries.may_depend_on))
 
 
 def _new_writes(snapshot: Snapshot, cursor: Cursor, expired: frozenset[Timer]) -> NewWrites:

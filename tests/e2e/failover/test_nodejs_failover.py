@@ -1,9 +1,6 @@
 """What our provider for Node.js reads when it moves between nodes. Its store gets the events of nodes in memory."""
 
-import json
 import random
-import subprocess
-from pathlib import Path
 
 import pytest
 
@@ -11,13 +8,13 @@ from onevalue.flags.export.exported_document import export
 from onevalue.store.crdt.local_writes import Intent, after_expiry
 from onevalue.store.crdt.merging import merge
 from onevalue.store.state import context_of
-from tests.lab.node_provider import provider_command
 from tests.support.client import moving_programs
-from tests.support.client.flag_streams import FlagStream, audience
+from tests.support.client.flag_streams import audience
 from tests.support.client.moving_programs import shop, with_rollout, with_whole
+from tests.support.client.two_languages import NodeJsProgram, store_driver
 from tests.support.seeds import seeds
 from tests.support.store.writes import EMPTY, write
-from tests.support.web.node import WALL_TIME_S, WebNode
+from tests.support.web.node import WALL_TIME_S
 
 SHOP = shop(
     checkout=True,
@@ -34,48 +31,24 @@ OFF = {"enabled": False}
 ADD_EVE = {"enabled_for": {"users": {"eve": True}}}
 
 
-class Program:
-    def __init__(self, process):
-        self._process = process
-        self.call("start")
-
-    def call(self, *call):
-        print(json.dumps(call), file=self._process.stdin, flush=True)
-        return json.loads(self._process.stdout.readline())
-
+class Program(NodeJsProgram):
     def read(self, name, user="ann", **attributes):
-        return self.call("read", f"shop.{name}".rstrip("."), {"targetingKey": user, **attributes})
-
-    def visit(self, *states):
-        for state in states:
-            self._stream = FlagStream(WebNode(state=state), self.call("connect"), Host="web")
-            self.wait(0)
-
-    def node_gets(self, state):
-        self._stream.merge(state)
-        self.wait(0)
-
-    def wait(self, seconds):
-        clock = self._stream.node.clock
-        clock.advance(seconds)
-        for event in self._stream.events():
-            self.call("receive", event, 1000 * clock.seconds())
+        return super().read(f"shop.{name}".rstrip("."), user, **attributes)
 
     def diverge(self, ours, theirs):
-        """Read one write, and then move to a node that has only the other."""
-        self.visit(write(FIRST, shop(**ours), "a"), write(FIRST, shop(**theirs), "b"))
+        """Read one write, and then move to a node that has only the other, which is later."""
+        self.visit(write(FIRST, shop(**ours), "a", 2.0), write(FIRST, shop(**theirs), "b", 3.0))
 
 
 @pytest.fixture(scope="module")
-def process():
-    command = provider_command(Path(__file__).parents[2] / "support/client/store_driver.mjs")
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8") as driver:
-        yield driver
+def driver():
+    with store_driver() as call:
+        yield call
 
 
 @pytest.fixture
-def program(process):
-    return Program(process)
+def program(driver):
+    return Program(driver)
 
 
 def override(state, writer, **keys):
@@ -108,7 +81,7 @@ def expired(state, writer):
     ],
     ids=str,
 )
-def test_a_switch_moves_only_if_the_older_node_writes_it(program, ours, theirs, expected):
+def test_a_switch_moves_only_if_the_lagging_node_writes_it_later(program, ours, theirs, expected):
     program.diverge(ours, theirs)
     assert {name: program.read(name) for name in expected} == expected
 

@@ -7,17 +7,18 @@ from dataclasses import replace
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.features.nodejs_stream import events
 from onevalue.features.nodejs_stream.entries import SEGMENT_SOURCES_MAX, Entries
 from onevalue.features.nodejs_stream.events import DEFLATED_SIZE_MIN, _held_in
 from onevalue.flags.audiences.buckets import seed_of
 from onevalue.flags.export import flagd_document
 from onevalue.flags.export.exported_document import export
-from onevalue.store.state import EPOCH_SIZE, State
+from onevalue.store.state import EPOCH_SIZE, State, context_of
 from onevalue.web.watch.cursor_events import CURSOR_SIZE_MAX
 from tests.support.client.flag_streams import FlagStream, audience
 from tests.support.client.moving_programs import shop, with_rollout
 from tests.support.store.writes import EMPTY, write
-from tests.support.web.node import WebNode
+from tests.support.web.node import WALL_TIME_S, WebNode
 
 SALE = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 SHOP = shop(
@@ -121,6 +122,45 @@ class ChangeTests(SynchronousTestCase):
         assert json.dumps({"cat": [probe, seed_of("shop.nav"), user]}) in json.dumps(self.flags["shop.nav"])
 
 
+class WritesTests(SynchronousTestCase):
+    def keys_after(self, patch, **headers):
+        stream = FlagStream(WebNode(state=FIRST), **headers)
+        stream.event()
+        stream.merge(write(FIRST, patch))
+        return sorted(key for item in stream.event()["writes"] for key in item["keys"])
+
+    def test_the_first_event_dates_the_writes_since_the_presented_cursor(self):
+        state = write(write(FIRST, shop(checkout=True), "a", 5.0), shop(team={"new": 1}), "b", 6.0)
+        writes = first_event(state, first_event(FIRST)["cursor"])["writes"]
+        assert sorted(writes, key=lambda item: item["time"]) == [
+            {"dot": [2, "a"], "time": 5.0, "keys": [["shop", "checkout"]]},
+            {"dot": [3, "b"], "time": 6.0, "keys": [["shop", "team", "new"]]},
+        ]
+
+    def test_without_a_comparable_cursor_they_are_unknown(self):
+        assert first_event(FIRST)["writes"] is None
+
+    def test_another_teams_keys_are_left_out_unless_they_are_removed(self):
+        patch = {"ads": {"slot": None, "new": 2}, "segments": {"staff": {"users": ["bob"]}}}
+        assert self.keys_after(patch) == [["ads", "slot"], ["segments", "staff", "users"]]
+        assert ["ads", "new"] in self.keys_after(patch, Select="")
+
+    def test_streams_share_one_search(self):
+        node = WebNode(state=FIRST)
+        streams = [FlagStream(node) for _ in range(3)]
+        calls = []
+        self.patch(events, "unseen_writes", lambda *arguments: calls.append(arguments) or {})
+        streams[0].merge(write(FIRST, shop(checkout=False)))
+        assert [stream.events()[-1]["writes"] for stream in streams] == [[]] * 3
+        [(_, _, earlier_stamps)] = calls
+        assert earlier_stamps is context_of(FIRST).stamps
+
+    def test_every_stream_begins_with_the_nodes_clock(self):
+        [(kind, fields), _] = FlagStream(WebNode(state=FIRST)).named_events()
+        assert kind == "cursors"
+        assert fields["clock"] == WALL_TIME_S
+
+
 class SharedRuleTests(SynchronousTestCase):
     def test_a_segment_is_sent_once(self):
         rule = {"segments": ["staff"], "plan": "pro"}
@@ -206,8 +246,9 @@ class BehindTests(SynchronousTestCase):
         assert behind(FIRST, EMPTY)["cursor"] is None
         assert behind(FIRST, EMPTY, Cache="outdated")["cursor"] is None
 
-    def test_an_outdated_cache_yields_to_any_written_state(self):
+    def test_an_outdated_cache_is_merged_only_for_a_provider_that_keeps_nothing_but_its_kills(self):
         assert behind(self.killed, FIRST, Cache="current") is not None
+        assert behind(self.killed, FIRST, Cache="outdated", **{"Keeps-Kills": "1"}) is not None
         assert behind(self.killed, FIRST, Cache="outdated") is None
 
     def test_strict_states_are_ordered_by_generation(self):

@@ -1,0 +1,105 @@
+// Let a node's version of a flag take it from users, but give it to nobody. See onevalue/flags/revivals.py.
+//
+// Compiled definitions do not show which of two audiences is the wider. So the program evaluates both, and false wins.
+import { isDeepStrictEqual } from "node:util";
+import type { Flag } from "@openfeature/flagd-core";
+import type { FlagValue } from "@openfeature/server-sdk";
+import { isOff, isTouched } from "./kept";
+import { applyEdit, idOf, isWithin, valueAt, type Writes } from "./paths";
+import type { Entry, Path, Switch } from "./protocol";
+
+/** Returns whether a change of a flag may stand, even if it gives the flag to more users. */
+type Exemption = (ours: Entry, next: Entry | undefined) => boolean;
+
+/** A later write counts, unless an older one has turned the flag's switch on. */
+export function hasLaterWrite(all: Writes, later: Writes): Exemption {
+  return (ours, next) => {
+    const isOlder = (key: Path) => all.replace(key) && !later.replace(key);
+    if (ours.switches.some((each) => isOff(ours, each) && isOlder(each[0]))) return false;
+    return isTouched(ours, later) || isTouched(next, later);
+  };
+}
+
+/** Returns the `next` flags, each for no more users than in `ours`. */
+export function withoutRevivals(
+  ours: Map<string, Entry>,
+  next: Map<string, Entry>,
+  isExempt: Exemption = () => false,
+): Map<string, Entry> {
+  const result = new Map(next);
+  const unchanged: Path[] = [];
+  for (const [name, entry] of ours) {
+    const wanted = next.get(name);
+    if (wanted === entry || isExempt(entry, wanted)) continue;
+    const limited = limitedBy(wanted, entry);
+    if (limited) result.set(name, limited);
+    if (limited === entry) unchanged.push(entry.key);
+  }
+  for (const [name, entry] of result) {
+    if (entry.is_group) result.set(name, withKeysFrom(entry, unchanged, ours.get(name)));
+  }
+  return result;
+}
+
+/** Returns a flag that only the users of both versions get. Undefined means that there is no such flag. */
+export function limitedBy(next: Entry | undefined, ours: Entry | undefined): Entry | undefined {
+  if (!ours?.switches.length || isForEveryone(ours)) return next;
+  if (next && (isForNobody(next) || isSame(next, ours))) return next;
+  if (isForNobody(ours) && !isSetting(ours)) return ours; // even after a removal, since a default may be true
+  if (!next || offValue(next.definition) === undefined || offValue(ours.definition) === undefined) return next;
+  if (isForEveryone(next) && offValue(ours.definition) === false) return ours;
+  const earlier = [ours.definition, ...(ours.limits ?? [])];
+  const limits = earlier.filter((limit) => !isDeepStrictEqual(limit, next.definition));
+  if (!limits.length) return next;
+  const uses = [...new Set([...(next.uses ?? []), ...(ours.uses ?? [])])];
+  return { ...next, limits, uses, switches: next.switches.map((each) => withKillOf(ours, each)) };
+}
+
+/** Returns what the users outside a flag's audience get, or those of no exception; undefined for any other key. */
+export function offValue({ variants }: Flag): FlagValue | undefined {
+  if (Object.values(variants).some((value) => typeof value === "boolean")) return false;
+  return variants.off === "off" ? "off" : variants.value;
+}
+
+function isSame(next: Entry, ours: Entry): boolean {
+  return !ours.limits && isDeepStrictEqual(next.definition, ours.definition);
+}
+
+/** Its switches are those of its exceptions, and its plain value is no kill. */
+function isSetting({ key, switches }: Entry): boolean {
+  return switches.some(([switchKey]) => !isWithin(switchKey, key));
+}
+
+/** Returns undefined if the value depends on the user. */
+function constantOf({ definition, limits }: Entry): FlagValue | undefined {
+  const hasRule = limits ?? Object.keys(definition.targeting ?? {}).length;
+  return hasRule ? undefined : definition.variants[definition.defaultVariant];
+}
+
+function isForNobody(entry: Entry): boolean {
+  if (!entry.switches.length) return false;
+  if (entry.definition.state === "DISABLED") return true;
+  const constant = constantOf(entry);
+  return constant !== undefined && constant === offValue(entry.definition);
+}
+
+function isForEveryone(entry: Entry): boolean {
+  return constantOf(entry) !== undefined && !isForNobody(entry);
+}
+
+/** The exception of a killed flag must stay off at the next edit of its setting too. */
+function withKillOf(ours: Entry, [key, position]: Switch): Switch {
+  const isKilled = ours.switches.some((each) => idOf(each[0]) === idOf(key) && each[1] === false);
+  return [key, isKilled ? false : position];
+}
+
+/** A group repeats the values of its switches. */
+function withKeysFrom(group: Entry, keys: Path[], ours: Entry | undefined): Entry {
+  const paths = keys.filter((key) => isWithin(key, group.key)).map((key) => key.slice(group.key.length));
+  if (!paths.length || !ours?.is_group) return group;
+  const result = structuredClone(group);
+  for (const path of paths) {
+    applyEdit(result.definition.variants.value, [path, valueAt(ours.definition.variants.value, path)]);
+  }
+  return result;
+}
