@@ -11,6 +11,13 @@ import { hasAllWrites, type Version } from "./versions";
 
 /** How long a node that responds has to fetch the program's writes. */
 export const CATCH_UP_MS = 1000;
+/** Between two such streams. In a partition, each write of the standby puts the program ahead. */
+export const INTERVAL_MIN_MS = 30_000;
+
+/** What outlasts a stream. */
+export interface Reconnections {
+  earliestMs: number;
+}
 
 /** A state of the program that its node lacks. If the node still does when the timer fires, the program reconnects. */
 interface Lead {
@@ -27,6 +34,7 @@ export class CatchUp {
     private readonly store: FlagStore,
     private readonly mover: Mover,
     private readonly ended: AbortSignal,
+    private readonly reconnections: Reconnections,
   ) {}
 
   /** Call this after each event from the program's own node. A node that has stalled thus gets no connection. */
@@ -37,7 +45,8 @@ export class CatchUp {
     } else if (cannotMerge) {
       this.#beginLead(facts, 0);
     } else if (!this.#lead || hasAllWrites(nodeVersion, this.#lead.version)) {
-      this.#beginLead(facts, CATCH_UP_MS + moveDelayMs(this.mover.receipts?.programCount));
+      const waitMs = Math.max(CATCH_UP_MS, this.reconnections.earliestMs - performance.now());
+      this.#beginLead(facts, waitMs + moveDelayMs(this.mover.receipts?.programCount));
     }
   }
 
@@ -55,6 +64,7 @@ export class CatchUp {
   async #reconnect(lead: Lead): Promise<void> {
     await nextTurn(undefined, { ref: false }); // after a stall, timers run before the program reads pending data
     if (lead !== this.#lead || this.ended.aborted) return;
+    this.reconnections.earliestMs = performance.now() + INTERVAL_MIN_MS;
     await this.mover.reconnect();
     this.#endLead();
   }

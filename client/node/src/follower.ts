@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { addAbortSignal } from "node:stream";
 import { CacheFile } from "./cache";
-import { CatchUp } from "./catching_up";
+import { CatchUp, type Reconnections } from "./catching_up";
 import { WITHOUT_DEFAULT_FILE } from "./default_directory";
 import { openStream } from "./failover";
 import { pause, type Request } from "./http";
@@ -64,6 +64,7 @@ export class Follower {
   /** Resolves once the cache file has been read, or has taken too long. */
   loaded: Promise<unknown> = Promise.resolve();
   readonly #stopped = new AbortController();
+  readonly #reconnections: Reconnections = { earliestMs: 0 };
   readonly #processId = randomUUID();
   readonly #nodes: Nodes;
   readonly #standby: Standby;
@@ -223,14 +224,14 @@ export class Follower {
     const { url, address, response } = stream;
     let hasFlags = false;
     let failure = "the response has no flags";
-    const catchUp = new CatchUp(this.store, mover, ended);
+    const catchUp = new CatchUp(this.store, mover, ended, this.#reconnections);
     this.store.beginStream(stream.presented);
     try {
       addAbortSignal(this.#stopped.signal, response);
       if (!response.destroyed) response.setTimeout(SILENCE_MAX_MS);
       for await (const [kind, data] of stream.events()) {
         if (mover.hasMoved) continue;
-        if (kind === "cursors") this.store.announce(JSON.parse(data) as Announcement, performance.now());
+        if (kind === "cursors") this.store.announce(JSON.parse(data) as Announcement);
         if (kind === "unfit") mover.noteUnfit(data);
         if (kind === "receipts") mover.receipts = new Receipts(this.settings, url, address, data, ended);
         if (kind === "place") this.#standby.notePlace((this.#place = JSON.parse(data) as Place));
@@ -290,7 +291,7 @@ export class Follower {
 
   #takeFromStandby(): void {
     const mayTake = this.#standby.version !== undefined && this.#cacheAgeMs === undefined;
-    const changed = mayTake ? this.store.takeFromStandby(performance.now()) : undefined;
+    const changed = mayTake ? this.store.takeFromStandby() : undefined;
     if (changed && this.#announce(changed)) this.#cache?.saveSoon();
   }
 

@@ -3,6 +3,11 @@ import { applyEdit, idOf } from "./paths";
 import type { Announcement, Cursor, Entry, FlagsEvent, Write } from "./protocol";
 import { changedCursor, hasSeen, newestOf, type Version } from "./versions";
 
+interface Dated {
+  cursor: Cursor;
+  time: number;
+}
+
 export class NodeState {
   readonly flags = new Map<string, Entry>();
   cursor: Cursor = {};
@@ -11,29 +16,29 @@ export class NodeState {
   version: Version | undefined;
   /** Since when the node has had the program's flags without having all of its writes. */
   agreesSinceMs: number | undefined;
-  /**
-   * The time up to which a write at this node may precede one that the program has from elsewhere, in seconds. It never
-   * exceeds the node's clock, so a write that is made from now on is later.
-   */
-  olderUntil: number;
-  /** From the program's monotonic clock to the node's wall clock. */
-  #clockOffsetMs: number | undefined;
+  #presentedUntil: number;
+  #notedUntil: number;
   /** The last write of each key since the program last had all of them; undefined if the node has not said. */
   #writes: Map<string, Write> | undefined = new Map();
 
-  /** @param held is what the program has when the stream begins. */
-  constructor(held?: { cursor: Cursor; time: number }) {
-    this.olderUntil = held ? newestOf(held) : 0;
+  /** @param presented is what the program had when it made the request, and `held` what it has now. */
+  constructor(presented?: Dated, held = presented) {
+    this.#presentedUntil = presented ? newestOf(presented) : 0;
+    this.#notedUntil = held && held !== presented ? newestOf(held) : 0;
+  }
+
+  /** The time up to which a write at this node may precede one that the program has from elsewhere, in seconds. */
+  get olderUntil(): number {
+    return Math.max(this.#presentedUntil, this.#notedUntil);
   }
 
   get entries(): (Entry | null)[] {
     return [...this.flags.values(), ...Object.values(this.event?.stage ?? {})];
   }
 
-  announce({ clock }: Announcement, nowMs: number): void {
-    if (typeof clock !== "number") return;
-    this.#clockOffsetMs = 1000 * clock - nowMs;
-    this.olderUntil = Math.min(this.olderUntil, clock);
+  /** A write by a fast clock must not keep a flag off although someone turns it on from now on. */
+  announce({ clock }: Announcement): void {
+    if (typeof clock === "number") this.#presentedUntil = Math.min(this.#presentedUntil, clock);
   }
 
   /** Returns the names that the event changes. */
@@ -53,10 +58,8 @@ export class NodeState {
   }
 
   /** Records that the program has the state of another node. */
-  noteOtherState({ cursor, event }: NodeState, nowMs: number): void {
-    const newest = newestOf({ cursor, time: event?.time ?? 0 });
-    const clock = this.#clockOffsetMs === undefined ? newest : (nowMs + this.#clockOffsetMs) / 1000;
-    this.olderUntil = Math.max(this.olderUntil, Math.min(newest, clock));
+  noteOtherState({ event }: NodeState): void {
+    this.#notedUntil = Math.max(this.#notedUntil, event?.time ?? 0);
   }
 
   /** Records that the program has all writes of this node. */

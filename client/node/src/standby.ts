@@ -184,11 +184,13 @@ export class Standby {
       "OneValue-Fast-Heartbeats": "true",
       [FITNESS_HEADER]: isReplacingUnfit ? "required" : "true",
     };
-    return { path: "/v1/flags", body: cursorText(this.store.facts?.cursor ?? {}), headers };
+    const presented = this.store.facts;
+    return { path: "/v1/flags", body: cursorText(presented?.cursor ?? {}), headers, presented };
   }
 
   #adopt(stream: Stream): void {
     this.#close();
+    this.store.beginStandby(stream.presented);
     const silenceMs = between(...SILENT_HEARTBEATS) * HEARTBEAT_MS;
     this.#open = { stream, silenceMs, isRelated: false, isUnfit: false };
     void this.#read(this.#open);
@@ -198,7 +200,7 @@ export class Standby {
     clearTimeout(this.#open?.headStart);
     this.#open?.stream.response.destroy();
     this.#open = undefined;
-    this.store.beginStandby();
+    this.store.beginStandby(undefined);
     this.#onEvent();
   }
 
@@ -233,7 +235,7 @@ export class Standby {
       const { fast_heartbeat_s: intervalS } = announcement;
       const intervalMs = typeof intervalS === "number" ? Math.max(1000 * intervalS, HEARTBEAT_MIN_MS) : HEARTBEAT_MS;
       open.silenceMs = between(...SILENT_HEARTBEATS) * intervalMs;
-      this.store.announceStandby(announcement, performance.now());
+      this.store.announceStandby(announcement);
     }
     if (kind !== "flags") return;
     this.store.receiveFromStandby(parseFlagsEvent(data));

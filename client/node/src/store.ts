@@ -123,21 +123,21 @@ export class FlagStore {
 
   /** @param presented is what the program had when it made the request. */
   beginStream(presented: Facts | undefined): void {
-    this.#node = new NodeState(this.presented);
+    this.#node = new NodeState(presented, this.presented);
     this.isAhead = presented !== this.presented;
     this.cannotMerge = false;
   }
 
-  announce(announcement: Announcement, nowMs: number): void {
-    this.#node.announce(announcement, nowMs);
+  announce(announcement: Announcement): void {
+    this.#node.announce(announcement);
   }
 
-  beginStandby(): void {
-    this.#standby = new NodeState(this.facts);
+  beginStandby(presented: Facts | undefined): void {
+    this.#standby = new NodeState(presented, this.facts);
   }
 
-  announceStandby(announcement: Announcement, nowMs: number): void {
-    this.#standby.announce(announcement, nowMs);
+  announceStandby(announcement: Announcement): void {
+    this.#standby.announce(announcement);
   }
 
   receiveFromStandby(event: FlagsEvent): void {
@@ -146,7 +146,7 @@ export class FlagStore {
   }
 
   /** Takes the standby's writes that the program lacks. Returns the names that have changed, if it has taken any. */
-  takeFromStandby(nowMs: number): string[] | undefined {
+  takeFromStandby(): string[] | undefined {
     const standby = this.#standby;
     const { version } = standby;
     const { facts } = this;
@@ -163,7 +163,7 @@ export class FlagStore {
       if (!update) return undefined;
       this.#takeNewWrites(standby, update, facts);
     }
-    this.#node.noteOtherState(standby, nowMs);
+    this.#node.noteOtherState(standby);
     this.isAhead = true;
     return this.#changedSince(before, differing(before.flags, this.#flags));
   }
@@ -178,7 +178,7 @@ export class FlagStore {
     this.cannotMerge = false;
     if (outdated && event.is_written) this.#replaceOutdated(outdated);
     else this.#takeFromNode(event, nowMs);
-    this.#standby.noteOtherState(node, nowMs);
+    this.#standby.noteOtherState(node);
     this.#takeRules(Object.entries(event.shared));
     const changed = before.flags === this.#flags ? [] : differing(before.flags, this.#flags);
     return this.#changedSince(before, before.flags === node.flags ? [...changedAtNode, ...changed] : changed);

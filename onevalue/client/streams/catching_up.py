@@ -12,6 +12,7 @@ from onevalue.client.streams.held_state import Held, has_all_writes
 from onevalue.common.types import Rng
 
 CATCH_UP_S = 1.0  # how long a node that responds has to fetch the program's writes
+INTERVAL_MIN_S = 30.0  # between two such streams. In a partition, each write of the standby puts the program ahead
 
 
 class _Lead(NamedTuple):
@@ -27,6 +28,7 @@ class CatchUp:
         self._rng = rng
         self._seconds = seconds
         self._lead: _Lead | None = None
+        self._earliest_s = seconds()
 
     @property
     def due_s(self) -> float | None:
@@ -42,8 +44,10 @@ class CatchUp:
         elif follower.cannot_merge:
             self._lead = _Lead(held, self._seconds())
         elif self._lead is None or has_all_writes(node_state, self._lead.state):
-            self._lead = _Lead(held, self._seconds() + CATCH_UP_S + self._rng.uniform(0.0, follower.spread_s))
+            begins_s = max(self._seconds() + CATCH_UP_S, self._earliest_s)
+            self._lead = _Lead(held, begins_s + self._rng.uniform(0.0, follower.spread_s))
 
     def note_attempt(self) -> None:
-        """Record a new stream, or a failure to open one."""
+        """Record a reconnection, whether or not it has succeeded."""
         self._lead = None
+        self._earliest_s = self._seconds() + INTERVAL_MIN_S

@@ -34,8 +34,6 @@ class NodeStream:
         state: the node's newest state, once its cursor has arrived too.
         writes: the stamps of the keys that were written since the program last had all of the node's writes. None if
             the node has not said, because it could not compare its state with the program's.
-        older_until: the time up to which a write at this node may precede one that the program has from another node.
-            It never exceeds the node's clock, so a write that is made from now on is later.
     """
 
     def __init__(self, presented: Held | None = None) -> None:
@@ -44,25 +42,29 @@ class NodeStream:
         self.heartbeat_s = SILENCE_MAX_S / SILENT_HEARTBEATS_MAX
         self.state: Held | None = None
         self.writes: dict[Path, Stamp] | None = {}
-        self.older_until = 0.0
-        self._clock_offset_s: float | None = None  # from the program's monotonic clock to the node's wall clock
+        self._presented_until = presented.newest if presented else 0.0
+        self._noted_until = 0.0
         self._reading = presented.reading if presented else None
         self._cluster_name = ""
 
-    def announce(self, fields: Mapping[str, Any], now_s: float) -> None:
+    @property
+    def older_until(self) -> float:
+        """The time up to which a write at this node may precede one that the program has from elsewhere."""
+        return max(self._presented_until, self._noted_until)
+
+    def announce(self, fields: Mapping[str, Any]) -> None:
         """Take the fields of the `cursors` event."""
-        if "clock" in fields:
-            self._clock_offset_s = float(fields["clock"]) - now_s
+        # A write by a fast clock must not keep a flag off although someone turns it on from now on.
+        self._presented_until = min(self._presented_until, float(fields.get("clock", inf)))
         self.has_cursors = True
         self._cluster_name = str(fields.get("cluster_name", ""))
         self.heartbeat_s = max(HEARTBEAT_MIN_S, float(fields["heartbeat_s"]))
         if "fast_heartbeat_s" in fields:
             self.heartbeat_s = max(FAST_HEARTBEAT_INTERVAL_S, float(fields["fast_heartbeat_s"]))
 
-    def note_other_state(self, state: Held, now_s: float) -> None:
-        """Record that the program has a state that has not come from this stream."""
-        clock = inf if self._clock_offset_s is None else now_s + self._clock_offset_s
-        self.older_until = max(self.older_until, min(state.newest, clock))
+    def note_other_write(self, time: float) -> None:
+        """Record that the program has taken a write from elsewhere since it made the request."""
+        self._noted_until = max(self._noted_until, time)
 
     def note_taken(self) -> None:
         """Record that the program has all writes of `state`."""

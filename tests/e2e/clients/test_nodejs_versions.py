@@ -53,6 +53,7 @@ FIGURES = {
     "standby.HEARTBEAT_MS": PROGRAM_HEARTBEAT_INTERVAL_S,
     "standby.HEARTBEAT_MIN_MS": FAST_HEARTBEAT_INTERVAL_S,
     "catching_up.CATCH_UP_MS": catching_up.CATCH_UP_S,
+    "catching_up.INTERVAL_MIN_MS": catching_up.INTERVAL_MIN_S,
     "moves.DELIVERY_TIME_MAX_MS": moves.DELIVERY_TIME_MAX_S,
     "store.CATCH_UP_TIME_MAX_MS": event_stream.CATCH_UP_TIME_MAX_S,
     "follower.SILENCE_MAX_MS": SILENT_HEARTBEATS_MAX * PROGRAM_HEARTBEAT_INTERVAL_S,
@@ -282,7 +283,7 @@ def test_an_old_file_outlasts_a_node_with_only_its_initial_value(program, file):
     assert_reads(program, OFF)
 
 
-@pytest.mark.parametrize("meet", MEETINGS)
+@pytest.mark.parametrize("meet", [by_a_move, after_a_move, at_a_new_standby, after_a_restart])
 @pytest.mark.parametrize(("time", "taken"), [(WALL_TIME_S - 5, NOTHING), (WALL_TIME_S + 5, ON)])
 def test_after_a_kill_by_a_fast_clock_an_on_counts_from_the_connection(program, meet, time, taken):
     meet(program, our_state(OFF, WALL_TIME_S + 3600), write(FIRST, shop(**ON), "b", time))

@@ -20,15 +20,15 @@ const calls = {
     return store.presented?.cursor;
   },
   connectStandby() {
-    store.beginStandby();
+    store.beginStandby(store.facts);
     return store.facts.cursor;
   },
-  announce: (announcement, nowMs) => store.announce(announcement, nowMs),
-  announceStandby: (announcement, nowMs) => store.announceStandby(announcement, nowMs),
+  announce: (announcement) => store.announce(announcement),
+  announceStandby: (announcement) => store.announceStandby(announcement),
   receive: (event, nowMs) => flags.forget(store.receive(event, nowMs)),
-  receiveFromStandby(event, nowMs) {
+  receiveFromStandby(event) {
     store.receiveFromStandby(event);
-    flags.forget(store.takeFromStandby(nowMs) ?? []);
+    flags.forget(store.takeFromStandby() ?? []);
   },
   hasOutdatedFile: () => store.hasOutdatedFile,
   cannotMerge: () => store.cannotMerge,

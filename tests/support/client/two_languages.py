@@ -104,7 +104,7 @@ class NodeJsProgram(Program):
 
     def _read_standby(self):
         for kind, data in self._standby.named_events():
-            self.call("announceStandby" if kind == "cursors" else "receiveFromStandby", data, 1000 * self.now_s)
+            self.call("announceStandby" if kind == "cursors" else "receiveFromStandby", data)
 
 
 class _WatchStream:
@@ -140,7 +140,7 @@ class PythonProgram(Program):
         return stream
 
     def _open_standby(self, node):
-        self._standby_node = NodeStream()
+        self._standby_node = NodeStream(self._follower.held)
         [request] = self._follower.presenting_cursor(EVENTS, {**STREAM_HEADERS, STANDBY_HEADER: "true"})
         return _WatchStream(node, request)
 
@@ -148,16 +148,15 @@ class PythonProgram(Program):
         before = self._follower.node_state
         self._follower.receive(self._own.data(), self.now_s)
         if self._standby is not None and self._follower.node_state is not before:
-            self._standby_node.note_other_state(self._follower.node_state, self.now_s)
+            self._standby_node.note_other_write(self._follower.node_state.reading.state.time)
 
     def _read_standby(self):
         node = self._standby_node
         for event in node.parser.receive(self._standby.data()):
             if event.kind == "cursors":
-                node.announce(json.loads(event.data), self.now_s)
-                node.note_other_state(self._follower.held, self.now_s)
+                node.announce(json.loads(event.data))
             elif event.kind == "message":
                 node.take_reading(event)
             elif event.kind == "cursor":
                 node.take_cursor(json.loads(event.data))
-                self._follower.take_from_standby(node, self.now_s)
+                self._follower.take_from_standby(node)

@@ -200,6 +200,17 @@ class DeliveryTests(StandbyTestCase):
         self.urls.run_for(30)
         assert {value["checkout"] for value in self.seen} == {False}
 
+    def test_writes_on_both_sides_of_a_partition_arrive_at_once_over_few_connections(self):
+        standby = self.standby
+        self.servers[self.third].accepts = False
+        self.cluster.isolate(standby)
+        for number in range(1, 21):
+            for index, key in ((standby, "a"), (OWN, "b")):
+                self.write(index, **{key: number})
+                assert self.time_until(**{key: number}) < QUICK_S
+                self.urls.run_for(0.5)
+        assert len(self.own_streams()) == 2
+
     def test_an_override_of_a_standby_that_has_died_expires(self):
         standby = self.standby
         self.cluster.isolate(standby)
