@@ -13,11 +13,10 @@ from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import ABSENT, Path, path_text, with_key
 from onevalue.document.values import Value, canonical
 from onevalue.features.schedules.forecast import Forecast, forecast, has_future
-from onevalue.features.schedules.timetable import cancelled_times, overrides_of
+from onevalue.features.schedules.timetable import overrides_of
 from onevalue.flags.controls import describe, flag_around, is_boolean, is_on
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.partial_documents import around_key
-from onevalue.flags.schedules.steps import is_enabled
 from onevalue.flags.segments import audience_of
 from onevalue.flags.shapes import Kind, has_segment_form, is_inside_segment, kind_of
 from onevalue.store.countdown import Countdown
@@ -56,16 +55,13 @@ class DescribedForecasts:
     def of_change(self, before: State, after: State, key: Path = ()) -> list[Fields]:
         """Compare the futures of the keys that a planned write touches. `key` is the one that its author has opened."""
         keys = dict.fromkeys(_unit_of(before, after, path) for path in (key, *_touched(before, after)) if path)
-        wanted = (each for each in keys if _has_forecast(before, after, each, self._wall_clock()))
+        wanted = (each for each in keys if has_future(before, each) or has_future(after, each))
         return [self._comparison(before, after, each) for each in islice(wanted, KEYS_SHOWN_MAX)]
 
     def _comparison(self, before: State, after: State, key: Path) -> Fields:
         old = self._forecast(before, key)
-        new = self._forecast(after, key, before)
+        new = self._forecast(after, key)
         lost = [*_lost_steps(old, new), *self._lost_overrides(before, old, new)]
-        if _turns_on(before, after, key):
-            text = "this does not bring back the cancelled raise that was scheduled for"
-            lost += [{"text": text, "at": at} for at in cancelled_times(after, key, self._wall_clock())]
         return {
             "path": path_text(key),
             "now": _periods(before, key, old),
@@ -73,13 +69,13 @@ class DescribedForecasts:
             "lost": lost,
         }
 
-    def _forecast(self, state: State, key: Path, before: State | None = None) -> Forecast:
+    def _forecast(self, state: State, key: Path) -> Forecast:
         ramps = {override.timer for override in overrides_of(state, key) if is_step(state, override)}
 
         def deadline(timer: Timer) -> float:
             return inf if timer in ramps else self._countdown.until(timer)  # a ramp's command renews its override
 
-        return forecast(state, key, deadline, self._wall_clock(), before=before)
+        return forecast(state, key, deadline, self._wall_clock())
 
     def _lost_overrides(self, before: State, old: Forecast, new: Forecast) -> Iterator[Fields]:
         """Yield each temporary write that programs would have read, unless one with its value lasts as long."""
@@ -117,20 +113,10 @@ def _unit_of(before: State, after: State, path: Path) -> Path:
     return min((flag_around(state.value, path) for state in (before, after)), key=len)
 
 
-def _has_forecast(before: State, after: State, key: Path, now: float) -> bool:
-    if has_future(before, key) or has_future(after, key):
-        return True
-    return _turns_on(before, after, key) and bool(cancelled_times(after, key, now))
-
-
-def _turns_on(before: State, after: State, key: Path) -> bool:
-    return is_enabled(value_at(after.value, key)) and not is_enabled(value_at(before.value, key))
-
-
 def _lost_steps(old: Forecast, new: Forecast) -> Iterator[Fields]:
     for step in new.dropped:
         if step not in old.dropped:
-            yield {"text": f"this holds back and drops {step.title} that is scheduled for", "at": step.at}
+            yield {"text": f"while it lasts, this drops {step.title} that is scheduled for", "at": step.at}
     for step in sorted([*old.steps, *old.dropped]):
         if step not in new.steps and step not in new.dropped:
             is_moved = any(other.has_effect_of(step) and other not in old.steps for other in new.steps)

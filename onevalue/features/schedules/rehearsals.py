@@ -3,8 +3,6 @@
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 
-from twisted.internet import defer
-
 from onevalue.common.errors import OneValueError
 from onevalue.common.types import Generation
 from onevalue.document.paths import Path, leaves, patched
@@ -16,8 +14,6 @@ from onevalue.store.crdt.stamps import Override
 from onevalue.store.state import State
 from onevalue.web.context import Context
 from onevalue.writing.options import WriteOptions
-
-COMMIT_WAIT_MAX_S = 0.1
 
 _FORCED = WriteOptions(force=True)  # The preview itself reports a refusal.
 
@@ -32,16 +28,9 @@ class Rehearsals:
     async def of_text(self, state: State, key: Path, text: str, author: str, for_s: float) -> list[Fields]:
         """`text` is a merge patch from `onevalue flag`, or empty for the key's future as it is."""
         if not text:
-            return await self._of_nothing(key)
+            return self._forecasts.of_change(state, state, key)
         patch = with_switches(parse_value(text.encode(), VALUE_SIZE_MAX), state.value, state.newest)
         return await self.of_patches(state, key, [patch], author, for_s)
-
-    async def _of_nothing(self, key: Path) -> list[Fields]:
-        """The caller may have just written a kill, so wait for the cancellation of its raises."""
-        with suppress(defer.TimeoutError):
-            await self._context.writer.when_idle().addTimeout(COMMIT_WAIT_MAX_S, self._context.clock)
-        state = self._context.store.current
-        return self._forecasts.of_change(state, state, key)
 
     async def of_patches(
         self, state: State, key: Path, patches: Sequence[Value], author: str, for_s: float

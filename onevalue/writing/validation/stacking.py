@@ -3,8 +3,8 @@
 Bob turns a flag off for four hours, and Ann turns it on for ten seconds. Her override covers his, which then holds
 until its own deadline. His stays even if hers lasts longer, because she may end hers early.
 
-Only the node that accepts the write decides, since the others may not know the authors, and count down differently.
-They get the result in `Intent.keeps`.
+Authors play no part. Only the node that accepts the write decides, since the others count down differently. They get
+the result in `Intent.keeps`.
 """
 
 from collections import Counter
@@ -46,7 +46,7 @@ def stacked_write(
 
     Raises:
         TooLargeError: there is no room for the covered overrides.
-        ConflictError: the write cannot cover another author's override, which would have outlasted it.
+        ConflictError: the write cannot cover an override that would have outlasted it.
     """
     replacing = apply_write(base, draft, writer, intent)
     if not intent.for_s or intent.backdated_s:  # a ramp's step replaces the previous step
@@ -92,8 +92,6 @@ class _Stack:
 
     def __init__(self, base: State, replacing: State, for_s: float, remaining_s: RemainingTime) -> None:
         before, after = context_of(base).overrides, context_of(replacing).overrides
-        self._author = replacing.author
-        self._covered = Layers.of(base).covered
         self._for_s = for_s
         self._written = {override.path: override.text for override in after - before}
         self._set_keys = {path for path, text in self._written.items() if text != EMPTY_OBJECT}
@@ -104,7 +102,7 @@ class _Stack:
         covered_for_s: dict[Path, float] = {}
         for override in self.earlier:
             left_s = self._left_s[override]
-            if left_s > covered_for_s.get(override.path, for_s) and not self._is_replaced(override):
+            if left_s > covered_for_s.get(override.path, for_s):
                 covered_for_s[override.path] = left_s
                 self.showing.add(override)
 
@@ -119,9 +117,8 @@ class _Stack:
         return kept
 
     def uncoverable(self) -> list[Override]:
-        """Return the overrides of other authors that would show again, but must end."""
-        lost = (override for override in self.showing if not self._can_cover(override))
-        return sorted(override for override in lost if not self._is_own(override))
+        """Return the overrides that would show again, but must end."""
+        return sorted(override for override in self.showing if not self._can_cover(override))
 
     def describe(self, override: Override) -> str:
         author = override.stamp.author or f"someone on {override.stamp.host}"
@@ -137,19 +134,9 @@ class _Stack:
             return True
         return is_within(path, self._set_keys)
 
-    def _is_own(self, override: Override) -> bool:
-        # Two writes without an author may come from two people. A full gossip event omits the author, too.
-        return bool(self._author) and override.stamp.author == self._author
-
     def _is_replaced(self, override: Override) -> bool:
-        """Return whether the write only gives its author's topmost override a new deadline, or renews an override."""
-        is_repeated = self._written.get(override.path) == override.text
-        if is_repeated and self._is_own(override) and override not in self._covered:
-            return True
-        # A job that writes a new number every minute must not pile up layers. But a team may share one token, so an
-        # "off" stays beneath an "on".
-        is_renewed = override.stamp.author == self._author and self._left_s[override] <= self._for_s
-        return is_renewed and (is_repeated or not is_off(override.text))
+        """Return whether the write renews an override: it has the same value, and lasts at least as long."""
+        return self._written.get(override.path) == override.text and self._left_s[override] <= self._for_s
 
 
 def _is_kill(old: Value, new: Value, named: Collection[Path]) -> bool:

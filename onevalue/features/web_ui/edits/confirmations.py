@@ -46,12 +46,7 @@ def _keeps_out_a_program(note: Finding) -> bool:
 
 
 def forecast_fields(preview: dict[str, Any], forecasts: list[dict[str, object]]) -> dict[str, object]:
-    """Forecasts name the cancelled raises of their flags, so the warnings of their preview need not."""
-    paths = {forecast["path"] for forecast in forecasts}
-    findings = [finding for finding in preview["findings"] if finding["code"] == Code.CANCELS_RAISE]
-    repeated = {finding["text"] for finding in findings if finding["path"] in paths}
-    warnings = [text for text in preview["warnings"] if text not in repeated]
-    return {"warnings": warnings, "forecasts": forecasts}
+    return {"warnings": preview["warnings"], "forecasts": forecasts}
 
 
 def _without_public_port(remark: Finding) -> Finding:

@@ -53,4 +53,4 @@ def advice_for(step: ScheduledStep) -> str:
         return "to end a sale that may repeat, schedule 0% instead"
     if step.is_end:
         return "the flag's switch stays as it is, so a raise may follow"
-    return "turning the flag off or lowering it before then cancels this raise"
+    return "if the flag is off at that time, this raise is dropped"
