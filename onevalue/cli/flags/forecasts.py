@@ -26,15 +26,14 @@ def future_lines(nodes: Nodes, flag: Path) -> list[str]:
 
 
 def planned_future_lines(nodes: Nodes, flag: Path, write: Write) -> list[str]:
-    """Compare the flag's future with and without a write. The review names the steps that the write cancels."""
+    """Compare the flag's future with and without a write."""
     comparison = _comparison(nodes, flag, write)
     if comparison is None:
         return []
     lines = [f"Now:    {_describe(comparison['now'])}", f"After:  {_describe(comparison['after'])}"]
     for loss in comparison["lost"]:
-        if "step" not in loss:
-            when = f" {utc(loss['at'])}" if "at" in loss else ""
-            lines.append(f"onevalue: {loss['text']}{when}")
+        when = f" {utc(loss['at'])}" if "at" in loss else ""
+        lines.append(f"onevalue: {loss['text']}{when}")
     return [*map(escape_controls, lines)]
 
 

@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 
 from onevalue.cli.connection_options import add_node_options, nodes_for_change, nodes_of
 from onevalue.cli.output.terminal import write_json
-from onevalue.cli.status.document_lines import conflict_lines
+from onevalue.cli.status.document_lines import conflict_lines, dropped_raise_lines
 from onevalue.cli.status.fleet import OTHER_HOSTS, shortfall
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, add_path, cell
 from onevalue.cli.writes.credit import add_message_option, author
@@ -20,7 +20,7 @@ def add_dismiss_options(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s [PATH | --program NAME] [options]"
     parser.description = """\
 Accept the current value of keys where a concurrent write has overwritten a change. All nodes stop reporting these
-conflicts. The document does not change, and the history records who dismissed them.
+conflicts, and any dropped raises. The document does not change, and the history records who dismissed them.
 
   onevalue dismiss .shop.checkout    the conflicts of this key, and of keys below it
   onevalue dismiss                   all conflicts, and warnings about unlisted ones
@@ -47,6 +47,7 @@ def dismiss(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     document = document_of(response)
     lines = conflict_lines(document.get("lost") or [], time.time())
     lines += [f"the warning about the merge with {cell(tag)}" for tag in document.get("possibly_lost") or ()]
+    lines += dropped_raise_lines(document.get("dropped_raises") or [])
     if options.path and not lines:
         raise CommandError(f"{escape_controls(path_text(options.path))} has no conflict; `onevalue status` lists them")
     if options.json:

@@ -9,6 +9,7 @@ from onevalue.cli.output.terminal import Style, styled
 from onevalue.cli.status.document_lines import (
     changed_text,
     conflict_lines,
+    dropped_raise_lines,
     folded_overrides,
     ramp_line,
     rollout_lines,
@@ -30,6 +31,7 @@ LABEL_WIDTH = 9
 
 NOT_EXPOSED = "no port of this node is open to other hosts without a key or token"
 HIDDEN_FROM_OFREP = "OFREP omits these keys, because they look like misplaced audiences. To serve one, rename it"
+DROPPED_REMEDY = "the flag was off, or the raise was held too long. Set the percentage, or run: onevalue dismiss KEY"
 PUBLIC_REFUSALS = {
     "clients_refused": "with the port full",
     "overloaded": "under overload",
@@ -61,6 +63,8 @@ def _lines_by_label(document: Document, fleet: FleetReport, out: TextIO) -> dict
     lines |= _labelled("ramp", ramps)
     lines |= _labelled("override", folded_overrides(overrides, time.time()))
     lines |= _labelled("lost", conflict_lines(document.get("lost") or [], time.time()))
+    if dropped := dropped_raise_lines(document.get("dropped_raises") or []):
+        lines |= _labelled("dropped", [*dropped, DROPPED_REMEDY])
     lines |= _labelled("off", stale_switch_lines(document.get("left_off") or [], time.time()))
     if hidden := document.get("hidden_from_ofrep"):
         lines |= _labelled("hidden", [*map(cell, hidden), HIDDEN_FROM_OFREP])

@@ -11,6 +11,7 @@ from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Traffic
 from onevalue.web.extension import Extension
 from onevalue.web.server.response_cache import ContactSample
+from onevalue.web.views.dropped_raises import serialize_dropped_raises
 from onevalue.web.views.hosts import serialize_health, serialize_warnings
 from onevalue.web.views.merges import serialize_conflicts
 from onevalue.web.views.overrides import serialize_overrides
@@ -59,6 +60,7 @@ class StatusView:
             "lost": serialize_conflicts(context.store.current),
             "possibly_lost": context_of(context.store.current).possibly_lost,
             "temporary": serialize_overrides(context.store.current, context.countdown),
+            "dropped_raises": serialize_dropped_raises(context.store.current),
             "left_off": stale_switches,
             "value_size_max": context.value_size_max,
             "schema": None if context.writer.schema is None else context.writer.schema.facts,

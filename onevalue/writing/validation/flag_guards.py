@@ -13,7 +13,7 @@ from onevalue.common.errors import ConflictError
 from onevalue.common.text.wording import first_few
 from onevalue.document.diffs import differences, within_objects
 from onevalue.document.paths import Path, find, path_text
-from onevalue.document.switches import is_off, switched_off
+from onevalue.document.switches import switched_off
 from onevalue.document.values import Value, is_same
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.flag_audience import FlagAudience, segments_named_by
@@ -100,20 +100,6 @@ def broken_flag(base: State, state: State) -> str | None:
         if why and not _damage_by_expiry(base, path) and not _was_broken(base, path):
             return f"the flag {_shown(path)} would break when an override expires: {why}"
     return None
-
-
-def reshaped_by_override(base: State, state: State) -> str | None:
-    """Return a refusal if a new override removes a flag or changes its format, since a kill could not outlast that."""
-    if all(is_off(override.text) for override in context_of(state).overrides - context_of(base).overrides):
-        return None
-    for path, before, after in changed_keys(state.view.permanent, state.value):
-        if _format(before, path) not in {None, _format(after, path)} and not is_same(find(base.value, path), after):
-            return f"a write with a TTL cannot remove the flag {_shown(path)} or change its format. Turn it off instead"
-    return None
-
-
-def _format(item: Any, path: Path) -> object:
-    return bool if isinstance(item, bool) else kind_of(item, path) if is_flag(item, path) else None
 
 
 def _damage(path: Path, old: Any, new: Any, old_rules: Rules, new_rules: Rules) -> str:

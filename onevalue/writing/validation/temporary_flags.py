@@ -3,19 +3,23 @@
 If all of .nav expired, a permanent `{"enabled": false}` would remain alone. That is not a flag, so programs would use
 their defaults. A write with a TTL therefore creates a missing flag permanently and off, and overrides only its switch.
 A flag that exists only through overrides, as one may that has replaced a plain value, gets that form when it is killed.
+For the same reason, an override cannot remove a flag, or change its format.
 """
 
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 
-from onevalue.common.errors import InputError
-from onevalue.document.paths import ABSENT, Path, find, is_within, patched, with_keys
+from onevalue.common.errors import InputError, SchemaError
+from onevalue.document.diffs import differences
+from onevalue.document.paths import ABSENT, Path, find, is_within, patched, path_text, with_keys
 from onevalue.document.values import Value
 from onevalue.flags.controls import flag_around, is_off_in
 from onevalue.flags.edits import Edit, plan_edit
-from onevalue.flags.export.partial_documents import around_key
+from onevalue.flags.export.partial_documents import around_changes, around_key
+from onevalue.flags.flagd.rules import shown_name
 from onevalue.flags.kills import only_takes_away
+from onevalue.flags.review.effects import effects_by_name, has_switch, is_on_for_anyone
 from onevalue.flags.shapes import is_flag
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.crdt.overrides import Layers, written_leaves
@@ -38,6 +42,25 @@ def with_permanent_flags(base: State, draft: State, intent: Intent) -> Intent:
     overrides = frozenset(override for override in layers.overrides if stays(override.path))
     first = Layers(with_keys(layers.permanent, flags.items()), overrides)
     return replace(intent, named=[*filter(stays, intent.named)], first=first)
+
+
+def check_temporary_formats(base: State, state: State, intent: Intent) -> None:
+    """Raise SchemaError if a write with a TTL removes a flag, or gives it another format, unless that turns it off."""
+    found = differences(base.value, state.value) if intent.for_s else []
+    if all(before is ABSENT or type(before) is type(after) for _, before, after in found):
+        return  # a kill switch must not wait for the export
+    for effect in effects_by_name(*around_changes(base.value, state.value)):
+        if effect.old is None or not has_switch(effect.old):
+            continue
+        name = shown_name(path_text(effect.old.path))
+        if effect.is_removal:
+            raise SchemaError(f"a write with a TTL cannot remove the flag {name}. Turn it off instead", may_force=False)
+        new = effect.new
+        if new is None or not has_switch(new) or (new.kind is not effect.old.kind and is_on_for_anyone(new)):
+            raise SchemaError(
+                f"a write with a TTL cannot change the format of the flag {name}. Change that permanently first",
+                may_force=False,
+            )
 
 
 def _flags_to_store(base: State, draft: State, intent: Intent) -> Iterator[tuple[Path, Value]]:

@@ -18,7 +18,7 @@ from onevalue.web.openapi.builders import (
     words,
 )
 from onevalue.web.openapi.schemas.fleet import HEALTH, warnings
-from onevalue.web.openapi.schemas.states import conflicts, credit, naming, stale_switches, temporary
+from onevalue.web.openapi.schemas.states import conflicts, credit, dropped_raises, naming, stale_switches, temporary
 
 
 def cluster_schemas(feature_fields: Part) -> Part:
@@ -49,6 +49,7 @@ def cluster_schemas(feature_fields: Part) -> Part:
         ),
         **conflicts(),
         "temporary": temporary(ref("Value")),
+        "dropped_raises": dropped_raises(),
         "left_off": stale_switches(),
         "value_size_max": COUNT,
         "cluster_size": {"type": ["integer", "null"]},

@@ -103,7 +103,10 @@ def state_schemas(value_size_max: int) -> Part:
             {"value": ref("Value"), "warnings": listed(TEXT), "findings": listed(ref("Finding")), "scope": OBJECT}
         ),
         "Finding": finding_schema(),
-        "Dismissed": record(conflicts(), dict.fromkeys(("cleared", "refused", "unconfirmed"), listed(TEXT))),
+        "Dismissed": record(
+            {**conflicts(), "dropped_raises": dropped_raises()},
+            dict.fromkeys(("cleared", "refused", "unconfirmed"), listed(TEXT)),
+        ),
         "History": record(
             {
                 "history": listed(
@@ -212,6 +215,16 @@ def temporary(value: Part) -> Part:
         ),
         description="pending overrides, the next to expire first",
     )
+
+
+def dropped_raises() -> Part:
+    fields = {
+        "path": {**TEXT, "description": "the flag, such as .shop.sale"},
+        "names": listed(TEXT, description="the path as a list"),
+        "time": {**TEXT, "description": "the step's key in the schedule"},
+        "at": {"type": "number", "description": "that time, in seconds since 1970"},
+    }
+    return listed(record(fields), description="scheduled raises that did not happen, until someone writes the flag")
 
 
 def stale_switches() -> Part:
