@@ -1,7 +1,7 @@
 """Decide about the next raises of a flag whose percentage a plan lowers.
 
 A node removes those raises, up to the flag's next end, unless the write names them. So a job names the raises that the
-file keeps, and its plan shows the removal of the others.
+file keeps, and its plan shows the removal of the others. A rollout names nothing, so the node trusts a job's mark.
 """
 
 import time

@@ -59,6 +59,10 @@ class LoweringTests(PipelineTestCase):
         assert "a kill is rolled out in stages" in self.commit(flag_with(5, self.sale), STAGES, wallet=True)
         assert self.flag() == flag_with(5, self.sale)
 
+    def test_a_rollout_without_a_base_is_refused(self):
+        file = self.shop(flag_with(5, self.sale), "prod.json", wallet=True)
+        assert "without --stages" in self.refused(f"apply {file} --overwrite .shop {STAGES}")
+
     def test_a_raise_that_was_removed_by_hand_stays_removed(self):
         for options in ("", STAGES):
             self.setUp()
