@@ -12,6 +12,7 @@ import pytest_twisted
 
 from tests.lab.certificates import Authority
 from tests.lab.command_process import ROOT
+from tests.lab.namespaces import PATH
 from tests.lab.node_provider import provider_command
 from tests.lab.processes import Process
 from tests.lab.secured_processes import READ, WRITE, key_file, new_key, tls_node, token_file
@@ -64,6 +65,7 @@ async def test_steps_from_the_command_and_from_a_file_arrive_although_a_node_die
 
     def start(name, command, token):
         environ = {
+            "PATH": PATH,
             "PYTHONPATH": str(ROOT),
             "ONEVALUE_URL": ",".join(node.url for node in nodes),
             "ONEVALUE_CA_FILE": str(authority.file),
