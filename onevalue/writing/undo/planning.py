@@ -371,7 +371,7 @@ def _incoming_merge(
 
 
 def _changes(key: Path, before: State, write: State) -> bool:
-    """A node's cancellation of a raise follows the kill that is meant, unless the key is the schedule itself."""
+    """A node drops a raise after the kill that is meant, unless the key is the schedule itself."""
     if is_cancellation(write.message) and SCHEDULE not in key:
         return False
     return text_at(key, before.value) != text_at(key, write.value)

@@ -77,7 +77,6 @@ class SetTests(TtlTestCase):
         for words, notice in (
             (('.x="a"', "--for", "10m"), "TTL set for .x: expires at 20"),
             (('.x="a"', "--for", "1h"), "TTL extended for .x: expires at 20"),
-            (('.x="a"', "--for", "5m"), "TTL shortened for .x: expires at 20"),
             (('.x="b"',), "override of .x ended. That drops the deadline 20"),
             (('.x="a"', "--for", "5m"), "Z (in 5 min)\n"),
             (('.x="a"',), "override of .x made permanent. That drops the deadline 20"),

@@ -37,7 +37,7 @@ class RemovalTests(FlagTestCase):
             assert self.node.store.current.view.permanent == {"shop": {"browser_flags": ["nav"]}}
 
     def test_a_temporary_removal_keeps_the_name(self):
-        self.hold(True, browser_flags=["nav"])
+        self.hold("wide", browser_flags=["nav"])
         assert json.loads(self.node.preview("remove", ".shop.nav").json["temporary_patch"]) == {"shop": {"nav": None}}
         self.by_command("--for", "1h")
         assert self.node.value == {"shop": {"browser_flags": ["nav"]}}

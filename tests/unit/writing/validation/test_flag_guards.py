@@ -89,7 +89,7 @@ class InvalidFlagTests(SynchronousTestCase):
 
 class AudienceTests(SynchronousTestCase):
     def test_a_write_cannot_leave_only_enabled(self):
-        for query in ("", "?for=60"):
+        for query in ("?for=60", ""):
             refused = patch(node_with({"nav": NAV}), {"nav": {"enabled_for": None}}, query)
             assert refused.status == 422
         check_wording(refused.json["detail"])

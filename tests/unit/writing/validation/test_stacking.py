@@ -49,9 +49,9 @@ class StackingTests(SynchronousTestCase):
 
     def test_a_key_cannot_cover_the_removal_of_its_object(self):
         removed = write(START, {"shop": None}, "bob", 2.0, HOUR_S)
-        with pytest.raises(ConflictError, match=r"override of \.shop \(.* left, set by bob\)"):
-            write(removed, {"shop": {"sale": True}}, "ann", 3.0, 10.0)
-        assert write(removed, {"shop": {"sale": True}}, "bob", 3.0, 10.0).value["shop"] == {"sale": True}
+        for author in ("ann", "bob"):
+            with pytest.raises(ConflictError, match=r"override of \.shop \(.* left, set by bob\)"):
+                write(removed, {"shop": {"sale": True}}, author, 3.0, 10.0)
 
     def test_an_own_off_stays_beneath_a_longer_on(self):
         killed = write(START, {"on": False}, "ops", 2.0, 10.0)
@@ -59,16 +59,16 @@ class StackingTests(SynchronousTestCase):
 
 
 class LimitTests(SynchronousTestCase):
-    def test_a_job_that_keeps_writing_has_one_layer(self):
+    def test_a_renewed_lease_has_one_layer(self):
         state = START
         for number in range(20):
-            state = write(state, {"rps": number}, "job", 2.0 + number, 600.0)
-        assert authors(state) == ["job"]
+            state = write(state, {"rps": 5}, f"job{number % 3}", 2.0 + number, 600.0)
+        assert authors(state) == ["job1"]
 
     def test_a_full_stack_keeps_the_layer_that_will_show(self):
         state = write(START, {"rps": 5}, "oncall", 2.0, HOUR_S)
         for number in range(30):
-            state = write(state, {"rps": 100}, f"web{number}", 3.0, 60.0)
+            state = write(state, {"rps": 100 + number}, f"web{number}", 3.0, 60.0)
         assert len(authors(state)) == COVERED_MAX + 1
         assert "oncall" in authors(state)
 
@@ -118,8 +118,8 @@ class EventTests(SynchronousTestCase):
         context = context_of(self.killed)
         anonymous = {each._replace(stamp=each.stamp._replace(author="")) for each in context.overrides}
         base = self.killed.changed(context=replace(context, overrides=frozenset(anonymous)))
-        for author, layer_count in (("ann", 2), ("bob", 1)):
-            state = write(self.killed, {"on": False}, "a~1", 3.0, 10.0, author=author)
+        for for_s, layer_count in ((10.0, 2), (2 * HOUR_S, 1)):
+            state = write(self.killed, {"on": False}, "a~1", 3.0, for_s, author="bob")
             assert len(authors(state)) == layer_count
             assert self.derived(state, base, author="").digest == state.digest
 

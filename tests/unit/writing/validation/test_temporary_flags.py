@@ -1,11 +1,13 @@
 """A flag that consists of overrides can be turned off, and stays off when they expire."""
 
-from itertools import product
+import json
+from itertools import permutations, product
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.flags.controls import is_off_in
 from tests.support.features.page_node import ON_OFF, RULES, PageNode
+from tests.support.store.stored_overrides import as_in_0_15
 
 NAV = {"enabled": True, "enabled_for": {"percent": 10}}
 PATH = ("shop", "nav")
@@ -22,8 +24,36 @@ KILLS = (
 
 def node_with_trial(flag, beneath=None):
     node = PageNode({"shop": {"rps": 1} if beneath is None else {"nav": beneath}})
-    node.write("PATCH", {"shop": {"nav": flag}}, headers={"If-Match": "*"}, author="ann", **{"for": TRIAL_S})
+    with as_in_0_15():
+        node.write("PATCH", {"shop": {"nav": flag}}, headers={"If-Match": "*"}, author="ann", **{"for": TRIAL_S})
     return node
+
+
+class FormatTests(SynchronousTestCase):
+    def override(self, stored, temporary, query=""):
+        """Return the response to an override that replaces the group of a flag."""
+        node = PageNode({"shop": stored})
+        body = json.dumps({"shop": temporary}).encode()
+        return node.request("PUT", f"/v1/value?for={TRIAL_S}{query}", body, {"If-Match": "*"})
+
+    def test_an_override_cannot_remove_a_flag(self):
+        for flag, group, query in product((True, False, NAV, ON_OFF), ({}, 5, False), ("", "&force=true")):
+            refused = self.override({"nav": flag}, group, query)
+            assert refused.status == 422, (flag, group, query)
+            assert "cannot remove the flag .shop.nav" in refused.json["detail"]
+
+    def test_nor_change_its_format(self):
+        for stored, temporary in permutations((True, NAV, ON_OFF, "text"), 2):
+            response = self.override({"nav": stored}, {"nav": temporary})
+            assert response.status == (200 if stored == "text" else 422), (stored, temporary)
+
+    def test_a_kill_in_another_format_is_accepted(self):
+        for stored in (NAV, ON_OFF):
+            assert self.override({"nav": stored}, {"nav": False}).status == 200
+
+    def test_settings_and_the_names_of_a_segment_may_be_removed(self):
+        stored = {"rps": 5, "segments": {"staff": {"users": {"ann": True, "bob": True}}}}
+        assert self.override(stored, {"segments": {"staff": {"users": {"ann": True}}}}).status == 200
 
 
 class TemporaryFlagTests(SynchronousTestCase):

@@ -11,6 +11,7 @@ from onevalue.document.paths import patched
 from onevalue.flags.export.exported_document import export
 from tests.support.flags.ofrep import FLAGS, ON
 from tests.support.flags.public_node import PublicNode, body_of, values_in
+from tests.support.store.stored_overrides import as_in_0_15
 
 MARK = "SECRET"
 CUSTOMER = f"{MARK}-customer"
@@ -162,7 +163,8 @@ class ChangeTests(SynchronousTestCase):
         random = Random(2)
         changes = Counter()
         for _, kind in product(range(4), ("value", "excluded segment", "exception", "list")):
-            self.write(edits(random)[kind], "&for=5")
+            with as_in_0_15():
+                self.write(edits(random)[kind], "&for=5")
             self.poll_all()
             self.node.clock.pump([1] * 7)
             changes[kind] += self.poll_all()
