@@ -5,18 +5,20 @@ Times stay numbers, because only the viewer knows its time zone.
 
 from collections.abc import Callable, Iterator
 from itertools import groupby, islice, pairwise
-from math import inf
+from math import ceil, inf
 from typing import Any, NamedTuple
 
+from onevalue.common.protocol.limits import FOR_MAX_S
 from onevalue.common.text.escaping import ellipsized
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import ABSENT, Path, path_text, with_key
-from onevalue.document.values import Value, canonical
+from onevalue.document.values import Value, canonical, is_same
 from onevalue.features.schedules.forecast import Forecast, forecast, has_future
 from onevalue.features.schedules.timetable import overrides_of
 from onevalue.flags.controls import describe, flag_around, is_boolean, is_on
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.partial_documents import around_key
+from onevalue.flags.schedules.steps import is_enabled
 from onevalue.flags.segments import audience_of
 from onevalue.flags.shapes import Kind, has_segment_form, is_inside_segment, kind_of
 from onevalue.store.countdown import Countdown
@@ -28,6 +30,7 @@ from onevalue.writing.ramp_steps import is_step
 KEYS_SHOWN_MAX = 5  # of one change
 PERIODS_SHOWN_MAX = 8
 TEXT_LENGTH_MAX = 200
+ROUNDED_FROM_S = 3600  # The history shows a write's TTL, so a longer extension ends after whole minutes.
 
 Fields = dict[str, object]
 
@@ -58,15 +61,31 @@ class DescribedForecasts:
         wanted = (each for each in keys if has_future(before, each) or has_future(after, each))
         return [self._comparison(before, after, each) for each in islice(wanted, KEYS_SHOWN_MAX)]
 
+    def extended_ttl(self, state: State, key: Path, extension_s: float) -> float:
+        """Return the TTL that keeps a key's value for `extension_s` longer than its overrides do."""
+        now = self._wall_clock()
+        periods = forecast(state, key, self._countdown.until, now).periods
+        present = periods[0].value
+        end = next(period.start for period in periods if not (period.overrides and is_same(period.value, present)))
+        unit_s = 60 if extension_s >= ROUNDED_FROM_S else 1
+        left_s = ceil((end - now) / unit_s) * unit_s
+        return min(left_s + extension_s, FOR_MAX_S)
+
     def _comparison(self, before: State, after: State, key: Path) -> Fields:
         old = self._forecast(before, key)
         new = self._forecast(after, key)
-        lost = [*_lost_steps(old, new), *self._lost_overrides(before, old, new)]
+        is_killed = not is_enabled(value_at(after.view.permanent, key))
+        lost = [
+            *_dropped_steps(old, new, is_killed=is_killed),
+            *_removed_steps(old, new),
+            *self._lost_overrides(before, after, old, new),
+        ]
         return {
             "path": path_text(key),
             "now": _periods(before, key, old),
             "after": _periods(after, key, new),
             "lost": lost,
+            "next_raise": next((step.text for step in new.steps if not step.is_end), None),
         }
 
     def _forecast(self, state: State, key: Path) -> Forecast:
@@ -77,7 +96,7 @@ class DescribedForecasts:
 
         return forecast(state, key, deadline, self._wall_clock())
 
-    def _lost_overrides(self, before: State, old: Forecast, new: Forecast) -> Iterator[Fields]:
+    def _lost_overrides(self, before: State, after: State, old: Forecast, new: Forecast) -> Iterator[Fields]:
         """Yield each temporary write that programs would have read, unless one with its value lasts as long."""
         until = self._countdown.until
         lasting: dict[tuple[Path, bytes], float] = {}
@@ -91,7 +110,8 @@ class DescribedForecasts:
             if is_step(before, override):
                 yield {"text": f"this ends the ramp by {_author_of(override)}"}
             else:
-                text = f"this replaces a temporary change by {_author_of(override)} that would end"
+                verb = "hides" if override in context_of(after).overrides else "replaces"
+                text = f"this {verb} a temporary change by {_author_of(override)} that would end"
                 yield {"text": text, "at": until(timer)}
 
 
@@ -113,15 +133,25 @@ def _unit_of(before: State, after: State, path: Path) -> Path:
     return min((flag_around(state.value, path) for state in (before, after)), key=len)
 
 
-def _lost_steps(old: Forecast, new: Forecast) -> Iterator[Fields]:
+def _dropped_steps(old: Forecast, new: Forecast, *, is_killed: bool) -> Iterator[Fields]:
+    """Yield the steps that stay in the schedule, but will not happen. `is_killed` means permanently off."""
+    condition = "unless someone turns the flag on first, " if is_killed else ""
     for step in new.dropped:
         if step not in old.dropped:
-            yield {"text": f"while it lasts, this drops {step.title} that is scheduled for", "at": step.at}
-    for step in sorted([*old.steps, *old.dropped]):
-        if step not in new.steps and step not in new.dropped:
-            is_moved = any(other.has_effect_of(step) and other not in old.steps for other in new.steps)
-            verb = "replaces" if is_moved else "cancels"
-            yield {"text": f"this {verb} {step.title} that is scheduled for", "at": step.at, "step": step.time}
+            yield {"text": f"{condition}the nodes will drop {step.title} that is scheduled for", "at": step.at}
+
+
+def _removed_steps(old: Forecast, new: Forecast) -> Iterator[Fields]:
+    old_steps = {*old.steps, *old.dropped}
+    new_steps = {*new.steps, *new.dropped}
+    added = new_steps - old_steps
+    for step in sorted(old_steps - new_steps):
+        verb = "cancels"
+        if any(other.at == step.at for other in added):
+            verb = "replaces"
+        elif any(other.has_effect_of(step) for other in added):
+            verb = "moves"
+        yield {"text": f"this {verb} {step.title} that is scheduled for", "at": step.at, "step": step.time}
 
 
 def _author_of(override: Override) -> str:

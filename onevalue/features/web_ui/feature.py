@@ -42,11 +42,13 @@ def _routes(config: NodeConfig, links: NodeLinks, context: Context, http: HttpPa
         writer=context.writer,
         access=context.access,
         reviews=http.writes.reviews,
+        forecasts=forecasts,
         rehearsals=Rehearsals(context, forecasts),
         lost_writes=LostWrites(context.clock, context.journal),
+        wall_clock=context.wall_clock,
         has_public_port=config.ofrep_public is not None,
     )
-    overrides = OverrideRoutes(context.store, context.writer, http.writes)
+    overrides = OverrideRoutes(context.store, context.writer, http.writes, forecasts)
     feed = LiveFeed(context, http.watchers, http.stale_switches, links)
     return [LiveRoutes(feed, context.access), keys, previews, overrides, PageRoutes()]
 

@@ -36,6 +36,7 @@ class LostWrite:
     Attributes:
         since: the generation that the user had seen.
         for_s: 0 for a permanent write.
+        extends: whether the node has added `for_s` to the time that was left.
         patch: ABSENT unless the write is a merge patch. Likewise `document`, which replaces the whole.
         ends: the `timer_id` of the override that the write ends, if it does.
     """
@@ -44,6 +45,7 @@ class LostWrite:
     author: str
     message: str
     for_s: float
+    extends: bool
     patch: Any
     document: Any
     ends: str
@@ -51,7 +53,7 @@ class LostWrite:
     @classmethod
     def parse(cls, text: str, token_author: str) -> Self:
         """The patch and the document are strings of JSON, because a browser would round large integers."""
-        defaults = {"author": "", "message": "", "for": 0, "patch": "", "document": "", "ends": ""}
+        defaults = {"author": "", "message": "", "for": 0, "extends": False, "patch": "", "document": "", "ends": ""}
         with suppress(ValueError, TypeError, RecursionError):
             match {**defaults, **json.loads(text)}:
                 case {
@@ -59,6 +61,7 @@ class LostWrite:
                     "author": str(author),
                     "message": str(message),
                     "for": int() | float() as for_s,
+                    "extends": bool(extends),
                     "patch": str(patch),
                     "document": str(document),
                     "ends": str(ends),
@@ -68,6 +71,7 @@ class LostWrite:
                         author=token_author or author,
                         message=message,
                         for_s=for_s,
+                        extends=extends,
                         patch=_parsed(patch),
                         document=_parsed(document),
                         ends=ends,
@@ -91,7 +95,8 @@ class LostWrite:
         if self.ends:
             return self.ends not in map(timer_id, timers)
         if self.for_s:
-            return any(timer.generation > self.since and timer.for_s == self.for_s for timer in timers)
+            ttls = [timer.for_s for timer in timers if timer.generation > self.since]
+            return max(ttls, default=0) >= self.for_s if self.extends else self.for_s in ttls
         if self.patch is ABSENT or not _includes(current.value, self.patch):
             return True
         return _includes(current.view.permanent, self.patch)

@@ -1,8 +1,9 @@
 """The route that previews a change in the web UI.
 
-It is internal, and writes nothing: the web UI sends the PATCH itself, or ends an override (override_routes.py).
+It is internal, and writes nothing: the web UI sends the PATCH itself, or calls override_routes.py.
 """
 
+from collections.abc import Callable
 from contextlib import nullcontext
 from typing import NamedTuple
 
@@ -26,9 +27,10 @@ from onevalue.document.paths import (
     with_key,
 )
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
+from onevalue.features.schedules.described_forecasts import DescribedForecasts
 from onevalue.features.schedules.rehearsals import Rehearsals
 from onevalue.features.web_ui.edits.conditional_writes import conditions_of, is_stored_as_shown
-from onevalue.features.web_ui.edits.confirmations import forecast_fields, serialize_review
+from onevalue.features.web_ui.edits.confirmations import serialize_review
 from onevalue.features.web_ui.edits.copying import FlagCopy
 from onevalue.features.web_ui.edits.exception_edits import (
     EXCEPTION_ACTIONS,
@@ -48,7 +50,7 @@ from onevalue.features.web_ui.edits.publishing import (
     with_unlisting,
     without_empty_list,
 )
-from onevalue.features.web_ui.edits.schedule_edits import SCHEDULE_ACTIONS, advice_for, plan_schedule
+from onevalue.features.web_ui.edits.schedule_edits import SCHEDULE_ACTIONS, advice_for, offer_to_turn_off, plan_schedule
 from onevalue.features.web_ui.feed.descriptions import narrate
 from onevalue.features.web_ui.lost_writes import LostWrite, LostWrites
 from onevalue.features.web_ui.rows.standing_kills import standing_kills
@@ -84,6 +86,7 @@ ACTIONS = (
     "on",
     "off",
     "keep",
+    "extend",
     "end",
     "paste",
     *FLAG_ACTIONS,
@@ -92,7 +95,7 @@ ACTIONS = (
     *SCHEDULE_ACTIONS,
     *_QUESTIONS,
 )
-"""What a user can do to a key. `keep` and `end` refer to its override."""
+"""What a user can do to a key. `keep`, `extend` and `end` refer to its override."""
 
 DIFFERENCES_SHOWN_MAX = 20
 SMALL_EDIT_LENGTH_MAX = 16_384  # characters that the user has entered
@@ -120,16 +123,20 @@ class PreviewRoutes:
         writer: Writer,
         access: Access,
         reviews: Reviews,
+        forecasts: DescribedForecasts,
         rehearsals: Rehearsals,
         lost_writes: LostWrites,
+        wall_clock: Callable[[], float],
         has_public_port: bool,
     ) -> None:
         self._store = store
         self._writer = writer
         self._access = access
         self._reviews = reviews
+        self._forecasts = forecasts
         self._rehearsals = rehearsals
         self._lost_writes = lost_writes
+        self._wall_clock = wall_clock
         self._has_public_port = has_public_port
 
     @app.route("/v1/page/preview", methods=["POST"])
@@ -183,8 +190,15 @@ class PreviewRoutes:
             return {"forecasts": await self._rehearsals.of_text(state, path, text, author, for_s)}
         if action in _QUESTIONS:
             return _answer_about_key(state, path, body)
-        if action == "end":
+        return await self._preview_of_change(state, asked, base, pasted)
+
+    async def _preview_of_change(
+        self, state: State, asked: _Request, base: str | None, pasted: FlagCopy | None
+    ) -> dict[str, object]:
+        if asked.action == "end":
             return await self._preview_of_end(state, asked)
+        if asked.action == "extend":
+            return await self._preview_of_extension(state, asked)
         try:
             plan, warnings = plan_paste(state, pasted) if pasted else self._plan(state, asked, base)
         except NoJsonError as error:
@@ -199,7 +213,7 @@ class PreviewRoutes:
         with budget.if_affordable():
             new = parse_value(text.encode(), VALUE_SIZE_MAX)
             review = {**serialize_review(self._reviews.of_plan(state, new, old=state.value))}
-            review |= forecast_fields(review, await self._rehearsals.of_document(state, new, undone_tag, for_s))
+            review["forecasts"] = await self._rehearsals.of_document(state, new, undone_tag, for_s)
         return review
 
     def _plan(self, state: State, request: _Request, base: str | None) -> tuple[Plan, list[str]]:
@@ -253,7 +267,8 @@ class PreviewRoutes:
                 preview["label"] = paste_label(state, patch, path)
             preview |= self._review(state, new, request, plan, warnings)
             patches = [plan.sent.base, plan.patch] if for_s and plan.base and plan.patch else [plan.sent.whole]
-            preview |= forecast_fields(preview, await self._rehearsals.of_patches(state, path, patches, author, for_s))
+            preview["forecasts"] = forecasts = await self._rehearsals.of_patches(state, path, patches, author, for_s)
+            preview |= offer_to_turn_off(path, plan.edit, forecasts)
         if action in {"on", "off"} and with_switches(switch, state.value, state.newest) == switched:
             return preview | {"patch": canonical(switch).decode()}  # the node plans it again, on its newest state
         return preview | conditions
@@ -295,8 +310,15 @@ class PreviewRoutes:
                 preview["refusal"] = error.reason
             preview |= outcome_of_override(state.value, new, path)
             preview |= self._review(state, new, request, Plan({}), [])
-            preview |= forecast_fields(preview, await self._rehearsals.of_ending(state, path, layer))
+            preview["forecasts"] = await self._rehearsals.of_ending(state, path, layer)
         return preview
+
+    async def _preview_of_extension(self, state: State, request: _Request) -> dict[str, object]:
+        """The request's `for_s` is the time to add. The preview has the resulting end as `until`."""
+        for_s = self._forecasts.extended_ttl(state, request.path, request.for_s)
+        keeping = request._replace(action="keep", for_s=for_s)
+        plan, warnings = self._plan(state, keeping, None)
+        return await self._preview_of(state, keeping, plan, warnings) | {"until": self._wall_clock() + for_s}
 
     async def _with_leftovers(self, state: State, request: _Request, plan: Plan) -> Plan:
         """Extend a removal to the keys that only served what it removes."""

@@ -18,7 +18,7 @@ from onevalue.web.openapi.builders import (
     words,
 )
 from onevalue.web.openapi.schemas.fleet import hosts, shown, warnings
-from onevalue.web.openapi.schemas.states import credit, lost, stale_switches, temporary
+from onevalue.web.openapi.schemas.states import credit, dropped_raises, lost, stale_switches, temporary
 
 
 def description() -> Description:
@@ -26,7 +26,7 @@ def description() -> Description:
         {"path": {**TEXT, "pattern": r"^\.[a-z]+$"}, "action": words(ACTIONS)},
         dict.fromkeys(("text", "base", "user"), TEXT),
     )
-    end = fields({"path": {**TEXT, "pattern": r"^\.[a-z]+$"}, "timer": TEXT}, {})
+    end = fields({"path": {**TEXT, "pattern": r"^\.[a-z]+$"}}, {"timer": TEXT})
     return Description(schemas={**_events(), "KeyChange": change, "OverrideEnd": end})
 
 
@@ -76,6 +76,7 @@ def _events() -> Part:
                 "has_keys": FLAG,
                 "lost": lost({**TEXT}),
                 "temporary": temporary({**TEXT}),
+                "dropped_raises": dropped_raises(),
                 "left_off": stale_switches(),
             },
             {

@@ -25,6 +25,13 @@ YEAR = datetime.now(UTC).year + 2
 LAUNCH = f"{YEAR}-01-12T08:00Z"
 LAUNCH_IN_BERLIN = f"12 Jan {YEAR} at 09:00"
 WHEN = r"(today|\w+ \d+ \w+( \d+)?) at \d\d:\d\d(:\d\d)?"
+KILL_AND_CONFIRM = """
+    const request = new XMLHttpRequest();
+    request.open("PATCH", "v1/value?for=14400&author=team", false); // blocks the page, so that it misses the write
+    request.setRequestHeader("Content-Type", "application/json");
+    request.send('{"shop": {"sale": false}}');
+    document.getElementById("change-go").click();
+"""
 
 
 @pytest.fixture
@@ -98,7 +105,7 @@ async def test_an_on_over_a_longer_kill_says_that_the_flag_goes_off_again(sandbo
 
         await page.press("#temporary [aria-label^='Extend']")
         page.choose("#change-for", "1 day")
-        await says(page, "#change-diff", "This replaces a temporary change by bob that would end WHEN")
+        await says(page, "#change-diff", "This hides a temporary change by bob that would end WHEN")
         await page.press("#change-cancel")
 
         await page.press("#temporary li:first-child [aria-label^='End']")
@@ -190,25 +197,33 @@ async def test_0_at_0_names_the_launch_that_it_cancels_and_a_paste_keeps_it(sand
 
 
 @pytest_twisted.ensureDeferred
-async def test_undo_and_turn_on_say_that_a_cancelled_launch_is_lost(sandbox, browser, page):
+async def test_turn_on_says_who_gets_the_flag_and_that_its_launch_stays(sandbox, browser, page):
     node = await node_with(sandbox, shop(99, schedule={LAUNCH: 100}))
     await patch(node, {"shop": {"sale": False}}, "author=bob&message=INC-412")
     browser.open(f"{node.url}/?key={SALE}")
-    lost = rf"This does not bring back the cancelled raise that was scheduled for \w+ {LAUNCH_IN_BERLIN}"
     with program_at(node) as program:
-        await page.shows("#audit-entries", "Cancelled the raise")
-        await says(page, "#history", "cancelled the raise")
-        assert LAUNCH not in page.get("main", "innerText")
         await page.press(switch(SALE))
-        await says(page, "#change-diff", lost)
-        await page.press("#change-cancel")
-        browser.script("document.activeElement.blur()")
-        browser.press("u")
-        await says(page, "#writing-effects", lost)
-        await page.press("#writing-go")
-        await page.shows(f"{switch(SALE)}[aria-checked=true]")
+        await says(
+            page, "#change-diff", rf"After\s+On for 99% of users until \w+ {LAUNCH_IN_BERLIN}, then on for every"
+        )
+        await page.confirm()
         await gets(program, True)
-        assert await schedule_of(node) == {}
+        assert await schedule_of(node) == {LAUNCH: 100}
+
+
+@pytest_twisted.ensureDeferred
+async def test_extend_counts_from_a_kill_that_the_page_has_not_seen(sandbox, browser, page):
+    node = await node_with(sandbox, shop(100))
+    await switch_for(node, False, 600, "team")
+    browser.open(node.url)
+    await page.press("#temporary [aria-label^='Extend']")
+    page.choose("#change-for", "15 minutes")
+    await page.shows("#change-go:not([aria-disabled])")
+    await says(page, "#change-end", "This change ends WHEN")
+    browser.script(KILL_AND_CONFIRM)
+    await page.lacks("#change")
+    [kill] = (await node.call("GET", "/v1/status")).json()["temporary"]
+    assert kill["for_s"] == pytest.approx(4 * 3600 + 900, abs=10)
 
 
 @pytest_twisted.ensureDeferred
@@ -297,7 +312,7 @@ async def test_the_list_and_the_history_find_reasons_and_authors(sandbox, browse
 
 
 @pytest_twisted.ensureDeferred
-async def test_a_dialog_says_that_its_kill_has_expired(sandbox, browser, page):
+async def test_a_dialog_says_that_its_kill_has_ended(sandbox, browser, page):
     page.expects_errors = True
     node = await node_with(sandbox, shop(100))
     await switch_for(node, False, 600, "bob")
@@ -305,7 +320,8 @@ async def test_a_dialog_says_that_its_kill_has_expired(sandbox, browser, page):
     with program_at(node) as program:
         await page.press("#temporary [aria-label^='Extend']")
         await page.shows("#change-go:not([aria-disabled])")
-        await switch_for(node, False, 1, "bob")
+        [kill] = (await node.call("GET", "/v1/status")).json()["temporary"]
+        await node.call("POST", "/v1/page/end", json={"path": kill["path"], "timer": kill["timer"]})
         await gets(program, True)
         await page.shows("#change-problem", "has expired, or someone has ended it. Now .shop.sale is on for everyone")
 

@@ -9,7 +9,7 @@ import pytest_twisted
 import onevalue
 from tests.support.browser.actions import NEEDS_BROWSER, patch, value_of
 from tests.support.browser.rules_page import node_with
-from tests.support.browser.schedule_page import SchedulePage
+from tests.support.browser.schedule_page import SET_DATE, SchedulePage
 from tests.support.browser.switchboard import row, switch
 from tests.support.flags.examples import on_for
 from tests.support.waiting import eventually
@@ -19,6 +19,13 @@ pytestmark = NEEDS_BROWSER
 SALE = ".shop.sale"
 STEPS = row(SALE, ".steps")
 YEAR = datetime.now(UTC).year + 2
+DROPS = row(SALE, ".drops")
+WEEKENDS = {
+    f"{YEAR}-01-12T08:00Z": 100,
+    f"{YEAR}-01-17T22:00Z": 0,
+    f"{YEAR}-03-20T08:00Z": 100,
+    f"{YEAR}-03-21T22:00Z": 0,
+}
 
 
 @pytest.fixture
@@ -119,25 +126,91 @@ async def test_a_step_has_the_offset_of_its_own_day_and_can_be_cancelled(sandbox
 
 
 @pytest_twisted.ensureDeferred
-async def test_a_kill_takes_one_confirmation_and_names_the_raises_that_it_cancels(sandbox, browser, page):
-    end = {f"{YEAR}-01-17T22:00Z": False}
-    node = await node_with(sandbox, shop_with({f"{YEAR}-01-12T08:00Z": 50, f"{YEAR}-01-13T08:00Z": 100, **end}))
+async def test_a_kill_takes_one_confirmation_and_names_the_raises_that_it_would_drop(sandbox, browser, page):
+    node = await node_with(sandbox, shop_with(WEEKENDS))
     page.set_zone("Europe/Berlin")
     browser.open(f"{node.url}/?key={SALE}", 390, touch=True)
     await page.tap(switch(SALE))
-    await page.shows("#change-diff", f"13 Jan {YEAR} at 09:00")
-    assert page.get("#change-diff", "innerText").count("cancels") == 2
+    await page.shows("#change-diff", f"20 Mar {YEAR} at 09:00")
+    assert page.get("#change-diff", "innerText").count("will drop") == 2
     await page.tap("#change-go")
-    await page.shows("#audit-entries", "Cancelled the raise to 50% that was scheduled for")
-    await page.until("document.querySelectorAll('.steps p').length === 1")
-    assert await schedule_of(node) == end
     await page.shows(row(SALE, ".receipt"), "Saved")
+    assert await schedule_of(node) == WEEKENDS
     browser.script("document.activeElement.blur()")
     browser.press("u")
     await page.shows("#undone", "turned off")
     await page.press("#writing-go")
     await page.shows(f"{switch(SALE)}[aria-checked=true]")
-    assert await schedule_of(node) == end
+    assert await schedule_of(node) == WEEKENDS
+
+
+@pytest_twisted.ensureDeferred
+async def test_0_names_the_next_sale_and_leads_to_turn_off(sandbox, browser, page):
+    node = await node_with(sandbox, shop_with(WEEKENDS))
+    page.set_zone("Europe/Berlin")
+    browser.open(f"{node.url}/?key={SALE}")
+    await page.press("#percent-steps :first-child")
+    await page.shows("#change-diff", "This cancels the raise to 100%")
+    await page.shows("#change-diff", f"20 Mar {YEAR} at 09:00 stays")
+    page.check_accessibility("the dialog")
+    await page.press("#change-instead button")
+    await page.shows("#change-heading", "Turn off shop.sale?")
+    await page.confirm("will drop")
+    assert await value_of(node) == {"shop": {"sale": shop_with(WEEKENDS)["shop"]["sale"] | {"enabled": False}}}
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_repeated_step_points_to_move_and_that_changes_one_step(sandbox, browser, page):
+    node = await node_with(sandbox, shop_with(WEEKENDS))
+    page.set_zone("Europe/Berlin")
+    browser.open(f"{node.url}/?key={SALE}")
+    await page.press("#percent-steps :last-child")
+    page.enter_start(f"{YEAR}-01-13T09:00")
+    await page.shows("#change-diff", "will change nothing")
+    await page.shows("#change-diff", "press Move")
+    await page.press("#change-cancel")
+    await page.press(f"{STEPS} [aria-label^=Move]")
+    browser.script(SET_DATE, f"{YEAR}-01-13T09:00")
+    await page.confirm("This moves the raise to 100%")
+    _, *others = WEEKENDS.items()
+    assert await schedule_of(node) == {f"{YEAR}-01-13T09:00+01:00": 100, **dict(others)}
+
+
+@pytest.mark.parametrize("is_dismissed", [True, False])
+@pytest_twisted.ensureDeferred
+async def test_a_dropped_raise_is_named_until_a_write_or_a_dismissal(sandbox, browser, page, is_dismissed):
+    node = await node_with(sandbox, shop_with({}))
+    launch = datetime.fromtimestamp(int(time.time()) + 3, UTC).isoformat()
+    await patch(node, {"shop": {"sale": {"enabled": False, "schedule": {launch: 100}}}})
+    page.is_phone = True
+    browser.open(node.url, 390, touch=True)
+    await page.shows(DROPS, "was dropped", within_s=15)
+    page.check_accessibility("the list")
+    await page.press(row(SALE, ".name"))
+    await page.shows("#audit-entries", "Dropped the raise to 100%")
+    page.check_accessibility("the flag")
+    await page.press(switch(SALE))
+    await page.shows("#change-diff", "was dropped")
+    await page.shows("#change-diff", "10% of users")
+    if is_dismissed:
+        await page.press("#change-cancel")
+        await page.press(f"{DROPS} button")
+    else:
+        await page.confirm()
+    await page.lacks(DROPS)
+    assert (await node.call("GET", "/v1/status")).json()["dropped_raises"] == []
+    assert (await value_of(node))["shop"]["sale"]["enabled"] is not is_dismissed
+    assert browser.console_errors() == []
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_removal_of_a_flag_has_no_duration(sandbox, browser, page):
+    node = await node_with(sandbox, {"shop": {"sale": True, "limit": 5}})
+    for path, has_duration in ((SALE, False), (".shop.limit", True)):
+        browser.open(f"{node.url}/?key={path}")
+        await page.press("#key-remove")
+        await page.shows("#change-go")
+        assert browser.shown("change-for") is has_duration
 
 
 @pytest_twisted.ensureDeferred

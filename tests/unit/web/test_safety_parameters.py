@@ -26,9 +26,9 @@ HONOURED_BY = {
     "dry-run=true": set(),
     "dryRun=All": set(),
     "ttl=60": set(),
-    "for=60": {*WRITES, *DRY_RUNS, "PUT /v1/ramp", "POST /v1/page/preview"},
+    "for=60": {*WRITES, *DRY_RUNS, "PUT /v1/ramp", "POST /v1/page/preview", "POST /v1/page/end"},
     "ack=1": {*WRITES, *DRY_RUNS, *ROLLOUTS, "POST /v1/undo"},
-    "if_key=.x": {"PATCH /v1/value", "PATCH /v1/value/dry-run"},
+    "if_key=.x": {"PATCH /v1/value", "PATCH /v1/value/dry-run", "POST /v1/page/end"},
 }
 HONOURED_BY_WRITES = {"pointer=/x": set(), "path=.x": set(), "tag=1": set(), "id=x": {"DELETE /v1/rollout"}}
 CONDITIONAL = {*WRITES, *ROLLOUTS, "PUT /v1/rollout/dry-run", "POST /v1/undo"}

@@ -196,7 +196,7 @@ export async function newestChangeOf(path, isRollingOut) {
   const isRunningStage = (write) => isRollingOut && write === writes[0] && write.some(({ event }) => event === "stage");
   for (const entries of writes.filter((write) => isUndoable(write) || isRunningStage(write))) {
     const [story] = await storiesOf([changesToNarrate(entries)]);
-    // A node's cancellation of a raise follows the kill that the user means.
+    // A node has dropped that raise by itself, so the user means an earlier write.
     if (!story.is_cancellation) return { change: undoTargetOf(entries), lines: describe(entries, story, true) };
   }
   return null;

@@ -69,7 +69,8 @@ export class Board {
     when("new-first-segment", () => this.createSegmentFirst());
     when("paste-flag", () => this.change({ action: "paste", path: "", form: new PasteForm(), done: showKey }));
     when("key-edit", () => this.single.editJson());
-    when("key-remove", () => this.change({ action: "remove", path: route.key }));
+    const isFlag = () => this.single.data.control === "switch"; // an override cannot remove a flag
+    when("key-remove", () => this.change({ action: "remove", path: route.key, isPermanent: isFlag() }));
     for (const section of SECTION_NAMES) {
       byId(`${section}-more`).addEventListener("click", () => this.showMore(section));
     }
@@ -308,7 +309,8 @@ export class Board {
     // A token may be limited to the switch of a flag with an audience.
     const controlLocked = data.audience ? whyLocked(access, [...data.names, "enabled"]) || unavailable : locked;
     const owner = data.path === route.key ? undefined : data.group.owner;
-    row.render(data, { access, badges, locked, controlLocked, now, owner, isFullyNamed });
+    const dropped = state.dropped_raises.filter(({ path }) => path === data.path);
+    row.render(data, { access, badges, locked, controlLocked, dropped, now, owner, isFullyNamed });
     const whyStepLocked = ({ time }) => whyLocked(access, [...data.names, "schedule", time]) || unavailable;
     row.showSteps(isWithin(route.key, data.path), { now, whyLocked: whyStepLocked });
     row.showReceipt(this.receiptFor(data), page);
@@ -322,11 +324,11 @@ export class Board {
     return (audience ? at(`${path}.enabled`) : undefined) ?? at(path) ?? ofException();
   }
 
-  /** This page's last change of a key, until the key changes again. After a kill, a node cancels the flag's raises. */
-  receiptFor({ path, text: value, exceptions, on, audience, labels }) {
+  /** This page's last change of a key, until the key changes again. */
+  receiptFor({ path, text: value, exceptions }) {
     const receipt = this.receipts.get(path);
     if (receipt === undefined || this.keys.generation < receipt.generation) return undefined;
-    const text = JSON.stringify(audience === undefined ? [value, exceptions] : [on, audience, labels]);
+    const text = JSON.stringify([value, exceptions]);
     if (!("text" in receipt)) receipt.text = text;
     if (receipt.text === text) return receipt;
     this.receipts.delete(path);

@@ -4,7 +4,7 @@
 import { isDangerous, notesOf, showNotes } from "./check_notes.js";
 import { leaveOnEscape } from "./discarding.js";
 import { button, byId, element, enable, enabled, refresh, setText } from "./dom.js";
-import { DurationField, FOR_MAX_S } from "./durations.js";
+import { DurationField } from "./durations.js";
 import { fittedAuthor, fittedMessage, limitAttribution } from "./fields.js";
 import { forecastLines, nextFlip } from "./forecast.js";
 import { titleOf } from "./generated_names.js";
@@ -103,14 +103,14 @@ export class Change {
    * have a `name` for the heading, a `note`, a `summary` that replaces the JSON, an initial duration `forS`, and
    * `done(path)`, which is called after the write. A request that interrupts another has `back(path)` instead, which
    * shows the other again. It gets no path if the user has cancelled. With `maySchedule`, it offers "From", and with a
-   * `step`, it moves that step. The buttons of an override pass their `label`, and its `until`.
+   * `step`, it moves that step. The buttons of an override pass their `label`. `isPermanent` offers no duration.
    * A form has `read()`, and its `nodes` or its `partIds` in dialogs.html. It may also have a `layout` and `isEdited`.
    */
   open(request) {
     const { action, forS, strict } = request;
     const isExtension = action === "extend";
     this.duration.reset({
-      isOffered: !strict && !ALWAYS_PERMANENT.includes(action),
+      isOffered: !strict && !request.isPermanent && !ALWAYS_PERMANENT.includes(action),
       isRequired: isExtension || forS !== undefined,
       label: isExtension ? "Extend by" : "Duration",
       initialS: isExtension ? 3600 : forS,
@@ -183,8 +183,9 @@ export class Change {
 
   /** The change that the dialog currently shows. */
   get current() {
-    const { action, form, path, text } = this.request;
+    const { form, path, text } = this.request;
     if (this.start.isLater) return this.start.scheduling(path, text);
+    const action = this.request.action === "extend" && this.duration.isDate ? "keep" : this.request.action;
     const query = queryOf({ author: this.author, for: this.forS || "" });
     return { action, query, ...(form?.read() ?? { path, text }) };
   }
@@ -225,7 +226,8 @@ export class Change {
     if (this.isOutdated) setText("change-news", `${CHANGED} Find out why before you press Review again.`);
     if (current.action === "paste") setText("change-heading", failed ? WORDS.paste[0] : this.pasteHeading());
     this.future.classList.remove("outdated");
-    const isCompared = ({ now }) => now.length > 1 || this.start.isLater;
+    const isOn = current.action === "on" && !this.forS; // the flag's schedule resumes
+    const isCompared = ({ now, after }) => now.length > 1 || this.start.isLater || (isOn && after.length > 1);
     refresh(this.future, forecastLines(this.preview ?? {}, this.page.now(), isCompared));
     // Writes of other keys change nothing here, so they do not wipe out the error of a failed write.
     if (isNew) {
@@ -262,8 +264,9 @@ export class Change {
     const again = () => this.busy || this.show({ ...this.request, heading: undefined });
     if (this.isOutdated) return [button("Review again", again)];
     if (alternative === undefined) return [];
-    const { label, text } = alternative;
-    const request = { ...this.request, form: undefined, heading: "NAME?", name: label, text };
+    const { action, label, text } = alternative;
+    let request = { ...this.request, form: undefined, heading: "NAME?", name: label, text };
+    if (action !== undefined) request = { action, path: this.request.path };
     return [button(label, () => this.busy || this.show(request))];
   }
 
@@ -287,24 +290,20 @@ export class Change {
     setText("change-obstacle", page.connection === "denied" ? DENIED : remedy);
   }
 
-  /** The duration of the write in seconds; 0 if it is permanent. An extension adds to the time that is left. */
+  /** The duration of the write in seconds; 0 if it is permanent. For an extension, it is the time to add. */
   get forS() {
-    const chosen = this.duration.seconds;
-    if (this.request.action !== "extend" || this.duration.isDate) return chosen;
-    // The node writes the duration into the history, so a long one is rounded up to whole minutes.
-    const stepS = chosen >= 3600 ? 60 : 1;
-    const leftS = Math.ceil(Math.max(0, this.request.until - this.page.now()) / stepS) * stepS;
-    return Math.min(chosen + leftS, FOR_MAX_S);
+    return this.duration.seconds;
   }
 
   /** When the chosen duration is over. If nothing else is pending, that is all of the flag's future. */
   ending() {
     const { forS, page, preview } = this;
-    if (!(forS > 0)) return "";
+    const end = this.request.action === "extend" && !this.duration.isDate ? preview?.until : page.now() + forS;
+    if (!(forS > 0) || end === undefined) return "";
     const own = preview?.forecasts?.find(({ path, now }) => path === preview.path && now.length === 1);
     const flip = nextFlip(own?.after);
     const what = flip === undefined ? "This change ends" : `The flag turns ${flip.turns} again`;
-    return `${what} ${endTime(page.now() + forS, page.now())}, your local time.`;
+    return `${what} ${endTime(end, page.now())}, your local time.`;
   }
 
   /** Keep the preview up to date while the dialog is open. */

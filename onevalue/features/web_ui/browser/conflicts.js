@@ -20,7 +20,7 @@ export class ConflictsView {
     byId("dismissing-form").addEventListener("submit", (event) => {
       event.preventDefault();
       byId("dismissing").close();
-      dismiss(this.dismissing);
+      dismiss(this.dismissing.names).catch((error) => setText("conflicts-problem", sentence(error.message)));
     });
   }
 
@@ -83,14 +83,14 @@ function losingChange({ value, removed }) {
 function winningChange({ stands }) {
   return stands === undefined ? "removed it" : `changed it to ${brief(stands)}`;
 }
-async function dismiss({ names }) {
+
+/** Dismiss the conflicts and the dropped raises at or below a key. Throws like `fetchBody`. */
+export async function dismiss(names) {
   const query = new URLSearchParams({ author: fittedAuthor(forDevice.get(AUTHOR)) });
   const request = {
     method: "POST",
     headers: { "Content-Type": "application/json" },
     body: JSON.stringify({ names }),
   };
-  await fetchBody(`v1/dismiss?${query}`, request).catch((error) =>
-    setText("conflicts-problem", sentence(error.message)),
-  );
+  await fetchBody(`v1/dismiss?${query}`, request);
 }

@@ -3,7 +3,7 @@
 import { byId, setText } from "./dom.js";
 import { withDecimalPoint } from "./fields.js";
 
-export const FOR_MAX_S = 31 * 86400; // the longest duration that a node accepts
+const FOR_MAX_S = 31 * 86400; // the longest duration that a node accepts
 const CLOCK_ERROR_S = 1; // the page knows the node's time only roughly, and 09:00 must not become 08:59
 const MORNING_HOUR = 9;
 

@@ -25,7 +25,7 @@ export function previewLines(preview, { note, reasons, summary }, future) {
   if (preview.differences.some((/** @type {any} */ difference) => difference.new === '"DISABLED"'))
     notes.push("While a flag is disabled, programs use the default in their code.");
   const news = notes.map((text) => element("p", { class: "news", text }));
-  const advice = preview.advice ? [element("p", { text: sentence(preview.advice) })] : [];
+  const advice = preview.advice ? [element("p", { text: sentence(withLocalTimes(preview.advice)) })] : [];
   const outcome = isShownByForecast(preview) ? [] : result(preview, summary);
   return [...outcome, future, ...advice, ...news, ...(reasons ? [reasons] : []), ...effectLines(preview)];
 }

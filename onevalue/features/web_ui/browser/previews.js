@@ -14,7 +14,7 @@ const CHANGED = "someone else was writing at the same time. Check the change, an
  *   The `query` has the write's `author` and duration, on which its forecast depends.
  */
 export async function previewOf({ path, action, text, base, user, query }) {
-  const body = JSON.stringify({ path, action: action === "extend" ? "keep" : action, text, base, user });
+  const body = JSON.stringify({ path, action, text, base, user });
   const route = query ? `v1/page/preview?${query}` : "v1/page/preview";
   return JSON.parse(await fetchBody(route, { method: "POST", headers: JSON_BODY, body }));
 }
@@ -28,7 +28,7 @@ export function effectLines({ effects = [] }) {
 export function isSamePreview(one, other) {
   const shown = (preview) => {
     const findings = preview?.findings?.filter(({ level }) => level !== "note");
-    const conditions = { if_match: undefined, if_key: undefined, generation: undefined };
+    const conditions = { if_match: undefined, if_key: undefined, generation: undefined, until: undefined };
     const forecasts = preview?.forecasts?.flatMap(({ lost }) => lost.map(({ text }) => text));
     return JSON.stringify({ ...preview, findings, forecasts, notes: undefined, ...conditions });
   };
@@ -51,13 +51,20 @@ export async function writeReviewed(change, reviewed, parameters, attempt) {
   let preview = reviewed;
   for (let count = 1; ; count += 1) {
     try {
-      return await writeConditionally(preview, about);
+      return await (change.action === "extend" ? extend : writeConditionally)(preview, about);
     } catch (error) {
       if (error.status !== 412) throw error;
     }
     preview = await previewOf(change);
     if (count === ATTEMPTS_MAX || !isSamePreview(preview, reviewed)) throw new Refusal(412, "", { detail: CHANGED });
   }
+}
+
+/** The node adds the duration to the time that is left when the request arrives. */
+function extend(preview, about) {
+  const options = { method: "POST", headers: JSON_BODY, body: JSON.stringify({ path: preview.path }) };
+  const effect = { patch: preview.patch, for: about.for, extends: true };
+  return send("v1/page/end", options, { ...about, if_key: preview.if_key }, effect);
 }
 
 async function writeConditionally(preview, about) {

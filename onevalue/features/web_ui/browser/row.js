@@ -1,6 +1,7 @@
 // One key: its name, description and last change, and the switch, field or button that changes it.
 
 import { button, element, enable, enabled, refresh, setIfChanged } from "./dom.js";
+import { DroppedRaises, describeDrops } from "./dropped_raises.js";
 import { describePeriods, nextFlip } from "./forecast.js";
 import { JsonForm } from "./json_form.js";
 import { isSameWrite, turnedOff } from "./off_reasons.js";
@@ -59,11 +60,12 @@ export class Row {
   }
 
   /** Show a key's data. Nothing in the document changes unless something differs from the last call. */
-  render(data, { access, badges, locked, controlLocked, now, owner, isFullyNamed }) {
+  render(data, { access, badges, locked, controlLocked, dropped, now, owner, isFullyNamed }) {
     const isDirty = this.shown !== undefined && this.control.value !== this.shown;
     const isNew = data.text !== this.data.text || data.options?.join() !== this.data.options?.join();
     this.data = data;
     this.now = now;
+    this.dropped = dropped;
     if (data.control === "switch") this.showFlag();
     else if (data.control === "segment") setIfChanged(this.control, "text", sentence(data.state));
     else if (data.control === "json") {
@@ -86,6 +88,19 @@ export class Row {
     setIfChanged(this.last, "text", last ?? "");
     setIfChanged(this.last, "title", last);
     this.showBadges(badgesOf(data, badges, now));
+    if (data.control === "switch") this.showDrops(badges.conflict);
+  }
+
+  /** Most rows never have a dropped raise, and get no element for one. */
+  showDrops(hasConflict) {
+    if (this.dropped.length === 0 && this.drops === undefined) return;
+    if (this.drops === undefined) {
+      this.drops = new DroppedRaises(this.data.names, () => this.board.refuse());
+      this.future.after(this.drops.node);
+    }
+    // The same request would dismiss the conflict.
+    const whyLocked = this.locked || (hasConflict ? "Restore or dismiss this flag's conflict first" : "");
+    this.drops.render(this.dropped, { now: this.now, whyLocked });
   }
 
   get kills() {
@@ -125,7 +140,7 @@ export class Row {
     this.steps.render(steps, view);
   }
 
-  /** Before a flag is turned on again, the confirmation says why it is off. */
+  /** Before a flag is turned on again, the confirmation says why it is off, and which raises it has missed. */
   flip() {
     const { on } = this.data;
     this.reasons = on ? undefined : element("div", { class: "reasons" });
@@ -139,7 +154,9 @@ export class Row {
   showReasons() {
     if (this.reasons === undefined) return;
     const explained = this.kills.filter(({ reason }) => reason !== "");
-    refresh(this.reasons, explained.map((kill) => element("p", { class: "news", text: turnedOff(kill, this.now) })));
+    const texts = explained.map((kill) => turnedOff(kill, this.now));
+    if (this.dropped.length > 0) texts.push(describeDrops(this.dropped, this.now));
+    refresh(this.reasons, texts.map((text) => element("p", { class: "news", text })));
   }
 
   lock(why, access) {

@@ -59,8 +59,7 @@ export class TemporaryView {
   row(override) {
     const { path, expiry, ramp_percent: step } = override;
     const buttons = Object.entries(labelsOf(override)).map(([action, text]) => {
-      const until = Math.max(override.until, override.forecast?.[0].until ?? 0); // the end of the present state
-      const request = { action, path, label: text, until, ...wordsFor(action, override) };
+      const request = { action, path, label: text, ...wordsFor(action, override) };
       if (action === "end") request.text = override.timer; // if it expires meanwhile, the next one must not end
       const press = () => (enabled(control) ? this.change(request) : this.board.refuse());
       const control = button(text, press, { "aria-label": `${text}: ${path.slice(1)}` });

@@ -4,7 +4,7 @@ import { previewOf } from "./previews.js";
 import { Refusal, fetchBody } from "./requests.js";
 
 /**
- * @typedef {{patch?: string, document?: string, ends?: string, for?: number}} Effect
+ * @typedef {{patch?: string, document?: string, ends?: string, for?: number, extends?: boolean}} Effect
  * @typedef {{method: string, headers: Record<string, string>, body?: string}} Options
  */
 

@@ -1,7 +1,5 @@
 """What the web UI's confirmations show of a review."""
 
-from typing import Any
-
 from onevalue.document.paths import Path
 from onevalue.features.web_ui.edits.exception_edits import EXCEPTION_ACTIONS
 from onevalue.features.web_ui.edits.schedule_edits import SCHEDULE_ACTIONS
@@ -32,10 +30,13 @@ def serialize_review(
     notes = [note for note in review.annotations if note.emphasis is not Emphasis.REDUNDANT and note not in dangers]
     if action == "remove":
         effects, notes = _said_once(review, path, effects, notes)
+    warnings: list[object] = [remark.text for remark in dangers + remarks]
+    if any(remark.code == Code.REPEATED_STEP for remark in remarks):
+        warnings.append("to move a step, close this dialog, and press Move beside that step")
     return {
         "findings": [finding.to_json() for finding in review.findings],
         "effects": [*effect_lines(effects, is_brief=True)],
-        "warnings": [remark.text for remark in dangers + remarks],
+        "warnings": warnings,
         "dangers": [danger.code for danger in dangers],
         "notes": [note.text for note in notes],
     }
@@ -43,10 +44,6 @@ def serialize_review(
 
 def _keeps_out_a_program(note: Finding) -> bool:
     return note.code == Code.MISSING_ATTRIBUTE and note.emphasis is Emphasis.DANGER
-
-
-def forecast_fields(preview: dict[str, Any], forecasts: list[dict[str, object]]) -> dict[str, object]:
-    return {"warnings": preview["warnings"], "forecasts": forecasts}
 
 
 def _without_public_port(remark: Finding) -> Finding:

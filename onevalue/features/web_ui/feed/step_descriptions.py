@@ -7,7 +7,7 @@ from onevalue.document.paths import find
 from onevalue.flags.schedules.changes import ScheduleChange
 from onevalue.flags.schedules.steps import mistakes_in_schedule
 from onevalue.flags.shapes import ENABLED_FOR, SCHEDULE
-from onevalue.writing.kinds import is_scheduled_step
+from onevalue.writing.kinds import is_cancellation, is_scheduled_step
 
 
 def has_only_steps(fields: Any) -> bool:
@@ -19,7 +19,11 @@ def has_only_steps(fields: Any) -> bool:
 def step_phrases(before: Any, after: Any, message: str) -> Iterator[tuple[str, float]]:
     """Yield the phrase and the time of each changed step of a partial flag. `message` is that of the write."""
     change = ScheduleChange(_as_flag(before), _as_flag(after))
-    verb = "carried out" if is_scheduled_step(message) else "cancelled"
+    verb = "cancelled"
+    if is_scheduled_step(message):
+        verb = "carried out"
+    elif is_cancellation(message):
+        verb = "dropped"
     for step in change.removed:
         yield f"{verb} {step.title} that was scheduled for", step.at
     for step in change.added:

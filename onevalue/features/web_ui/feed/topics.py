@@ -20,6 +20,7 @@ from onevalue.store.state import State
 from onevalue.store.transition import Transition, shared_transition
 from onevalue.web.context import Context
 from onevalue.web.responses import facts_of
+from onevalue.web.views.dropped_raises import serialize_dropped_raises
 from onevalue.web.views.hosts import MEMBERS_LISTED_MAX, serialize_hosts
 from onevalue.web.views.merges import serialize_conflicts
 from onevalue.web.views.overrides import serialize_overrides
@@ -200,6 +201,7 @@ class LiveTopics:
             "has_keys": isinstance(state.value, dict),
             "lost": serialize_conflicts(state, as_strings=True),
             "temporary": serialize_overrides(state, self._context.countdown, as_strings=True),
+            "dropped_raises": serialize_dropped_raises(state),
             "left_off": await self._stale_switches.serialize(),
         }
         return {**fields, "text": state.without_stage.text.decode()} if small else fields

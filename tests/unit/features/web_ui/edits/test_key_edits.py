@@ -6,6 +6,7 @@ from unittest.mock import ANY
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.web_ui.preview_routes import DIFFERENCES_SHOWN_MAX
+from tests.support.features.extensions import extend
 from tests.support.features.page_node import ON_OFF, RULES, PageNode
 from tests.support.web.whole_writes import ON_PURPOSE
 
@@ -165,7 +166,6 @@ class OverrideTests(SynchronousTestCase):
         (".shop.log", {"log": None}),
         (".shop.log", {"log": "off"}),
         (".shop.log", {"log": {"level": 2, "rate": None}}),
-        (".shop.f", {"f": None}),
         (".shop.f.defaultVariant", {"f": {"defaultVariant": "off"}}),
     )
 
@@ -190,9 +190,9 @@ class OverrideTests(SynchronousTestCase):
     def test_extending_keeps_both_values(self):
         for path, node in self.overridden():
             value = node.value
-            node.change("keep", path, **{"for": 3600})
+            assert extend(node, path, 3600).status == 200, path
             assert node.value == value, path
-            assert {for_s for key, for_s in node.overrides() if key != ".other"} == {3600}, (path, value)
+            assert {for_s for key, for_s in node.overrides() if key != ".other"} == {3660}, (path, value)
             node.change("end", path)
             assert node.value == {**self.VALUE, "other": 2}, path
 

@@ -1,10 +1,12 @@
 """What the web UI shows of a flag's schedule, and what its forms do to it."""
 
 import json
+from datetime import UTC, datetime
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.features.page_node import PageNode
+from onevalue.writing.kinds import CANCELLED_PREFIX
+from tests.support.features.page_node import JSON, PageNode
 from tests.support.flags.examples import on_for
 from tests.support.web.secured_node import SecuredNode
 
@@ -12,6 +14,9 @@ LAUNCH = "2100-01-12T09:00+01:00"
 END = "2100-01-17T23:59+01:00"
 LAUNCH_AT = 4103424000
 BOTH = {LAUNCH: 100, END: False}
+MARCH = {"2100-03-20T09:00+01:00": 100, "2100-03-21T23:59+01:00": 0}
+WEEKENDS = {LAUNCH: 100, END: 0, **MARCH}
+DROPS = "the nodes will drop the raise to 100% that is scheduled for"
 
 
 def node_with(schedule, **more):
@@ -19,7 +24,23 @@ def node_with(schedule, **more):
 
 
 def cancelled_times(preview):
-    return [loss["step"] for forecast in preview.json["forecasts"] for loss in forecast["lost"]]
+    return [loss["step"] for forecast in preview.json["forecasts"] for loss in forecast["lost"] if "step" in loss]
+
+
+def losses(preview):
+    [forecast] = preview.json["forecasts"]
+    return [(loss["text"], loss["at"]) for loss in forecast["lost"]]
+
+
+def preview_for(node, for_s, action, text=""):
+    body = json.dumps({"action": action, "path": ".sale", "text": text}).encode()
+    return node.request("POST", f"/v1/page/preview?for={for_s}", body, JSON)
+
+
+def soon(node, delay_s):
+    """Return a step's key and its time."""
+    at = int(node.context.wall_clock()) + delay_s
+    return datetime.fromtimestamp(at, UTC).isoformat(), at
 
 
 class SchedulingTests(SynchronousTestCase):
@@ -37,6 +58,44 @@ class SchedulingTests(SynchronousTestCase):
         node.submit("schedule", ".sale", time=later, percent="100%", moves=LAUNCH)
         assert node.value == node_with({later: 100, END: False}).value
 
+    def test_steps_are_added_in_any_order(self):
+        node = node_with({})
+        for time in sorted(WEEKENDS, reverse=True):
+            node.submit("schedule", ".sale", time=time, percent=f"{WEEKENDS[time]}%")
+        assert node.value == node_with(WEEKENDS).value
+
+    def test_a_step_replaces_the_one_at_the_same_time_in_any_zone(self):
+        node = node_with(WEEKENDS)
+        in_utc = "2100-01-12T08:00+00:00"
+        preview = node.preview_form("schedule", ".sale", time=in_utc, percent="50%")
+        assert losses(preview) == [("this replaces the raise to 100% that is scheduled for", LAUNCH_AT)]
+        assert node.write_reviewed(preview.json) == 200
+        assert node.value["sale"]["schedule"] == {in_utc: 50, END: 0, **MARCH}
+
+    def test_a_move_past_another_weekend_changes_only_its_step(self):
+        node = node_with(WEEKENDS)
+        april = "2100-04-01T09:00+02:00"
+        preview = node.preview_form("schedule", ".sale", time=april, percent="100%", moves=LAUNCH)
+        assert losses(preview) == [("this moves the raise to 100% that is scheduled for", LAUNCH_AT)]
+        assert node.write_reviewed(preview.json) == 200
+        assert node.value["sale"]["schedule"] == {END: 0, **MARCH, april: 100}
+
+    def test_a_step_that_changes_nothing_is_stored_with_a_note(self):
+        node = node_with({})
+        preview = node.preview_form("schedule", ".sale", time=LAUNCH, percent="5%").json
+        [note] = preview["warnings"]
+        assert "will change nothing" in note
+        assert node.write_reviewed(preview) == 200
+        assert node.value["sale"]["schedule"] == {LAUNCH: 5}
+
+    def test_only_a_step_that_repeats_an_earlier_one_points_to_move(self):
+        node = node_with({LAUNCH: 100, END: 0})
+        repeated = node.preview_form("schedule", ".sale", time="2100-01-13T09:00+01:00", percent="100%")
+        assert LAUNCH in repeated.json["warnings"][0]
+        assert "press Move" in repeated.json["warnings"][1]
+        after_the_end = node.preview_form("schedule", ".sale", time="2100-02-01T09:00+01:00", percent="100%")
+        assert after_the_end.json["warnings"] == []
+
     def test_a_step_that_is_gone_does_not_come_back_by_a_move(self):
         response = node_with({}).preview_form("schedule", ".sale", time=END, percent="100%", moves=LAUNCH)
         assert "has happened" in response.json["detail"]
@@ -47,7 +106,6 @@ class SchedulingTests(SynchronousTestCase):
             schema = {"properties": {name: schema}}
         node = node_with({}, schema=schema)
         for time, percent, problem in (
-            (LAUNCH, "5%", "only to 0%"),
             (LAUNCH, "60%", "at most 50"),
             ("1969-01-01T09:00Z", "20%", "has passed"),
             ("tomorrow", "20%", "a date and time"),
@@ -64,14 +122,10 @@ class SchedulingTests(SynchronousTestCase):
         request = {"path": ".sale", "action": "schedule", "text": json.dumps({"time": "2099-01-01T00:00Z"})}
         assert node.call(token, "POST /v1/page/preview", request).status == 403
         kill = node.call(token, "POST /v1/page/preview", {"path": ".sale", "action": "off"})
-        assert cancelled_times(kill) == [LAUNCH]
+        assert [at for _, at in losses(kill)] == [LAUNCH_AT]
 
     def test_a_raise_does_not_create_a_removed_flag_again(self):
         assert node_with({}).preview_form("schedule", ".gone", time=LAUNCH, percent="100%").status == 400
-
-    def test_a_step_at_the_same_time_is_named_as_cancelled(self):
-        preview = node_with({LAUNCH: 100}).preview_form("schedule", ".sale", time=LAUNCH)
-        assert cancelled_times(preview) == [LAUNCH]
 
     def test_a_flag_with_a_step_is_not_ready_to_remove(self):
         node = PageNode({"done": on_for(percent=100), "sale": on_for(percent=100) | {"schedule": {END: False}}})
@@ -87,12 +141,56 @@ class CancellingTests(SynchronousTestCase):
         assert node.write_reviewed(preview) == 412
         assert "has happened" in node.preview_form("cancel_step", ".sale", time=LAUNCH).json["detail"]
 
-    def test_a_kill_and_a_lowering_name_the_raises_once(self):
-        node = node_with(BOTH)
-        for action, text, expected in (("off", None, [LAUNCH]), ("percent", "5%", [LAUNCH]), ("percent", "20%", [])):
-            preview = node.preview(action, ".sale", text)
+    def test_a_lowering_names_the_raises_of_this_sale_once(self):
+        node = node_with(WEEKENDS)
+        for percent, expected in (("0%", [LAUNCH]), ("5%", [LAUNCH]), ("20%", [])):
+            preview = node.preview("percent", ".sale", percent)
             assert cancelled_times(preview) == expected
             assert preview.json["warnings"] == []
+
+    def test_0_names_the_next_raise_that_stays_and_offers_to_turn_off(self):
+        preview = node_with(WEEKENDS).preview("percent", ".sale", "0%").json
+        assert preview["advice"].startswith("the raise to 100% at 2100-03-20T09:00+01:00 stays")
+        assert preview["alternative"] == {"label": "Turn off", "action": "off"}
+
+    def test_there_is_no_offer_unless_a_raise_would_undo_0(self):
+        assert "alternative" not in node_with(BOTH).preview("percent", ".sale", "0%").json
+        assert "alternative" not in node_with(WEEKENDS).preview("percent", ".sale", "5%").json
+
+
+class KillTests(SynchronousTestCase):
+    def test_a_permanent_kill_names_each_raise_and_leaves_the_schedule_alone(self):
+        node = node_with(WEEKENDS)
+        preview = node.preview("off", ".sale")
+        assert [text for text, _ in losses(preview)] == [f"unless someone turns the flag on first, {DROPS}"] * 2
+        assert cancelled_times(preview) == []
+        node.change("off", ".sale")
+        assert node.value["sale"]["schedule"] == WEEKENDS
+
+    def test_a_temporary_kill_names_only_the_raises_before_its_end(self):
+        node = node_with(MARCH)
+        time, at = soon(node, 600)
+        node.submit("schedule", ".sale", time=time, percent="100%")
+        assert losses(preview_for(node, 3600, "off")) == [(DROPS, at)]
+        assert losses(preview_for(node, 60, "off")) == []
+
+    def test_the_command_gets_the_dropped_raises_without_the_field_step(self):
+        node = node_with(BOTH)
+        [forecast] = node.preview("forecast", ".sale", json.dumps({"sale": False})).json["forecasts"]
+        assert forecast["lost"] == [{"text": f"unless someone turns the flag on first, {DROPS}", "at": LAUNCH_AT}]
+
+    def test_a_raise_that_is_scheduled_during_a_kill_says_that_it_would_be_dropped(self):
+        node = node_with({})
+        node.change("off", ".sale")
+        preview = node.preview_form("schedule", ".sale", time=LAUNCH, percent="100%")
+        assert losses(preview) == [(f"unless someone turns the flag on first, {DROPS}", LAUNCH_AT)]
+
+    def test_turning_on_says_who_gets_the_flag(self):
+        node = node_with(WEEKENDS)
+        node.change("off", ".sale")
+        preview = node.preview("on", ".sale")
+        assert "10% of users" in preview.json["outcome"]
+        assert losses(preview) == []
 
 
 class OtherFormTests(SynchronousTestCase):
@@ -142,6 +240,11 @@ class NarrationTests(SynchronousTestCase):
         ):
             story = self.story(f'.sale.schedule."{LAUNCH}"', **entry)
             assert story == {"lines": [{"path": ".sale", "text": text, "due": LAUNCH_AT}], "others": []}
+
+    def test_a_raise_that_a_node_has_dropped_is_not_blamed_on_its_author(self):
+        story = self.story(f'.sale.schedule."{LAUNCH}"', old="100", message=CANCELLED_PREFIX)
+        assert story["lines"][0]["text"] == "dropped the raise to 100% that was scheduled for"
+        assert story["is_cancellation"]
 
     def test_a_new_flag_names_its_steps(self):
         story = self.story(".sale", new=json.dumps(node_with(BOTH).value["sale"]))

@@ -227,7 +227,7 @@ class UnchangedValueTests(SynchronousTestCase):
         self.node.write("PATCH", {"on": False}, author="ann", **{"for": 60})
         queries = ({"for": 600}, {"for": 9}, {})
         found = [self.differences("PATCH", {"on": False}, author="ann", **query) for query in queries]
-        notes = ("override extended", "override shortened", "override ended, value kept")
+        notes = ("override extended", "override", "override ended, value kept")
         assert found == [[{"path": ".on", "old": "false", "new": "false", "note": note}] for note in notes]
 
     def test_later_stages_and_the_promotion(self):

@@ -1,5 +1,6 @@
 """A page that follows the changes has the same rows as one that loads them all."""
 
+import json
 from random import Random
 from urllib.parse import urlencode
 
@@ -9,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.features.web_ui.feed import row_updates
 from onevalue.features.web_ui.feed.row_updates import BATCH_LENGTH_MAX
 from onevalue.features.web_ui.rows import key_rows as rows
-from tests.support.features.page_node import ON_OFF, PageNode
+from tests.support.features.page_node import JSON, ON_OFF, PageNode
 from tests.support.web.whole_writes import ON_PURPOSE
 
 NAMES = ("a", "b", "a.b", "segments", "enabled", "enabled_for")
@@ -59,6 +60,14 @@ def many_flags():
     return {"ads": {f"f{number}": flag for number in range(BATCH_LENGTH_MAX)}, "shop": {"nav": flag, "pay": flag}}
 
 
+def is_refused_with_ttl(node, patch):
+    """An override cannot remove a flag, or change its format."""
+    url = "/v1/value/dry-run?force=true&for=3"
+    return (
+        b"a write with a TTL cannot" in node.request("PATCH", url, json.dumps(patch).encode(), JSON | ON_PURPOSE).body
+    )
+
+
 @pytest.mark.slow
 class RowUpdateTests(SynchronousTestCase):
     def test_random_writes_and_expiries(self):
@@ -72,7 +81,10 @@ class RowUpdateTests(SynchronousTestCase):
                 patch = rng.choice(VALUES)
                 for _ in range(rng.randint(1, 3)):
                     patch = {rng.choice(NAMES): patch}
-                node.write("PATCH", patch, headers=ON_PURPOSE, force="true", **rng.choice([{}, {}, {"for": 3}]))
+                ttl = rng.choice([{}, {}, {"for": 3}])
+                if ttl and is_refused_with_ttl(node, patch):
+                    ttl = {}
+                node.write("PATCH", patch, headers=ON_PURPOSE, force="true", **ttl)
                 if rng.random() < 0.3:
                     page.load_batch()
                 else:

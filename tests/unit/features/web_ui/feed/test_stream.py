@@ -53,6 +53,7 @@ class StreamTests(LiveTestCase):
             "text": "42",
             "lost": [],
             "temporary": [],
+            "dropped_raises": [],
             "left_off": [],
         }
         assert found["hosts"]["name"] == "n1"
