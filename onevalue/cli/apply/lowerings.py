@@ -6,13 +6,12 @@ file keeps, and its plan shows the removal of the others. A rollout names nothin
 
 import time
 from collections.abc import Iterator, Sequence
-from itertools import takewhile
 
 from onevalue.cli.apply.plan import Action, Step, merge_patch_of, result_of, writing
 from onevalue.document.paths import ABSENT, Path, with_keys
 from onevalue.document.values import Value
 from onevalue.flags.schedules.changes import ScheduleChange
-from onevalue.flags.schedules.steps import PERCENT_FIELD, ScheduledStep, own_percent, raises_of
+from onevalue.flags.schedules.steps import PERCENT_FIELD, ScheduledStep, own_percent, raises_before_end, raises_of
 from onevalue.flags.shapes import ENABLED_FOR
 from onevalue.store.crdt.registers import value_at
 
@@ -47,8 +46,7 @@ def patch_keeping_raises(live: Value, file: Value, steps: Sequence[Step]) -> Val
 
 def _next_raises(change: ScheduleChange) -> list[ScheduledStep]:
     """Return the raises before the next end that the cluster has already."""
-    next_raises = takewhile(lambda step: not step.is_end, change.new_steps)
-    return [step for step in next_raises if step in change.old_steps]
+    return [step for step in raises_before_end(change.new) if step in change.old_steps]
 
 
 def _percent_changes(live: Value, steps: Sequence[Step]) -> list[tuple[Path, ScheduleChange]]:
