@@ -41,7 +41,7 @@ async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> N
     assert "log.level" not in browser.text("writing-effects")
     browser.press(Keys.ESCAPE)
     await node.call("PATCH", "/v1/value", json={"debug": False, "log": {"level": 1}})
-    await node.call("PATCH", "/v1/value?for=2", json={"debug": None, "log": {"level": 3}})
+    await node.call("PATCH", "/v1/value?for=2", json={"debug": True, "log": {"level": None}})
     await browser.wait_for_text("temporary", "log.level reverts to 1")
     await browser.wait_for_text("value", '"level": 1')
     assert '"debug": false' in browser.text("value")
