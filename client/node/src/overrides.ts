@@ -47,3 +47,7 @@ export function onlyIn(overrides: Override[], others: Override[]): Override[] {
 export function replacesValue({ value }: Override): boolean {
   return !isObject(value);
 }
+
+export function turnsOff({ action, value }: Override): boolean {
+  return action === "set" && (value === false || value === "DISABLED");
+}

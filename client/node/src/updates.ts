@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { offPosition } from "./kept";
 import type { NodeState } from "./node_state";
-import { onlyIn, type Override, overridesField, overridesIn, replacesValue } from "./overrides";
+import { onlyIn, type Override, overridesField, overridesIn, replacesValue, turnsOff } from "./overrides";
 import { idOf, isWithin, Writes } from "./paths";
 import type { Behind, Cursor, Dot, Entry, Path, Write } from "./protocol";
 import { areComparable, changedCursor, hasSeen, lists, united, type Version } from "./versions";
@@ -55,19 +55,30 @@ function pendingOverrides(cursor: Cursor, node: NodeState, writes: Write[]): Ove
   const onlyTheirs = onlyIn(theirs, ours);
   const begun = onlyTheirs.filter(({ dot }) => !lists(cursor, dot));
   const onlyOurs = onlyIn(ours, theirs).filter(({ dot }) => !lists(node.cursor, dot));
-  const replacements = [...begun, ...writes.flatMap(({ keys, time }) => keys.map((key) => ({ key, time })))];
+  const replacements = [
+    ...begun.map(({ key, time }) => ({ key, time, isPermanent: false })),
+    ...writes.flatMap(({ keys, time }) => keys.map((key) => ({ key, time, isPermanent: true }))),
+  ];
   return [...onlyIn(theirs, onlyTheirs), ...begun, ...notEnded(onlyOurs, replacements, node)];
 }
 
-/** As in a merge, the later write wins. But a kill must arrive even from a node whose clock is behind. */
-function notEnded(overrides: Override[], replacements: { key: Path; time: number }[], node: NodeState): Override[] {
+interface Replacement {
+  key: Path;
+  time: number;
+  isPermanent: boolean;
+}
+
+/** As in a merge, only a later permanent write ends an override. But a kill by a slow clock must arrive too. */
+function notEnded(overrides: Override[], replacements: Replacement[], node: NodeState): Override[] {
   if (!overrides.length) return overrides;
   const positions = switchPositions(node.flags);
   const overridden = new Writes(overrides.map(({ key }) => key));
   const rivals = replacements.filter(({ key }) => overridden.touch(key));
   return overrides.filter((override) => {
     const overlapping = rivals.filter(({ key }) => isWithin(key, override.key) || isWithin(override.key, key));
-    return !overlapping.some(({ key, time }) => time > override.time || positions.get(idOf(key)) === false);
+    return !overlapping.some(({ key, time, isPermanent }) =>
+      time > override.time ? isPermanent : positions.get(idOf(key)) === false && !turnsOff(override),
+    );
   });
 }
 
@@ -102,12 +113,15 @@ export function changesOf(update: Update, node: NodeState, held: Held): Changes 
   const before = overridesIn(held.cursor).filter(replacesValue);
   const after = overridesIn(update.cursor).filter(replacesValue);
   const begun = onlyIn(after, before);
-  const ended = onlyIn(before, after).map(({ key }) => key);
+  const onlyOurs = onlyIn(after, overridesIn(node.cursor));
+  const ended = onlyIn(before, after)
+    .filter((override) => !isCovered(override, onlyOurs))
+    .map(({ key }) => key);
   const writes = node.writesNewTo(held.cursor) ?? undatedWrites(update, node, held, begun);
   const permanent = writes.filter(isLater).flatMap(({ keys }) => keys);
   const later = [...permanent, ...begun.filter(isLater).map(({ key }) => key)];
 
-  const killed = killsBeneath(ended, new Writes(later), node, held);
+  const killed = killsBeneath(ended, new Writes(later), onlyOurs, node, held);
   const resumed = ended.filter((key) => !killed.has(key));
   const stageWrite = writes.find((write) => write.is_stage);
   return {
@@ -117,6 +131,11 @@ export function changesOf(update: Update, node: NodeState, held: Held): Changes 
     isStageOlder: stageWrite && !isLater(stageWrite),
     isOnBeneath: positionsBeneath(after, new Writes(permanent), node, held),
   };
+}
+
+/** The end of an override changes nothing beneath a later one. */
+function isCovered({ key, time }: Override, others: Override[]): boolean {
+  return others.some((other) => other.time > time && idOf(other.key) === idOf(key));
 }
 
 /** A node of 0.15 dates only its last write. */
@@ -129,8 +148,10 @@ function undatedWrites(update: Update, node: NodeState, held: Held, begun: Overr
 }
 
 /** Returns the keys of ended overrides that leave a switch on at the node, although the program has it off beneath. */
-function killsBeneath(ended: Path[], later: Writes, node: NodeState, held: Held): Set<Path> {
-  const kills = ended.filter((key) => held.isOnBeneath[idOf(key)] === false && !later.replace(key));
+function killsBeneath(ended: Path[], later: Writes, onlyOurs: Override[], node: NodeState, held: Held): Set<Path> {
+  const paused = new Set(onlyOurs.filter(turnsOff).map(({ key }) => idOf(key)));
+  const isOffBeneath = (id: string) => paused.has(id) || held.isOnBeneath[id] === false;
+  const kills = ended.filter((key) => isOffBeneath(idOf(key)) && !later.replace(key));
   if (!kills.length) return new Set();
   const positions = switchPositions(node.flags);
   return new Set(kills.filter((key) => positions.get(idOf(key)) !== false));

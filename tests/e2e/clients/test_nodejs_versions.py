@@ -370,6 +370,24 @@ def test_an_override_counts_like_a_write_and_always_expires(program, meet, case)
 
 
 @pytest.mark.parametrize("meet", MEETINGS)
+@pytest.mark.parametrize("time", [OLDER, LATER])
+@pytest.mark.parametrize("theirs", [OFF, ON], ids=str)
+def test_the_programs_pause_outlasts_a_shorter_override(program, meet, time, theirs):
+    is_on = write(FIRST, shop(**ON), "b", OLDER - 1)
+    state = write(is_on, shop(**theirs), "b", time, 60)
+    meet(program, write(is_on, shop(**OFF), "a", OURS, 600), state)
+    node_that_met(program, meet)(expired(state, LATER + 1))
+    assert_reads(program, OFF)
+
+
+@pytest.mark.parametrize("meet", MEETINGS)
+def test_an_older_kill_and_try_do_not_end_the_programs_pause(program, meet):
+    tried = write(write(FIRST, shop(**OFF), "b", OLDER - 1), shop(**ON), "b", OLDER, 600)
+    meet(program, write(FIRST, shop(**OFF), "a", OURS, 600), tried)
+    assert_reads(program, OFF)
+
+
+@pytest.mark.parametrize("meet", MEETINGS)
 @pytest.mark.parametrize(("time", "expected"), [(OLDER, OFF), (LATER, ON)])
 def test_only_a_later_on_ends_the_programs_pause(program, meet, time, expected):
     meet(program, write(FIRST, shop(**OFF), "a", OURS, 600), write(FIRST, shop(**ON), "b", time))

@@ -234,7 +234,7 @@ class History:
             assert is_off(program.watch.value, kill.flag), self.explained(f"program {number} has {kill.flag} on")
 
     def _flowing_streams(self, program):
-        if program.watch.reading is None:  # it has no standby yet, and may still be comparing its nodes' names
+        if not program.watch.generation:  # without a document, it cannot tell that a standby is of its cluster
             return
         streams = [stream for stream in self.urls.streams() if stream.server in program.routes]
         standbys = [stream for stream in streams if STANDBY_HEADER.title() in stream.request.headers]
