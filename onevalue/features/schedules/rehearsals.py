@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 from onevalue.common.errors import OneValueError
 from onevalue.common.types import Generation
@@ -58,12 +59,12 @@ class Rehearsals:
     async def of_document(self, state: State, document: Value, undone_tag: str | None, for_s: float) -> list[Fields]:
         """With `undone_tag`, the document results from an undo, which may also restore overrides."""
         with suppress(OneValueError):
-            layers = None
-            if undone_tag is not None:
-                found = (await self._context.undo.propose(undone_tag)).at(self._context.wall_clock())
-                state, document, layers = found.current, found.value, found.layers
-            draft = State(Generation(0), document)
-            intent = Intent(for_s=for_s, restores=layers)
-            after = await self._context.writer.dry_run(state).derive(lambda _: draft, _FORCED, intent)
-            return self._forecasts.of_change(state, after)
+            if undone_tag is None:
+                after = await self._context.writer.dry_run(state).write(document, replace(_FORCED, for_s=for_s))
+                return self._forecasts.of_change(state, after)
+            found = (await self._context.undo.propose(undone_tag)).at(self._context.wall_clock())
+            draft = State(Generation(0), found.value)
+            intent = Intent(for_s=for_s, restores=found.layers)
+            after = await self._context.writer.dry_run(found.current).derive(lambda _: draft, _FORCED, intent)
+            return self._forecasts.of_change(found.current, after)
         return []
