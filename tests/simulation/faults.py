@@ -133,8 +133,13 @@ class Faults:
 
         self._for(seconds, heal)
 
+    def isolate(self, host: Host, seconds: float) -> None:
+        self._separate([host.address], [other.address for other in self._cluster.hosts if other is not host], seconds)
+
     def _divide(self, seconds: float) -> None:
-        left, right = self._groups()
+        self._separate(*self._groups(), seconds)
+
+    def _separate(self, left: list[str], right: list[str], seconds: float) -> None:
         both = [(a, b) for a in left for b in right]
         self._cut(both + [(b, a) for a, b in both], seconds)
 

@@ -1,4 +1,5 @@
-"""Scheduled steps under partitions, crashes, wrong clocks and restores: no timer overrules a person's kill.
+"""Schedules and overrides under partitions, crashes, wrong clocks and restores.
 
-stories.py says what people do to each flag, run.py simulates that on whole nodes, and checker.py judges the result.
+stories.py says what people do to each flag, and run.py simulates that on whole nodes. model.py has the rules for one
+flag, and checker.py judges the nodes by them.
 """

@@ -7,4 +7,4 @@ from tests.simulation.seeds import parser_for, run_seeds
 
 if __name__ == "__main__":
     options = parser_for("schedules", __doc__, 100).parse_args()
-    sys.exit(run_seeds(options, simulate, "{} steps carried out, {} kills ahead of a raise"))
+    sys.exit(run_seeds(options, simulate, "{} steps carried out, {} raises dropped"))
