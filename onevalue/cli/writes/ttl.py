@@ -26,7 +26,7 @@ def add_for_option(parser: argparse.ArgumentParser) -> None:
         dest="for_s",
         type=within(seconds, FOR_MIN_S, FOR_MAX_S),
         metavar="TIME",
-        help="revert the change after this time (90s, 10m, 1h, 3d); repeat your command to set a new deadline",
+        help="revert the change after this time (90s, 10m, 1h, 3d); a shorter time leaves a longer override in place",
     )
 
 
