@@ -55,6 +55,7 @@ class Flag:
         last_on: the last time without faults at which any node had it on.
         highest: the highest permanent percentage that any node has had.
         dropped: the times of the raises that a node has dropped.
+        overtaken: those of them whose end was due by then.
     """
 
     story: Story = field(repr=False)
@@ -71,6 +72,7 @@ class Flag:
     last_on: float = -inf
     highest: int = 0
     dropped: set = field(default_factory=set)
+    overtaken: set = field(default_factory=set)
 
     def __post_init__(self):
         self.allowed_steps = {at: [value] for at, value in self.first_steps}
@@ -131,7 +133,7 @@ class Flag:
             allowed = self.allowed_steps.get(at, [GONE]) if at >= self.later_due else [GONE]
             if steps.get(at, GONE) not in allowed:
                 yield "still has its step" if at in steps else "has lost a later step"
-        if any(at > self.last_off for at in listed):
+        if any(at > self.last_off and at not in self.overtaken for at in listed):
             yield "lists a raise as dropped, but was on"
         if self.story.percent is None:
             yield from self._missed_raises(percent_of(found) or 0, listed)
