@@ -11,10 +11,12 @@ from twisted.web.iweb import IRequest
 
 from onevalue.common.scheduling.scheduler import TimeSlices
 from onevalue.document.paths import (
+    Path,
     PathError,
     path_of,
 )
 from onevalue.features.schedules.described_forecasts import DescribedForecasts
+from onevalue.features.schedules.forecast import has_future
 from onevalue.features.web_ui.feed.row_updates import Batch, RowUpdates
 from onevalue.features.web_ui.rows.key_rows import Rows
 from onevalue.store.journal.journal import Journal
@@ -71,7 +73,8 @@ class KeyRoutes:
             first = ()
         cursor = query_text(request.args, "since")
         if cursor is None and key is not None:
-            return respond_json(request, {"groups": [{"rows": await self._flag_list.rows(first)}]})
+            rows = await self._flag_list.rows(first, self._forecast_field)
+            return respond_json(request, {"groups": [{"rows": rows}]})
         async with self._lock:
             listed = await self._update_rows()
         is_strict = self._writer.voters is not None or listed.state.is_strict
@@ -81,6 +84,9 @@ class KeyRoutes:
         else:
             batch = await listed.log.batch(slices, cursor, first)
         return respond_json(request, {"generation": listed.state.generation, "strict": is_strict, **batch._asdict()})
+
+    def _forecast_field(self, state: State, flag: Path) -> dict[str, object]:
+        return {"forecast": self._forecasts.of_key(state, flag)} if has_future(state, flag) else {}
 
     async def _all_rows(self, log: RowUpdates, slices: TimeSlices) -> Batch:
         """Join all batches. A row that changes meanwhile is listed twice."""

@@ -1,5 +1,6 @@
 """List what `onevalue flag` shows about each flag, but cannot take from the document."""
 
+from collections.abc import Callable
 from functools import cache, partial
 from math import inf
 from typing import NamedTuple
@@ -40,7 +41,7 @@ class FlagList:
         self._read_state: State | None = None  # the state up to which the history was read
         self._retry_s = inf  # when to read it again, if that has failed
 
-    async def rows(self, key: Path) -> list[dict[str, object]]:
+    async def rows(self, key: Path, more_fields: Callable[[State, Path], dict[str, object]]) -> list[dict[str, object]]:
         """Return a row for a key, and for each flag below it."""
         async with self._lock:
             state = await self._catch_up()
@@ -51,7 +52,7 @@ class FlagList:
         slices = TimeSlices(self._clock)
         rows = []
         for path in _listed_paths(state, key):
-            rows.append(_row(path, value_at(state.value, path), group_at(path[:-1]), facts))
+            rows.append(_row(path, value_at(state.value, path), group_at(path[:-1]), facts) | more_fields(state, path))
             await slices.pause_if_due()
         return rows
 

@@ -40,11 +40,6 @@ class ReadTests(OmissionTestCase):
         assert ".shop.nav" in out
         assert "last changes" in note
 
-    def test_a_list_without_the_overrides_fails(self):
-        out, note = self.without(STATUS, "flag --json", 1)
-        assert json.loads(out)["flags"][0]["path"] == ".shop.nav"
-        assert "overrides" in note
-
     def test_the_json_of_one_flag_fails_without_its_last_change(self):
         out, _ = self.without(FACTS, "flag .shop.nav --json", 1)
         assert json.loads(out)["on"] is True

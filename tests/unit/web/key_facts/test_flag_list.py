@@ -40,7 +40,7 @@ class FlagListTests(SynchronousTestCase):
         assert "removable_at" not in rows["shop.cart.held"]
         shown = self.node.rows()
         for name, row in rows.items():
-            fields = shown[f".{name}"].keys() & {"names", "owner", "by", "removable_at"}
+            fields = shown[f".{name}"].keys() & {"names", "owner", "by", "removable_at", "forecast"}
             assert row == {field: shown[f".{name}"][field] for field in fields}
 
     def test_a_later_write_is_listed(self):
