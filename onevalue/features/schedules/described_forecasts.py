@@ -3,22 +3,25 @@
 Times stay numbers, because only the viewer knows its time zone.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import groupby, islice, pairwise
 from math import ceil, inf
-from typing import Any, NamedTuple
+from operator import itemgetter
+from typing import Any
 
 from onevalue.common.protocol.limits import FOR_MAX_S
 from onevalue.common.text.escaping import ellipsized
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import ABSENT, Path, path_text, with_key
 from onevalue.document.values import Value, canonical, is_same
-from onevalue.features.schedules.forecast import Forecast, forecast, has_future
+from onevalue.features.schedules.forecast import Forecast, Period, forecast, has_future
+from onevalue.features.schedules.forecast_tables import ForecastTable, Result, clauses_of
 from onevalue.features.schedules.timetable import overrides_of
 from onevalue.flags.controls import describe, flag_around, is_boolean, is_on
 from onevalue.flags.export.exported_document import export
+from onevalue.flags.export.exported_flag import ExportedFlag
 from onevalue.flags.export.partial_documents import around_key
-from onevalue.flags.schedules.steps import is_enabled
+from onevalue.flags.schedules.steps import ScheduledStep, is_enabled
 from onevalue.flags.segments import audience_of
 from onevalue.flags.shapes import Kind, has_segment_form, is_inside_segment, kind_of
 from onevalue.store.countdown import Countdown
@@ -29,17 +32,11 @@ from onevalue.writing.ramp_steps import is_step
 
 KEYS_SHOWN_MAX = 5  # of one change
 PERIODS_SHOWN_MAX = 8
+PERIODS_COMPARED_MAX = 24  # A table has room for more than a sentence has.
 TEXT_LENGTH_MAX = 200
 ROUNDED_FROM_S = 3600  # The history shows a write's TTL, so a longer extension ends after whole minutes.
 
 Fields = dict[str, object]
-
-
-class _Result(NamedTuple):
-    """What programs get. `on` is the position of a flag's switch, and None for other keys."""
-
-    text: str
-    on: bool | None = None
 
 
 class DescribedForecasts:
@@ -55,11 +52,18 @@ class DescribedForecasts:
         """Return a key's periods. Each has its `text`, and all but the final one have `until`."""
         return _periods(state, key, self._forecast(state, key))
 
+    def dropped_steps(self, state: State, flag: Path) -> list[ScheduledStep]:
+        return self._forecast(state, flag).dropped
+
     def of_change(self, before: State, after: State, key: Path = ()) -> list[Fields]:
         """Compare the futures of the keys that a planned write touches. `key` is the one that its author has opened."""
         keys = dict.fromkeys(_unit_of(before, after, path) for path in (key, *_touched(before, after)) if path)
         wanted = (each for each in keys if has_future(before, each) or has_future(after, each))
-        return [self._comparison(before, after, each) for each in islice(wanted, KEYS_SHOWN_MAX)]
+        opened = _unit_of(before, after, key)
+        return [
+            self._comparison(before, after, each) | {"is_opened": each == opened}
+            for each in islice(wanted, KEYS_SHOWN_MAX)
+        ]
 
     def extended_ttl(self, state: State, key: Path, extension_s: float) -> float:
         """Return the TTL that keeps a key's value for `extension_s` longer than its overrides do."""
@@ -84,6 +88,7 @@ class DescribedForecasts:
             "path": path_text(key),
             "now": _periods(before, key, old),
             "after": _periods(after, key, new),
+            **_table(_results(before, key, old), _results(after, key, new)),
             "lost": lost,
             "next_raise": next((step.text for step in new.steps if not step.is_end), None),
         }
@@ -158,36 +163,77 @@ def _author_of(override: Override) -> str:
     return override.stamp.author or f"someone on {override.stamp.host}"
 
 
+def _results(state: State, key: Path, found: Forecast) -> Iterator[tuple[Period, Result]]:
+    for period in found.periods:
+        yield period, _result(state.value, key, period.value)
+
+
 def _periods(state: State, key: Path, found: Forecast) -> list[Fields]:
+    brief = ((period, Result(result.text, result.on)) for period, result in _results(state, key, found))
+    return _joined(_limited(brief, PERIODS_SHOWN_MAX))
+
+
+def _limited(results: Iterable[tuple[Period, Result]], runs_max: int) -> list[tuple[Period, Result]]:
+    """Stop after this many runs of equal results, because describing each costs an export."""
+    runs = [[*run] for _, run in islice(groupby(results, key=itemgetter(1)), runs_max + 2)]
+    if len(runs) > runs_max + 1:
+        first_omitted, _ = runs[runs_max][0]
+        runs[runs_max:] = [[(first_omitted, Result("further changes"))]]
+    return [pair for run in runs for pair in run]
+
+
+def _joined(results: Iterable[tuple[Period, Result]]) -> list[Fields]:
     """Join the periods that read the same. `by` has the authors of the overrides that end with one."""
-    runs = []
-    for result, group in groupby(found.periods, key=lambda period: _result(state.value, key, period.value)):
-        runs.append((result, [*group]))
-        if len(runs) > PERIODS_SHOWN_MAX:
-            break
-    listed: list[Fields] = []
-    for (result, periods), (_, [following, *_]) in pairwise(runs):
+    runs = [(result, [period for period, _ in run]) for result, run in groupby(results, key=itemgetter(1))]
+    listed: list[Fields] = [{"text": result.text, "on": result.on} for result, _ in runs]
+    for fields, ((_, periods), (_, [following, *_])) in zip(listed, pairwise(runs), strict=False):
         ended = {override for period in periods for override in period.overrides} - following.overrides
-        listed.append({**result._asdict(), "until": following.start, "by": sorted({*map(_author_of, ended)})})
-    last, periods = runs[-1]
-    if periods[-1] is not found.periods[-1]:
-        last = _Result("further changes")
-    return [*listed, last._asdict()]
+        fields.update(until=following.start, by=sorted({*map(_author_of, ended)}))
+    return listed
 
 
-def _result(document: Value, key: Path, value: Any) -> _Result:
+def _table(now: Iterable[tuple[Period, Result]], after: Iterable[tuple[Period, Result]]) -> Fields:
+    """Go into detail only if the change would otherwise not show, as when it raises a flag that is off."""
+    sides = [_limited(side, PERIODS_COMPARED_MAX) for side in (now, after)]
+    brief = _table_fields(sides, is_detailed=False)
+    if brief["is_altered"]:
+        return brief
+    detailed = _table_fields(sides, is_detailed=True)
+    return detailed if detailed["is_altered"] else brief
+
+
+def _table_fields(sides: list[list[tuple[Period, Result]]], *, is_detailed: bool) -> Fields:
+    now, after = ([result for _, result in side] for side in sides)
+    table = ForecastTable(now, after, is_detailed=is_detailed)
+    old, new = (_joined((period, Result(table.cell(result))) for period, result in side) for side in sides)
+    lines = table.lines(old, new)
+    return {"lines": lines, "constant": table.constant, "is_altered": any(line["differs"] for line in lines)}
+
+
+def _result(document: Value, key: Path, value: Any) -> Result:
     if value is ABSENT:
-        return _Result("not set")
+        return Result("not set")
     if isinstance(value, bool):
-        return _Result("on" if value else "off", value)
+        return Result("on" if value else "off", value)
     if isinstance(value, dict) and has_segment_form(value, key):
-        return _Result(ellipsized(audience_of(value, key).describe(), TEXT_LENGTH_MAX))
+        return Result(ellipsized(audience_of(value, key).describe(), TEXT_LENGTH_MAX))
     flag = None
     if kind_of(value, key) in {Kind.AUDIENCE, Kind.FLAGD}:
         flag = export(with_key(around_key(document, key), key, value)).at(key)
     if flag is None or flag.fault:
-        return _Result(ellipsized(canonical(value).decode(), TEXT_LENGTH_MAX))
+        return Result(ellipsized(canonical(value).decode(), TEXT_LENGTH_MAX))
+    text = _describe_flag(flag)
+    if flag.audience is None or flag.audience.describe_total_exclusion():
+        return Result(text, is_on(flag))
+    return Result(text, is_on(flag), flag.audience.included.percent, clauses_of(flag))
+
+
+def _describe_flag(flag: ExportedFlag) -> str:
     if is_boolean(flag) and not is_on(flag) and flag.definition["state"] == "ENABLED":
-        return _Result("off", on=False)
-    text = describe(flag, "on for" if flag.audience else "on:", is_brief=True)
-    return _Result(ellipsized(text, TEXT_LENGTH_MAX), is_on(flag))
+        return "off"
+    audience = flag.audience
+    text = describe(flag, "on for" if audience else "on:", is_brief=True)
+    if len(text) > TEXT_LENGTH_MAX and audience is not None and is_on(flag) and not audience.is_nobody:
+        kept_out = f", except {audience.excluded.describe()}" if audience.has_exclusions else ""
+        return f"on for {ellipsized(audience.included.describe(), TEXT_LENGTH_MAX)}{kept_out}"
+    return ellipsized(text, TEXT_LENGTH_MAX)
