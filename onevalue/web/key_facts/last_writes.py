@@ -31,7 +31,7 @@ from onevalue.store.rollout_stage import plain
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Source
 from onevalue.web.key_facts.step_reasons import StepReasons
-from onevalue.writing.kinds import EXPIRY_MESSAGE, is_scheduled_step
+from onevalue.writing.kinds import EXPIRY_MESSAGE, is_cancellation, is_scheduled_step, is_undo
 
 READ_TIME_MAX_S = 1.0
 """How long to wait for the journal. While the disk hangs, writes have authors, but no reasons."""
@@ -121,9 +121,8 @@ class LastWrites:
     def turned_off(self, state: State, path: Path) -> LastWrite | None:
         """Return the write that turned a flag off, whatever was edited in it afterwards. None if it never was on."""
         if write := self._offs.get(path):
-            return (
-                _uncovered_kill(state, path) if write.message == EXPIRY_MESSAGE else self._with_step_reason(path, write)
-            )
+            is_uncovering = write.message == EXPIRY_MESSAGE or is_undo(write.message)
+            return _uncovered_kill(state, path) if is_uncovering else self._with_step_reason(path, write)
         switch = (*path, "enabled")
         if _exists(state, switch) and _is_older_than_switch(state, path, switch):
             return self.of(state, switch)
@@ -144,7 +143,7 @@ class LastWrites:
 
 
 def _uncovered_kill(state: State, flag: Path) -> LastWrite | None:
-    """Return the write that keeps a flag off after a temporary "on" has expired. Its stamp has no message."""
+    """Return the write that keeps a flag off after a temporary "on" has expired or was undone. It has no message."""
     context = context_of(state)
     keys = [flag]
     if isinstance(value_at(state.value, flag), dict):
@@ -249,6 +248,11 @@ def _write_of(entry: HistoryEntry, path: Path, messages: Mapping[tuple[str, int]
     """Return the write that changed a key in a history entry, which may be a merge or follow a missed write."""
     for end in range(len(path), -1, -1):
         if (stamp := entry.changes.get(path[:end])) is not None:
-            return LastWrite(stamp.author or stamp.host, stamp.time, messages.get((stamp.host, stamp.generation), ""))
+            return _credited(stamp.author, stamp.host, stamp.time, messages.get((stamp.host, stamp.generation), ""))
     state = entry.state
-    return LastWrite(state.author or state.origin, state.time, state.message)
+    return _credited(state.author, state.origin, state.time, state.message)
+
+
+def _credited(author: str, host: str, time: float, message: str) -> LastWrite:
+    """A node drops a step by itself, although that write names whoever scheduled the step."""
+    return LastWrite(host if is_cancellation(message) else author or host, time, message)

@@ -31,8 +31,8 @@ export const writeIdOf = ({ id, tag, time, host }) => (tag === "" ? id : `${tag}
  * An entry as the node's previews take it.
  * @param {Entry} entry
  */
-export function changeOf({ key, old_text: old, new_text: next, event, ttl, message, tag, host }) {
-  return { key, old, new: next, event, ttl, message, generation: parseInt(tag), host };
+export function changeOf({ key, old_text: old, new_text: next, event, ttl, message, author, tag, host }) {
+  return { key, old, new: next, event, ttl, message, author, generation: parseInt(tag), host };
 }
 
 /**

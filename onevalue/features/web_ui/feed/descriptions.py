@@ -81,6 +81,7 @@ class Change(NamedTuple):
     for_s: float = 0
     write: tuple[int, str] | None = None
     message: str = ""
+    author: str = ""
 
 
 def narrate(document: Value, text: str) -> list[dict[str, object]]:
@@ -126,6 +127,7 @@ def _change_of(entry: Value) -> Change | None:
         for_s=for_s,
         write=write,
         message=str(entry.get("message", "")),
+        author=str(entry.get("author", "")),
     )
 
 

@@ -2,7 +2,7 @@
 
 Bob turns a flag off, and Carl does so again for another reason. Both reasons stand until someone turns the flag on
 permanently. A temporary kill stands as long as its override, or as a write that extends it or makes it permanent.
-A temporary "on" or an expiry changes nothing.
+A temporary "on" or an expiry changes nothing, and neither does an undo together with the write that it reverts.
 """
 
 from collections.abc import Iterable, Iterator
@@ -10,10 +10,12 @@ from typing import NamedTuple
 
 from onevalue.document.paths import ABSENT, Path, find, with_key
 from onevalue.document.values import Value, is_same
+from onevalue.features.schedules.timetable import overrides_of
 from onevalue.features.web_ui.feed.descriptions import Change, parse_writes
 from onevalue.flags.controls import is_off_in
 from onevalue.flags.shapes import SWITCH_FIELDS
-from onevalue.store.state import State, context_of
+from onevalue.store.state import State
+from onevalue.writing.kinds import is_undo
 
 _PERMANENT_EVENTS = {"set", "unchanged", "permanent", "promote"}
 _TEMPORARY_EVENTS = {"override", "extend"}
@@ -30,17 +32,38 @@ class _Switching(NamedTuple):
     was_off: bool
     is_off: bool
 
+    @property
+    def events(self) -> set[str]:
+        return {change.event for change in self.changes}
+
+    @property
+    def first(self) -> Change:
+        return self.changes[0]
+
+    def reverts(self, older: _Switching) -> bool:
+        """Return whether this undo may be that of an older write. The trail does not link them."""
+        if older.events == {"expire"} and not self.events & _TEMPORARY_EVENTS:
+            return False
+        return (self.was_off, self.is_off) == (older.is_off, older.was_off)
+
 
 def standing_kills(state: State, flag: Path, text: str) -> list[int]:
     """Return the positions of the kills that stand. `text` is as for `parse_writes`, with the newest write first."""
-    overriding = {(override.stamp.generation, override.stamp.host) for override in context_of(state).overrides}
+    overriding = {(override.stamp.generation, override.stamp.host) for override in overrides_of(state, flag)}
+    writes = [*_switchings(state.value, flag, text)]
+    restored_authors = _restored_authors(state, flag, writes)
     has_been_off = is_off_in(state.view.permanent, flag)
     is_continued = False  # whether a newer kill that stands has replaced the overrides of the older ones
     kills = []
-    for write in _switchings(state.value, flag, text):
-        events = {change.event for change in write.changes}
-        if events & _TEMPORARY_EVENTS:
-            stands = write.is_off and (is_continued or write.changes[0].write in overriding)
+    for write in _without_undone(writes, overriding):
+        events = write.events
+        if _only_ends_override(state, write):
+            continue
+        if events & _TEMPORARY_EVENTS and write.is_off and write.first.author in restored_authors:
+            restored_authors.remove(write.first.author)
+            stands = True
+        elif events & _TEMPORARY_EVENTS:
+            stands = write.is_off and (is_continued or write.first.write in overriding)
         elif events & _PERMANENT_EVENTS:
             has_been_off = has_been_off and write.is_off
             stands = has_been_off
@@ -51,6 +74,33 @@ def standing_kills(state: State, flag: Path, text: str) -> list[int]:
         if stands and (is_repeated or not write.was_off):
             kills.append(write.position)
     return kills
+
+
+def _without_undone(writes: list[_Switching], overriding: set[tuple[int, str]]) -> Iterator[_Switching]:
+    """Leave out each undo, and the write that it has reverted. If that is an undo too, its own target stands again."""
+    undos: list[_Switching] = []  # those whose target is still to come
+    for write in writes:
+        if undos and undos[-1].reverts(write) and write.first.write not in overriding:
+            undos.pop()
+        elif is_undo(write.first.message):
+            undos.append(write)
+        else:
+            yield write
+
+
+def _restored_authors(state: State, flag: Path, writes: list[_Switching]) -> set[str]:
+    """Return the authors of the overrides that an undo has brought back. Those have the generation of the undo."""
+    undos = {write.first.write for write in writes if is_undo(write.first.message)}
+    stamps = (override.stamp for override in overrides_of(state, flag))
+    return {stamp.author for stamp in stamps if (stamp.generation, stamp.host) in undos}
+
+
+def _only_ends_override(state: State, write: _Switching) -> bool:
+    """The trail says "permanent" also if a write cancels a temporary kill over a permanent one, and sets no key."""
+    if write.events != {"permanent"} or write.first.write is None:
+        return False
+    generation, _ = write.first.write
+    return all(state.view.stamp(change.path).generation < generation for change in write.changes)
 
 
 def _switchings(document: Value, flag: Path, text: str) -> Iterator[_Switching]:

@@ -2,7 +2,7 @@
 
 import json
 from datetime import UTC, datetime
-from itertools import groupby
+from itertools import groupby, product
 from operator import itemgetter
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -28,6 +28,10 @@ def killers(node):
 
 def switch(node, word, author, for_s=()):
     node.change(word, ".f", author=author, message=f"reason of {author}", **{"for": for_s})
+
+
+def undo(node, tag=None):
+    node.write("POST", {"tag": tag or node.store.current.tag}, "/v1/undo", author="una", message="a mistake")
 
 
 class StandingKillsTests(SynchronousTestCase):
@@ -68,6 +72,46 @@ class StandingKillsTests(SynchronousTestCase):
             assert killers(node) == ["carl", "bob"], node.value
             switch(node, "off", "dan")
             assert killers(node) == ["dan", "carl", "bob"], node.value
+
+    def test_an_undone_write_and_its_undo_are_no_kills(self):
+        for first_s, word, second_s in product(((), 600), ("off", "on"), ((), 60, 9000)):
+            if (first_s, word, second_s) == ((), "off", ()):  # that changes nothing, and has no undo
+                continue
+            for node in self.nodes():
+                switch(node, "off", "bob", first_s)
+                switch(node, word, "carl", second_s)
+                undo(node)
+                assert killers(node) == ["bob"], (node.value, first_s, word, second_s)
+
+    def test_the_kills_that_an_undo_restores_keep_their_authors(self):
+        node = PageNode({"f": True}).start_features()
+        switch(node, "off", "ann", 3600)
+        switch(node, "off", "bob", 600)
+        switch(node, "on", "carl")
+        undo(node)
+        assert [override["author"] for override in node.get("/v1/status").json["temporary"]] == ["bob", "ann"]
+        assert killers(node) == ["bob", "ann"]
+
+    def test_a_kill_stands_again_if_its_undo_is_undone(self):
+        for node in self.nodes():
+            switch(node, "off", "bob", 600)
+            undo(node)
+            undo(node)
+            assert killers(node) == ["bob"], node.value
+
+    def test_the_row_does_not_credit_a_kill_to_the_undo_of_a_try(self):
+        for node in self.nodes():
+            switch(node, "off", "bob")
+            switch(node, "on", "ann", 60)
+            undo(node)
+            assert node.rows()[".f"]["off_by"]["author"] == "bob", node.value
+
+    def test_a_cancelled_kill_and_its_cancellation_do_not_stand(self):
+        node = PageNode({"f": FLAGS[1]}).start_features()
+        switch(node, "off", "bob")
+        switch(node, "off", "carl", 600)
+        node.change("end", ".f")
+        assert killers(node) == ["bob"]
 
     def test_a_scheduled_end_outlasts_a_temporary_kill(self):
         node = PageNode({"f": FLAGS[1]}).start_features()
