@@ -18,11 +18,14 @@ from onevalue.document.values import canonical
 
 
 def future_lines(nodes: Nodes, flag: Path) -> list[str]:
-    """Return a line about the flag's future, unless programs will keep getting what they get now."""
+    """Return a heading and a line for each period, unless programs will keep getting what they get now."""
     comparison = _comparison(nodes, flag, None)
     if comparison is None or len(comparison["now"]) == 1:
         return []
-    return [escape_controls(f"{key_name(flag)} is {_describe(comparison['now'])}")]
+    if "lines" not in comparison:  # a node of 0.15
+        return [escape_controls(f"{key_name(flag)} is {_describe(comparison['now'])}")]
+    rows = [[_when(line), line["now"]] for line in comparison["lines"]]
+    return [escape_controls(f"{key_name(flag)} changes by itself:"), *_table(rows, comparison["constant"])]
 
 
 def planned_future_lines(nodes: Nodes, flag: Path, write: Write) -> list[str]:
@@ -30,11 +33,30 @@ def planned_future_lines(nodes: Nodes, flag: Path, write: Write) -> list[str]:
     comparison = _comparison(nodes, flag, write)
     if comparison is None:
         return []
-    lines = [f"Now:    {_describe(comparison['now'])}", f"After:  {_describe(comparison['after'])}"]
+    warnings = []
     for loss in comparison["lost"]:
         when = f" {utc(loss['at'])}" if "at" in loss else ""
-        lines.append(f"onevalue: {loss['text']}{when}")
-    return [*map(escape_controls, lines)]
+        warnings.append(escape_controls(f"onevalue: {loss['text']}{when}"))
+    if "lines" not in comparison:  # a node of 0.15
+        sentences = [f"Now:    {_describe(comparison['now'])}", f"After:  {_describe(comparison['after'])}"]
+        return [*warnings, *map(escape_controls, sentences)]
+    if not comparison["is_altered"]:
+        return warnings
+    rows = [[_when(line), line["now"], line["after"], "<" if line["differs"] else ""] for line in comparison["lines"]]
+    return [*warnings, *_table([["", "Now", "After", ""], *rows], comparison["constant"])]
+
+
+def _when(line: Document) -> str:
+    return f"until {utc(line['until'])}" if "until" in line else line["label"]
+
+
+def _table(rows: list[list[str]], constant: str) -> list[str]:
+    rows = [[*map(escape_controls, row)] for row in rows]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    lines = ["  ".join(map(str.ljust, row, widths, strict=True)).rstrip() for row in rows]
+    if constant:
+        lines.append(escape_controls(constant))
+    return [f"    {line}" for line in lines]
 
 
 def _comparison(nodes: Nodes, flag: Path, write: Write | None) -> Document | None:

@@ -23,6 +23,7 @@ from onevalue.flags.export.exported_flag import ExportedFlag
 from onevalue.flags.export.partial_documents import around_key
 from onevalue.flags.schedules.steps import ScheduledStep, is_enabled
 from onevalue.flags.segments import audience_of
+from onevalue.flags.setting_exceptions import is_generated_flag
 from onevalue.flags.shapes import Kind, has_segment_form, is_inside_segment, kind_of
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.registers import value_at
@@ -56,12 +57,15 @@ class DescribedForecasts:
         return self._forecast(state, flag).dropped
 
     def of_change(self, before: State, after: State, key: Path = ()) -> list[Fields]:
-        """Compare the futures of the keys that a planned write touches. `key` is the one that its author has opened."""
+        """Compare the futures of the keys that a planned write touches.
+
+        `key` is the one that its author has opened. Each other key has a `title`.
+        """
         keys = dict.fromkeys(_unit_of(before, after, path) for path in (key, *_touched(before, after)) if path)
         wanted = (each for each in keys if has_future(before, each) or has_future(after, each))
         opened = _unit_of(before, after, key)
         return [
-            self._comparison(before, after, each) | {"is_opened": each == opened}
+            self._comparison(before, after, each) | ({} if each == opened else {"title": _title(before, after, each)})
             for each in islice(wanted, KEYS_SHOWN_MAX)
         ]
 
@@ -88,7 +92,7 @@ class DescribedForecasts:
             "path": path_text(key),
             "now": _periods(before, key, old),
             "after": _periods(after, key, new),
-            **_table(_results(before, key, old), _results(after, key, new)),
+            **_table(_results(before, key, old), _without_new_authors(before, _results(after, key, new))),
             "lost": lost,
             "next_raise": next((step.text for step in new.steps if not step.is_end), None),
         }
@@ -131,6 +135,12 @@ def _touched(before: State, after: State) -> Iterator[Path]:
     yield from changed_paths(before.view.permanent, after.view.permanent)
 
 
+def _title(before: State, after: State, key: Path) -> str:
+    if any(is_generated_flag(state.value, key) for state in (before, after)):
+        return "Who gets the exception"
+    return path_text(key)[1:]
+
+
 def _unit_of(before: State, after: State, path: Path) -> Path:
     """Return the flag or the segment that has a key, or else the key."""
     if is_inside_segment(path):
@@ -166,6 +176,12 @@ def _author_of(override: Override) -> str:
 def _results(state: State, key: Path, found: Forecast) -> Iterator[tuple[Period, Result]]:
     for period in found.periods:
         yield period, _result(state.value, key, period.value)
+
+
+def _without_new_authors(before: State, results: Iterable[tuple[Period, Result]]) -> Iterator[tuple[Period, Result]]:
+    """Whoever confirms a change knows its author."""
+    for period, result in results:
+        yield period._replace(overrides=period.overrides & context_of(before).overrides), result
 
 
 def _periods(state: State, key: Path, found: Forecast) -> list[Fields]:

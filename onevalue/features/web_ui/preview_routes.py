@@ -27,7 +27,7 @@ from onevalue.document.paths import (
     with_key,
 )
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
-from onevalue.features.schedules.described_forecasts import DescribedForecasts
+from onevalue.features.schedules.described_forecasts import DescribedForecasts, Fields
 from onevalue.features.schedules.rehearsals import Rehearsals
 from onevalue.features.web_ui.edits.conditional_writes import conditions_of, is_stored_as_shown
 from onevalue.features.web_ui.edits.confirmations import serialize_review
@@ -40,9 +40,14 @@ from onevalue.features.web_ui.edits.exception_edits import (
 )
 from onevalue.features.web_ui.edits.flag_edits import FLAG_ACTIONS, alternative_to, plan_for
 from onevalue.features.web_ui.edits.key_edits import rebased, setting, switching
-from onevalue.features.web_ui.edits.outcomes import in_words, outcome_of_override
+from onevalue.features.web_ui.edits.outcomes import (
+    beside_forecasts,
+    in_words,
+    outcome_of_override,
+    with_general_warnings,
+)
 from onevalue.features.web_ui.edits.overrides import layer_at, repeating_override
-from onevalue.features.web_ui.edits.pasting import paste_label, plan_paste
+from onevalue.features.web_ui.edits.pasting import NOTHING_TO_PASTE, paste_label, plan_paste
 from onevalue.features.web_ui.edits.plans import Plan, keeping_rules_whole, rule_at
 from onevalue.features.web_ui.edits.publishing import (
     PUBLISHING_ACTIONS,
@@ -190,7 +195,8 @@ class PreviewRoutes:
             return {"forecasts": await self._rehearsals.of_text(state, path, text, author, for_s)}
         if action in _QUESTIONS:
             return _answer_about_key(state, path, body)
-        return await self._preview_of_change(state, asked, base, pasted)
+        preview = await self._preview_of_change(state, asked, base, pasted)
+        return beside_forecasts(with_general_warnings(preview), action)
 
     async def _preview_of_change(
         self, state: State, asked: _Request, base: str | None, pasted: FlagCopy | None
@@ -212,8 +218,9 @@ class PreviewRoutes:
         review = _unfinished_review([])
         with budget.if_affordable():
             new = parse_value(text.encode(), VALUE_SIZE_MAX)
-            review = {**serialize_review(self._reviews.of_plan(state, new, old=state.value))}
-            review["forecasts"] = await self._rehearsals.of_document(state, new, undone_tag, for_s)
+            forecasts = await self._rehearsals.of_document(state, new, undone_tag, for_s)
+            review = {**serialize_review(self._reviews.of_plan(state, new, old=state.value), forecasts)}
+            review["forecasts"] = forecasts
         return review
 
     def _plan(self, state: State, request: _Request, base: str | None) -> tuple[Plan, list[str]]:
@@ -254,7 +261,7 @@ class PreviewRoutes:
             "ends_rollout": state.stage is not None and ends_rollout(state.stage, state.value, new, named),
         }
         if action == "paste":
-            preview["label"] = "Paste unchecked"
+            preview |= {"label": "Paste unchecked"} if patch else {"advice": NOTHING_TO_PASTE}
         if plan.edit is not None and plan.edit.step is not None:
             preview["advice"] = advice_for(plan.edit.step)
         conditions = conditions_of(state, plan._replace(read=plan.read or (flag_around(state.value, path),)))
@@ -265,9 +272,9 @@ class PreviewRoutes:
             preview |= in_words(state.value, new, path, action)
             if action == "paste":
                 preview["label"] = paste_label(state, patch, path)
-            preview |= self._review(state, new, request, plan, warnings)
             patches = [plan.sent.base, plan.patch] if for_s and plan.base and plan.patch else [plan.sent.whole]
             preview["forecasts"] = forecasts = await self._rehearsals.of_patches(state, path, patches, author, for_s)
+            preview |= self._review(state, new, request, plan, warnings, forecasts)
             preview |= offer_to_turn_off(path, plan.edit, forecasts)
         if action in {"on", "off"} and with_switches(switch, state.value, state.newest) == switched:
             return preview | {"patch": canonical(switch).decode()}  # the node plans it again, on its newest state
@@ -309,8 +316,8 @@ class PreviewRoutes:
             except SchemaError as error:
                 preview["refusal"] = error.reason
             preview |= outcome_of_override(state.value, new, path)
-            preview |= self._review(state, new, request, Plan({}), [])
-            preview["forecasts"] = await self._rehearsals.of_ending(state, path, layer)
+            preview["forecasts"] = forecasts = await self._rehearsals.of_ending(state, path, layer)
+            preview |= self._review(state, new, request, Plan({}), [], forecasts)
         return preview
 
     async def _preview_of_extension(self, state: State, request: _Request) -> dict[str, object]:
@@ -344,12 +351,14 @@ class PreviewRoutes:
             return plan
         return extended
 
-    def _review(self, state: State, new: Value, request: _Request, plan: Plan, of_form: list[str]) -> dict[str, object]:
+    def _review(
+        self, state: State, new: Value, request: _Request, plan: Plan, of_form: list[str], forecasts: list[Fields]
+    ) -> dict[str, object]:
         """`of_form` has the warnings that concern only the web UI's form."""
         path, action, text, *_ = request
         edit = plan.edit
         review = self._reviews.of_plan(state, new, old=state.value, asked=Asked(path, edit) if edit else None)
-        listed = serialize_review(review, path, action, has_public_port=self._has_public_port)
+        listed = serialize_review(review, forecasts, path, action, has_public_port=self._has_public_port)
         fields: dict[str, object] = {**listed, "warnings": [*of_form, *listed["warnings"]]}
         if review.surprises and edit and edit.rule and (found := alternative_to(state.value, path, edit.rule, text)):
             fields["alternative"] = found

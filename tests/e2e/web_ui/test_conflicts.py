@@ -47,7 +47,7 @@ async def test_an_overwritten_change_can_be_restored(sandbox: Sandbox, browser: 
     lines = '  {\n-   "release": "v1.4",\n+   "release": "v1.5",\n    "retries": 3\n  }'
     assert browser.text("diff") == lines
     await browser.wait_for_text("writing-effects", "After")
-    assert re.search(r'After\s+"v1.5" until .+ at \d\d:\d\d.*, then "v1.4"', browser.text("writing-effects"))
+    assert re.search(r'until .+ at \d\d:\d\d "v1.4" "v1.5"\nthen "v1.4" "v1.4"', browser.text("writing-effects"))
     await write(browser)
     await browser.wait_for_text("by", "Changed")
     await browser.wait_for_text("value", "v1.5")
@@ -78,6 +78,27 @@ async def test_a_hidden_long_change_is_shown_as_a_diff_and_restored(sandbox: San
     await browser.wait_for_text("value", "101")
     assert not browser.shown("conflicts")
     assert (await node.call("GET", "/v1/status")).json()["temporary"] == []
+
+
+@pytest.mark.without("key-file")  # the test speaks as another node does
+@pytest_twisted.ensureDeferred
+async def test_restoring_a_switch_shows_its_effect_instead_of_json(sandbox: Sandbox, browser: Browser) -> None:
+    node, now = await sandbox.node("n1").start(), time.time()
+
+    def sale(generation: int, enabled: bool, host: str, at: float) -> State:
+        return State(Generation(generation), {"sale": {"enabled": enabled, "enabled_for": {"percent": 10}}}, host, at)
+
+    base = apply_write(with_context(State(Generation(0), 0)), sale(1, False, "n2", now - 9), "n2")
+    on = apply_write(base, sale(2, True, "n2", now - 5), "n2")
+    briefly_on = apply_write(base, sale(2, True, "n3", now - 3), "n3")
+    state = merge(on, apply_write(briefly_on, sale(3, False, "n3", now), "n3"))
+    fields = state.to_json() | {"context": json.loads(state.context_text)}
+    await node.call("POST", "/notify", json={"name": "n2", "learning": False, "state": fields})
+    browser.open(node.url)
+    page = Switchboard(browser)
+    await page.click("#conflicts button")
+    await page.shows("#writing-effects", "on for 10% of users")
+    assert "enabled" not in browser.text("writing")
 
 
 @pytest.mark.without("key-file")  # the test speaks as another node does

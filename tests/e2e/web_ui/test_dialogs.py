@@ -55,7 +55,7 @@ async def test_a_variant_that_a_colleague_adds_meanwhile_stays(sandbox, browser,
 
 @pytest_twisted.ensureDeferred
 async def test_a_new_flag_takes_a_full_name_and_an_array_of_users(sandbox, browser, page):
-    node = await node_with(sandbox, {"shop": {"nav": True}})
+    node = await node_with(sandbox, {"shop": {"nav": True, "ads": {"top": True}}, "x": {"a": True}, "ads": {"b": True}})
     browser.open(node.url)
     await page.press("#add-flag")
     page.choose("#new-group", "shop")
@@ -63,6 +63,8 @@ async def test_a_new_flag_takes_a_full_name_and_an_array_of_users(sandbox, brows
         ("cart", "shop.cart"),
         ("menu.cart", "shop.menu.cart"),
         ("shop.cart", "shop.cart"),
+        ("x.sale", "x.sale"),
+        ("ads.sale", "shop.ads.sale"),
         (".pay.cart", "pay.cart"),
         (".shop.cart", "shop.cart"),
     ):
@@ -100,6 +102,16 @@ async def test_a_paste_keeps_the_description_and_the_owner(sandbox, browser, pag
     await paste(page, copy_of({"nav": on_for(percent=20) | {"description": "A test", "owner": "ann"}}))
     await page.confirm("20%")
     assert (await value_of(node))["shop"]["nav"] == on_for(percent=20) | labels
+
+
+@pytest_twisted.ensureDeferred
+async def test_paste_says_why_it_is_disabled_for_an_identical_flag(sandbox, browser, page):
+    shop = {"nav": on_for(percent=5)}
+    node = await node_with(sandbox, {"shop": shop})
+    browser.open(node.url)
+    await paste(page, copy_of(shop))
+    await page.shows("#change-diff", "There is nothing to paste")
+    assert not browser.usable("change-go")
 
 
 @pytest_twisted.ensureDeferred

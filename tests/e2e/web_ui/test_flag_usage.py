@@ -290,6 +290,6 @@ async def test_removing_a_killed_flag_whose_default_is_true_says_that_it_turns_o
     await page.press("#edit")
     await page.until("document.getElementById('writing-text').value !== ''")
     replace(browser, '"nav"', '"menu"')
-    await page.shows("#writing-effects .news", "removing it turns it on")
+    await page.shows("#writing-warnings", "removing it turns it on")
     await page.shows("#writing-go", "Save anyway")
     assert browser.console_errors() == []

@@ -25,6 +25,7 @@ YEAR = datetime.now(UTC).year + 2
 LAUNCH = f"{YEAR}-01-12T08:00Z"
 LAUNCH_IN_BERLIN = f"12 Jan {YEAR} at 09:00"
 WHEN = r"(today|\w+ \d+ \w+( \d+)?) at \d\d:\d\d(:\d\d)?"
+BOBS = r"off \(set by bob\)"
 KILL_AND_CONFIRM = """
     const request = new XMLHttpRequest();
     request.open("PATCH", "v1/value?for=14400&author=team", false); // blocks the page, so that it misses the write
@@ -95,11 +96,11 @@ async def test_an_on_over_a_longer_kill_says_that_the_flag_goes_off_again(sandbo
         page.choose("#change-for", "15 minutes")
         killed = r"ff until WHEN \(set by bob\), then on for everyone\."
         on_first = r"n for everyone until WHEN \(set by ann\), then o"
-        await says(page, "#change-diff", rf"Now\s+O{killed}\s+After\s+O{on_first}{killed}")
+        await says(page, "#change-diff", rf"until WHEN\toff\t100%\nuntil WHEN\t{BOBS}\t{BOBS}\nthen\t100%\t100%")
         page.check_accessibility("the confirmation")
         await page.confirm()
         await gets(program, True)
-        await says(page, "#temporary", f"shop.sale is o{on_first}{killed}")
+        await says(page, "#temporary", rf"shop.sale is o{on_first}ff until WHEN \(set by bob\)\.")
         await says(page, row(SALE, ".future"), f"O{on_first}{killed}")
         page.check_accessibility("the list")
 
@@ -108,8 +109,8 @@ async def test_an_on_over_a_longer_kill_says_that_the_flag_goes_off_again(sandbo
         await says(page, "#change-diff", "This hides a temporary change by bob that would end WHEN")
         await page.press("#change-cancel")
 
-        await page.press("#temporary li:first-child [aria-label^='End']")
-        await says(page, "#change-diff", rf"After\s+O{killed}")
+        await page.press("#temporary li:first-child [aria-label^='Turn off again']")
+        await says(page, "#change-diff", rf"\t100% \(set by ann\)\toff\nuntil WHEN\t{BOBS}\t{BOBS}\nthen")
         await page.confirm()
         await gets(program, False)
 
@@ -121,12 +122,12 @@ async def test_a_covered_kill_has_its_own_button(sandbox, browser, page):
     await switch_for(node, True, 600, "ann")
     browser.open(node.url)
     with program_at(node) as program:
-        await page.shows("#temporary li:nth-child(2)", "(set by bob)")
+        await page.shows("#temporary li:nth-child(2)", "Cancel bob's switch-off")
         await page.press("#temporary li:nth-child(2) button")
-        await says(page, "#change-diff", r"After\s+On for everyone\.")
+        await says(page, "#change-diff", rf"\t{BOBS}\t100%\nthen\t100%\t100%")
         await page.confirm()
         await page.lacks("#temporary li:nth-child(2)")
-        await page.press("#temporary [aria-label^='Revert']")
+        await page.press("#temporary [aria-label^='Cancel ann']")
         await page.confirm()
         await page.lacks("#temporary")
         await gets(program, True)
@@ -141,7 +142,7 @@ async def test_a_short_kill_does_not_promise_that_the_flag_returns(sandbox, brow
     with program_at(node) as program:
         await page.press(switch(SALE))
         page.choose("#change-for", "1 hour")
-        await says(page, "#change-diff", r"After\s+Off\.")
+        await says(page, "#change-diff", r"until WHEN\t100%\toff\nthen\toff\toff")
         assert "turns on" not in browser.text("change")
         await page.confirm()
         await gets(program, False)
@@ -180,7 +181,7 @@ async def test_0_at_0_names_the_launch_that_it_cancels_and_a_paste_keeps_it(sand
         await page.press("#paste-flag")
         copied = {"copied_flag": SALE, "document": {"shop": {"sale": on_for(users={"qa": True})}}, "settings": []}
         browser.driver.execute_cdp_cmd("Input.insertText", {"text": json.dumps(copied)})
-        await says(page, "#change-diff", rf"After\s+On for the user qa until \w+ {LAUNCH_IN_BERLIN}, then on")
+        await says(page, "#change-diff", rf"also the user qa\nuntil \w+ {LAUNCH_IN_BERLIN}\t0%\t0%\nthen\t100%\t100%")
         await page.confirm()
         await gets(program, True, user="qa")
         await page.shows(row(SALE, ".future"), LAUNCH_IN_BERLIN)
@@ -203,12 +204,41 @@ async def test_turn_on_says_who_gets_the_flag_and_that_its_launch_stays(sandbox,
     browser.open(f"{node.url}/?key={SALE}")
     with program_at(node) as program:
         await page.press(switch(SALE))
-        await says(
-            page, "#change-diff", rf"After\s+On for 99% of users until \w+ {LAUNCH_IN_BERLIN}, then on for every"
-        )
+        await says(page, "#change-diff", rf"until \w+ {LAUNCH_IN_BERLIN}\toff\t99%\nthen\toff\t100%")
         await page.confirm()
         await gets(program, True)
         assert await schedule_of(node) == {LAUNCH: 100}
+
+
+@pytest.mark.slow
+@pytest_twisted.ensureDeferred
+async def test_an_open_dialog_refreshes_its_times(sandbox, browser, page):
+    node = await node_with(sandbox, shop(100))
+    browser.open(node.url)
+    await page.press(switch(SALE))
+    page.choose("#change-for", "Other…")
+    page.choose("#change-unit", "seconds")
+    page.fill("#change-count", str(int(3657 - time.time() % 60)))  # ends 3 seconds before a full minute
+    await page.shows("#change-diff .forecast")
+    first = page.get("#change-diff .forecast", "innerText")
+    has_changed = "document.querySelector('#change-diff .forecast').innerText !== arguments[0]"
+    await page.until(has_changed, first, within_s=70)
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_phone_keeps_a_warning_in_view_with_the_button(sandbox, browser, page):
+    steps = {f"{YEAR}-03-{day}T09:00Z": 0 if day % 2 else 100 for day in range(10, 22)}
+    node = await node_with(sandbox, shop(10, schedule=steps))
+    browser.open(f"{node.url}/?key={SALE}", 390, touch=True)
+    await page.press("#percent-steps :first-child")
+    await page.shows("#change-diff .news", "This cancels the raise")
+    assert browser.script("""
+        const dialog = document.getElementById("change");
+        dialog.scrollTop = dialog.scrollHeight;
+        const warning = dialog.querySelector("#change-diff .news");
+        const { left, top } = warning.getBoundingClientRect();
+        return dialog.scrollTop > 100 && document.elementFromPoint(left + 20, top + 5) === warning;
+    """)
 
 
 @pytest_twisted.ensureDeferred
@@ -219,7 +249,7 @@ async def test_extend_counts_from_a_kill_that_the_page_has_not_seen(sandbox, bro
     await page.press("#temporary [aria-label^='Extend']")
     page.choose("#change-for", "15 minutes")
     await page.shows("#change-go:not([aria-disabled])")
-    await says(page, "#change-end", "This change ends WHEN")
+    await says(page, "#change-diff", r"until WHEN\t100%\toff\nthen")
     browser.script(KILL_AND_CONFIRM)
     await page.lacks("#change")
     [kill] = (await node.call("GET", "/v1/status")).json()["temporary"]

@@ -23,26 +23,26 @@ async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> N
     await browser.wait_for_text("value", "level")
     assert not browser.shown("temporary")
     await node.call("PATCH", "/v1/value?for=3600&author=ann", json={"debug": True, "log": {"level": 2}})
-    await browser.wait_for_text("temporary", "debug reverts to false ")
+    await browser.wait_for_text("temporary", "debug is on until ")
     listed = browser.text("temporary")
     assert re.search(r"(1 h 0 min|59 min) left", listed), listed
-    assert "(set by ann)." in listed, listed
-    assert re.search(r"log\.level reverts to 1 (today|\w+ \d+ \w+) at \d\d:\d\d", listed), listed
+    assert "(set by ann), then off." in listed, listed
+    assert re.search(r"log\.level is 2 until (today|\w+ \d+ \w+) at \d\d:\d\d", listed), listed
     assert violations(browser) == []
     await node.call("PATCH", "/v1/value", json={"debug": True, "log": {"level": 2}})  # makes both permanent
     await browser.wait_for_text("by", "n1")
     browser.press("u")
-    await browser.wait_for_text("writing-effects", "On until ")
+    await browser.wait_for_text("writing-effects", "until ")
     await write(browser)
     await browser.wait_for_text("by", "undo of")
-    await browser.wait_for_text("temporary", "debug reverts to false ")
+    await browser.wait_for_text("temporary", "debug is on until ")
     enter_value(browser, '{"debug": false, "log": {"level": 2}}')
-    await browser.wait_for_text("writing-effects", "This replaces a temporary change by")
+    await browser.wait_for_text("writing-warnings", "This replaces a temporary change by")
     assert "log.level" not in browser.text("writing-effects")
     browser.press(Keys.ESCAPE)
     await node.call("PATCH", "/v1/value", json={"debug": False, "log": {"level": 1}})
     await node.call("PATCH", "/v1/value?for=2", json={"debug": True, "log": {"level": None}})
-    await browser.wait_for_text("temporary", "log.level reverts to 1")
+    await browser.wait_for_text("temporary", "log.level is not set until")
     await browser.wait_for_text("value", '"level": 1')
     assert '"debug": false' in browser.text("value")
     assert not browser.shown("temporary")
@@ -75,7 +75,7 @@ async def test_end_uncovers_a_colleagues_kill(sandbox: Sandbox, browser: Browser
         await switch(name, "on", "ann", 600)
         await browser.wait_for_text("temporary", "(set by ann), then off until ")
         assert violations(browser) == []
-        await end("End:", "(set by bob), then on")
+        await end("Turn off again now:", "off (set by bob)\nthen")
         await browser.wait_for_text("temporary", f"{name} is off until")
         assert "(set by bob)" in browser.text("temporary")
         await end("Turn on now:", "")
@@ -94,7 +94,7 @@ async def test_keeping_a_user_out_leaves_a_temporary_on_its_deadline(sandbox: Sa
     await board.click("#flag-more")
     board.unfold("#kept-out")
     board.fill("#kept-out-name", "acme" + Keys.ENTER)
-    await board.shows("#change-future", "except the user acme until")
+    await board.shows("#change-diff .forecast", "never the user acme")
     await board.confirm()
     await node.holds('{"sale":{"disabled_for":{"users":{"acme":true}},"enabled":true,"enabled_for":{"percent":100}}}')
     [override] = (await node.call("GET", "/v1/status")).json()["temporary"]

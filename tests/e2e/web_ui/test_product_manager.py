@@ -130,9 +130,9 @@ async def test_a_phone_turns_a_flag_off_until_monday_morning(sandbox, browser_in
     browser.script(ENTER_DATE, "2020-01-06T09:00")  # a phone's date picker is not a part of the page
     await page.shows("#change-obstacle", "in the next 31 days")
     browser.script(ENTER_DATE, f"{monday:%Y-%m-%dT%H:%M}")
-    await page.shows("#change-end", f"The flag turns on again Mon {monday.day} ")
+    await page.shows("#change-diff .forecast", f"until Mon {monday.day} ")
     page.check_accessibility("a date as the duration")
-    await page.confirm("The flag will be off for everyone.")
+    await page.confirm("at 09:00\t25%\toff\nthen\t25%\t25%")
     [override] = (await cluster.read("/v1/status"))["temporary"]
     assert 0 <= override["until"] - monday.timestamp() < 60
     await page.shows("#temporary", "at 09:00 (set by pam)")

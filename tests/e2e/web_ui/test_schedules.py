@@ -85,7 +85,7 @@ async def test_the_end_of_a_sale_names_who_keeps_the_flag(sandbox, browser, page
     await page.press("#percent-steps :first-child")
     page.enter_start(f"{YEAR}-01-17T23:59")
     await page.shows("#change", "is still on for the user qa")
-    await page.confirm("at 23:59, then on for the user qa")
+    await page.confirm("then\t10%\t0%\nAlways: also the user qa")
     await page.shows(STEPS, "Scheduled: the return to 0%")
     assert await schedule_of(node) == {f"{YEAR}-01-17T23:59+01:00": 0}
     assert browser.console_errors() == []
@@ -100,14 +100,14 @@ async def test_a_step_has_the_offset_of_its_own_day_and_can_be_cancelled(sandbox
     await page.press("#percent-steps :last-child")
     page.choose("#change-for", "1 hour")
     page.enter_start(f"{YEAR}-01-12T09:00")
-    await page.shows("#change-diff", f"12 Jan {YEAR} at 09:00, then on for everyone")
+    await page.shows("#change-diff", f"12 Jan {YEAR} at 09:00\t10%\t10%\nthen\t10%\t100%")
     assert not browser.shown("change-for")
     assert browser.text("change-go") == "Schedule"
     page.check_accessibility("the dialog")
     await page.confirm()
     await page.press(switch(SALE))
     page.enter_start(f"{YEAR}-07-17T23:59")
-    await page.confirm("at 23:59, then off")
+    await page.confirm("at 23:59\t100%\t100%\nthen\t100%\toff")
     assert await schedule_of(node) == {f"{YEAR}-01-12T09:00+01:00": 100, f"{YEAR}-07-17T23:59+02:00": False}
     await page.shows(STEPS, "Scheduled: the end")
     assert page.get("#percent", "value") == "10"

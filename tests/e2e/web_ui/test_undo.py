@@ -130,7 +130,7 @@ async def test_confirmations_name_the_flags_that_use_a_segment(sandbox: Sandbox,
     await page.shows("#writing-effects", 'shop.nav: no longer keeps out "<b>"; keeps out "initech"')
     await page.shows("#undone-heading", "The change to undo")
     await page.shows("#undo-effects-heading", "What the undo does")
-    await page.shows("#writing-effects .news", ".segments.blocked instead of .shop.segments.blocked")
+    await page.shows("#writing-warnings", ".segments.blocked instead of .shop.segments.blocked")
     browser.open(f"{node.url}/?key=.shop.segments.blocked")
     await page.click("[aria-label='Remove <b> from users']")
     await page.confirm('shop.nav: no longer keeps out "<b>"')

@@ -6,14 +6,14 @@ import { leaveOnEscape } from "./discarding.js";
 import { button, byId, element, enable, enabled, refresh, setText } from "./dom.js";
 import { DurationField } from "./durations.js";
 import { fittedAuthor, fittedMessage, limitAttribution } from "./fields.js";
-import { forecastLines, nextFlip } from "./forecast.js";
+import { warningLines } from "./forecast.js";
 import { titleOf } from "./generated_names.js";
 import { previewLines } from "./preview_lines.js";
-import { isSamePreview, previewOf, queryOf, writeReviewed } from "./previews.js";
+import { REFRESH_MS, isSamePreview, previewOf, queryOf, writeReviewed } from "./previews.js";
 import { Refusal } from "./requests.js";
 import { StartField } from "./start_time.js";
 import { AUTHOR, forDevice } from "./storage.js";
-import { endTime, sentence, withLocalTimes } from "./words.js";
+import { sentence, withLocalTimes } from "./words.js";
 import { WriteAttempt, isRefused } from "./write_attempt.js";
 
 const CONFIRM_DELAY_MS = 350; // so that a double tap on a switch cannot confirm it
@@ -91,7 +91,7 @@ export class Change {
     for (const id of ["change-path", "change-text", "change-fields", "new-flag"]) {
       byId(id).addEventListener("input", () => this.typed());
     }
-    this.future = element("div", { id: "change-future" });
+    this.warnings = element("div", { class: "warnings" });
     byId("change-author").addEventListener("input", () => this.forecastAgain());
     limitAttribution("change-reason", "change-author");
     this.duration = new DurationField(() => this.forecastAgain(), () => page.now());
@@ -170,7 +170,7 @@ export class Change {
 
   /** The duration or the author has changed. The button does not wait for the new forecast. */
   forecastAgain() {
-    this.future.classList.add("outdated");
+    byId("change-diff").classList.add("outdated");
     this.ready();
     if (!this.busy) this.check();
   }
@@ -216,6 +216,7 @@ export class Change {
     const failed = preview instanceof Error;
     const isSilent = failed && !(preview instanceof Refusal);
     if (isSilent) this.retryAt = performance.now() + RETRY_MS;
+    else if (preview.forecasts?.length > 0) this.retryAt = performance.now() + REFRESH_MS;
     const coming = (each) => each?.forecasts?.flatMap(({ now }) => now.slice(1).map(({ text }) => text));
     const reviewed = (each) => JSON.stringify([each?.differences, each?.rules, coming(each)]);
     const isChanged = reviewed(this.preview) !== reviewed(preview);
@@ -225,19 +226,19 @@ export class Change {
     this.firstReviewed ??= this.preview;
     if (this.isOutdated) setText("change-news", `${CHANGED} Find out why before you press Review again.`);
     if (current.action === "paste") setText("change-heading", failed ? WORDS.paste[0] : this.pasteHeading());
-    this.future.classList.remove("outdated");
-    const isOn = current.action === "on" && !this.forS; // the flag's schedule resumes
-    const isCompared = ({ now, after }) => now.length > 1 || this.start.isLater || (isOn && after.length > 1);
-    refresh(this.future, forecastLines(this.preview ?? {}, this.page.now(), isCompared));
+    const diff = byId("change-diff");
+    diff.classList.remove("outdated");
+    const { note, reasons } = this.request;
+    const ofRequest = [reasons, note && element("p", { class: "news", text: note })].filter(Boolean);
+    refresh(this.warnings, failed ? [] : [...ofRequest, ...warningLines(preview, this.page.now())]);
+    refresh(diff, failed ? [] : [this.warnings, ...previewLines(preview, this.request, this.page.now())]);
+    diff.tabIndex = diff.scrollHeight > diff.clientHeight ? 0 : -1; // so that a keyboard can scroll it
     // Writes of other keys change nothing here, so they do not wipe out the error of a failed write.
     if (isNew) {
       const problem = withLocalTimes(failed ? preview.message : (preview.refusal ?? ""));
       const problems = [unconfirmed?.problem, sentence(problem) + (isSilent ? RETRY_HINT : "")];
       setText("change-problem", isSilent && unconfirmed ? unconfirmed.problem : problems.filter(Boolean).join(" "));
       setText("change-place", preview.response?.excerpt ?? "");
-      const diff = byId("change-diff");
-      diff.replaceChildren(...(failed ? [] : previewLines(preview, this.request, this.future)));
-      diff.tabIndex = diff.scrollHeight > diff.clientHeight ? 0 : -1; // so that a keyboard can scroll it
       byId("change-instead").replaceChildren(...this.alternatives(preview));
       this.shownAt = performance.now();
       setTimeout(() => this.ready(), CONFIRM_DELAY_MS + 10);
@@ -285,7 +286,6 @@ export class Change {
     if ((forces && allowed) || !surprises.every(isLaunch) || isDangerous(preview)) label += " anyway";
     else if (surprises.length > 0) label = "Include them all";
     setText("change-go", busy ? "Saving" : label);
-    setText("change-end", this.ending());
     const remedy = Number.isNaN(this.duration.seconds) ? this.duration.remedy : "";
     setText("change-obstacle", page.connection === "denied" ? DENIED : remedy);
   }
@@ -293,17 +293,6 @@ export class Change {
   /** The duration of the write in seconds; 0 if it is permanent. For an extension, it is the time to add. */
   get forS() {
     return this.duration.seconds;
-  }
-
-  /** When the chosen duration is over. If nothing else is pending, that is all of the flag's future. */
-  ending() {
-    const { forS, page, preview } = this;
-    const end = this.request.action === "extend" && !this.duration.isDate ? preview?.until : page.now() + forS;
-    if (!(forS > 0) || end === undefined) return "";
-    const own = preview?.forecasts?.find(({ path, now }) => path === preview.path && now.length === 1);
-    const flip = nextFlip(own?.after);
-    const what = flip === undefined ? "This change ends" : `The flag turns ${flip.turns} again`;
-    return `${what} ${endTime(end, page.now())}, your local time.`;
   }
 
   /** Keep the preview up to date while the dialog is open. */

@@ -6,6 +6,7 @@ import { indented, merged, parsed, syntaxErrorOf, withFloats, withKey } from "./
 import { effectLines } from "./previews.js";
 import { Proposal, writerOf } from "./proposal.js";
 import { Trail } from "./trail.js";
+import { foldDiff } from "./undoing.js";
 import { reasonOf } from "./words.js";
 
 const SEARCHED_MAX = 50; // writes of a key, among which those of its conflict are looked for
@@ -109,7 +110,10 @@ export class Restoration extends Edit {
 
   async describeEffects(review) {
     const reasons = (await this.reasons).filter(Boolean).map((text) => element("p", { text }));
-    return [...reasons, ...effectLines(review)];
+    const lines = await this.inWords(review);
+    const wordsSuffice = lines.length > 0 && lines.every((line) => line.matches(".story, .effect"));
+    if (this.isCurrent && byId("diff-toggle").hidden === wordsSuffice) foldDiff(wordsSuffice);
+    return wordsSuffice ? [...reasons, ...lines] : [...reasons, ...effectLines(review)];
   }
 
   send(query, attempt) {

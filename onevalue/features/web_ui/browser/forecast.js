@@ -1,11 +1,13 @@
 // Format the node's forecasts, in the viewer's time zone. See features/schedules/described_forecasts.py.
 
 import { element } from "./dom.js";
-import { endTime, sentence } from "./words.js";
+import { endTime, sentence, withLocalTimes } from "./words.js";
 
 /**
  * @typedef {{text: string, on: boolean | null, until?: number, by?: string[]}} Period
- * @typedef {{path: string, now: Period[], after: Period[], lost: {text: string, at?: number}[]}} Comparison
+ * @typedef {{until?: number, label?: string, now: string, after: string, differs: boolean}} Line
+ * @typedef {{title?: string, is_altered: boolean, lines: Line[], constant: string}} Table
+ * @typedef {Table & {lost: {text: string, at?: number}[]}} Comparison
  */
 
 /**
@@ -22,41 +24,43 @@ export function describePeriods(periods, now) {
 }
 
 /**
- * When a flag's switch next changes, and to which position.
- * @param {Period[]} periods
+ * A review's warnings, and the steps and overrides that the change cancels.
+ * @param {{warnings: string[], forecasts?: Comparison[]}} review
+ * @param {number} time
  */
+export function warningLines({ warnings, forecasts = [] }, time) {
+  const losses = forecasts.flatMap(({ lost }) => lost);
+  const texts = losses.map(({ text, at }) => (at === undefined ? text : `${text} ${endTime(at, time)}`));
+  texts.unshift(...warnings.map(withLocalTimes));
+  return texts.map((text) => element("p", { class: "news", text: sentence(text) }));
+}
+
+/**
+ * One table for all the forecasts that a change alters, and for `more` lines. Without such a forecast, there is none.
+ * @param {{forecasts?: Comparison[]}} review
+ * @param {number} time
+ * @param {Line[]} more
+ */
+export function forecastTable({ forecasts = [] }, time, more = []) {
+  const row = (/** @type {Line} */ { until, label, now, after, differs }) => {
+    const when = element("th", { scope: "row", text: until === undefined ? label : `until ${endTime(until, time)}` });
+    const result = element("td", {}, differs ? element("mark", { text: after }) : after);
+    return element("tr", {}, when, element("td", { text: now }), result);
+  };
+  const across = (/** @type {string} */ text) => element("tr", {}, element("td", { colspan: 3, text }));
+  const altered = forecasts.filter(({ is_altered: isAltered }) => isAltered);
+  if (altered.length === 0) return [];
+  const bodies = altered.map(({ title, lines, constant }) => {
+    const name = title === undefined ? [] : [across(`${title}:`)];
+    return element("tbody", {}, ...name, ...lines.map(row), ...(constant ? [across(constant)] : []));
+  });
+  const names = ["Your local time", "Now", "After"].map((text) => element("th", { scope: "col", text }));
+  const head = element("thead", {}, element("tr", {}, ...names));
+  return [element("table", { class: "forecast" }, head, element("tbody", {}, ...more.map(row)), ...bodies)];
+}
+
+/** @param {Period[]} periods */
 export function nextFlip(periods = []) {
   const at = periods.findIndex(({ on }) => on !== null && on === !periods[0].on);
   return at < 1 ? undefined : { turns: periods[at].on ? "on" : "off", until: periods[at - 1].until };
-}
-
-/**
- * @param {[name: string, text: string, isResult: boolean][]} list
- */
-export function terms(list) {
-  const items = list.flatMap(([name, text, isResult]) => [
-    element("dt", { class: !isResult && "before", text: name }),
-    element("dd", { class: isResult ? "after" : "before", text }),
-  ]);
-  return element("dl", { class: "comparison" }, ...items);
-}
-
-/**
- * What a confirmation says about the future. `isCompared` chooses the keys that get "Now" and "After".
- * @param {{path?: string, forecasts?: Comparison[]}} preview
- * @param {number} time
- * @param {(comparison: Comparison) => boolean} isCompared
- */
-export function forecastLines({ path: opened, forecasts = [] }, time, isCompared) {
-  return forecasts.flatMap((comparison) => {
-    const { path, now, after, lost } = comparison;
-    const name = path === opened ? [] : [element("p", { text: `${path.slice(1)}:` })];
-    const both = terms([
-      ["Now", sentence(describePeriods(now, time)), false],
-      ["After", sentence(describePeriods(after, time)), true],
-    ]);
-    const texts = lost.map(({ text, at }) => sentence(at === undefined ? text : `${text} ${endTime(at, time)}`));
-    const losses = texts.map((text) => element("p", { class: "news", text }));
-    return isCompared(comparison) || losses.length > 0 ? [...name, both, ...losses] : [];
-  });
 }

@@ -5,7 +5,7 @@ import { asKeyName, percentage } from "./fields.js";
 import { acceptPastedCells, namesIn } from "./names.js";
 import { isWithin } from "./route.js";
 import { RuleFields } from "./rule_fields.js";
-import { namesOf, whyLocked } from "./session.js";
+import { namesOf, startsWith, whyLocked } from "./session.js";
 import { suggestionsFor } from "./suggestions.js";
 import { pathOf } from "./words.js";
 
@@ -35,6 +35,7 @@ export class NewFlagForm {
    */
   reset({ isSegment, rows, access, group, path }) {
     this.isSegment = isSegment;
+    this.groups = rows.map(({ names }) => names.slice(0, -1));
     this.segments = rows.filter(({ control }) => control === "segment");
     for (const id of TEXT_FIELDS) byId(id).value = "";
     byId("new-percent").value = "10";
@@ -87,7 +88,7 @@ export class NewFlagForm {
     this.showChoice();
   }
 
-  /** The names in the new key's path. `nav` and `menu.nav` add to the chosen group. `shop.nav` repeats it. */
+  /** The names in the new key's path. `nav` and `menu.nav` add to the chosen group, unless only the top has `menu`. */
   get names() {
     const text = asKeyName(byId("new-name").value);
     const chosen = namesOf(byId("new-group").value);
@@ -95,7 +96,9 @@ export class NewFlagForm {
     const name = typed.pop();
     const parents = typed.filter((parent) => parent !== "");
     if (this.isSegment && parents.at(-1) === "segments") parents.pop();
-    const isFullName = text.startsWith(".") || parents[0] === chosen[0];
+    const hasGroup = (above) => this.groups.some((names) => startsWith(names, [...above, parents[0]]));
+    const isOtherGroup = parents.length > 0 && hasGroup([]) && !hasGroup(chosen);
+    const isFullName = text.startsWith(".") || parents[0] === chosen[0] || isOtherGroup;
     return [...(isFullName ? [] : chosen), ...parents, name];
   }
 

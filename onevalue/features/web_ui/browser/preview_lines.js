@@ -1,7 +1,7 @@
 // What the confirmation shows of a preview. The node's review supplies every sentence.
 
 import { element } from "./dom.js";
-import { terms } from "./forecast.js";
+import { forecastTable } from "./forecast.js";
 import { changes } from "./history.js";
 import { effectLines } from "./previews.js";
 import { sentence, withLocalTimes } from "./words.js";
@@ -13,31 +13,18 @@ import { sentence, withLocalTimes } from "./words.js";
 
 /**
  * @param {any} preview
- * @param {{note?: string, reasons?: HTMLElement, summary?: string}} request A `summary` replaces the JSON.
- * @param {HTMLElement} future has the forecasts
- * @returns {HTMLElement[]}
+ * @param {{summary?: string}} request A `summary` replaces the JSON.
+ * @param {number} time
  */
-export function previewLines(preview, { note, reasons, summary }, future) {
-  /** @type {string[]} */
-  const notes = preview.warnings.map(withLocalTimes).map(sentence);
-  if (note) notes.push(note);
-  if (preview.ends_rollout) notes.push("This ends the rollout that is in progress.");
-  if (preview.differences.some((/** @type {any} */ difference) => difference.new === '"DISABLED"'))
-    notes.push("While a flag is disabled, programs use the default in their code.");
-  const news = notes.map((text) => element("p", { class: "news", text }));
+export function previewLines(preview, { summary }, time) {
   const advice = preview.advice ? [element("p", { text: sentence(withLocalTimes(preview.advice)) })] : [];
-  const outcome = isShownByForecast(preview) ? [] : result(preview, summary);
-  return [...outcome, future, ...advice, ...news, ...(reasons ? [reasons] : []), ...effectLines(preview)];
-}
-
-/**
- * Whether the key's forecast has all that `result` would say. It lacks labels, and it only counts long lists.
- * @param {any} preview
- */
-function isShownByForecast({ path, forecasts = [], comparison = [], differences_count: count }) {
-  const own = forecasts.find((/** @type {any} */ each) => each.path === path);
-  if (own === undefined || (own.now.length === 1 && own.lost.length === 0)) return false;
-  return count === 0 || (comparison.length <= 1 && own.now[0].text !== own.after[0].text);
+  /** @type {Fact[]} */
+  const facts = preview.comparison ?? [];
+  const more = facts.map(({ name, old, new: next }) => ({ label: name, now: old, after: next, differs: true }));
+  const table = forecastTable(preview, time, more);
+  const json = preview.hides_json || facts.length > 0 ? [] : changes(preview);
+  const outcome = table.length > 0 ? [...table, ...json] : result(preview, summary);
+  return [...outcome, ...advice, ...effectLines(preview)];
 }
 
 /**
@@ -53,7 +40,12 @@ function result(preview, summary) {
   /** @type {Fact[]} */
   const facts = preview.comparison ?? [];
   if (facts.length === 0) return preview.hides_json ? outcome : [...outcome, ...changes(preview)];
-  return [terms(preview.is_new ? creation(preview.path, facts[0]) : facts.flatMap(beforeAndAfter))];
+  const terms = preview.is_new ? creation(preview.path, facts[0]) : facts.flatMap(beforeAndAfter);
+  const items = terms.flatMap(([name, text, isResult]) => [
+    element("dt", { class: !isResult && "before", text: name }),
+    element("dd", { class: isResult ? "after" : "before", text }),
+  ]);
+  return [element("dl", { class: "comparison" }, ...items)];
 }
 
 /**

@@ -4,6 +4,8 @@ import { element } from "./dom.js";
 import { Refusal, fetchBody } from "./requests.js";
 import { withLocalTimes } from "./words.js";
 
+export const REFRESH_MS = 5000; // A duration counts from the write, so the times of a forecast move.
+
 const JSON_BODY = { "Content-Type": "application/json" };
 const ATTEMPTS_MAX = 8; // of a conditional write, while others write the same flag
 const CHANGED = "someone else was writing at the same time. Check the change, and try again";

@@ -2,12 +2,13 @@
 
 import { isDangerous, notesOf, showNotes } from "./check_notes.js";
 import { diffLines } from "./diff.js";
-import { byId, element, setText } from "./dom.js";
-import { forecastLines } from "./forecast.js";
+import { byId, refresh, setText } from "./dom.js";
+import { forecastTable, warningLines } from "./forecast.js";
 import { indented, member, parsed, plain } from "./json.js";
-import { effectLines, previewOf, queryOf } from "./previews.js";
+import { REFRESH_MS, effectLines, previewOf, queryOf } from "./previews.js";
 import { fetchBody } from "./requests.js";
-import { capitalized, sentence, withLocalTimes } from "./words.js";
+import { describeChange } from "./undoing.js";
+import { capitalized } from "./words.js";
 
 /** A state's author, for display. */
 export const writerOf = ({ author, origin }) => author || (origin ? `a client of ${origin}` : "an unknown client");
@@ -23,6 +24,7 @@ export class Proposal {
   mayEndRollout = true;
   undoneTag; // of the write that it undoes, if that restores or ends overrides
   forS; // its duration, if it is temporary
+  refreshAt = Infinity; // when its forecast is due again, by performance.now()
 
   constructor(dialog) {
     this.dialog = dialog;
@@ -74,15 +76,16 @@ export class Proposal {
     this.isSame = !changesTimers && !lines.some((line) => line.matches("del, ins"));
     byId("diff").replaceChildren(...(this.isSame ? ["Nothing would change."] : lines));
     this.dialog.delayConfirm();
+    for (const id of ["writing-warnings", "writing-effects"]) byId(id).replaceChildren();
+    showNotes("writing-notes");
+    this.isDangerous = false;
     this.showEffects();
   }
 
   /** Show what the write does to the users of flags. An urgent undo does not wait for this. */
   async showEffects() {
     const { base, wanted } = this;
-    byId("writing-effects").replaceChildren();
-    showNotes("writing-notes");
-    this.isDangerous = false;
+    this.refreshAt = Infinity;
     const query = queryOf({ for: this.forS ?? "" });
     const question = { path: ".", action: "review", text: wanted, base: this.undoneTag, query };
     const review = await previewOf(question).catch((error) => ({
@@ -90,17 +93,23 @@ export class Proposal {
     }));
     const effects = await this.describeEffects(review);
     if (!this.isCurrent || base !== this.base || wanted !== this.wanted) return;
-    const texts = review.warnings.map(withLocalTimes).map(sentence);
-    const warnings = texts.map((text) => element("p", { class: "news", text }));
-    const future = forecastLines(review, this.page.now(), () => true);
-    byId("writing-effects").replaceChildren(...effects, ...future, ...warnings);
+    if (review.forecasts?.length > 0) this.refreshAt = performance.now() + REFRESH_MS;
+    refresh(byId("writing-warnings"), warningLines(review, this.page.now()));
+    refresh(byId("writing-effects"), [...effects, ...forecastTable(review, this.page.now())]);
     showNotes("writing-notes", notesOf(review));
+    if (isDangerous(review) && !this.isDangerous) this.dialog.delayConfirm(this.dialog.forced);
     this.isDangerous = isDangerous(review);
-    if (this.isDangerous) this.dialog.delayConfirm(this.dialog.forced);
   }
 
   async describeEffects(review) {
     return effectLines(review);
+  }
+
+  /** The review omits what the JSON makes obvious, such as a flipped switch. These lines can replace the JSON. */
+  async inWords(review) {
+    const lines = effectLines(review);
+    if (lines.length > 0 || !this.page.state.has_keys || this.wanted === null) return lines;
+    return describeChange(this.base.text, this.wanted);
   }
 
   async onConcurrentWrite(state) {

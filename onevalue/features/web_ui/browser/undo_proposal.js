@@ -128,11 +128,8 @@ export class Undo extends Proposal {
     foldDiff(wordsSuffice && state.has_keys);
   }
 
-  /** The review omits what the JSON makes obvious, such as a flipped switch, but an undo's JSON is folded. */
-  async describeEffects(review) {
-    const lines = await super.describeEffects(review);
-    if (lines.length > 0 || !this.page.state.has_keys || this.wanted === null) return lines;
-    return describeChange(this.base.text, this.wanted);
+  describeEffects(review) {
+    return this.inWords(review);
   }
 
   revivalProblem() {

@@ -58,8 +58,7 @@ export class Writing {
     this.busy = this.delayed = this.forced = false;
     this.attempt = undefined;
     this.text.readOnly = false;
-    byId("candidates").replaceChildren();
-    byId("writing-effects").replaceChildren();
+    for (const id of ["candidates", "writing-warnings", "writing-effects"]) byId(id).replaceChildren();
     showNotes("writing-notes");
     foldDiff(false);
     for (const id of ["writing-news", "writing-fault", "writing-problem", "undo-note", "as-text"]) setText(id, "");
@@ -120,6 +119,8 @@ export class Writing {
     // Ignore an older state that was in flight when the base was loaded.
     const newer = base !== null && page.state.tag !== base.tag && parseInt(page.state.tag) >= parseInt(base.tag);
     if (newer && !this.busy && page.live) this.follow(page.state);
+    else if (page.live && this.proposal.wanted !== null && performance.now() > this.proposal.refreshAt)
+      this.proposal.showEffects();
     this.ready();
   }
 

@@ -1,6 +1,9 @@
 """What the web UI's confirmations show of a review."""
 
-from onevalue.document.paths import Path
+from collections.abc import Sequence
+from typing import Any
+
+from onevalue.document.paths import Path, path_text
 from onevalue.features.web_ui.edits.exception_edits import EXCEPTION_ACTIONS
 from onevalue.features.web_ui.edits.schedule_edits import SCHEDULE_ACTIONS
 from onevalue.flags.flagd.rules import shown_name
@@ -15,11 +18,15 @@ _SELF_EXPLANATORY = ("create", "percent", "on", "off", *SCHEDULE_ACTIONS)
 
 
 def serialize_review(
-    review: Review, path: Path = (), action: str = "set", *, has_public_port: bool = True
+    review: Review, forecasts: Sequence[Any], path: Path = (), action: str = "set", *, has_public_port: bool = True
 ) -> dict[str, list[object]]:
-    """`action` is what was done to the key at `path`."""
+    """`action` is what was done to the key at `path`. The table of the `forecasts` replaces what it says better."""
+    tables = {forecast["path"]: forecast for forecast in forecasts if forecast["is_altered"]}
     effects = [effect for effect in review.effects if _needs_line(effect, path, action)]
+    effects = [effect for effect in effects if not _repeats_audience(tables.get(path_text(effect.path)))]
     remarks = [remark for remark in review.remarks if remark.emphasis is not Emphasis.REDUNDANT]
+    # "Once its override expires, it is on for 25%" knows nothing of a step before that time.
+    remarks = [each for each in remarks if not (each.code == Code.WIDENS_AT_EXPIRY and path_text(each.path) in tables)]
     if any(remark.code == Code.UNLIMITED_RULE for remark in remarks):
         # The confirmation shows who gets the flag before and after, and its button says that all of them do.
         effects = [effect for effect in effects if effect.path != path]
@@ -40,6 +47,13 @@ def serialize_review(
         "dangers": [danger.code for danger in dangers],
         "notes": [note.text for note in notes],
     }
+
+
+def _repeats_audience(table: Any) -> bool:
+    """The effect of turning a flag on names its whole audience."""
+    if table is None or not table["constant"]:
+        return False
+    return table["now"][0]["on"] is False and table["after"][0]["on"] is True
 
 
 def _keeps_out_a_program(note: Finding) -> bool:

@@ -46,6 +46,8 @@ from onevalue.store.state import State, context_of
 
 SEGMENTS_SHOWN_MAX = 10
 
+NOTHING_TO_PASTE = "there is nothing to paste: this flag already has all that a paste would copy"
+
 
 def plan_paste(state: State, copy: FlagCopy) -> tuple[Plan, list[str]]:
     """Return the plan, and what the user should know beyond its effect on the flag."""

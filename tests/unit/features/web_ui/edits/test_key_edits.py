@@ -90,7 +90,7 @@ class PreviewTests(SynchronousTestCase):
 
     def test_only_a_change_of_its_keys_ends_a_rollout(self):
         self.node.write("PUT", {"id": "r", "on": ["n1"], "next": {**self.node.value, "on": False}}, "/v1/rollout")
-        assert self.node.preview("off", ".on").json["ends_rollout"]
+        assert "this ends the rollout that is in progress" in self.node.preview("off", ".on").json["warnings"]
         assert not self.node.preview("set", ".shop.rps", "2").json["ends_rollout"]
 
 

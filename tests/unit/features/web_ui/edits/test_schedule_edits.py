@@ -189,7 +189,7 @@ class KillTests(SynchronousTestCase):
         node = node_with(WEEKENDS)
         node.change("off", ".sale")
         preview = node.preview("on", ".sale")
-        assert "10% of users" in preview.json["outcome"]
+        assert preview.json["forecasts"][0]["lines"][0]["after"] == "10%"
         assert losses(preview) == []
 
 
