@@ -18,6 +18,7 @@ CANCELLED_PREFIX = "schedule cancelled: "
 EXPIRY_MESSAGE = "override expired"
 APPLY_MARK = re.compile(r"\((apply (?P<base>[0-9a-f]{8})\.\.(?P<file>[0-9a-f]{8}))\)")  # cli/apply/stale_base.py
 _TTL_MARK = re.compile(r"\(for \d[^()]*\)$")
+_TTL_NOTE = re.compile(r"\((?:(?:\.[^()]* )?for [\d.]+ (?:d|h|min|s)|\.[^()]* made permanent)\)$")
 
 
 class WriteKind(StrEnum):
@@ -75,6 +76,11 @@ def is_cancellation(message: str) -> bool:
 
 def mentions_ttl(message: str) -> bool:
     return _TTL_MARK.search(message) is not None
+
+
+def without_ttl_note(message: str) -> str:
+    """Remove "(for 1 h)", "(.nav for 1 h)" or "(.nav made permanent)", which validation/validator.py appends."""
+    return _TTL_NOTE.sub("", message).rstrip()
 
 
 def rollback_reason(message: str) -> str | None:

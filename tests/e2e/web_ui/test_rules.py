@@ -66,7 +66,7 @@ async def a_higher_limit_for_two_weeks(page):
     await page.shows("#change-diff", "the user acme")
     page.check_accessibility("new-exception")
     await page.confirm()
-    await page.shows("#exceptions", "acme's trial ends")
+    await page.shows("#temporary", "acme's trial ends")
     await page.shows("#usage-code", 'flags.get("shop.upload_mb", default, user=user_id)')
     page.fill("#check-user", "acme")
     await page.shows("#check-result", "Gets 500")

@@ -149,16 +149,6 @@ export class Board {
     this.actions.undo(receipt);
   }
 
-  /** Identifies the overrides of a row's key. */
-  timersOf({ path }) {
-    const own = this.page.state.temporary.filter((override) => overlap(override.path, path));
-    return own.map(({ timer }) => timer).join();
-  }
-
-  lookUpKills(data) {
-    this.offReasons.lookUp(data, this.timersOf(data));
-  }
-
   /** The user has pressed a control that is locked. */
   refuse() {
     const { access } = this.page;
@@ -205,7 +195,7 @@ export class Board {
   render(page) {
     const shown = page.view === "keys" && page.state !== null;
     byId("board").hidden = !shown;
-    const namesFlags = page.view === "history" && page.state?.temporary.length > 0; // above the history
+    const namesFlags = page.state?.has_keys && page.state.temporary.length > 0; // in the banners of every view
     const isOutdated = this.isStale || page.state !== this.loadedFor;
     const mayLoad = !this.isLoading && page.connection === "live" && !document.hidden;
     if ((shown || namesFlags) && isOutdated && mayLoad) this.load(page.state);
@@ -231,7 +221,8 @@ export class Board {
     this.checks.poll();
     // A lookup calls every node, so a large fleet has one only for a flag's own view and its confirmation.
     const mayLookUp = this.drawn.length === 1 || hosts?.expected <= ALL_POLLED_MAX;
-    if (mayLookUp) this.offReasons.follow(this.drawn, (data) => this.timersOf(data));
+    if (mayLookUp) this.offReasons.follow(this.drawn);
+    if (route.q !== "") this.offReasons.followSearch(state.tag);
   }
 
   /** Count the hosts that have each recent change. */
@@ -253,7 +244,7 @@ export class Board {
   }
 
   draw(page, now) {
-    const matches = matcher(page, now, (data) => this.overrideOf(data), this.checks);
+    const matches = matcher(page, now, (data) => this.overrideOf(data), this.checks, this.offReasons);
     // With a scoped token, the groups that it can change come first.
     const isMine = (group) => group.rows.some(({ names }) => touchesScope(page.access, names));
     const groups = new Set([...this.keys.groups.filter(isMine), ...this.keys.groups]);
@@ -273,7 +264,6 @@ export class Board {
     }
     for (const [id, node] of this.groups) if (!node.isConnected) this.groups.delete(id);
     this.drawn = [...this.rows.values()].filter(({ node }) => node.isConnected).map(({ data }) => data);
-    this.offReasons.prune((path) => this.list.has(path));
     this.drawFrame(page, found);
     this.drawTeams();
   }

@@ -51,7 +51,7 @@ const WORDS = {
   unpublish: ["Make KEY private?", "Make private"],
   extend: ["Extend the temporary change of KEY?", "Extend"],
   keep: ["Make the temporary change of KEY permanent?", "Make permanent"],
-  end: ["End the temporary change of KEY?", "Revert now"],
+  end: ["End the temporary change of KEY?", "Revert now", "Go back"],
 };
 
 const ALWAYS_PERMANENT = [

@@ -4,15 +4,14 @@ import { button, element, enable, enabled, refresh, setIfChanged } from "./dom.j
 import { asKeyName, withDecimalPoint } from "./fields.js";
 import { hasTitle, randomSuffix } from "./generated_names.js";
 import { acceptPastedCells, namesIn } from "./names.js";
-import { linkTo, overlap } from "./route.js";
+import { linkTo } from "./route.js";
 import { RuleFields, plainInput } from "./rule_fields.js";
 import { whyLocked } from "./session.js";
-import { brief, clock } from "./words.js";
+import { brief } from "./words.js";
 
 /** @typedef {{flag: string, name: string, text: string, who: string}} Exception */
 
 const STRING_OR_NUMBER = /^["\d-]/;
-const EXPIRIES_SHOWN_MAX = 3;
 
 /** @param {string[]} names the path of a setting */
 export const exceptionsKey = (names) => [...names.slice(0, -1), "exceptions", ...names.slice(-1)];
@@ -79,21 +78,11 @@ export class ExceptionsView {
     const card = element(
       "div",
       { class: "rule" },
-      element("div", { class: "meaning" }, line, ...this.expiries(flag)),
+      element("div", { class: "meaning" }, line),
       element("p", { class: "rule-name" }, element("a", { href: linkTo({ key: flag }), text: usersLabel })),
       element("div", { class: "row" }, ...actions),
     );
     return element("li", { "data-text": text }, element("p", { class: "or", text: "otherwise" }), card);
-  }
-
-  /** @param {string} flag */
-  expiries(flag) {
-    const texts = new Set();
-    for (const { path, expiry, until, ramp_percent: step } of this.board.overrides) {
-      if (!overlap(path, flag) || expiry === undefined || step !== undefined) continue;
-      texts.add(`${expiry.outcome} ${clock(until, this.board.page.now())}`);
-    }
-    return [...texts].slice(0, EXPIRIES_SHOWN_MAX).map((text) => element("p", { class: "badge override", text }));
   }
 
   /**

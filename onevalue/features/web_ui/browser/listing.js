@@ -60,7 +60,7 @@ export function headingOf(row) {
 export const matchesSearch = (texts) => hasWords(route.q, texts);
 
 /** Return a function that says whether a row belongs in the view that the URL describes. */
-export function matcher({ access }, now, overrideOf, checks) {
+export function matcher({ access }, now, overrideOf, checks, offReasons) {
   const midnight = new Date(now * 1000).setHours(0, 0, 0, 0) / 1000;
   const me = access.author || forDevice.get(AUTHOR);
   const filters = {
@@ -74,7 +74,9 @@ export function matcher({ access }, now, overrideOf, checks) {
   return (data) => {
     if (!inView(data.path) || !tests.every((test) => test(data))) return false;
     const exceptions = (data.exceptions ?? []).flatMap(({ name, text, who }) => [name, text, who]);
-    const credits = [data.by, data.off_by].flatMap((write) => [write?.author, write?.message]);
+    const mayHaveKills = route.q !== "" && (data.on === false || overrideOf(data) !== undefined);
+    const writes = [data.by, data.off_by, ...(mayHaveKills ? offReasons.recentWrites(data) : [])];
+    const credits = writes.flatMap((write) => [write?.author, write?.message]);
     return matchesSearch([data.path, data.title, data.text, data.description, data.owner, ...exceptions, ...credits]);
   };
 }

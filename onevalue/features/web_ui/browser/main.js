@@ -100,7 +100,12 @@ const undoNewest = ifWritable(() => {
 });
 const onWritten = (path, written) => board.onWritten(path, written);
 const change = new Change(page, onWritten);
-const changeKey = ifWritable((request) => change.open(request));
+let carriedReason = new URLSearchParams(location.hash.slice(1)).get("reason") ?? ""; // from another node's page
+const changeKey = ifWritable((request) => {
+  change.open(request);
+  byId("change-reason").value = carriedReason;
+  carriedReason = "";
+});
 const switchTo = (request) => change.show(request);
 const board = new Board(page, { change: changeKey, switchTo, undo, signIn: () => session.open(), redraw: draw });
 const views = [
@@ -211,9 +216,11 @@ function failoverAdvice(hosts) {
     const text = ` Open the web UI of ${names}.${proxied}`;
     return [element("span", { text }), lastResort];
   }
+  const reason = byId("change").open ? byId("change-reason").value : "";
+  const fragment = reason && `#${new URLSearchParams({ reason })}`; // unlike a query, no proxy logs it
   const links = others.map((host, index) => {
     const url = linkTo(host, hosts);
-    const link = url ? element("a", { href: `${url}/${location.search}`, text: host.name }) : host.name;
+    const link = url ? element("a", { href: `${url}/${location.search}${fragment}`, text: host.name }) : host.name;
     return element("span", {}, " ", link, index === others.length - 1 ? "." : ",");
   });
   const instead = element("span", { text: isBehindProxy(hosts) ? proxied : "" });
@@ -324,6 +331,7 @@ function announcementOf({ history, state }) {
 views.push({ render: announce });
 setInterval(draw, 1000);
 document.addEventListener("visibilitychange", draw);
+byId("change-reason").addEventListener("input", draw); // the links to other nodes carry it
 followRoute((navigated) => {
   drawAll();
   if (!navigated) return;

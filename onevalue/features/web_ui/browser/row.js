@@ -2,7 +2,8 @@
 
 import { button, element, enable, enabled, refresh, setIfChanged } from "./dom.js";
 import { DroppedRaises, describeDrops } from "./dropped_raises.js";
-import { describePeriods, nextFlip } from "./forecast.js";
+import { endsWith } from "./expiries.js";
+import { describePeriods } from "./forecast.js";
 import { JsonForm } from "./json_form.js";
 import { isSameWrite, turnedOff } from "./off_reasons.js";
 import { previewOf } from "./previews.js";
@@ -145,7 +146,7 @@ export class Row {
     const { on } = this.data;
     this.reasons = on ? undefined : element("div", { class: "reasons" });
     this.showReasons();
-    if (!on && this.controlLocked === "") this.board.lookUpKills(this.data);
+    if (!on && this.controlLocked === "") this.board.offReasons.lookUp(this.data);
     const maySchedule = on && this.data.audience !== undefined;
     this.act({ action: on ? "off" : "on", reasons: this.reasons, maySchedule }, this.controlLocked);
   }
@@ -303,7 +304,7 @@ function badgesOf(data, { override, conflict, stale }, now) {
   const { pending } = data;
   const rollout = pending === null ? "rollout removes it" : `rollout to ${brief(pending ?? "", 16)}`;
   return [
-    override && ["override", expiryOf(override, now)],
+    override && ["override", expiryOf(override, now, data.forecast)],
     data.problems && ["invalid", problemOf(data)],
     conflict && ["conflict", "conflict"],
     pending !== undefined && ["rollout", pending?.startsWith("{") ? "rollout" : rollout],
@@ -312,13 +313,16 @@ function badgesOf(data, { override, conflict, stale }, now) {
   ].filter(Boolean);
 }
 
-/** What expires, and when: "acme's trial ends in 14 days". */
-export function expiryOf(override, now) {
+/** The next change of an overridden key: "turns on in 14 min", or "acme's trial ends in 14 days". */
+export function expiryOf(override, now, [present = override, next] = []) {
   if (override.ramp_percent !== undefined) return `ramp at ${override.ramp_percent}%`;
-  const flip = nextFlip(override.forecast);
-  if (flip !== undefined) return `turns ${flip.turns} in ${countdown({ ...flip, for_s: Infinity }, now)}`;
+  if (present.until === undefined) return "temporary";
+  const isOwn = endsWith(override, present);
   const subject = override.expiry?.subject;
-  return `${subject === undefined ? "reverts" : `${brief(subject, 32)} ends`} in ${countdown(override, now)}`;
+  let what = "changes";
+  if (isOwn) what = subject === undefined ? "reverts" : `${brief(subject, 32)} ends`;
+  if (next?.on === !present.on) what = `turns ${next.on ? "on" : "off"}`;
+  return `${what} in ${countdown(isOwn ? override : { ...present, for_s: Infinity }, now)}`;
 }
 
 function problemOf({ near_miss: isNearMiss, status }) {

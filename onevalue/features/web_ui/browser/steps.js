@@ -5,7 +5,7 @@ import { endTime } from "./words.js";
 
 const OVERDUE_AFTER_S = 5; // as in features/schedules/service.py
 
-/** @typedef {{time: string, at: number, percent: number | null, title: string}} Step `time` is its key. */
+/** @typedef {{time: string, at: number, percent: number | null, title: string, will_be_dropped?: true}} Step */
 
 export class StepList {
   /** @param {(request: object) => void} act opens the confirmation */
@@ -26,7 +26,8 @@ export class StepList {
     steps.forEach((step, at) => {
       const [words, ...buttons] = this.node.children[at].children;
       const what = `${step.title} ${endTime(step.at, now)}`;
-      setIfChanged(words, "text", `${now > step.at + OVERDUE_AFTER_S ? "Overdue" : "Scheduled"}: ${what}`);
+      const state = now > step.at + OVERDUE_AFTER_S ? "Overdue" : "Scheduled";
+      setIfChanged(words, "text", `${step.will_be_dropped ? "Will be dropped" : state}: ${what}`);
       for (const control of buttons) {
         setIfChanged(control, "aria-label", `${control.textContent} ${what}`);
         lock(control, whyLocked(step));

@@ -1,12 +1,13 @@
 // Temporary overrides, each with its countdown, the value that it reverts to, and the buttons that change it.
 
 import { button, byId, element, enabled, keyLink, lock, setIfChanged, setText } from "./dom.js";
+import { endsWith } from "./expiries.js";
 import { describePeriods } from "./forecast.js";
 import { titleOf } from "./generated_names.js";
 import { matchesSearch } from "./listing.js";
-import { inView, route } from "./route.js";
+import { inView, isWithin, route } from "./route.js";
 import { whyLocked, whyUnavailable } from "./session.js";
-import { brief, countdown, counted, endTime } from "./words.js";
+import { brief, capitalized, countdown, counted, endTime } from "./words.js";
 
 const ROUTINE_SHOWN_MAX = 2; // more trials are folded into one line
 const SHOWN_MAX = 3; // so are other overrides beyond this many, or they would push the switches off a phone's screen
@@ -30,11 +31,12 @@ export class TemporaryView {
     this.list("routine-list", folded, page);
     byId("temporary").hidden = shown.length === 0;
     byId("routine").hidden = folded.length === 0;
-    setText("routine-count", folded.length === 0 ? "" : summaryOf(folded, shown.length > 0, page.now()));
+    const noun = shown.length > 0 ? "more temporary change" : "temporary change";
+    setText("routine-count", folded.length === 0 ? "" : counted(folded.length, noun));
   }
 
   list(id, overrides, page) {
-    const drawn = (each) => [each.path, each.timer, each.expiry, each.ramp_percent, labelsOf(each)];
+    const drawn = (each) => [each.path, each.timer, each.expiry, each.ramp_percent, each.words, labelsOf(each)];
     const signature = JSON.stringify(overrides.map(drawn));
     if (signature !== this.signatures[id]) byId(id).replaceChildren(...overrides.map((each) => this.row(each)));
     this.signatures[id] = signature;
@@ -48,12 +50,13 @@ export class TemporaryView {
   }
 
   /** The overrides to list. Those inside a flag have an `expiry` in words. */
-  overrides({ state, view }) {
-    const pending = state?.temporary ?? [];
-    const all = view === "json" ? pending : [...this.board.overrides, ...pending.filter(({ covered }) => covered)];
-    const isFound = ({ path, author }) => view !== "keys" || matchesSearch([path, author]);
-    const isShown = ({ path, expiry }) => inView(path) || (expiry !== undefined && route.key === expiry.flag);
-    return oncePerPart(all.filter((override) => isShown(override) && isFound(override)));
+  overrides({ view }) {
+    const isListed = ({ path, routine }) => !routine && this.board.drawn.some((row) => isWithin(path, row.path));
+    const isFound = (each) => view !== "keys" || matchesSearch([each.path, each.author]) || isListed(each);
+    // A setting's own view also has the changes of the flags that hold the users of its exceptions.
+    const related = [route.key, ...(this.board.single?.data.exceptions ?? []).map(({ flag }) => flag)];
+    const isShown = ({ path, expiry }) => inView(path) || related.includes(expiry?.flag ?? path);
+    return oncePerPart(this.board.overrides.filter((override) => isShown(override) && isFound(override)));
   }
 
   row(override) {
@@ -71,11 +74,11 @@ export class TemporaryView {
   }
 }
 
-/** The buttons of an override, by action. The node's words assume that its end uncovers the permanent value. */
-function labelsOf({ beneath, covered, expiry, words = expiry }) {
-  if (covered) return { end: "End" };
-  const usual = { extend: "Extend", keep: "Make permanent", end: "Revert now" };
-  return { ...usual, ...(beneath === undefined ? words?.labels : { end: "End" }) };
+/** The buttons of an override, by action, the safest first. Only a switch's words know what lies beneath it. */
+function labelsOf({ author, beneath, covered, words: { first = "extend", headings, labels } }) {
+  const all = { extend: "Extend", keep: "Make permanent", end: "Revert now", ...labels };
+  if ((beneath || covered) && headings === undefined) all.end = `Cancel ${author ? `${author}'s` : "the"} change`;
+  return covered ? { end: all.end } : { [first]: all[first], ...all };
 }
 
 /** One write of a rule or a switch may have several overrides. The node ends or extends them together. */
@@ -84,43 +87,52 @@ function oncePerPart(overrides) {
   return [...new Map(overrides.map((override) => [idOf(override), override])).values()];
 }
 
-function summaryOf(overrides, isRest, now) {
-  const next = overrides.reduce((one, other) => (other.until < one.until ? other : one));
-  const count = counted(overrides.length, isRest ? "more temporary change" : "temporary change");
-  return `${count}. The first ends in ${countdown(next, now)}`;
-}
-
-/** What the confirmation says about the override of a switch, or one inside a flag. */
-function wordsFor(action, { beneath, covered, expiry, path, words = expiry }) {
-  if (beneath !== undefined || covered) return {};
-  const later = words?.turns;
-  if (later !== undefined) {
-    const now = later === "on" ? "off" : "on";
-    const keep = `Keep NAME ${now}`;
-    const headings = { extend: `${keep} longer?`, keep: `${keep} permanently?`, end: `Turn ${later} NAME now?` };
-    return { heading: headings[action], name: titleOf(expiry?.flag ?? path) };
-  }
-  if (expiry === undefined) return {};
-  const flag = titleOf(expiry.flag);
+/** The heading of the confirmation for the override of a switch, or for one inside a flag. */
+function wordsFor(action, { beneath, covered, expiry, path, words }) {
+  const flag = titleOf(expiry?.flag ?? path);
+  if (words.headings?.[action]) return { heading: words.headings[action], name: flag };
   const headings = { extend: "Extend NAME?", keep: "Make NAME permanent?", end: "End NAME?" };
-  const summary = `${flag}: ${expiry.outcome} now.`;
-  return { heading: headings[action], name: `${expiry.subject} in ${flag}`, summary };
+  if (words.subject === undefined) return {};
+  const summary = words.outcome && !beneath && !covered ? `${flag}: ${words.outcome} now.` : undefined;
+  return { heading: headings[action], name: `${words.subject} in ${flag}`, summary };
 }
 
-/** A ramp's command renews its override, so the time that is left says nothing. */
-const badgeOf = (override, now) => (override.ramp_percent === undefined ? `${countdown(override, now)} left` : "ramp");
+/** A trial or a rule is described by itself, unless the flag will be off when it ends. */
+function forecastOf(override) {
+  const { expiry, forecast, path } = override;
+  const isOfFlag = expiry?.part === expiry?.flag || path === `${expiry.flag}.enabled_for.percent`;
+  if (isOfFlag) return forecast;
+  const last = forecast?.find((period) => endsWith(override, period) || (period.until ?? Infinity) > override.until);
+  return last?.on === false && !endsWith(override, last) ? forecast : undefined;
+}
+
+function badgeOf(override, now) {
+  if (override.ramp_percent !== undefined) return "ramp"; // its command renews the override
+  if (override.covered) return "covered";
+  const periods = forecastOf(override) ?? [override];
+  const { until, for_s: forS = Infinity } = periods.find((period) => endsWith(override, period)) ?? periods[0];
+  return until === undefined ? "temporary" : `${countdown({ until, for_s: forS }, now)} left`;
+}
 
 function sentence(override, now) {
-  const { back, covered, forecast, until, author, origin, expiry, ramp_percent: step } = override;
+  const { back, covered, until, expiry, ramp_percent: step } = override;
+  const author = override.author || override.origin || "someone";
+  const subject = override.words.subject ?? "the temporary change";
   if (step !== undefined) {
     const where = expiry?.rule ? ` in ${expiry.rule.title}` : "";
     const remedy = "To end the ramp, set that percentage or turn the flag off.";
-    return ` is ramping up${where}, now at ${step}% (by ${author || origin}). ${remedy}`;
+    return ` is ramping up${where}, now at ${step}% (by ${author}). ${remedy}`;
   }
-  if (forecast?.length > 1) return ` is ${describePeriods(forecast, now)}.`;
+  if (covered) return `: ${subject} by ${author} applies again when the newer change ends.`;
+  const forecast = forecastOf(override);
+  if (forecast !== undefined) {
+    const at = forecast.findIndex((period) => endsWith(override, period));
+    const describe = (start, end) => describePeriods(forecast.slice(start, end), now);
+    if (at > 0) return `: ${subject} by ${author} ends ${endTime(until, now)}, then ${describe(at + 1, at + 2)}.`;
+    const future = ` ${forecast.length > 1 ? "is" : "stays"} ${describe(0, 2)}.`;
+    return at === 0 ? future : `${future} ${capitalized(subject)} was set by ${author}.`;
+  }
   let then = back === undefined ? " will be removed" : ` reverts to ${brief(back)}`;
   if (expiry !== undefined) then = `: ${expiry.outcome}`;
-  if (forecast !== undefined) then = ` stays ${forecast[0].text}, although its temporary change ends`;
-  if (covered) then = " also has an earlier temporary change, hidden for now, which ends";
-  return `${then} ${until > now ? endTime(until, now) : "now"} (set by ${author || origin || "someone"}).`;
+  return `${then} ${until > now ? endTime(until, now) : "now"} (set by ${author}).`;
 }

@@ -27,6 +27,7 @@ export class Toolbar {
     for (const tab of byId("tabs").children) {
       setIfChanged(tab, "aria-current", tab.dataset.view === view ? "page" : undefined);
     }
+    setIfChanged(byId("tabs").children[1], "href", linkTo({ view: "history", q: route.q }));
     byId("tabs").firstElementChild.hidden = !hasKeys;
     byId("toolbar").hidden = key !== "";
     byId("search").hidden = view === "history" || (!hasKeys && (state?.size ?? 0) < 100);

@@ -97,11 +97,6 @@ export function withEndTime({ message = "", time, ttl }, now) {
 /** A write's message without that mark, for a key's row. Someone may have moved or removed the end since. */
 export const reasonOf = ({ message = "" }) => withLocalTimes(message.replace(TTL_MARK, "").trimEnd());
 
-const PERMANENT_MARK = /\(\.[^()]* made permanent\)$/; // as in writing/validation/validator.py
-
-/** The message of a write that has made an override permanent, without the node's mark. */
-export const reasonForKeeping = (message) => message.replace(PERMANENT_MARK, "").trimEnd();
-
 const NAMED_MAX = 3; // hosts; more are only counted
 
 /** Which hosts have the new value: web-1 and web-9 have the new value, 2 of 12 nodes. */

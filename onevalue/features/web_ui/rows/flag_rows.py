@@ -19,7 +19,7 @@ from onevalue.flags.flagd.limits import unwrapped_rules
 from onevalue.flags.lint.entries import mistakes_in_audience
 from onevalue.flags.listing import FlagState, state_of
 from onevalue.flags.review.findings import first_warnings
-from onevalue.flags.schedules.steps import ScheduledStep, steps_of
+from onevalue.flags.schedules.steps import ScheduledStep
 from onevalue.flags.segments import audience_of
 
 WHO_LENGTH_MAX = 28  # characters that fit in the list's column
@@ -56,14 +56,14 @@ def flag_fields(path: Path, flags: Export) -> Row:
     }
     if flag.split is not None:
         audience["split"] = _variants_of(flag.split)
-    if steps := steps_of(flag.source):
-        fields["steps"] = [*map(_serialize_step, steps)]
     return fields | {"audience": audience} | context_fields(flag)
 
 
-def _serialize_step(step: ScheduledStep) -> Row:
+def serialize_step(step: ScheduledStep, *, will_be_dropped: bool) -> Row:
     """`time` is the step's key, and `at` the same in seconds. A step that turns the flag off has no `percent`."""
-    return {"time": step.time, "at": step.at, "percent": None if step.turns_off else step.percent, "title": step.title}
+    percent = None if step.turns_off else step.percent
+    fields: Row = {"time": step.time, "at": step.at, "percent": percent, "title": step.title}
+    return fields | {"will_be_dropped": True} if will_be_dropped else fields
 
 
 def describe_state(flag: ExportedFlag, *, is_brief: bool = True) -> str:

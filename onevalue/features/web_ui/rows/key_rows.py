@@ -17,15 +17,16 @@ from onevalue.features.web_ui.edits.plans import is_temporary, rule_at
 from onevalue.features.web_ui.feed.descriptions import override_subject
 from onevalue.features.web_ui.feed.rule_descriptions import rule_title
 from onevalue.features.web_ui.rows.exception_rows import ExceptionTables, exception_subject, settings_of
-from onevalue.features.web_ui.rows.flag_rows import Row, flag_fields, invalid_fields, segment_fields
+from onevalue.features.web_ui.rows.flag_rows import Row, flag_fields, invalid_fields, segment_fields, serialize_step
+from onevalue.features.web_ui.rows.switch_overrides import switch_words
 from onevalue.flags.audiences.spellings import percent_of
 from onevalue.flags.browser_flags import is_browser_list, served_flags
-from onevalue.flags.controls import is_off_in
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.exported_flag import ExportedFlag
 from onevalue.flags.flagd.rules import PERCENT
 from onevalue.flags.lint.near_misses import near_misses
 from onevalue.flags.listing import FlagState
+from onevalue.flags.schedules.steps import steps_of
 from onevalue.flags.shapes import ENABLED_FOR, SWITCH_FIELDS, Kind, kind_of
 from onevalue.store.crdt.registers import value_at
 from onevalue.store.state import State, context_of
@@ -198,6 +199,8 @@ class Rows:
             row["forecast"] = self._forecasts.of_key(self._state, path)
         if path in self._overridden.get(path, ()):
             row["override_words"] = _whole_key_words(value, permanent)
+            if isinstance(value, bool) and (isinstance(permanent, bool) or permanent is ABSENT):
+                row["override_words"] = {"by_timer": switch_words(self._state, path)}
         if path in self._public:
             row["is_public"] = True
         if group.mistake:
@@ -224,6 +227,9 @@ class Rows:
             fields = segment_fields(path, value, self._flags_by_segment.get(path, []))
         else:
             fields = flag_fields(path, self._flags)
+            if "audience" in fields and (steps := steps_of(value)):
+                dropped = self._forecasts.dropped_steps(self._state, path)
+                fields["steps"] = [serialize_step(step, will_be_dropped=step in dropped) for step in steps]
         if fields.get("on") is False:
             fields |= self._off_by(path)
         if path in self._overridden:
@@ -249,17 +255,8 @@ class Rows:
         subject = override_subject(inner, current)
         words = _expiry_words(inner, current, value_at(self._state.view.permanent, key))
         if inner and inner[0] in SWITCH_FIELDS:
-            words = {**self._switch_words(flag), "part": path_text(flag)}
+            words = {"by_timer": switch_words(self._state, flag), "part": path_text(flag)}
         return {"path": path_text(key), "names": key, "subject": subject, "outcome": f"{subject} ends", **words}
-
-    def _switch_words(self, flag: Path) -> Row:
-        permanent = self._state.view.permanent
-        if value_at(permanent, flag) is ABSENT:
-            return {}
-        is_off = is_off_in(self._state.value, flag)
-        if is_off == is_off_in(permanent, flag):
-            return {"outcome": "stays off"} if is_off else {}
-        return _flip_words(is_off=is_off)
 
     def _expiry_in_rule(self, key: Path, rule: Path, title: str) -> Row:
         subject = title if is_temporary(self._state, rule) else f"the change of {title}"
@@ -294,15 +291,8 @@ def _expiry_words(inner: Path, current: Any, permanent: Any) -> Row:
     return {}
 
 
-def _flip_words(*, is_off: bool) -> Row:
-    now, later = ("off", "on") if is_off else ("on", "off")
-    return {"outcome": f"turns {later} again", "turns": later, **_labels(f"Keep {now}", f"Turn {later} now")}
-
-
 def _whole_key_words(current: Any, permanent: Any) -> Row:
     """Return the buttons of an override that has replaced a whole key. Each says what users will get."""
-    if isinstance(current, bool) and permanent is (not current):
-        return _flip_words(is_off=not current)
     labels = {}
     for action, label, value in (("keep", "Keep {}", current), ("end", "Back to {} now", permanent)):
         if value is not ABSENT and len(text := canonical(value).decode()) <= LABEL_VALUE_LENGTH_MAX:

@@ -15,7 +15,7 @@ from onevalue.features.web_ui.feed.descriptions import Change, parse_writes
 from onevalue.flags.controls import is_off_in
 from onevalue.flags.shapes import SWITCH_FIELDS
 from onevalue.store.state import State
-from onevalue.writing.kinds import is_undo
+from onevalue.writing.kinds import is_undo, without_ttl_note
 
 _PERMANENT_EVENTS = {"set", "unchanged", "permanent", "promote"}
 _TEMPORARY_EVENTS = {"override", "extend"}
@@ -40,6 +40,12 @@ class _Switching(NamedTuple):
     def first(self) -> Change:
         return self.changes[0]
 
+    @property
+    def reason(self) -> str:
+        """The message without the node's note on the TTL, which someone may have changed since."""
+        has_note = self.events & {"permanent", *_TEMPORARY_EVENTS}
+        return without_ttl_note(self.first.message) if has_note else self.first.message
+
     def reverts(self, older: _Switching) -> bool:
         """Return whether this undo may be that of an older write. The trail does not link them."""
         if older.events == {"expire"} and not self.events & _TEMPORARY_EVENTS:
@@ -47,14 +53,14 @@ class _Switching(NamedTuple):
         return (self.was_off, self.is_off) == (older.is_off, older.was_off)
 
 
-def standing_kills(state: State, flag: Path, text: str) -> list[int]:
-    """Return the positions of the kills that stand. `text` is as for `parse_writes`, with the newest write first."""
+def standing_kills(state: State, flag: Path, text: str) -> list[dict[str, object]]:
+    """Return each standing kill's `position` and `reason`. `text` is as for `parse_writes`, the newest write first."""
     overriding = {(override.stamp.generation, override.stamp.host) for override in overrides_of(state, flag)}
     writes = [*_switchings(state.value, flag, text)]
     restored_authors = _restored_authors(state, flag, writes)
     has_been_off = is_off_in(state.view.permanent, flag)
     is_continued = False  # whether a newer kill that stands has replaced the overrides of the older ones
-    kills = []
+    kills: list[dict[str, object]] = []
     for write in _without_undone(writes, overriding):
         events = write.events
         if _only_ends_override(state, write):
@@ -72,7 +78,7 @@ def standing_kills(state: State, flag: Path, text: str) -> list[int]:
         is_repeated = all(map(_repeats, write.changes))
         is_continued = stands and is_repeated and (is_continued or bool(events & _CONTINUING_EVENTS))
         if stands and (is_repeated or not write.was_off):
-            kills.append(write.position)
+            kills.append({"position": write.position, "reason": write.reason})
     return kills
 
 

@@ -33,10 +33,6 @@ class WordingTests(FlagTestCase):
         expiry = self.expiry(with_rule(plan="pro"), {"enabled_for": {"rules": {"r": {"percent": 0}}}})
         assert expiry["labels"] == {"keep": "Keep 0%", "end": "Back to 100% now"}
 
-    def test_a_switch_turns_only_if_its_permanent_position_differs(self):
-        assert self.expiry(on_for(), {"enabled": False})["turns"] == "on"
-        assert "turns" not in self.expiry({**on_for(), "enabled": False}, {"enabled": False})
-
     def test_keep_on_does_not_overwrite_a_kill_since_its_preview(self):
         self.expiry({**on_for(), "enabled": False}, {"enabled": True})
         preview = self.node.preview("keep", ".shop.nav.enabled").json

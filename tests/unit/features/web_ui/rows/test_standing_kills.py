@@ -20,10 +20,15 @@ def change_of(entry):
     return {**entry, **sides, "generation": generation_of(entry["tag"])}
 
 
-def killers(node):
+def kills(node):
     entries = node.get("/v1/audit?path=.f").json["entries"]
     writes = [[*map(change_of, write)] for _, write in groupby(entries, itemgetter("tag"))]
-    return [writes[at][0]["author"] for at in node.preview("kills", ".f", json.dumps(writes)).json["kills"]]
+    found = node.preview("kills", ".f", json.dumps(writes)).json["kills"]
+    return [(writes[kill["position"]][0]["author"], kill["reason"]) for kill in found]
+
+
+def killers(node):
+    return [author for author, _ in kills(node)]
 
 
 def switch(node, word, author, for_s=()):
@@ -112,6 +117,13 @@ class StandingKillsTests(SynchronousTestCase):
         switch(node, "off", "carl", 600)
         node.change("end", ".f")
         assert killers(node) == ["bob"]
+
+    def test_a_reason_has_no_note_on_the_ttl(self):
+        node = PageNode({"f": True}).start_features()
+        switch(node, "off", "bob", 60)
+        switch(node, "off", "carl", 3600)
+        switch(node, "off", "dan")
+        assert [reason for _, reason in kills(node)] == ["reason of dan", "reason of carl", "reason of bob"]
 
     def test_a_scheduled_end_outlasts_a_temporary_kill(self):
         node = PageNode({"f": FLAGS[1]}).start_features()
