@@ -24,7 +24,7 @@ from onevalue.flags.export.partial_documents import around_key
 from onevalue.flags.schedules.steps import ScheduledStep, is_enabled
 from onevalue.flags.segments import audience_of
 from onevalue.flags.setting_exceptions import is_generated_flag
-from onevalue.flags.shapes import Kind, has_segment_form, is_inside_segment, kind_of
+from onevalue.flags.shapes import EXCEPTIONS, Kind, has_segment_form, is_inside_segment, kind_of
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.registers import value_at
 from onevalue.store.crdt.stamps import Override, Timer
@@ -138,6 +138,8 @@ def _touched(before: State, after: State) -> Iterator[Path]:
 def _title(before: State, after: State, key: Path) -> str:
     if any(is_generated_flag(state.value, key) for state in (before, after)):
         return "Who gets the exception"
+    if EXCEPTIONS in key[-3:]:
+        return "The value of the exception"
     return path_text(key)[1:]
 
 

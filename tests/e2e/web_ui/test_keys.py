@@ -175,7 +175,7 @@ async def test_overrides_and_rollouts_are_badges(sandbox: Sandbox, browser: Brow
     await page.shows("#rollout", "v: 2 added")
     await page.shows(row(".shop.flags.one_click", ".badge.override"), "9 min")
     await page.click("[aria-label='Turn on now: shop.flags.one_click.defaultVariant']")
-    await page.confirm("The flag will be on.")
+    await page.confirm("\ton\nthen\ton\ton")
     await page.lacks(".badge.override")
     await page.click(switch(".shop.checkout"))
     page.choose("#change-for", "15 minutes")

@@ -58,9 +58,3 @@ export function forecastTable({ forecasts = [] }, time, more = []) {
   const head = element("thead", {}, element("tr", {}, ...names));
   return [element("table", { class: "forecast" }, head, element("tbody", {}, ...more.map(row)), ...bodies)];
 }
-
-/** @param {Period[]} periods */
-export function nextFlip(periods = []) {
-  const at = periods.findIndex(({ on }) => on !== null && on === !periods[0].on);
-  return at < 1 ? undefined : { turns: periods[at].on ? "on" : "off", until: periods[at - 1].until };
-}

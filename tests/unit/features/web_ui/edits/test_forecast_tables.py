@@ -91,3 +91,7 @@ class ForecastTableTests(SynchronousTestCase):
         preview = preview_for(node_with(END), 60, "exception", ".mb", form)
         assert table_of(preview)["title"] == "Who gets the exception"
         assert [after for _, after, _ in cells_of(preview)] == ["the user acme", "nobody"]
+
+    def test_an_exception_s_entry_is_not_named(self):
+        preview = preview_for(node_with(END), 60, "exception", ".mb", json.dumps({"value": "500", "flag": "sale"}))
+        assert table_of(preview)["title"] == "The value of the exception"
