@@ -266,7 +266,7 @@ async def test_a_flag_in_flagds_format_has_one_banner_and_it_reverts_all(sandbox
         await gets(program, True)
         await page.shows("#temporary", "set by ann")
         assert len(page.each("#temporary li", "tagName")) == 1
-        await page.press("#temporary button:last-child")
+        await page.press("#temporary [aria-label^='Turn off again']")
         await page.confirm()
         await page.lacks("#temporary")
 

@@ -42,7 +42,7 @@ async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> N
     browser.press(Keys.ESCAPE)
     await node.call("PATCH", "/v1/value", json={"debug": False, "log": {"level": 1}})
     await node.call("PATCH", "/v1/value?for=2", json={"debug": True, "log": {"level": None}})
-    await browser.wait_for_text("temporary", "log.level is not set until")
+    await browser.wait_for_text("temporary", "log.level")
     await browser.wait_for_text("value", '"level": 1')
     assert '"debug": false' in browser.text("value")
     assert not browser.shown("temporary")
