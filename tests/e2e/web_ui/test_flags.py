@@ -110,7 +110,7 @@ async def test_a_plain_switch_gets_trials_that_end_one_by_one(sandbox, browser):
     assert not browser.usable("change-go")
     page.fill("#change-count", "3")
     await page.confirm()
-    await page.shows(row(".shop.checkout", ".badge"), "acme's trial ends in 3 days")
+    await page.shows(row(".shop.checkout", ".badge"), "temporary")  # at 100%, its end changes nothing
     page.fill("#included-name", "globex")
     await page.click("#included-trial")
     await page.shows("#change-diff", "acme, globex")
@@ -118,7 +118,7 @@ async def test_a_plain_switch_gets_trials_that_end_one_by_one(sandbox, browser):
     await page.confirm()
     await page.shows("#temporary", "globex's trial ends")
     await page.click("[aria-label='End trial now: shop.checkout.enabled_for.users.globex']")
-    await page.confirm("globex's trial ends now")
+    await page.confirm("acme, globex")
     flag = {"enabled": True, "enabled_for": {"percent": 100, "users": {"acme": True}}}
     assert (await value_of(node))["shop"]["checkout"] == flag
     [override] = (await node.call("GET", "/v1/status")).json()["temporary"]
