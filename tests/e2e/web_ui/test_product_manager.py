@@ -141,7 +141,7 @@ async def test_a_phone_turns_a_flag_off_until_monday_morning(sandbox, browser_in
     await page.shows("#temporary", "Keep off")
     await page.press("[aria-label^='Turn on now']")
     await page.shows("#change-go", "Turn on now")
-    await page.confirm("25% of users")
+    await page.confirm("off (set by pam)\t25%")
     assert (await cluster.shop())["wallet"]["enabled"] is True
     assert browser.console_errors() == []
 
@@ -153,7 +153,7 @@ async def test_a_flag_that_is_kept_off_shows_no_end(sandbox, browser):
     page = await cluster.visit(browser, "q=shop.wallet")
     await page.shows(row(WALLET), "turns on in")
     await page.press("[aria-label^='Keep off']")
-    await page.confirm("The value stays as it is")
+    await page.confirm("then\t25%\toff")
     await page.lacks("#temporary")
     assert page.get(row(WALLET, ".why"), "textContent").endswith(": INC-7")
 

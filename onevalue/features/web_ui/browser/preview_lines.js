@@ -23,7 +23,8 @@ export function previewLines(preview, { summary }, time) {
   const more = facts.map(({ name, old, new: next }) => ({ label: name, now: old, after: next, differs: true }));
   const table = forecastTable(preview, time, more);
   const json = preview.hides_json || facts.length > 0 ? [] : changes(preview);
-  const outcome = table.length > 0 ? [...table, ...json] : result(preview, summary);
+  const rest = summary === undefined ? json : [element("p", { text: summary })];
+  const outcome = table.length > 0 ? [...table, ...rest] : result(preview, summary);
   return [...outcome, ...advice, ...effectLines(preview)];
 }
 
