@@ -42,6 +42,7 @@ RETRY_AFTER_S = 5.0
 KEYS_READ_MAX = 2000
 """Older writes are not read once this many keys have one, because new writes wait for the journal meanwhile."""
 
+UNCOVERED_WITHIN_S = 5.0  # nodes make a held raise shortly before the override expires
 OVERLAP = 3  # states that are read again, because a write's author and message may arrive after its value
 
 
@@ -190,8 +191,9 @@ def _read_writes(
             flag = flag_around(new, path)
             if flag not in flags or path[-1] in SWITCH_FIELDS:  # a merge may also hold someone's edit of a label
                 flags[flag] = write
-        for path, last in written.items():
-            writes.setdefault(path, last)
+        for path, (value, write) in written.items():
+            current, newest = writes.get(path, (value, write))
+            writes[path] = current, write if _uncovers(newest, write) else newest
         for flag, write in flags.items():
             step_reasons.add_older(flag, ScheduleChange(value_at(old, flag), value_at(new, flag)), write.message)
         offs.update(_switchings(old, new, {flag: flags[flag] for flag in flags.keys() - offs.keys()}))
@@ -199,6 +201,12 @@ def _read_writes(
             break
         yield values.size
     return writes, offs, step_reasons
+
+
+def _uncovers(later: LastWrite, earlier: LastWrite) -> bool:
+    """Return whether an expiry only shows the raise that its override has held."""
+    is_prompt = later.time - earlier.time <= UNCOVERED_WITHIN_S
+    return later.message == EXPIRY_MESSAGE and is_scheduled_step(earlier.message) and is_prompt
 
 
 def _switchings(old: Value, new: Value, flags: dict[Path, LastWrite]) -> Iterator[tuple[Path, LastWrite | None]]:
