@@ -1,6 +1,5 @@
 """`onevalue set --for` with real nodes: expiry, extension, undo, wrong clocks and upgrades."""
 
-import json
 import time
 from urllib.parse import quote
 
@@ -60,10 +59,10 @@ async def test_overrides_behave_like_timers_on_keys(sandbox: Sandbox) -> None:
     }
     author = (await one.call("GET", "/v1/status")).json()["temporary"][0]["author"]
     response = await three.call("PATCH", f"/v1/value?for=1&author={quote(author)}", json=patch)
-    assert [each["change"] for each in response.json()["timers"]] == ["shortened"] * 4
-    flag["description"] = "new"
-    await at_once(*(node.holds(json.dumps(start, sort_keys=True, separators=(",", ":"))) for node in nodes))
-    await is_pending()
+    covering = response.json()["generation"]
+    for node in nodes:  # the short override has expired, and has shortened none of the others
+        assert (await node.call("GET", f"/v1/value?min_generation={covering + 1}&wait=20")).status == 200
+    await is_pending(".checkout", ".search", ".log.level.app", ".flags.sale.state")
     assert (await one.call("GET", "/v1/value")).json()["message"] == "override expired"
 
 

@@ -90,12 +90,12 @@ async def launch_it(page):
     await page.shows("#included .badge", "trial")
 
     await page.click("#percent-steps :last-child")
-    await page.confirm("On for everyone")
+    await page.confirm("then\t10%\t100%")
     await page.program_has([1000], globex=True)
 
     page.unfold("#kept-out")
     page.fill("#kept-out-name", "globex" + Keys.ENTER)
-    await page.confirm("except the user globex")
+    await page.confirm("never the user globex")
     await page.program_has([1000], globex=False, acme=True)
 
 
