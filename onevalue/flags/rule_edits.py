@@ -22,6 +22,7 @@ from onevalue.flags.shapes import ENABLED_FOR, PERCENT_BY, RULES, is_audience_fl
 _NAME = re.compile(r"[\w-]{1,64}")
 _WHERE = re.compile(r"([^=!<>~]+)([=!<>~]+)(.+)", re.DOTALL)
 _CONDITION_START = re.compile(r"[A-Za-z_][\w.]* ?(!?=|>=?|<=?)[^=]")  # but `YWNtZQ==` is a name
+_CONTAINS = re.compile(r"\*[^*]+\*")
 _BOUNDS = {">=": "at_least", "<": "below"}
 _OTHER_SCALE = {
     "at_least": "version_at_least",
@@ -30,7 +31,10 @@ _OTHER_SCALE = {
     "version_below": "below",
 }
 _LISTED = ""  # the operator of `plan=pro`
-_FORMS = "plan=pro,team  plan!=free  seats>=50  seats<100  app_version>=2.10.0  email=*@shop.example  locale=de-*"
+_FORMS = (
+    "plan=pro,team  plan!=free  seats>=50  seats<100  app_version>=2.10.0  email=*@shop.example  email=*+test*"
+    "  locale=de-*"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,6 +148,8 @@ def _parse_where(text: str) -> Where:
         return Where(attribute, "ends_with", [name[1:] for name in names])
     if sign == "=" and all(name.endswith("*") and name.count("*") == 1 for name in names):
         return Where(attribute, "starts_with", [name[:-1] for name in names])
+    if sign == "=" and all(_CONTAINS.fullmatch(name) for name in names):
+        return Where(attribute, "contains", [name[1:-1] for name in names])
     if any(entry_mistake(attribute, name) for name in names):
         raise InputError(f"{text!r} would be taken literally. The forms are: {_FORMS}")
     return Where(attribute, _LISTED if sign == "=" else "not", [*names])

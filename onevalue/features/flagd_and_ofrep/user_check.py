@@ -7,6 +7,7 @@ from onevalue.document.paths import find, with_key
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, is_same
 from onevalue.flags import controls
 from onevalue.flags.audiences.numbers import exact_number
+from onevalue.flags.audiences.splits import variant_in
 from onevalue.flags.export.exported_flag import ExportedFlag
 from onevalue.flags.flagd.rules import shown
 from onevalue.flags.shapes import AUDIENCE, PLAIN
@@ -19,15 +20,22 @@ class UserCheck(NamedTuple):
 
     Attributes:
         value: None if programs use their default.
-        variant: None if the flag has no split.
+        label: what OpenFeature calls the user's variant, such as "pinned green".
+        variant_value: what `NAME.variant` gives, if the split has `values`.
         when_on: for a flag that is off, whether its audience has the user, and why.
     """
 
     value: Value
     reason: str
-    variant: str | None
     notes: list[str]
     when_on: tuple[bool, str] | None
+    label: str | None = None
+    variant_value: Value = None
+
+    @property
+    def variant(self) -> str | None:
+        """None if the flag has no split."""
+        return None if self.label is None else variant_in(self.label)
 
 
 def check_user(
@@ -43,11 +51,15 @@ def check_user(
         value, reason = flag.source, "it is the same for everyone"
     else:
         value, reason = _by_rules(flag, user, attributes, limits_time=limits_time)
-    variant = flag.variant_flag.variant_of(user, attributes) if flag.variant_flag else None
     when_on = None
     if flag.audience is not None and not flag.enabled:
         when_on = flag.audience.matches(user, attributes), flag.audience.reason(user, attributes)
-    return UserCheck(value, reason, variant, notes, when_on)
+    check = UserCheck(value, reason, notes, when_on)
+    if flag.variant_flag is None or flag.split is None:
+        return check
+    label = flag.variant_flag.variant_of(user, attributes)
+    variant_value = flag.variant_flag.value_of(label) if flag.split.has_values else None
+    return check._replace(label=label, variant_value=variant_value)
 
 
 def _type_notes(

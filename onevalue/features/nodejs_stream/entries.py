@@ -112,13 +112,14 @@ class Entries:
         flag = self._flags.get(name)
         if flag is None:
             return b"null"
+        uses = flag.shared_rules  # a split may pin segments that its flag does not use
         if isinstance(flag, VariantFlag):
             flag = flag.switch
         facts: dict[str, object] = {"key": flag.path, "sources": self._sources(flag), "switches": _switches(flag)}
         if flag.kind is GROUP:
             facts["is_group"] = True
-        if flag.shared_rules:
-            facts["uses"] = _ids(flag.shared_rules)
+        if uses:
+            facts["uses"] = _ids(uses)
         return f'{{"definition":{self._flags[name].shared_text},{ascii_json(facts)[1:]}'.encode()
 
     def _sources(self, flag: ExportedFlag) -> list[Path]:
@@ -130,6 +131,7 @@ class Entries:
             return sources
         if flag.kind is AUDIENCE:
             sources = [(*flag.path, field) for field in ("enabled", ENABLED_FOR, DISABLED_FOR, SPLIT)]
+            sources += [source for parent in flag.parent_flags for source in self._sources(parent)]
             return sources + self._segments_of(flag)
         sources = [flag.path]
         if flag.exceptions:
@@ -164,11 +166,12 @@ def _ids(rules: Iterable[SharedRule]) -> list[str]:
 
 
 def _switches(flag: ExportedFlag) -> list[tuple[Path, Value]]:
-    """Return the key and position of each switch that turns off a flag, or an exception of a setting."""
+    """Return the key and position of each switch that turns off a flag, its parent, or an exception of a setting."""
     if flag.kind is FLAGD:
         return [((*flag.path, field), flag.source.get(field)) for field in ("state", "defaultVariant")]
     if flag.kind is AUDIENCE:
-        return [((*flag.path, "enabled"), flag.enabled)]
+        parents = [switch for parent in flag.parent_flags for switch in _switches(parent)]
+        return [((*flag.path, "enabled"), flag.enabled), *parents]
     if is_switch(flag.value):
         return [(flag.path, flag.value)]
     return [switch for exception in flag.exceptions for switch in _switches(exception.flag)]

@@ -17,7 +17,9 @@ from onevalue.document.switches import switched_off
 from onevalue.document.values import Value, is_same
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.flag_audience import FlagAudience, segments_named_by
+from onevalue.flags.audiences.parents import parents_named_by
 from onevalue.flags.audiences.rules import Rule
+from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.key_tree import rules_of
 from onevalue.flags.flagd.definitions import faults_of, missing_variant
 from onevalue.flags.flagd.limits import constant_when_off, exceeded_limit, unwrapped_rules
@@ -199,7 +201,8 @@ class _Audiences:
             if place not in self._segments:
                 self._segments[place] = Audience(find(self._document, place), name)
             segments[name] = self._segments[place]
-        return FlagAudience(flag, "", segments)
+        child = export(self._document).at(path) if parents_named_by(flag) else None
+        return FlagAudience(flag, "", segments, child.parents if child else {})
 
 
 def broken_audience(base: State, state: State) -> str | None:

@@ -468,6 +468,6 @@ class SplitTests(FlagTestCase):
 
     def test_the_variant_of_a_user_is_shown(self):
         self.hold({"enabled": True, "enabled_for": {"users": ["ann"]}, "split": {"dark": 1}})
-        assert self.flag(".shop.nav --user ann")[0] == "true: the user is listed\nvariant: dark\n"
+        assert self.flag(".shop.nav --user ann")[0].splitlines()[:2] == ["true: the user is listed", "variant: dark"]
         assert json.loads(self.flag(".shop.nav --user bob --json")[0])["variant"] == "off"
         assert self.flag(".shop.nav")[0] == "on: the user ann; variants: dark 100%\n"
