@@ -16,7 +16,7 @@ from onevalue.flags.flagd.rules import shown_name
 from onevalue.flags.review.affected_keys import flags_below
 from onevalue.flags.review.expiries import Expiry, by_deadline, expired
 from onevalue.flags.review.findings import Code, Finding
-from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, ENABLED_FOR, name_of, segment_path
+from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, ENABLED_FOR, SPLIT, name_of, pins_in, segment_path
 
 REFERENCE_WARNINGS_MAX = 10
 DEADLINES_CHECKED_MAX = 50  # later expiries that concern segments are checked together, as if they had one deadline
@@ -88,8 +88,10 @@ def _deadlines(document: Value, expiries: Sequence[Expiry]) -> list[list[Expiry]
 def _targets(document: Value) -> _Targets:
     targets: _Targets = {}
     for path, flag in flags_below(document, (), AUDIENCE).items():
-        for field in (DISABLED_FOR, ENABLED_FOR):
-            for name, is_listed in segment_names(flag.get(field)).items():
+        audiences = {field: [flag.get(field)] for field in (DISABLED_FOR, ENABLED_FOR)}
+        audiences[SPLIT] = [*pins_in(flag.get(SPLIT)).values()]
+        for field, given in audiences.items():
+            for name, is_listed in segment_names(*given).items():
                 if is_listed:
                     targets[_Reference(path, field, name)] = segment_path(document, path, name)
     return targets
@@ -101,4 +103,5 @@ def _describe(reference: _Reference, was: Path, target: Path | None) -> str:
         return f"{flag} uses the segment {path_text(target)} instead of {path_text(was)}"
     if reference.field == DISABLED_FOR:
         return f"{flag} loses the segment {path_text(was)} that it keeps out, and is then false for everyone"
-    return f"{flag} loses the segment {path_text(was)}, and no longer includes its members"
+    verb = "pins" if reference.field == SPLIT else "includes"
+    return f"{flag} loses the segment {path_text(was)}, and no longer {verb} its members"

@@ -17,9 +17,8 @@ from onevalue.document.switches import switched_off
 from onevalue.document.values import Value, is_same
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.flag_audience import FlagAudience, segments_named_by
-from onevalue.flags.audiences.parents import parents_named_by
 from onevalue.flags.audiences.rules import Rule
-from onevalue.flags.export.exported_document import export
+from onevalue.flags.audiences.splits import fields_of, split_of, split_problem
 from onevalue.flags.export.key_tree import rules_of
 from onevalue.flags.flagd.definitions import faults_of, missing_variant
 from onevalue.flags.flagd.limits import constant_when_off, exceeded_limit, unwrapped_rules
@@ -35,6 +34,7 @@ from onevalue.flags.shapes import (
     ENABLED_FOR,
     FLAGD,
     GROUP,
+    SPLIT,
     is_flag,
     keys_in,
     kind_of,
@@ -193,6 +193,15 @@ class _Audiences:
         self._segments: dict[Path, Audience] = {}
 
     def of(self, path: Path, flag: dict[str, Value]) -> FlagAudience:
+        return FlagAudience(flag, "", self._segments_of(path, flag), {})  # parent_guards.py checks its parents
+
+    def split_problems(self, path: Path, flag: dict[str, Value]) -> list[str]:
+        if problem := split_problem(flag.get(SPLIT)):
+            return [f"programs would get no variant: {problem}"]
+        split = split_of(flag, "", self._segments_of(path, flag))
+        return [] if split is None else split.problems
+
+    def _segments_of(self, path: Path, flag: dict[str, Value]) -> dict[str, Audience]:
         segments = {}
         for name in segments_named_by(flag):
             place = segment_path(self._document, path, name)
@@ -201,8 +210,7 @@ class _Audiences:
             if place not in self._segments:
                 self._segments[place] = Audience(find(self._document, place), name)
             segments[name] = self._segments[place]
-        child = export(self._document).at(path) if parents_named_by(flag) else None
-        return FlagAudience(flag, "", segments, child.parents if child else {})
+        return segments
 
 
 def broken_audience(base: State, state: State) -> str | None:
@@ -229,7 +237,23 @@ def _audience_damages(old: Value, new: Value) -> Iterator[tuple[Path, str]]:
                 now = new_audiences.of(path, after)
                 problems += _added_problems(was, now)
                 problems += filter(None, starmap(swallowed, _exclusion_pairs(was, now)))
+            if _may_break_split(before, after, is_dependent=is_dependent):
+                problems += _added_split_problems(path, before, after, old_audiences, new_audiences)
         yield from ((path, problem) for problem in problems)
+
+
+def _may_break_split(before: dict[str, Value], after: dict[str, Value], *, is_dependent: bool) -> bool:
+    """Weights alone get a warning. With options, one valid edit can break another, as a new variant without a value."""
+    split = after.get(SPLIT)
+    if not (isinstance(split, dict) and fields_of(split).options):
+        return False
+    return is_dependent or not is_same(before.get(SPLIT), split)
+
+
+def _added_split_problems(
+    path: Path, before: dict[str, Value], after: dict[str, Value], old: _Audiences, new: _Audiences
+) -> list[str]:
+    return [] if old.split_problems(path, before) else new.split_problems(path, after)
 
 
 def _of_conversion(path: Path, after: Any, audiences: _Audiences) -> list[str]:
