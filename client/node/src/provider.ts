@@ -17,6 +17,7 @@ import { Follower } from "./follower";
 import { Mistakes } from "./mistakes";
 import { type OneValueOptions, type Settings, settingsOf } from "./options";
 import { Recorder } from "./recorder";
+import { coverageOf } from "./selector";
 import { FlagStore } from "./store";
 
 /** Evaluates OneValue's flags in memory, and follows their changes in the background. */
@@ -28,7 +29,8 @@ export class OneValueProvider implements Provider {
   hooks: Hook[] = [];
   readonly #settings: Settings;
   readonly #recorder: Recorder | undefined;
-  readonly #mistakes: Mistakes;
+  readonly #isCovered: (name: string) => boolean;
+  readonly #mistakes = new Mistakes();
   readonly #store = new FlagStore();
   readonly #flags = new CompiledFlags(this.#store);
   readonly #core = new FlagdCore(this.#flags);
@@ -37,7 +39,7 @@ export class OneValueProvider implements Provider {
   /** @throws TypeError if an option or its environment variable is malformed. */
   constructor(options: OneValueOptions = {}) {
     this.#settings = settingsOf(options);
-    this.#mistakes = new Mistakes(this.#settings.select);
+    this.#isCovered = coverageOf(this.#settings.select);
     if (this.#settings.isReporting) this.#recorder = new Recorder(this.#store);
   }
 
@@ -109,6 +111,11 @@ export class OneValueProvider implements Provider {
       const details = this.#core.resolve(type, name, fallback, context, logger);
       if (details.errorCode) this.#mistakes.note(details.errorCode, type, name);
       return details;
+    }
+    if (typeof name === "string" && !this.#isCovered(name)) {
+      // A multi-provider asks its next provider only after this error, so our outage must not hide the other's flags.
+      const errorMessage = `the flag is outside select ${JSON.stringify(this.#settings.select)}`;
+      return { value: fallback, reason: "ERROR", errorCode: ErrorCode.FLAG_NOT_FOUND, errorMessage };
     }
     const errorMessage = "no node has sent flags yet";
     return { value: fallback, reason: "ERROR", errorCode: ErrorCode.PROVIDER_NOT_READY, errorMessage };

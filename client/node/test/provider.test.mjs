@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { json } from "node:stream/consumers";
 import { afterEach, beforeEach, mock, test } from "node:test";
-import { OpenFeature, ProviderEvents } from "@openfeature/server-sdk";
+import { InMemoryProvider, MultiProvider, OpenFeature, ProviderEvents } from "@openfeature/server-sdk";
 import { OneValueProvider } from "onevalue-provider";
 import { CATCH_UP_MS } from "../dist/catching_up.js";
 import { eventsOf } from "../dist/http.js";
@@ -396,31 +396,38 @@ async function startWithSelector(select) {
   await OpenFeature.setProviderAndWait(new OneValueProvider({ url, select, cacheDir: false }));
 }
 
-test("a check outside the selector is logged once", async () => {
+test("a flag outside the selector is not found, without a warning", async () => {
   await startWithSelector("limit,shop");
-  for (const name of ["billing.pay", "billing.pay", "shop.not_created_yet"]) await client.getBooleanValue(name, true);
-  assert.deepEqual(warnings, [
-    'onevalue: flag "billing.pay" is outside select "limit,shop", so this program gets its default',
-  ]);
+  assert.equal((await client.getBooleanDetails("billing.pay", true)).errorCode, "FLAG_NOT_FOUND");
+  assert.deepEqual(warnings, []);
+});
+
+/** The other service has both flags, so its value shows that it was asked. */
+async function startBesideAnotherService(respond) {
+  const ours = new OneValueProvider({ url: await node(respond), select: "limit", cacheDir: false });
+  const flag = { variants: { old: 7 }, defaultVariant: "old", disabled: false };
+  const theirs = new InMemoryProvider({ limit: flag, unmoved: flag });
+  await OpenFeature.setProviderAndWait(new MultiProvider([{ provider: ours }, { provider: theirs }]));
+}
+
+test("a multi-provider takes only the flags outside the selector from its next provider", async () => {
+  await startBesideAnotherService((response) => send(response, 1));
+  assert.equal(await client.getNumberValue("limit", 0), 1);
+  assert.equal(await client.getNumberValue("unmoved", 0), 7);
+  assert.deepEqual(warnings, []);
+});
+
+test("it does so during an outage too", async () => {
+  await startBesideAnotherService((response) => response.writeHead(401).end("{}"));
+  await next(ProviderEvents.Error);
+  assert.equal(await client.getNumberValue("limit", 0), 0);
+  assert.equal(await client.getNumberValue("unmoved", 0), 7);
 });
 
 test("a check of the wrong type is logged", async () => {
   await startWithSelector("limit");
   assert.equal(await client.getBooleanValue("limit", true), true);
   assert.match(warnings.join(), /"limit" is not of type boolean/);
-});
-
-test("names that are built from users cannot flood the log", async () => {
-  await startWithSelector("limit");
-  for (let user = 0; user < 500; user++) await client.getBooleanValue(`users.${user}`, false);
-  assert.equal(warnings.length, 100);
-});
-
-test("many names outside the selector do not hide a wrong type", async () => {
-  await startWithSelector("limit");
-  for (let user = 0; user < 500; user++) await client.getBooleanValue(`users.${user}`, false);
-  await client.getBooleanValue("limit", true);
-  assert.match(warnings.at(-1), /"limit" is not of type boolean/);
 });
 
 test("a start without flags says why, and uses defaults", async () => {

@@ -33,6 +33,13 @@ class _Entry(NamedTuple):
     type: WantedType
     default: bool | None
     attributes: tuple[str, ...]
+    is_unselected: bool
+
+    def with_names(self, names: list[str]) -> dict[str, object]:
+        fields: dict[str, object] = {"type": self.type, "default": self.default, "attributes": self.attributes}
+        if self.is_unselected:
+            fields["unselected"] = True
+        return {**fields, "names": names}
 
 
 def contents_of(recorder: Recorder) -> dict[str, object]:
@@ -58,7 +65,7 @@ def contents_of(recorder: Recorder) -> dict[str, object]:
     for group in recorder.missing_in.copy():
         contents.add_missing_in(group)
     return {
-        "checks": [{**entry._asdict(), "names": names} for entry, names in contents.names.items()],
+        "checks": [entry.with_names(names) for entry, names in contents.names.items()],
         "missing_in": sorted(contents.missing_in),
         "partial": recorder.is_partial or contents.is_cut,
     }
@@ -77,7 +84,7 @@ class _Contents:
     def add(self, name: str, entries: Iterable[_Entry]) -> None:
         for entry in entries:
             if entry not in self.names:
-                self._size += len(json.dumps({**entry._asdict(), "names": []})) + len(", ")
+                self._size += len(json.dumps(entry.with_names([]))) + len(", ")
             if self._makes_room_for(name):
                 self.names.setdefault(entry, []).append(name)
 
@@ -101,7 +108,7 @@ def _looks_like_identifier(name: str) -> bool:
 def _entries(calls: Iterable[Call], checks: Checks) -> Iterator[_Entry]:
     attributes = _attributes_of(checks)
     for wanted, default in sorted({(call.type, call.default) for call in calls}, key=str):
-        yield _Entry(wanted, default, attributes)
+        yield _Entry(wanted, default, attributes, checks.is_unselected)
 
 
 def _attributes_of(checks: Checks) -> tuple[str, ...]:

@@ -52,13 +52,15 @@ class Checks:
     Attributes:
         keywords: the attributes, as Python passes them. It has one more than ATTRIBUTES_MAX if there were further ones.
         last_default: lets `enabled` see without a lookup that its call is known. At first, it is no caller's default.
+        is_unselected: whether the OpenFeature provider has withheld the flag, because the selector omits it.
     """
 
-    __slots__ = ("calls", "has_user", "keywords", "last_default")
+    __slots__ = ("calls", "has_user", "is_unselected", "keywords", "last_default")
 
     def __init__(self) -> None:
         self.calls: set[Call] = set()
         self.has_user = False
+        self.is_unselected = False
         self.keywords: set[str] = set()
         self.last_default: object = self.calls
 
@@ -88,6 +90,12 @@ class Recorder:
     def note_raw_read(self) -> None:
         if not self.is_partial:
             self.is_partial = True
+            self.has_changed = True
+
+    def note_unselected(self, name: str) -> None:
+        checks = self.by_name.get(name)
+        if checks is not None and not checks.is_unselected:
+            checks.is_unselected = True
             self.has_changed = True
 
     def checks_of(self, name: str) -> Checks:

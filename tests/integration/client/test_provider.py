@@ -20,6 +20,7 @@ from onevalue.client.blocking.cache_file import CacheFile
 from onevalue.client.responses import reading_of
 from onevalue.client.streams import reconnection
 from onevalue.client.streams.held_state import Held
+from onevalue.client.usage.contents import contents_of
 from onevalue.flags.controls import is_boolean
 from onevalue.flags.export.exported_document import export
 from onevalue.openfeature import Provider
@@ -126,6 +127,34 @@ class EvaluationTests(ProviderTestCase):
     def test_anything_but_a_watch_is_refused(self):
         with pytest.raises(TypeError, match="not str"):
             Provider("http://127.0.0.1:8080")
+
+
+class SelectorTests(ProviderTestCase):
+    def test_a_flag_outside_the_selector_is_not_found_without_a_warning(self):
+        member = self.member(stream_of(1, {"shop": {"nav": True}, "ads": {"banner": True}}))
+        api.set_provider_and_wait(Provider(self.watch(member.url, select="shop")))
+        assert self.client.get_boolean_value("shop.nav", default_value=False) is True
+        for name in ("ads.banner", "unmoved"):
+            assert self.client.get_boolean_details(name, default_value=False).error_code is ErrorCode.FLAG_NOT_FOUND
+        assert self.take_log() == []
+
+    def test_it_is_not_found_during_an_outage_either(self):
+        provider = Provider(self.watch(self.member(UNAVAILABLE, b"").url, select="shop"))
+        assert outcome(provider.resolve_string_details, "unmoved", "") is ErrorCode.FLAG_NOT_FOUND
+        assert outcome(provider.resolve_string_details, "shop.nav", "") is ErrorCode.PROVIDER_NOT_READY
+
+    def test_a_flag_of_a_selected_set_is_found(self):
+        member = self.member(stream_of(1, {"theme": {**THEMES, "metadata": {"flagSetId": "shop"}}}))
+        provider = Provider(self.watch(member.url, select="flagSetId=shop"))
+        assert provider.resolve_string_details("theme", "").value == "light"
+
+    def test_the_usage_report_marks_it_so_that_a_kill_names_the_program(self):
+        member = self.member(stream_of(1, {"ads": {"banner": True}}))
+        watched = self.watch(member.url, select="shop")
+        outcome(Provider(watched).resolve_boolean_details, "ads.banner", True)
+        [entry] = contents_of(watched._recorder)["checks"]
+        assert entry["names"] == ["ads.banner"]
+        assert entry["unselected"] is True
 
 
 class EventTests(ProviderTestCase):
