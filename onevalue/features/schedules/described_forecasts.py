@@ -251,7 +251,9 @@ def _describe_flag(flag: ExportedFlag) -> str:
         return "off"
     audience = flag.audience
     text = describe(flag, "on for" if audience else "on:", is_brief=True)
-    if len(text) > TEXT_LENGTH_MAX and audience is not None and is_on(flag) and not audience.is_nobody:
+    if len(text) > TEXT_LENGTH_MAX and audience is not None and is_on(flag):
+        if nobody := audience.describe_total_exclusion():
+            return f"on for {nobody}"
         kept_out = f", except {audience.excluded.describe()}" if audience.has_exclusions else ""
         return f"on for {ellipsized(audience.included.describe(), TEXT_LENGTH_MAX)}{kept_out}"
     return ellipsized(text, TEXT_LENGTH_MAX)

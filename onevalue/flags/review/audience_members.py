@@ -8,7 +8,7 @@ from onevalue.common.text.wording import and_more, first_few
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import canonical
 from onevalue.flags.audiences.audience import Audience
-from onevalue.flags.audiences.conditions import Listed, Percent
+from onevalue.flags.audiences.conditions import KEPT_OUT_SHOWN_MAX, Listed, Percent
 from onevalue.flags.audiences.name_sets import in_order, without
 from onevalue.flags.audiences.rules import Rule
 from onevalue.flags.flagd.rules import shown, shown_name
@@ -25,9 +25,11 @@ class AudienceMembers:
         names: the lists, by attribute or "users". They are not joined, because many flags may share a large one.
         percents: by the path of their segment, or () for the flag's own. Each selects different users.
         rules: by that path and their name.
+        shown_max: how many names of one list, and how many rules, to describe.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, keeps_out: bool = False) -> None:
+        self.shown_max = KEPT_OUT_SHOWN_MAX if keeps_out else MEMBERS_SHOWN_MAX
         self.names: dict[str, list[frozenset[str]]] = {}
         self.percents: dict[Path, float] = {}
         self.rules: dict[tuple[Path, str], Rule] = {}
@@ -47,13 +49,13 @@ class AudienceMembers:
         for key, lists in sorted(self.names.items()):
             added = _names_beyond(lists, other.names.get(key, []))
             if added:
-                phrases.append(names_text(key, in_order(added)))
+                phrases.append(names_text(key, in_order(added), self.shown_max))
         return phrases
 
     def describe(self) -> str:
         shares = [share_text(percent, segment) for segment, percent in self.percents.items()]
         rules = [rule.describe() for rule in self.rules.values() if not rule.is_void]
-        return first_few(shares + self.beyond(AudienceMembers()) + rules, MEMBERS_SHOWN_MAX, ", or ")
+        return first_few(shares + self.beyond(AudienceMembers()) + rules, self.shown_max, ", or ")
 
 
 def _names_beyond(lists: list[frozenset[str]], others: list[frozenset[str]]) -> frozenset[str]:
@@ -64,8 +66,8 @@ def _names_beyond(lists: list[frozenset[str]], others: list[frozenset[str]]) -> 
     return rests[0] if len(rests) == 1 else frozenset().union(*rests)
 
 
-def names_text(key: str, names: Sequence[str]) -> str:
-    quoted = [ellipsized(canonical(name).decode(), PHRASE_LENGTH_MAX) for name in names[:MEMBERS_SHOWN_MAX]]
+def names_text(key: str, names: Sequence[str], shown_max: int) -> str:
+    quoted = [ellipsized(canonical(name).decode(), PHRASE_LENGTH_MAX) for name in names[:shown_max]]
     if key != "users":
         quoted = [f"{shown(key)}={name}" for name in quoted]
     return ", ".join(quoted) + and_more(len(names) - len(quoted))

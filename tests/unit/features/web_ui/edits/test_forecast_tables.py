@@ -81,6 +81,21 @@ class ForecastTableTests(SynchronousTestCase):
         assert table["constant"].endswith("never the user globex")
         assert table["after"][0]["text"].endswith("except the user globex")
 
+    def test_a_long_list_of_who_is_kept_out_is_complete(self):
+        names = [f"customer_{number:02}" for number in range(30)]
+        node = node_with(END)
+        kept_out = {"users": names, "rules": {"r": {"org": [f"org_of_{name}" for name in names]}}}
+        node.write("PATCH", {"sale": {"disabled_for": kept_out}})
+        constant = table_of(node.preview("percent", ".sale", "25%"))["constant"]
+        assert ", ".join(names) in constant
+        assert " or ".join(kept_out["rules"]["r"]["org"]) in constant
+
+    def test_an_effect_names_all_who_are_kept_out(self):
+        names = [f"customer_{number:02}" for number in range(30)]
+        flag = on_for(percent=10) | {"disabled_for": {"users": names}}
+        [effect] = PageNode({"sale": on_for(percent=10)}).preview("set", ".sale", json.dumps(flag)).json["effects"]
+        assert effect.endswith('"customer_28", "customer_29"')
+
     def test_the_review_does_not_predict_what_follows_a_kill(self):
         node = node_with(END)
         node.request("PATCH", "/v1/value?for=600", b'{"sale": false}', JSON)
