@@ -181,13 +181,14 @@ async def test_a_repeated_step_points_to_move_and_that_changes_one_step(sandbox,
 async def test_a_dropped_raise_is_named_until_a_write_or_a_dismissal(sandbox, browser, page, is_dismissed):
     node = await node_with(sandbox, shop_with({}))
     launch = datetime.fromtimestamp(int(time.time()) + 3, UTC).isoformat()
-    await patch(node, {"shop": {"sale": {"enabled": False, "schedule": {launch: 100}}}})
+    await patch(node, {"shop": {"sale": {"enabled": False, "schedule": {launch: 100}}}}, "author=pam")
     page.is_phone = True
     browser.open(node.url, 390, touch=True)
     await page.shows(DROPS, "was dropped", within_s=15)
     page.check_accessibility("the list")
     await page.press(row(SALE, ".name"))
     await page.shows("#audit-entries", "Dropped the raise to 100%")
+    assert "pam" not in page.get("#audit-entries > li", "innerText")
     page.check_accessibility("the flag")
     await page.press(switch(SALE))
     await page.shows("#change-diff", "was dropped")

@@ -34,6 +34,7 @@ const EVENTS = {
 };
 const TOLD_EVENTS = ["override", "extend", "permanent"]; // a story about a flag includes these
 const UNDOABLE_EVENTS = ["set", "override", "extend", "permanent", "promote"];
+const DROPPED_PREFIX = "schedule cancelled: "; // writing/kinds.py. Its author is whoever scheduled the step
 const FIELDS = { "audit-key": "q", "audit-author": "author", "audit-days": "days" };
 const OUT_OF_REACH = ["down", "unreachable", "left", "gone"]; // as in audit/command.py
 
@@ -219,7 +220,8 @@ function describe(entries, story, namesKey = false) {
   const others = story.others.map((at) => entries[at]);
   const detailed = entries.filter((entry) => others.includes(entry) || !TOLD_EVENTS.includes(entry.event));
   const details = new Set(detailed.map(detailOf));
-  const who = author === "" ? [] : [element("a", { href: linkTo({ view: "history", author }), text: author }), " "];
+  const isByNode = author === "" || entries[0].message.startsWith(DROPPED_PREFIX);
+  const who = isByNode ? [] : [element("a", { href: linkTo({ view: "history", author }), text: author }), " "];
   const rest = [`at ${host}`, ...details, message].filter(Boolean).join(" · ");
   const about = element("p", { class: "muted small" }, ...who, rest);
   const isLarge = entries.length > NARRATED_MAX || story.lines.length + others.length > UNFOLDED_LINES_MAX;
