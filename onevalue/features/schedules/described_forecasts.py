@@ -15,7 +15,7 @@ from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import ABSENT, Path, path_text, with_key
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.features.schedules.forecast import Forecast, Period, forecast, has_future
-from onevalue.features.schedules.forecast_tables import ForecastTable, Result, clauses_of
+from onevalue.features.schedules.forecast_tables import ForecastTable, Result, clauses_of, period_lines
 from onevalue.features.schedules.timetable import overrides_of
 from onevalue.flags.controls import describe, flag_around, is_boolean, is_on
 from onevalue.flags.export.exported_document import export
@@ -52,6 +52,19 @@ class DescribedForecasts:
     def of_key(self, state: State, key: Path) -> list[Fields]:
         """Return a key's periods. Each has its `text`, and all but the final one have `until`."""
         return _periods(state, key, self._forecast(state, key))
+
+    def of_row(self, state: State, key: Path) -> Fields:
+        """Return the periods as `forecast`. If they repeat an audience, `brief_forecast` says that audience once."""
+        found = self._forecast(state, key)
+        periods = _periods(state, key, found)
+        fields: Fields = {"forecast": periods}
+        if sum(period["on"] is True for period in periods) > 1:
+            limited = _limited(_results(state, key, found), PERIODS_SHOWN_MAX)
+            results = [result for _, result in limited]
+            table = ForecastTable(results, results, is_detailed=False)
+            if table.constant:
+                fields["brief_forecast"] = {"periods": _cells(table, limited), "constant": table.constant}
+        return fields
 
     def dropped_steps(self, state: State, flag: Path) -> list[ScheduledStep]:
         return self._forecast(state, flag).dropped
@@ -213,19 +226,30 @@ def _joined(results: Iterable[tuple[Period, Result]]) -> list[Fields]:
 def _table(now: Iterable[tuple[Period, Result]], after: Iterable[tuple[Period, Result]]) -> Fields:
     """Go into detail only if the change would otherwise not show, as when it raises a flag that is off."""
     sides = [_limited(side, PERIODS_COMPARED_MAX) for side in (now, after)]
-    brief = _table_fields(sides, is_detailed=False)
-    if brief["is_altered"]:
-        return brief
-    detailed = _table_fields(sides, is_detailed=True)
-    return detailed if detailed["is_altered"] else brief
+    table = _table_fields(sides, is_detailed=False)
+    if not table["is_altered"]:
+        detailed = _table_fields(sides, is_detailed=True)
+        table = detailed if detailed["is_altered"] else table
+    if not any("until" in line for line in table["lines"]):  # its overrides and steps have no effect
+        table["is_altered"] = False
+    return table
 
 
-def _table_fields(sides: list[list[tuple[Period, Result]]], *, is_detailed: bool) -> Fields:
+def _table_fields(sides: list[list[tuple[Period, Result]]], *, is_detailed: bool) -> dict[str, Any]:
     now, after = ([result for _, result in side] for side in sides)
     table = ForecastTable(now, after, is_detailed=is_detailed)
-    old, new = (_joined((period, Result(table.cell(result))) for period, result in side) for side in sides)
-    lines = table.lines(old, new)
-    return {"lines": lines, "constant": table.constant, "is_altered": any(line["differs"] for line in lines)}
+    old, new = (_cells(table, side) for side in sides)
+    lines = [*period_lines(old, new)]
+    return {
+        "audience_changes": table.audience_changes,
+        "lines": lines,
+        "constant": table.constant,
+        "is_altered": bool(table.audience_changes) or any(line["differs"] for line in lines),
+    }
+
+
+def _cells(table: ForecastTable, results: Iterable[tuple[Period, Result]]) -> list[Fields]:
+    return _joined((period, Result(table.cell(result))) for period, result in results)
 
 
 def _result(document: Value, key: Path, value: Any) -> Result:

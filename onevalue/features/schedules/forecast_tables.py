@@ -1,5 +1,6 @@
 """Lay out two forecasts of a key side by side. The web UI and `onevalue flag` only add the times' spelling.
 
+Added: never the user initech
                      Now    After
 until Sat, 09:00     10%    25%    <
 until Sun, 23:59     100%   100%
@@ -108,13 +109,11 @@ class ForecastTable:
             return audience
         return f"off (once on: {audience})" if self._is_detailed else "off"
 
-    def lines(self, now: Sequence[Fields], after: Sequence[Fields]) -> list[Fields]:
-        """Merge two lists of periods, whose texts are cells. Each line has an `until`, or else a `label`."""
-        lines = [*_period_lines(now, after)]
-        if self._removed or self._added:
-            cells = {"now": _joined(self._removed) or "-", "after": _joined(self._added) or "-"}
-            lines.insert(0, {"label": "throughout" if self._is_always_on else "while on", **cells, "differs": True})
-        return lines
+    @property
+    def audience_changes(self) -> list[str]:
+        """The lines above the table, for what differs in every period."""
+        changes = {"Removed": self._removed, "Added": self._added}
+        return [f"{verb}: {_joined(clauses)}" for verb, clauses in changes.items() if clauses]
 
     @property
     def constant(self) -> str:
@@ -142,14 +141,14 @@ def _alternatives(clauses: Sequence[Clause], word: str) -> str:
     return ", or ".join(clause.phrase for clause in clauses if clause.word == word)
 
 
-def _period_lines(now: Sequence[Any], after: Sequence[Any]) -> Iterator[Fields]:
-    final_label = "from now on" if len(now) == len(after) == 1 else "then"
+def period_lines(now: Sequence[Any], after: Sequence[Any]) -> Iterator[Fields]:
+    """Merge two lists of periods, whose texts are cells. Each line has an `until`, or else a `label`."""
     while True:
         old, new = now[0], after[0]
         until = min(old.get("until", inf), new.get("until", inf))
         line = {"now": _credited(old, until), "after": _credited(new, until), "differs": old["text"] != new["text"]}
         if until == inf:
-            yield {"label": final_label, **line}
+            yield {"label": "then", **line}
             return
         yield {"until": until, **line}
         now = now[1:] if _ends_at(old, until) else now

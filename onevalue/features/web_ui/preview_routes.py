@@ -214,14 +214,14 @@ class PreviewRoutes:
     async def _review_of_value(
         self, state: State, text: str, undone_tag: str | None, for_s: float, budget: WorkBudget
     ) -> dict[str, object]:
-        """Review a whole value, as in an undo."""
-        review = _unfinished_review([])
+        """Review a whole value, as in an undo or the JSON editor."""
         with budget.if_affordable():
             new = parse_value(text.encode(), VALUE_SIZE_MAX)
             forecasts = await self._rehearsals.of_document(state, new, undone_tag, for_s)
-            review = {**serialize_review(self._reviews.of_plan(state, new, old=state.value), forecasts)}
-            review["forecasts"] = forecasts
-        return review
+            review = self._reviews.of_plan(state, new, old=state.value)
+            in_undo = serialize_review(review, forecasts, action="undo")["warnings"]
+            return {**serialize_review(review, forecasts), "undo_warnings": in_undo, "forecasts": forecasts}
+        return _unfinished_review([])
 
     def _plan(self, state: State, request: _Request, base: str | None) -> tuple[Plan, list[str]]:
         path, action, text, *_ = request

@@ -82,7 +82,7 @@ def mistakes_beside_rules(audience: Audience) -> Iterator[Finding]:
     elif attributes and 0 < audience.percent < PERCENT:
         listed = audience.written[attributes[0]]
         conditions = f'"{shown(listed.key)}": {shown([*sorted(audience.lists[listed.key])])}'
-        yield note(
-            f"all {listed.describe()} match, and so do {audience.percent:g}% of the others. For {audience.percent:g}%"
-            f' of only those, write "{RULES}": {{"NAME": {{{conditions}, "percent": {audience.percent:g}}}}}'
-        )
+        share = f"{audience.percent:g}%"
+        text = f"all {listed.describe()} match, and so do {share} of the others. For {share} of only those,"
+        form = f'"{RULES}": {{"NAME": {{{conditions}, "percent": {audience.percent:g}}}}}'
+        yield note(f"{text} write {form}").worded(f"{text} add a rule")

@@ -47,19 +47,21 @@ def _of_order(old: ExportedFlag | None, setting: ExportedFlag) -> Iterator[Findi
     name = shown_name(setting.name)
     if old is None or _flag_names(old) != _flag_names(setting):
         order = first_few(_flag_names(setting), NAMED_MAX)
-        yield note(f"a user with several exceptions of {name} gets the first of: {order}", path=setting.path)
+        offers = first_few([*map(_offer_in_words, setting.exceptions)], NAMED_MAX, "; ")
+        text = f"a user with several exceptions of {name} gets the first of:"
+        yield note(f"{text} {order}", path=setting.path).worded(f"{text} {offers}")
     if old is None:
         return
     for position in _edited_positions(old, setting)[:NAMED_MAX]:
         edited = setting.exceptions[position]
         rivals = [earlier for earlier in setting.exceptions[:position] if earlier.may_take_users_of(edited)]
         if rivals:
-            yield note(
-                f"the value {shown(edited.value)} of {name} does not reach users who have an earlier exception:"
-                f" {first_few([*map(_describe, rivals)], NAMED_MAX)}. To reach them, keep them out of that flag",
-                Code.EXCEPTIONS_APPLY,
-                setting.path,
-            )
+            text = f"the value {shown(edited.value)} of {name} does not reach users who have an earlier exception:"
+            flags = first_few([*map(_describe, rivals)], NAMED_MAX)
+            offers = first_few([*map(_offer_in_words, rivals)], NAMED_MAX, "; ")
+            remedy = "To reach them, keep them out of that"
+            finding = note(f"{text} {flags}. {remedy} flag", Code.EXCEPTIONS_APPLY, setting.path)
+            yield finding.worded(f"{text} {offers}. {remedy} exception")
 
 
 def _edited_positions(old: ExportedFlag, setting: ExportedFlag) -> list[int]:
@@ -79,7 +81,11 @@ def _offer_of(exception: SettingException) -> object:
 
 
 def _describe(exception: SettingException) -> str:
-    return f"{shown(exception.value)} for {exception.audience.describe()} ({shown_name(exception.flag.name)})"
+    return f"{_offer_in_words(exception)} ({shown_name(exception.flag.name)})"
+
+
+def _offer_in_words(exception: SettingException) -> str:
+    return f"{shown(exception.value)} for {exception.audience.describe()}"
 
 
 def _flag_names(setting: ExportedFlag) -> list[str]:

@@ -12,6 +12,7 @@ from onevalue.document.diffs import differences
 from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value, canonical
 from onevalue.flags.audiences.spellings import segment_names
+from onevalue.flags.controls import flag_around
 from onevalue.flags.flagd.rules import shown_name
 from onevalue.flags.review.affected_keys import flags_below
 from onevalue.flags.review.expiries import Expiry, by_deadline, expired
@@ -68,7 +69,7 @@ def _moves(old: Value, new: Value, expiries: Sequence[Expiry]) -> Iterator[tuple
         old = expired(old, due)
         new = expired(new, due)
         without_write = _targets(old)
-        keys = first_few([path_text(expiry.path) for expiry in due], 1)
+        keys = first_few([path_text(flag_around(new, expiry.path)) for expiry in due], 1)
         for reference, target in _targets(new).items():
             # What would happen anyway is not this write's doing. A reference that it adds starts at today's target.
             was = without_write.get(reference, after.get(reference))

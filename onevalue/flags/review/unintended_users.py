@@ -27,8 +27,9 @@ def surprises(old: Audience, new: Audience, name: str, path: Path) -> Iterator[F
     if name in old.rules:
         if lifted := _lifted_conditions(old.rules[name], rule):
             clauses = " and ".join(condition.clause() for condition in lifted)
-            text = f"the rule {shown(name)} loses the condition {clauses}, so it lets in {_users_of(rule)}"
-            yield Finding(text, Level.SURPRISE, Code.UNLISTED_VALUES, path)
+            text = f"loses the condition {clauses}, so it lets in {_users_of(rule)}"
+            surprise = Finding(text, Level.SURPRISE, Code.UNLISTED_VALUES)
+            yield surprise.within(f"the rule {shown(name)}", path, in_words="the rule")
     elif rule.share is None:
         text = f"the new rule {shown(name)} lets in {_users_of(rule)}"
         if old.rules:

@@ -60,7 +60,7 @@ class LaterWrites:
                 return f"{self._describe(kill.flag, kill.stamp)}, to keep it from users. Ask them before you change it"
         for path, stamp in self.overwritten_by(undone).items():
             if overlaps([key], [path]):
-                return self._describe(path, stamp)
+                return self._describe(flag_around(self._current.value, path), stamp)
         return ""
 
     def _describe(self, path: Path, stamp: Stamp) -> str:

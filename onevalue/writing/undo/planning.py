@@ -16,6 +16,7 @@ from onevalue.common.types import Generation
 from onevalue.document.diffs import MergeConflictError, differences, merged
 from onevalue.document.paths import Path, is_within, path_text, text_at, with_keys
 from onevalue.document.values import Value, is_same
+from onevalue.flags.controls import flag_around
 from onevalue.flags.shapes import SCHEDULE
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.attribution import credited_to, last_write
@@ -205,7 +206,7 @@ class Undo:
             target = _with_shared_objects(old.permanent, new.permanent, now.permanent)
             layers = undone(old, new, now, merged(new.permanent, now.permanent, target), self._remaining_s)
         except MergeConflictError as error:
-            what = "the document" if not error.path else path_text(error.path)
+            what = "the document" if not error.path else path_text(flag_around(current.value, error.path))
             why = f"{what} was changed again after {write.tag}"
         else:
             result = layers if is_layered else _after_permanent_write(current, layers.visible)

@@ -33,6 +33,20 @@ KILL_AND_CONFIRM = """
     request.send('{"shop": {"sale": false}}');
     document.getElementById("change-go").click();
 """
+SCROLLS_THAT_HIDE_A_WARNING = """
+    const dialog = document.getElementById("change");
+    const isInView = (node) => {
+        const { left, top } = node.getBoundingClientRect();
+        return document.elementFromPoint(left + 20, top + 5) === node;
+    };
+    const hiding = [];
+    for (let top = 0; top < dialog.scrollHeight; top += 40) {
+        dialog.scrollTop = top;
+        const hasButton = isInView(document.getElementById("change-go"));
+        if (hasButton && !isInView(dialog.querySelector("#change-diff .news"))) hiding.push(top);
+    }
+    return dialog.scrollTop > 100 && isInView(document.getElementById("change-go")) ? hiding : null;
+"""
 
 
 @pytest.fixture
@@ -232,13 +246,41 @@ async def test_a_phone_keeps_a_warning_in_view_with_the_button(sandbox, browser,
     browser.open(f"{node.url}/?key={SALE}", 390, touch=True)
     await page.press("#percent-steps :first-child")
     await page.shows("#change-diff .news", "This cancels the raise")
-    assert browser.script("""
-        const dialog = document.getElementById("change");
-        dialog.scrollTop = dialog.scrollHeight;
-        const warning = dialog.querySelector("#change-diff .news");
-        const { left, top } = warning.getBoundingClientRect();
-        return dialog.scrollTop > 100 && document.elementFromPoint(left + 20, top + 5) === warning;
-    """)
+    browser.script("document.getElementById('change').style.maxHeight = '28rem'")  # as above a keyboard
+    assert browser.script(SCROLLS_THAT_HIDE_A_WARNING) == []
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_phone_shows_the_whole_forecast_of_a_rule_and_its_warning(sandbox, browser, page):
+    steps = {f"{YEAR}-03-{day}T09:00Z": 0 if day % 2 else 100 for day in range(10, 14)}
+    node = await node_with(sandbox, shop(10, schedule=steps))
+    browser.open(f"{node.url}/?key={SALE}", 390, touch=True)
+    await page.press("#rules-add")
+    await page.enter_rule(("email", "ends with", "corp.example"))
+    await page.shows("#change-diff .news", "For that domain only, write @corp.example")
+    assert page.get("#change-diff", "scrollHeight") == page.get("#change-diff", "clientHeight")
+    assert browser.script(SCROLLS_THAT_HIDE_A_WARNING) == []
+    page.check_accessibility("the form")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_description_and_an_owner_share_one_table(sandbox, browser, page):
+    node = await node_with(sandbox, shop(10, owner="bob"))
+    browser.open(f"{node.url}/?key={SALE}")
+    await page.shows("#flag-description")
+    page.fill("#flag-description", "Spring")
+    page.fill("#flag-owner", "pam")
+    await page.press("#labels-go")
+    await says(page, "#change-diff", r"^What\tNow\tAfter\nDescription\tnone\tSpring\nOwner\tbob\tpam$")
+
+
+@pytest_twisted.ensureDeferred
+async def test_an_undo_names_the_other_parts_of_a_flag_in_words(sandbox, browser, page):
+    node = await node_with(sandbox, {"shop": {"sale": on_for(percent=10), "nav": True}})
+    await patch(node, {"shop": {"nav": False, "sale": {"enabled": False, "enabled_for": {"percent": 50}}}})
+    browser.open(f"{node.url}/?key=.shop.nav")
+    await page.press("#audit-entries > li > button")
+    await page.shows("#undo-note", "also reverts the switch of shop.sale and the users of shop.sale,")
 
 
 @pytest_twisted.ensureDeferred

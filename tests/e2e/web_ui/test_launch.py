@@ -95,7 +95,7 @@ async def launch_it(page):
 
     page.unfold("#kept-out")
     page.fill("#kept-out-name", "globex" + Keys.ENTER)
-    await page.confirm("never the user globex")
+    await page.confirm("except the user globex")
     await page.program_has([1000], globex=False, acme=True)
 
 

@@ -74,7 +74,7 @@ def result_in(text):
 def promise_in(text, times):
     """Read a dialog. Return the result now and after each of `times`, or None if it says that nothing changes."""
     promise = []
-    for when, after in re.findall(r"^(until .*|then|from now on)\t.*\t(.*)$", text, re.MULTILINE):
+    for when, after in re.findall(r"^(until .*|then)\t.*\t(.*)$", text, re.MULTILINE):
         clocks = [spelt(at, "%H:%M") for at in times]
         end = clocks.index(when[-5:]) + 1 if when.startswith("until") else len(times) + 1
         promise += [result_in(after)] * (end - len(promise))

@@ -46,7 +46,7 @@ async def test_the_shortcut_does_not_undo_a_colleagues_kill(sandbox: Sandbox, br
     browser.open(node.url)
     await page.shows("#history", "checkout")
     browser.press("u")
-    await page.shows("#undo-note", "This would turn on .shop.checkout.")
+    await page.shows("#undo-note", "This would turn on shop.checkout.")
     await page.until("performance.now() > arguments[0] + 1000", browser.script("return performance.now()"))
     assert page.is_locked("#writing-go")  # also after the delay that guards against a double click
 
@@ -146,7 +146,8 @@ async def test_the_undo_of_a_public_name_is_in_words_and_has_no_warning(sandbox:
     browser.open(node.url)
     await page.shows("#history li", "shop.gift_cards: made public")
     await page.click("#history li:first-child > button")
-    await page.shows("#writing-effects", "stops being public")
+    await page.shows("#writing-effects", "shop.gift_cards: no longer public")
+    await page.shows("#writing-warnings", "stops being public")
     assert page.get("#undo-note", "textContent") == ""
 
 

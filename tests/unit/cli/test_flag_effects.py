@@ -1,6 +1,7 @@
 """What the commands and the page say about the users of flags, against a node in memory that has no flag options."""
 
 import json
+import re
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -67,9 +68,9 @@ class EffectTests(CommandTestCase):
 
     def test_a_flag_that_is_off_temporarily_is_said_to_turn_on_by_itself(self):
         self.messages("flag", ".shop.nav", "off", "--for", "1h")
-        [warning] = self.node.preview("percent", ".shop.nav", "100%").json["warnings"]
-        assert "Then it is on: 100%" in warning
-        assert "Then it is on: 100%" in self.messages("flag", ".shop.nav", "100%")
+        messages = self.messages("flag", ".shop.nav", "100%")
+        assert re.search(r"until \S+ +off .*\n.* then +100%\n", messages), messages
+        assert "stays off" not in messages
         self.messages("flag", ".shop.nav", "off")
         assert "stays off" in self.messages("flag", ".shop.nav", "90%")
 

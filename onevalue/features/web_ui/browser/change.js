@@ -232,7 +232,8 @@ export class Change {
     const ofRequest = [reasons, note && element("p", { class: "news", text: note })].filter(Boolean);
     refresh(this.warnings, failed ? [] : [...ofRequest, ...warningLines(preview, this.page.now())]);
     refresh(diff, failed ? [] : [this.warnings, ...previewLines(preview, this.request, this.page.now())]);
-    diff.tabIndex = diff.scrollHeight > diff.clientHeight ? 0 : -1; // so that a keyboard can scroll it
+    // So that a keyboard can scroll them.
+    for (const box of [diff, this.warnings]) box.tabIndex = box.scrollHeight > box.clientHeight ? 0 : -1;
     // Writes of other keys change nothing here, so they do not wipe out the error of a failed write.
     if (isNew) {
       const problem = withLocalTimes(failed ? preview.message : (preview.refusal ?? ""));

@@ -6,7 +6,7 @@ import { endTime, sentence, withLocalTimes } from "./words.js";
 /**
  * @typedef {{text: string, on: boolean | null, until?: number, by?: string[]}} Period
  * @typedef {{until?: number, label?: string, now: string, after: string, differs: boolean}} Line
- * @typedef {{title?: string, is_altered: boolean, lines: Line[], constant: string}} Table
+ * @typedef {{title?: string, is_altered: boolean, audience_changes: string[], lines: Line[], constant: string}} Table
  * @typedef {Table & {lost: {text: string, at?: number}[]}} Comparison
  */
 
@@ -36,25 +36,28 @@ export function warningLines({ warnings, forecasts = [] }, time) {
 }
 
 /**
- * One table for all the forecasts that a change alters, and for `more` lines. Without such a forecast, there is none.
+ * One table for all the forecasts that a change alters, if there are any, and for `more` lines.
  * @param {{forecasts?: Comparison[]}} review
  * @param {number} time
  * @param {Line[]} more
+ * @param {boolean} isRequired whether the `more` lines need a table by themselves
  */
-export function forecastTable({ forecasts = [] }, time, more = []) {
+export function forecastTable({ forecasts = [] }, time, more = [], isRequired = false) {
   const row = (/** @type {Line} */ { until, label, now, after, differs }) => {
     const when = element("th", { scope: "row", text: until === undefined ? label : `until ${endTime(until, time)}` });
-    const result = element("td", {}, differs ? element("mark", { text: after }) : after);
-    return element("tr", {}, when, element("td", { text: now }), result);
+    const result = element("td", {}, differs ? element("mark", { text: after || "none" }) : after);
+    return element("tr", {}, when, element("td", { text: now || "none" }), result);
   };
-  const across = (/** @type {string} */ text) => element("tr", {}, element("td", { colspan: 3, text }));
+  const across = (/** @type {string | Node} */ content) => element("tr", {}, element("td", { colspan: 3 }, content));
   const altered = forecasts.filter(({ is_altered: isAltered }) => isAltered);
-  if (altered.length === 0) return [];
-  const bodies = altered.map(({ title, lines, constant }) => {
+  if (altered.length === 0 && !isRequired) return [];
+  const bodies = altered.map(({ title, audience_changes: changes, lines, constant }) => {
     const name = title === undefined ? [] : [across(`${title}:`)];
-    return element("tbody", {}, ...name, ...lines.map(row), ...(constant ? [across(constant)] : []));
+    const marked = changes.map((text) => across(element("mark", { text })));
+    return element("tbody", {}, ...name, ...marked, ...lines.map(row), ...(constant ? [across(constant)] : []));
   });
-  const names = ["Your local time", "Now", "After"].map((text) => element("th", { scope: "col", text }));
+  const corner = altered.length > 0 ? "Your local time" : "What";
+  const names = [corner, "Now", "After"].map((text) => element("th", { scope: "col", text }));
   const head = element("thead", {}, element("tr", {}, ...names));
   return [element("table", { class: "forecast" }, head, element("tbody", {}, ...more.map(row)), ...bodies)];
 }

@@ -6,10 +6,7 @@ import { changes } from "./history.js";
 import { effectLines } from "./previews.js";
 import { sentence, withLocalTimes } from "./words.js";
 
-/**
- * @typedef {{name: string, old: string, new: string}} Fact
- * @typedef {[name: string, text: string, isResult: boolean]} Term
- */
+/** @typedef {{name: string, old: string, new: string}} Fact */
 
 /**
  * @param {any} preview
@@ -20,8 +17,9 @@ export function previewLines(preview, { summary }, time) {
   const advice = preview.advice ? [element("p", { text: sentence(withLocalTimes(preview.advice)) })] : [];
   /** @type {Fact[]} */
   const facts = preview.comparison ?? [];
-  const more = facts.map(({ name, old, new: next }) => ({ label: name, now: old, after: next, differs: true }));
-  const table = forecastTable(preview, time, more);
+  const more = facts.map(({ name, old, new: after }) => ({ label: name, now: old, after, differs: true }));
+  const isLabel = (/** @type {Fact} */ { name }) => name === "Description" || name === "Owner";
+  const table = forecastTable(preview, time, more, !preview.is_new && facts.some(isLabel));
   const json = preview.hides_json || facts.length > 0 ? [] : changes(preview);
   const rest = summary === undefined ? json : [element("p", { text: summary })];
   const outcome = table.length > 0 ? [...table, ...rest] : result(preview, summary);
@@ -41,40 +39,17 @@ function result(preview, summary) {
   /** @type {Fact[]} */
   const facts = preview.comparison ?? [];
   if (facts.length === 0) return preview.hides_json ? outcome : [...outcome, ...changes(preview)];
-  const terms = preview.is_new ? creation(preview.path, facts[0]) : facts.flatMap(beforeAndAfter);
-  const items = terms.flatMap(([name, text, isResult]) => [
-    element("dt", { class: !isResult && "before", text: name }),
-    element("dd", { class: isResult ? "after" : "before", text }),
-  ]);
+  const [{ name, old, new: next }] = facts; // the audience. The labels of a new flag are already in the form
+  const items = preview.is_new
+    ? [...term("Full name", preview.path.slice(1)), ...term(name, sentence(next.replace(/^on: /, "")))]
+    : [...term("Now", sentence(old), "before"), ...term("After", sentence(next))];
   return [element("dl", { class: "comparison" }, ...items)];
 }
 
 /**
- * @param {Fact} fact
- * @returns {Term[]}
+ * @param {string} name
+ * @param {string} text
  */
-function beforeAndAfter({ name, old, new: next }) {
-  if (name === "Description" || name === "Owner") {
-    return [
-      [`${name} now`, old || "None", false],
-      [`${name} after`, next || "None", true],
-    ];
-  }
-  return [
-    ["Now", sentence(old), false],
-    ["After", sentence(next), true],
-  ];
-}
-
-/**
- * A new flag or segment. Its labels are already in the form.
- * @param {string} path
- * @param {Fact} audience
- * @returns {Term[]}
- */
-function creation(path, audience) {
-  return [
-    ["Full name", path.slice(1), true],
-    [audience.name, sentence(audience.new.replace(/^on: /, "")), true],
-  ];
+function term(name, text, side = "after") {
+  return [element("dt", { class: side === "before" && side, text: name }), element("dd", { class: side, text })];
 }

@@ -94,6 +94,7 @@ export class Proposal {
     const effects = await this.describeEffects(review);
     if (!this.isCurrent || base !== this.base || wanted !== this.wanted) return;
     if (review.forecasts?.length > 0) this.refreshAt = performance.now() + REFRESH_MS;
+    if (!this.isEditable) review.warnings = review.undo_warnings ?? review.warnings;
     refresh(byId("writing-warnings"), warningLines(review, this.page.now()));
     refresh(byId("writing-effects"), [...effects, ...forecastTable(review, this.page.now())]);
     showNotes("writing-notes", notesOf(review));

@@ -115,9 +115,10 @@ export class Row {
   }
 
   showFlag() {
-    const { forecast = [], on, owner, status, steps } = this.data;
+    const { forecast = [], brief_forecast: brief, on, owner, status, steps } = this.data;
     const needsForecast = forecast.length > (steps === undefined ? 2 : 1); // a badge shows a single expiry
-    setIfChanged(this.future, "text", needsForecast ? sentence(describePeriods(forecast, this.now)) : "");
+    const future = [describePeriods(brief?.periods ?? forecast, this.now), brief?.constant].filter(Boolean);
+    setIfChanged(this.future, "text", needsForecast ? future.map(sentence).join(" ") : "");
     setIfChanged(this.control, "aria-label", this.data.title ?? this.data.path.slice(1));
     setIfChanged(this.control, "aria-checked", String(on));
     setIfChanged(this.node, "data-on", String(on));

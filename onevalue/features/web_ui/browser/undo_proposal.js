@@ -1,6 +1,7 @@
 // Proposals that revert something: an earlier change, or the running rollout.
 
 import { button, byId, element, setText } from "./dom.js";
+import { titleOf } from "./generated_names.js";
 import { indented, member, next, parsed, plain } from "./json.js";
 import { Proposal, writerOf } from "./proposal.js";
 import { Refusal } from "./requests.js";
@@ -135,7 +136,8 @@ export class Undo extends Proposal {
   revivalProblem() {
     const unchosen = this.revives.filter((path) => !this.mayRevive(path));
     if (unchosen.length === 0) return "";
-    return `This would turn on ${unchosen.join(", ")}. To do that, press Undo beside the change in History.`;
+    const names = unchosen.map(titleOf).join(", ");
+    return `This would turn on ${names}. To do that, press Undo beside the change in History.`;
   }
 
   async onConcurrentWrite(state) {

@@ -1,14 +1,16 @@
 // What the undo dialog says: which keys an undo changes, and why it is not possible.
 
 import { byId, element } from "./dom.js";
+import { titleOf } from "./generated_names.js";
 import { changes, changesOf } from "./history.js";
 import { indented, parsed } from "./json.js";
 import { storiesOf } from "./narration.js";
 import { inScope, namesOf, startsWith, whyLocked } from "./session.js";
-import { clock, pathOf, quoted, reasonOf } from "./words.js";
+import { clock, pathOf, reasonOf } from "./words.js";
 
 const KEYS_NAMED_MAX = 3;
 const KEYS_DESCRIBED_MAX = 20;
+const PARTS = { enabled: "the switch", enabled_for: "the users", disabled_for: "the exclusions", schedule: "a step" };
 const NO_OBJECT = { open: "{", members: [] };
 
 /** The keys that differ between two JSON documents, each as a list of names. A list is one key. */
@@ -53,8 +55,17 @@ function textAt(tree, names) {
   return found && indented(found);
 }
 
+/** A field of a flag or an exception has no name that users know. */
+function keyTitle(names) {
+  const table = names.length - 3;
+  if (names[table] === "exceptions") return `an exception of ${keyTitle(names.toSpliced(table, 1).slice(0, -1))}`;
+  const at = names.findIndex((name, position) => position > 0 && Object.hasOwn(PARTS, name));
+  if (at > 0) return `${PARTS[names[at]]} of ${keyTitle(names.slice(0, at))}`;
+  return titleOf(pathOf(names)) || "the whole document";
+}
+
 function listed(keys) {
-  const paths = [...new Set(keys.map((names) => names.map(quoted).join(".") || "the whole document"))];
+  const paths = [...new Set(keys.map(keyTitle))];
   const named = paths.slice(0, KEYS_NAMED_MAX);
   if (paths.length > named.length) named.push(`${paths.length - named.length} more`);
   return new Intl.ListFormat("en-GB").format(named);

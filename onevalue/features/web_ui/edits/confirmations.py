@@ -23,10 +23,9 @@ def serialize_review(
     """`action` is what was done to the key at `path`. The table of the `forecasts` replaces what it says better."""
     tables = {forecast["path"]: forecast for forecast in forecasts if forecast["is_altered"]}
     effects = [effect for effect in review.effects if _needs_line(effect, path, action)]
+    effects = [effect for effect in effects if not _is_of_generated_flag(review, effect)]
     effects = [effect for effect in effects if not _repeats_audience(tables.get(path_text(effect.path)))]
     remarks = [remark for remark in review.remarks if remark.emphasis is not Emphasis.REDUNDANT]
-    # "Once its override expires, it is on for 25%" knows nothing of a step before that time.
-    remarks = [each for each in remarks if not (each.code == Code.WIDENS_AT_EXPIRY and path_text(each.path) in tables)]
     if any(remark.code == Code.UNLIMITED_RULE for remark in remarks):
         # The confirmation shows who gets the flag before and after, and its button says that all of them do.
         effects = [effect for effect in effects if effect.path != path]
@@ -37,7 +36,7 @@ def serialize_review(
     notes = [note for note in review.annotations if note.emphasis is not Emphasis.REDUNDANT and note not in dangers]
     if action == "remove":
         effects, notes = _said_once(review, path, effects, notes)
-    warnings: list[object] = [remark.text for remark in dangers + remarks]
+    warnings: list[object] = [*dict.fromkeys(_text(remark, action) for remark in dangers + remarks)]
     if any(remark.code == Code.REPEATED_STEP for remark in remarks):
         warnings.append("to move a step, close this dialog, and press Move beside that step")
     return {
@@ -47,6 +46,12 @@ def serialize_review(
         "dangers": [danger.code for danger in dangers],
         "notes": [note.text for note in notes],
     }
+
+
+def _text(remark: Finding, action: str) -> str:
+    """Someone who is typing JSON needs the names of its fields."""
+    is_typing_json = action in {"set", "add"} and remark.code != Code.EXCEPTIONS_APPLY
+    return remark.text if is_typing_json else remark.form_text
 
 
 def _repeats_audience(table: Any) -> bool:
@@ -73,7 +78,6 @@ def _said_once(
     review: Review, path: Path, effects: list[Effect], notes: list[Finding]
 ) -> tuple[list[Effect], list[Finding]]:
     """Keep only the most specific of the sentences that say that programs fall back to their default."""
-    effects = [effect for effect in effects if not _is_generated_removal(review, effect)]
     checks = [note for note in notes if note.code == Code.STILL_CHECKED and note.path == path]
     if any(check.emphasis is Emphasis.DANGER for check in checks):
         effects = [effect for effect in effects if effect.path != path]
@@ -82,9 +86,9 @@ def _said_once(
     return effects, notes
 
 
-def _is_generated_removal(review: Review, effect: Effect) -> bool:
+def _is_of_generated_flag(review: Review, effect: Effect) -> bool:
     """No program checks the flag of an exception, and the line about its setting says what changes."""
-    return effect.is_removal and is_generated_flag(review.old_document, effect.path)
+    return any(is_generated_flag(document, effect.path) for document in (review.old_document, review.new_document))
 
 
 def _needs_line(effect: Effect, path: Path, action: str) -> bool:

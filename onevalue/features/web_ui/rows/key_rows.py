@@ -196,7 +196,7 @@ class Rows:
         row |= self._flag_fields(path, value)
         row |= self._exception_fields(path)
         if has_future(self._state, path):
-            row["forecast"] = self._forecasts.of_key(self._state, path)
+            row |= self._forecasts.of_row(self._state, path)
         if path in self._overridden.get(path, ()):
             row["override_words"] = _whole_key_words(value, permanent)
             if isinstance(value, bool) and (isinstance(permanent, bool) or permanent is ABSENT):

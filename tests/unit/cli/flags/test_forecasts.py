@@ -4,7 +4,7 @@ from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli.flags import forecasts
+from onevalue.cli.writes import forecasts
 
 KILLED = [{"text": "off", "on": False, "until": 60, "by": ["bob"]}, {"text": "on", "on": True}]
 COMPARISON = {"path": ".sale", "now": KILLED, "after": KILLED[1:], "lost": []}
@@ -19,4 +19,4 @@ class PreviousReleaseTests(SynchronousTestCase):
         assert forecasts.future_lines(None, ("sale",)) == [f".sale is {SENTENCE}"]
 
     def test_a_dry_run_compares_two_sentences(self):
-        assert forecasts.planned_future_lines(None, ("sale",), None) == [f"Now:    {SENTENCE}", "After:  on"]
+        assert forecasts.planned_future_lines(None, ("sale",), {}, None) == [f"Now:    {SENTENCE}", "After:  on"]

@@ -99,6 +99,11 @@ class UndoTests(SynchronousTestCase):
         assert self.propose(states[3].tag).value == {"a": 9, "b": 2}
         assert str(self.refusal(states[2].tag)) == f".a was changed again after {states[2].tag}"
 
+    def test_a_refusal_names_the_flag_instead_of_its_field(self) -> None:
+        states = [state(step, {"nav": {"enabled": True, "enabled_for": {"percent": step}}}) for step in (1, 2, 3)]
+        self.make(*states)
+        assert str(self.refusal(states[1].tag)) == f".nav was changed again after {states[1].tag}"
+
     def test_untouched_keys_can_be_reverted_individually(self) -> None:
         before, written = {"a": 1, "b": {"c": True}}, {"a": 2, "b": {"c": False}, "d": 4}
         self.make(state(1, before), state(2, written), state(3, {**written, "a": 3}))

@@ -10,6 +10,7 @@ from tests.support.flags.examples import on_for
 WEEKEND = {"2100-03-20T09:00Z": 100, "2100-03-21T23:59Z": 0}
 END = {"2100-03-21T23:59Z": 0}
 PRO = {"pro": {"plan": "pro"}}
+PRO_FORM = {"conditions": [{"attribute": "plan", "operator": "", "values": ["pro"]}], "suffix": "abc123"}
 
 
 def node_with(schedule, percent=10, **audience):
@@ -37,6 +38,11 @@ class ForecastTableTests(SynchronousTestCase):
         assert cells_of(preview) == [("10%", "25%", True), ("100%", "100%", False), ("0%", "0%", False)]
         assert table_of(preview)["constant"] == "Always: also users with plan pro; never the user globex"
 
+    def test_a_row_says_an_unchanged_audience_once(self):
+        brief = node_with(WEEKEND, rules=PRO).rows()[".sale"]["brief_forecast"]
+        assert [period["text"] for period in brief["periods"]] == ["10%", "100%", "0%"]
+        assert brief["constant"] == "Always: also users with plan pro; never the user globex"
+
     def test_a_raise_shows_the_end_that_changed_nothing_before(self):
         preview = node_with(END, percent=0).preview("percent", ".sale", "100%")
         assert cells_of(preview) == [("0%", "100%", True), ("0%", "0%", False)]
@@ -53,11 +59,9 @@ class ForecastTableTests(SynchronousTestCase):
     def test_a_lasting_change_of_the_audience_has_one_line(self):
         text = json.dumps({"sale": {"enabled_for": {"rules": PRO}}})
         preview = node_with(END).preview("forecast", ".sale", text)
-        assert cells_of(preview) == [
-            ("-", "also users with plan pro", True),
-            ("10%", "10%", False),
-            ("0%", "0%", False),
-        ]
+        assert table_of(preview)["audience_changes"] == ["Added: also users with plan pro"]
+        assert table_of(preview)["is_altered"]
+        assert cells_of(preview) == [("10%", "10%", False), ("0%", "0%", False)]
 
     def test_a_trial_appears_only_in_its_periods(self):
         text = json.dumps({"sale": {"enabled_for": {"users": {"qa": True}}}})
@@ -74,6 +78,14 @@ class ForecastTableTests(SynchronousTestCase):
         preview = node_with(WEEKEND).preview("label", ".sale", json.dumps({"description": "Spring"}))
         assert not table_of(preview)["is_altered"]
         assert [fact["name"] for fact in preview.json["comparison"]] == ["Description"]
+
+    def test_an_override_without_effect_needs_no_table(self):
+        node = PageNode({"sale": on_for(percent=10)})
+        node.override({"sale": {"enabled_for": {"percent": 10}}})
+        preview = node.preview_form("rule", ".sale", rule=PRO_FORM)
+        assert not table_of(preview)["is_altered"]
+        [fact] = preview.json["comparison"]
+        assert fact["new"] == "on: 10% of users, or users with plan pro"
 
     def test_many_rules_do_not_cut_off_who_is_kept_out(self):
         rules = {f"r{number}": {"plan": f"plan_{number}", "country": "DE"} for number in range(9)}

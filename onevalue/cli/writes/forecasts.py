@@ -4,22 +4,50 @@ A request that fails raises ClientError or RemoteProtocolError.
 """
 
 from collections.abc import Sequence
+from typing import TYPE_CHECKING, TextIO
 from urllib.parse import urlencode
 
 from onevalue.cli.inputs.value_arguments import key_name
+from onevalue.cli.output.omissions import Omission
 from onevalue.cli.subcommand import utc
 from onevalue.cli.writes.credit import author
-from onevalue.cli.writes.writing import Write
+from onevalue.cli.writes.ttl import pending_overrides
 from onevalue.client.blocking.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.text.escaping import escape_controls
-from onevalue.document.paths import Path, path_text
-from onevalue.document.values import canonical
+from onevalue.document.paths import Path, is_within, path_text
+from onevalue.document.values import Value, canonical
+
+if TYPE_CHECKING:
+    from onevalue.flags.review.change_review import Review
+
+FORECASTS_SHOWN_MAX = 3  # after one write. Each costs a request.
+
+
+def print_future(nodes: Nodes, flag: Path, err: TextIO) -> None:
+    with Omission("show the flag's forecast"):
+        err.writelines(f"onevalue: {line}\n" for line in future_lines(nodes, flag))
+
+
+def print_overridden_futures(review: Review | None, nodes: Nodes, err: TextIO) -> None:
+    """A write may widen a flag that an override keeps off, and so take effect only when that expires."""
+    if review is None or review.is_kill_switch:
+        return
+    if review.asked_flag is not None:  # `onevalue flag` prints its flag's forecast
+        return
+    edited = [effect.path for effect in review.effects if effect.old and effect.new and effect.new.audience]
+    if not edited:
+        return
+    with Omission("show the flag's forecast"):
+        overridden = [tuple(override["names"]) for override in pending_overrides(nodes) if "names" in override]
+        flags = [flag for flag in edited if any(is_within(key, [flag]) for key in overridden)]
+        for flag in flags[:FORECASTS_SHOWN_MAX]:
+            print_future(nodes, flag, err)
 
 
 def future_lines(nodes: Nodes, flag: Path) -> list[str]:
     """Return a heading and a line for each period, unless programs will keep getting what they get now."""
-    comparison = _comparison(nodes, flag, None)
+    comparison = _comparison(nodes, flag)
     if comparison is None or len(comparison["now"]) == 1:
         return []
     if "lines" not in comparison:  # a node of 0.15
@@ -28,9 +56,9 @@ def future_lines(nodes: Nodes, flag: Path) -> list[str]:
     return [escape_controls(f"{key_name(flag)} changes by itself:"), *_table(rows, comparison["constant"])]
 
 
-def planned_future_lines(nodes: Nodes, flag: Path, write: Write) -> list[str]:
+def planned_future_lines(nodes: Nodes, flag: Path, patch: Value, for_s: float | None) -> list[str]:
     """Compare the flag's future with and without a write."""
-    comparison = _comparison(nodes, flag, write)
+    comparison = _comparison(nodes, flag, patch, for_s)
     if comparison is None:
         return []
     warnings = []
@@ -43,7 +71,8 @@ def planned_future_lines(nodes: Nodes, flag: Path, write: Write) -> list[str]:
     if not comparison["is_altered"]:
         return warnings
     rows = [[_when(line), line["now"], line["after"], "<" if line["differs"] else ""] for line in comparison["lines"]]
-    return [*warnings, *_table([["", "Now", "After", ""], *rows], comparison["constant"])]
+    changes = [f"    {escape_controls(change)}" for change in comparison["audience_changes"]]
+    return [*warnings, *changes, *_table([["", "Now", "After", ""], *rows], comparison["constant"])]
 
 
 def _when(line: Document) -> str:
@@ -59,13 +88,13 @@ def _table(rows: list[list[str]], constant: str) -> list[str]:
     return [f"    {line}" for line in lines]
 
 
-def _comparison(nodes: Nodes, flag: Path, write: Write | None) -> Document | None:
+def _comparison(nodes: Nodes, flag: Path, patch: Value = None, for_s: float | None = None) -> Document | None:
     """Return None if the flag has no overrides or steps."""
     route = "/v1/page/preview"
     question = {"action": "forecast", "path": path_text(flag)}
-    if write is not None:
-        route += "?" + urlencode({"author": author(), **({"for": write.for_s} if write.for_s else {})})
-        question["text"] = canonical(write.sent).decode()
+    if patch is not None:
+        route += "?" + urlencode({"author": author(), **({"for": for_s} if for_s else {})})
+        question["text"] = canonical(patch).decode()
     comparisons: list[Document] = document_of(nodes.ask(route, question))["forecasts"]
     return next((comparison for comparison in comparisons if comparison["path"] == path_text(flag)), None)
 
