@@ -278,6 +278,7 @@ def _describe_flag(flag: ExportedFlag) -> str:
     if len(text) > TEXT_LENGTH_MAX and audience is not None and is_on(flag):
         if nobody := audience.describe_total_exclusion():
             return f"on for {nobody}"
-        kept_out = f", except {audience.excluded.describe()}" if audience.has_exclusions else ""
+        kept_out = f", except {audience.excluded.describe()}" if not audience.excluded.is_nobody else ""
+        kept_out += audience.describe_parents()
         return f"on for {ellipsized(audience.included.describe(), TEXT_LENGTH_MAX)}{kept_out}"
     return ellipsized(text, TEXT_LENGTH_MAX)

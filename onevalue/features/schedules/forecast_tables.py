@@ -33,6 +33,7 @@ class Clause(NamedTuple):
 
 _ALSO = "also"
 _NEVER = "never"
+_PARENTS = "only with"
 _VARIANTS = "variants"
 
 
@@ -57,6 +58,8 @@ def clauses_of(flag: ExportedFlag) -> tuple[Clause, ...]:
     assert flag.audience is not None
     clauses = [Clause(_ALSO, phrase) for phrase in _phrases(flag.audience.included)]
     clauses += [Clause(_NEVER, phrase) for phrase in _phrases(flag.audience.excluded)]
+    if flag.audience.parents.names:
+        clauses.append(Clause(_PARENTS, flag.audience.parents.describe()))
     if flag.split is not None:
         clauses.append(Clause(_VARIANTS, flag.split.describe()))
     return tuple(clauses)
@@ -101,7 +104,7 @@ class ForecastTable:
         if result.percent == PERCENT and not self._is_detailed:
             clauses = [clause for clause in clauses if clause.word != _ALSO]
         if self._has_only_names:  # "0%; also the user acme" would be a riddle
-            parts = [_alternatives(clauses, _ALSO) or "nobody", _joined(clauses, (_NEVER, _VARIANTS))]
+            parts = [_alternatives(clauses, _ALSO) or "nobody", _joined(clauses, (_NEVER, _PARENTS, _VARIANTS))]
         else:
             parts = [f"{result.percent:g}%", _joined(clauses)]
         audience = "; ".join(filter(None, parts))
@@ -133,7 +136,7 @@ def _is_in_any(clause: Clause, audiences: Sequence[tuple[Clause, ...]]) -> bool:
     return any(clause in audience for audience in audiences)
 
 
-def _joined(clauses: Sequence[Clause], words: Iterable[str] = (_ALSO, _NEVER, _VARIANTS)) -> str:
+def _joined(clauses: Sequence[Clause], words: Iterable[str] = (_ALSO, _NEVER, _PARENTS, _VARIANTS)) -> str:
     return "; ".join(f"{word} {phrases}" for word in words if (phrases := _alternatives(clauses, word)))
 
 

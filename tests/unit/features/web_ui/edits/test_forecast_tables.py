@@ -38,6 +38,11 @@ class ForecastTableTests(SynchronousTestCase):
         assert cells_of(preview) == [("10%", "25%", True), ("100%", "100%", False), ("0%", "0%", False)]
         assert table_of(preview)["constant"] == "Always: also users with plan pro; never the user globex"
 
+    def test_a_parent_is_named(self):
+        child = on_for(percent=10) | {"schedule": END, "disabled_for": {"$without": ["cart"]}}
+        preview = PageNode({"sale": child, "cart": on_for(percent=50)}).preview("percent", ".sale", "25%")
+        assert table_of(preview)["constant"] == "Always: only with cart"
+
     def test_a_row_says_an_unchanged_audience_once(self):
         brief = node_with(WEEKEND, rules=PRO).rows()[".sale"]["brief_forecast"]
         assert [period["text"] for period in brief["periods"]] == ["10%", "100%", "0%"]
