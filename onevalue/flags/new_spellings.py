@@ -6,10 +6,9 @@ and a rule with `contains` matches nobody, or keeps out everyone.
 
 from collections.abc import Iterator
 
-from onevalue.document.paths import Path
+from onevalue.document.paths import ABSENT, Path, find
 from onevalue.document.values import Value
 from onevalue.flags.audiences.comparisons import Contains
-from onevalue.flags.audiences.parents import parents_named_by
 from onevalue.flags.audiences.rules import are_comparisons
 from onevalue.flags.audiences.splits import fields_of
 from onevalue.flags.review.affected_keys import changed_objects
@@ -33,7 +32,7 @@ def _spellings_in(item: Value, path: Path) -> set[str]:
         split = item.get(SPLIT)
         if isinstance(split, dict):
             found.update(fields_of(split).options)
-        if parents_named_by(item):
+        if find(item, (DISABLED_FOR, WITHOUT)) is not ABSENT:  # even without a name
             found.add(WITHOUT)
         audiences = [item[ENABLED_FOR], item.get(DISABLED_FOR), *pins_in(split).values()]
     elif path[-2:-1] == ("segments",):

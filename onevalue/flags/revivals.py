@@ -11,8 +11,9 @@ from onevalue.document.paths import Path, find, prefixes, with_keys
 from onevalue.document.values import Value
 from onevalue.flags.export.exported_flag import ExportedFlag
 from onevalue.flags.export.partial_documents import around_changes, flag_alone
-from onevalue.flags.review.effects import Effect, effects_by_name, has_switch, is_on_for_anyone
+from onevalue.flags.review.effects import Effect, effects_by_name
 from onevalue.flags.review.findings import Code
+from onevalue.flags.review.reach import has_switch, is_on_for_anyone
 
 
 def revived_flags(old: Value, new: Value) -> list[ExportedFlag]:

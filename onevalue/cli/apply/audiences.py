@@ -13,7 +13,19 @@ from onevalue.flags.audiences.conditions import ParseContext
 from onevalue.flags.audiences.containment import rule_is_within
 from onevalue.flags.audiences.rules import Rule, are_comparisons
 from onevalue.flags.audiences.spellings import names_of, percent_of, segment_names
-from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, ENABLED_FOR, GROUP, RULES, has_segment_form, kind_of, rules_in
+from onevalue.flags.shapes import (
+    AUDIENCE,
+    DISABLED_FOR,
+    ENABLED_FOR,
+    GROUP,
+    PINNED,
+    RULES,
+    SPLIT,
+    has_segment_form,
+    kind_of,
+    pins_in,
+    rules_in,
+)
 from onevalue.store.crdt.registers import value_at
 
 
@@ -50,6 +62,8 @@ def _entries(item: Any, given: Any, path: Path) -> Iterator[tuple[Path, Value]]:
     if kind is AUDIENCE:
         for field in (ENABLED_FOR, DISABLED_FOR):
             yield from _fields(item.get(field), (*path, field))
+        for variant, pin in pins_in(item.get(SPLIT)).items():
+            yield from _fields(pin, (*path, SPLIT, PINNED, variant))
     elif has_segment_form(item, path):
         yield from _fields(item, path)
     elif kind is GROUP:

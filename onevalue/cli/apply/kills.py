@@ -7,6 +7,7 @@ from onevalue.cli.apply.cluster import Live
 from onevalue.cli.apply.plan import Action, Step, replaces_group, result_of, writing
 from onevalue.document.paths import ABSENT, Path, is_within, with_key, with_keys
 from onevalue.document.values import Value, is_same
+from onevalue.flags.audiences.parents import parents_named_by
 from onevalue.flags.controls import flag_around
 from onevalue.flags.export.partial_documents import around_changes, flag_alone
 from onevalue.flags.kills import only_takes_away
@@ -33,15 +34,19 @@ def kills_among(live: Value, steps: Iterable[Step]) -> list[Step]:
     kills = []
     for flag, flag_steps in by_flag(live, steps).items():
         old = flag_alone(live, flag)
-        if _takes_away(old, flag_steps):
+        if _takes_away(old, flag, flag_steps):
             kills += flag_steps
         elif len(flag_steps) > 1 and value_at(live, flag) is not ABSENT:  # half of a new flag is not a flag
-            kills += [step for step in flag_steps if _takes_away(old, [step])]
+            kills += [step for step in flag_steps if _takes_away(old, flag, [step])]
     return kills
 
 
-def _takes_away(old: Value, steps: Sequence[Step]) -> bool:
-    return only_takes_away(*around_changes(old, _with_file(old, steps)))
+def _takes_away(old: Value, flag: Path, steps: Sequence[Step]) -> bool:
+    new = _with_file(old, steps)
+    # A new parent may need another step. The node would refuse it alone, and all other kills with it.
+    if not {*parents_named_by(value_at(new, flag))} <= {*parents_named_by(value_at(old, flag))}:
+        return False
+    return only_takes_away(*around_changes(old, new))
 
 
 def _with_file(live: Value, steps: Iterable[Step]) -> Value:

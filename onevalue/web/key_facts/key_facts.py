@@ -12,6 +12,7 @@ from onevalue.flags.controls import flag_to_turn_off
 from onevalue.flags.export.exported_document import Export
 from onevalue.flags.export.exported_flag import ExportedFlag
 from onevalue.flags.listing import FlagState, removable_from, state_of
+from onevalue.flags.review.reach import is_on_itself
 from onevalue.flags.schedules.steps import steps_of
 from onevalue.flags.segments import flags_by_segment
 from onevalue.flags.setting_exceptions import can_have_exceptions, table_of
@@ -42,12 +43,14 @@ class KeyFacts:
         return None
 
     def removable_at(self, path: Path, value: Any, last: LastWrite | None) -> float | None:
-        """Return when a flag is ready to remove. None if it is partly on, about to change, or needed by a setting."""
+        """Return when a flag is ready to remove. None if it is partly on, about to change, or needed by another key."""
         is_rolling_out = not is_same(value, value_at(self._state.newest, path))
         if last is None or is_rolling_out or path in self._overridden or steps_of(value):
             return None
         state = self._flag_state(path, value)
         if state is FlagState.ON and path in self._flags_of_exceptions:  # no code names it
+            return None
+        if path in self._parents or (state is FlagState.OFF and self._is_off_with_parent(path)):
             return None
         return removable_from(state, last.time)
 
@@ -66,6 +69,15 @@ class KeyFacts:
     @cached_property
     def _flags_of_exceptions(self) -> set[Path]:
         return {flag.path for _, setting in self._flags.having(has_exceptions) for flag, _ in setting.exceptions}
+
+    @cached_property
+    def _parents(self) -> set[Path]:
+        return {parent.path for _, child in self._flags.having(_has_parents) for parent in child.parent_flags}
+
+    def _is_off_with_parent(self, path: Path) -> bool:
+        """Its parent's kill may be minutes old."""
+        flag = self._flags.at(path)
+        return flag is not None and bool(flag.parents) and is_on_itself(flag)
 
     def _flag_state(self, path: Path, value: Any) -> FlagState:
         if isinstance(value, bool):
@@ -103,3 +115,7 @@ def _labels(schema: Annotations, metadata: dict[str, Value], inherited_owner: st
         "owner": metadata.get("owner") or schema.get("x-owner", str) or inherited_owner,
     }
     return {name: ellipsized(str(text), LABEL_LENGTH_MAX) for name, text in labels.items() if text}
+
+
+def _has_parents(_name: str, flag: ExportedFlag) -> bool:
+    return bool(flag.parents)

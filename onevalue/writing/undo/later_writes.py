@@ -5,20 +5,22 @@ of her write must respect his. A write that was undone or rolled back does not c
 order.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 from itertools import chain
 from typing import NamedTuple
 
-from onevalue.document.paths import Path, path_text
+from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value
+from onevalue.flags.audiences.parents import parent_paths
 from onevalue.flags.controls import flag_around
+from onevalue.flags.export.exported_flag import ExportedFlag
 from onevalue.flags.kills import off_keys
 from onevalue.flags.revivals import revived_flags
-from onevalue.flags.shapes import is_inside_segment, name_of
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, WITHOUT, is_inside_segment, name_of
 from onevalue.store.crdt.overrides import Layers
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import changed_registers, register_of, register_text, restored
-from onevalue.store.crdt.stamps import Stamp
+from onevalue.store.crdt.stamps import Override, Stamp
 from onevalue.store.state import State, context_of
 from onevalue.store.write_search import stamps_by_key
 from onevalue.writing.kinds import is_reversal
@@ -116,7 +118,8 @@ class LaterWrites:
         return kills
 
     def _kills_between(self, old: Value, new: Value, undone: Layers) -> list[StandingKill]:
-        contested = self._contested_keys(old, new)
+        written = self._later_keys(old)
+        contested = _contested_keys(old, new, written.keys())
         all_keys = [*chain.from_iterable(contested.values())]
         segment_keys = [*filter(is_inside_segment, all_keys)]
         reverted = restored(old, {key: register_text(new, key) for key in all_keys})
@@ -124,25 +127,43 @@ class LaterWrites:
         for flag in revived_flags(old, reverted):
             keys = contested.get(flag.name, segment_keys)
             switches = [register_of(old, key) for key in off_keys(flag)]
-            if stamp := self._standing_write([*switches, *keys], undone):
+            if stamp := self._standing_write([*switches, *keys], undone.overrides):
                 kills.append(StandingKill(flag.path, stamp, keys))
+            for parent in flag.parent_flags:
+                kills += self._kills_through(parent, flag, reverted, written, contested)
         return kills
 
-    def _contested_keys(self, old: Value, new: Value) -> dict[str, list[Path]]:
-        """Return the changed keys of the flags that have a later write, by name: another key may hide a flag."""
-        names = set()
+    def _kills_through(
+        self,
+        parent: ExportedFlag,
+        child: ExportedFlag,
+        reverted: Value,
+        written: Mapping[Path, Sequence[Path]],
+        contested: Mapping[str, list[Path]],
+    ) -> list[StandingKill]:
+        """Either the undo removes a parent that someone has since killed, or it revives one that was since added."""
+        if parent.for_everyone:
+            return []
+        if parent.path not in parent_paths(find(reverted, child.path), child.path):
+            killer, keys = parent, contested.get(child.name, [])
+            fields = [(*parent.path, field) for field in ("enabled", ENABLED_FOR, DISABLED_FOR)]
+        else:
+            killer, keys = child, contested.get(parent.name, [])
+            fields = [(*child.path, DISABLED_FOR, WITHOUT)]
+        evidence = [key for key in written.get(killer.path, ()) if overlaps([key], fields)]
+        stamp = self._standing_write(evidence, frozenset()) if keys else None
+        return [] if stamp is None else [StandingKill(killer.path, stamp, keys)]
+
+    def _later_keys(self, document: Value) -> dict[Path, list[Path]]:
+        """Return the keys that have a later write, by their flag."""
+        keys: dict[Path, list[Path]] = {}
         for path, stamp in stamps_by_key(self._current):
             if self._is_later(stamp):
-                names.add(name_of(flag_around(old, path)))
-        contested: dict[str, list[Path]] = {}
-        for key in changed_registers(old, new):
-            name = name_of(flag_around(old, key))
-            if name in names:
-                contested.setdefault(name, []).append(key)
-        return contested
+                keys.setdefault(flag_around(document, path), []).append(path)
+        return keys
 
-    def _standing_write(self, keys: Sequence[Path], undone: Layers) -> Stamp | None:
-        for override in sorted(context_of(self._current).overrides - undone.overrides):
+    def _standing_write(self, keys: Sequence[Path], spared: frozenset[Override]) -> Stamp | None:
+        for override in sorted(context_of(self._current).overrides - spared):
             if self._is_later(override.stamp) and overlaps([override.path], keys):
                 return override.stamp
         for key in keys:
@@ -156,3 +177,18 @@ class LaterWrites:
 
     def _is_as_in(self, earlier: State, path: Path) -> bool:
         return register_text(earlier.view.permanent, path) == register_text(self._current.view.permanent, path)
+
+
+def _contested_keys(old: Value, new: Value, written: Collection[Path]) -> dict[str, list[Path]]:
+    """Return the changed keys of the written flags, and of their parents and children.
+
+    They are listed by name, because another key may hide a flag.
+    """
+    parents = [parent for flag in written for parent in parent_paths(find(old, flag), flag)]
+    names = {name_of(flag) for flag in (*written, *parents)}
+    contested: dict[str, list[Path]] = {}
+    for key in changed_registers(old, new):
+        flag = flag_around(old, key)
+        if name_of(flag) in names or any(parent in written for parent in parent_paths(find(old, flag), flag)):
+            contested.setdefault(name_of(flag), []).append(key)
+    return contested

@@ -2,20 +2,21 @@
 
 from collections.abc import Iterator
 
-from onevalue.document.paths import Path, path_text
+from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value
-from onevalue.flags.audiences.parents import parents_named_by
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.flagd.rules import shown_name
 from onevalue.flags.lint.fields import parent_advice
 from onevalue.flags.review.affected_keys import affected_keys, changed_objects
 from onevalue.flags.review.effects import effects_by_name
-from onevalue.flags.shapes import is_audience_flag
+from onevalue.flags.shapes import DISABLED_FOR, WITHOUT, is_audience_flag
 from onevalue.store.state import State
 from onevalue.writing.kinds import is_restore, is_reversal
 from onevalue.writing.validation.flag_guards import present_and_later_values, served_values
 
 IGNORED_FIELDS = ("requires", "needs")
+
+_PARENTS = (DISABLED_FOR, WITHOUT)
 
 
 def invalid_parent(base: State, state: State) -> str | None:
@@ -30,7 +31,7 @@ def invalid_parent(base: State, state: State) -> str | None:
 def _new_problems(old: Value, new: Value) -> Iterator[tuple[Path, str]]:
     """A parent's kill changes no key that this visits, so it never waits for the export."""
     for path, before, after, is_dependent in affected_keys(old, new):
-        if not is_audience_flag(after) or not (is_dependent or parents_named_by(before) != parents_named_by(after)):
+        if not is_audience_flag(after) or not (is_dependent or find(before, _PARENTS) != find(after, _PARENTS)):
             continue
         if problems := _parent_problems(new, path):
             known = _parent_problems(old, path)
@@ -39,7 +40,7 @@ def _new_problems(old: Value, new: Value) -> Iterator[tuple[Path, str]]:
 
 def _parent_problems(document: Value, path: Path) -> list[str]:
     flag = export(document).at(path)
-    if flag is None or not flag.parents or flag.audience is None:
+    if flag is None or flag.audience is None:
         return []
     return flag.audience.parents.problems
 

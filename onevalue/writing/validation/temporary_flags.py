@@ -19,7 +19,8 @@ from onevalue.flags.edits import Edit, plan_edit
 from onevalue.flags.export.partial_documents import around_changes, around_key
 from onevalue.flags.flagd.rules import shown_name
 from onevalue.flags.kills import only_takes_away
-from onevalue.flags.review.effects import effects_by_name, has_switch, is_on_for_anyone
+from onevalue.flags.review.effects import effects_by_name
+from onevalue.flags.review.reach import has_switch, is_on_for_anyone
 from onevalue.flags.shapes import is_flag
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.crdt.overrides import Layers, written_leaves

@@ -17,7 +17,7 @@ from onevalue.flags.controls import flag_at, is_off_in, is_on, switch
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.exported_flag import ExportedFlag
 from onevalue.flags.related_keys import exceptions_of, segments_of
-from onevalue.flags.review.effects import has_switch
+from onevalue.flags.review.reach import has_switch
 from onevalue.flags.schedules.steps import steps_of
 from onevalue.flags.shapes import FLAGD, SCHEDULE
 from onevalue.store.crdt.rebasing import overlaps

@@ -13,7 +13,7 @@ from onevalue.features.web_ui.rows.flag_rows import describe_state
 from onevalue.flags.controls import flag_around, is_boolean
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.exported_flag import ExportedFlag
-from onevalue.flags.review.effects import has_switch
+from onevalue.flags.review.reach import has_switch
 from onevalue.flags.shapes import Kind, is_inside_segment
 from onevalue.store.crdt.registers import value_at
 

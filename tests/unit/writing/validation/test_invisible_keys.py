@@ -74,7 +74,7 @@ class InvisibleKeyTests(CommandTestCase):
         assert self.node.value["shop"][TWIN] is False
 
     def test_a_twin_beneath_an_override_can_be_killed(self):
-        self.add_twin()
+        self.node.write("PATCH", {"shop": {TWIN: 1}}, force="true")  # an override cannot remove a switch
         self.node.override({"shop": {TWIN: None}})
         assert self.send({"shop": {TWIN: False}}).status == 200
 

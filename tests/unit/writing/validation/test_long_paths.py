@@ -43,7 +43,7 @@ class LongPathTests(CommandTestCase):
         assert self.send({LONG: {"disabled_for": {"users": {"bob": True}}}}).status == 200
 
     def test_a_key_beneath_an_override_can_be_killed(self):
-        self.node.write("PATCH", {LONG: True}, force="true")
+        self.node.write("PATCH", {LONG: 1}, force="true")  # an override cannot remove a switch
         self.node.override({LONG: None})
         assert self.send({LONG: False}).status == 200
 
