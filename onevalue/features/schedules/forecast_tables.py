@@ -10,14 +10,16 @@ Always: also users with plan pro; never the user globex
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 from math import inf
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from onevalue.flags.audiences.audience import Audience
-from onevalue.flags.audiences.conditions import Percent
+from onevalue.flags.audiences.conditions import KEPT_OUT_SHOWN_MAX, NAMES_SHOWN_MAX, Listed, Percent, describe_names
 from onevalue.flags.audiences.rules import AnyRule
 from onevalue.flags.export.exported_flag import ExportedFlag
-from onevalue.flags.flagd.rules import PERCENT
+from onevalue.flags.flagd.rules import PERCENT, shown
 
 SAME_TIME_S = 0.1  # Two forecasts read the clock separately, so they disagree slightly about the same deadline.
 
@@ -25,10 +27,14 @@ Fields = dict[str, object]
 
 
 class Clause(NamedTuple):
-    """A part of a flag's audience other than its percentage, such as ("never", "the user globex")."""
+    """A part of a flag's audience other than its percentage, such as ("never", "globex", "users").
+
+    Each name of a list is a clause with that list's `key`, so that a table marks only the names that differ.
+    """
 
     word: str
     phrase: str
+    key: str | None = None
 
 
 _ALSO = "also"
@@ -56,8 +62,8 @@ class Result:
 
 def clauses_of(flag: ExportedFlag) -> tuple[Clause, ...]:
     assert flag.audience is not None
-    clauses = [Clause(_ALSO, phrase) for phrase in _phrases(flag.audience.included)]
-    clauses += [Clause(_NEVER, phrase) for phrase in _phrases(flag.audience.excluded)]
+    clauses = [*_clauses(_ALSO, flag.audience.included)]
+    clauses += _clauses(_NEVER, flag.audience.excluded)
     if flag.audience.parents.names:
         clauses.append(Clause(_PARENTS, flag.audience.parents.describe()))
     if flag.split is not None:
@@ -65,12 +71,14 @@ def clauses_of(flag: ExportedFlag) -> tuple[Clause, ...]:
     return tuple(clauses)
 
 
-def _phrases(audience: Audience) -> Iterator[str]:
+def _clauses(word: str, audience: Audience) -> Iterator[Clause]:
     for condition in audience.conditions:
         if isinstance(condition, AnyRule):
-            yield from (rule.describe() for rule in condition.rules.values() if not rule.is_void)
+            yield from (Clause(word, rule.describe()) for rule in condition.rules.values() if not rule.is_void)
+        elif isinstance(condition, Listed) and len(condition.names) <= KEPT_OUT_SHOWN_MAX:
+            yield from (Clause(word, shown(name), condition.key) for name in sorted(condition.names))
         elif not isinstance(condition, Percent):
-            yield condition.describe()
+            yield Clause(word, condition.describe())
 
 
 class ForecastTable:
@@ -88,8 +96,8 @@ class ForecastTable:
         new = self._audiences(after)
         self._common = _in_all([*old, *new])
         # If a side is always off, all that the other keeps is common.
-        self._removed = [clause for clause in _in_all(old) if new and not _is_in_any(clause, new)]
-        self._added = [clause for clause in _in_all(new) if old and not _is_in_any(clause, old)]
+        self._removed = _in_none(_in_all(old), new) if new else []
+        self._added = _in_none(_in_all(new), old) if old else []
         self._outside_cells = {*self._common, *self._removed, *self._added}
         is_ever_shared = any(result.percent for result in (*now, *after))
         self._has_only_names = not is_ever_shared and all(clause.word != _ALSO for clause in self._outside_cells)
@@ -129,11 +137,13 @@ class ForecastTable:
 def _in_all(audiences: Sequence[tuple[Clause, ...]]) -> list[Clause]:
     if not audiences:
         return []
-    return [clause for clause in audiences[0] if all(clause in other for other in audiences)]
+    shared = set(audiences[0]).intersection(*audiences)
+    return [clause for clause in audiences[0] if clause in shared]
 
 
-def _is_in_any(clause: Clause, audiences: Sequence[tuple[Clause, ...]]) -> bool:
-    return any(clause in audience for audience in audiences)
+def _in_none(clauses: Sequence[Clause], audiences: Sequence[tuple[Clause, ...]]) -> list[Clause]:
+    known = {clause for audience in audiences for clause in audience}
+    return [clause for clause in clauses if clause not in known]
 
 
 def _joined(clauses: Sequence[Clause], words: Iterable[str] = (_ALSO, _NEVER, _PARENTS, _VARIANTS)) -> str:
@@ -141,7 +151,12 @@ def _joined(clauses: Sequence[Clause], words: Iterable[str] = (_ALSO, _NEVER, _P
 
 
 def _alternatives(clauses: Sequence[Clause], word: str) -> str:
-    return ", or ".join(clause.phrase for clause in clauses if clause.word == word)
+    shown_max = KEPT_OUT_SHOWN_MAX if word == _NEVER else NAMES_SHOWN_MAX
+    phrases = []
+    for key, run in groupby((clause for clause in clauses if clause.word == word), attrgetter("key")):
+        texts = [clause.phrase for clause in run]
+        phrases += texts if key is None else [describe_names(key, texts, shown_max)]
+    return ", or ".join(phrases)
 
 
 def period_lines(now: Sequence[Any], after: Sequence[Any]) -> Iterator[Fields]:

@@ -35,4 +35,4 @@ class TrialTests(SynchronousTestCase):
     def test_invalid_exclusions_keep_everyone_out(self):
         result = trial("ann", disabled_for=7)
         assert result["text"] == "false"
-        assert "disabled_for" in result["reason"]
+        assert "exclusions are invalid" in result["reason"]

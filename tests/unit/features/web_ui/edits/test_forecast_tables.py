@@ -68,6 +68,12 @@ class ForecastTableTests(SynchronousTestCase):
         assert table_of(preview)["is_altered"]
         assert cells_of(preview) == [("10%", "10%", False), ("0%", "0%", False)]
 
+    def test_only_the_new_name_of_a_list_is_marked(self):
+        text = json.dumps({"sale": {"disabled_for": {"users": {"bob": True}}}})
+        table = table_of(node_with(END).preview("forecast", ".sale", text))
+        assert table["audience_changes"] == ["Added: never the user bob"]
+        assert table["constant"] == "Always: never the user globex"
+
     def test_a_trial_appears_only_in_its_periods(self):
         text = json.dumps({"sale": {"enabled_for": {"users": {"qa": True}}}})
         preview = preview_for(node_with(END), 60, "forecast", ".sale", text)
