@@ -6,7 +6,7 @@ Most writes to settings and descriptions do not. The comparison costs what has c
 from onevalue.document.diffs import differing_names
 from onevalue.document.paths import Path
 from onevalue.document.values import Value, is_same
-from onevalue.flags.shapes import LABELS, SCHEDULE, is_entry, is_flag, keys_in
+from onevalue.flags.shapes import LABELS, SCHEDULE, is_entry, is_flag, is_switch, keys_in
 
 _SHARED_RULES = {"segments", "$evaluators"}
 _UNEVALUATED = {*LABELS, SCHEDULE}
@@ -33,8 +33,8 @@ def may_change_kills(old: Value, new: Value, path: Path = ()) -> bool:
 
 def _what_turns_off(item: Value, path: Path) -> Value:
     """Return the part of a key that can make a flag false, or None. The keys of a group count separately."""
-    if item is False:
-        return False
+    if is_switch(item):  # without a parent that was true, its children are false
+        return item
     if isinstance(item, dict) and is_flag(item, path):
         return {name: field for name, field in item.items() if name not in _UNEVALUATED}
     return None

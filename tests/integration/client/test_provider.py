@@ -30,6 +30,12 @@ from tests.support.client.scripted_node import event, raw_response, state_json
 
 THEMES = {"state": "ENABLED", "variants": {"a": "light", "b": "dark"}, "defaultVariant": "a"}
 NAV = {"enabled": True, "enabled_for": {"percent": 50, "plan": {"pro": True}}, "split": {"light": 1, "dark": 1}}
+
+
+def experiment(**values):
+    return {**NAV, "split": {**NAV["split"], "pinned": {"dark": {"users": ["user0"]}}, "values": values}}
+
+
 DOCUMENT = {
     "metadata": {"team": "all"},
     "flags": {"sale": True},
@@ -38,6 +44,11 @@ DOCUMENT = {
         "nav": NAV,
         "killed": {**NAV, "enabled": False},
         "launched": {**NAV, "enabled_for": {"percent": 100}},
+        "child": {**NAV, "disabled_for": {"$without": ["shop.nav"]}},
+        "orphan": {**NAV, "disabled_for": {"$without": ["shop.killed"]}},
+        "sizes": experiment(off=0, light=1, dark=2),
+        "shares": experiment(off=0.25, light=0.5, dark=1.5),
+        "styles": experiment(off={}, light={"gray": 9}, dark={"gray": 1}),
         "fixed": {**THEMES, "metadata": {"team": "shop"}},
         "disabled": {**THEMES, "state": "DISABLED"},
         "hashed": {**THEMES, "targeting": {"fractional": [["a", 1], ["b", 1]]}},
@@ -183,6 +194,14 @@ class EventTests(ProviderTestCase):
         changed = self.next_event(ProviderEvent.PROVIDER_CONFIGURATION_CHANGED)
         assert changed.flags_changed == ["shop", "shop.checkout", "shop.old"]
         assert self.client.get_boolean_value("shop.checkout", default_value=True) is False
+
+    def test_a_parents_kill_names_its_children_even_if_it_is_not_selected(self):
+        shop = {"pay": {**NAV, "disabled_for": {"$without": ["cart"]}}, "fee": 1, "exceptions": {"fee": {"pay": 0}}}
+        member = self.member(stream_of(1, {"shop": shop, "cart": True}))
+        self.start(self.watch(member.url, select="shop"))
+        member.send(event(2, {"shop": shop, "cart": False}))
+        changed = self.next_event(ProviderEvent.PROVIDER_CONFIGURATION_CHANGED)
+        assert {"shop.fee", "shop.pay", "shop.pay.variant"} <= set(changed.flags_changed)
 
     def test_an_outage_makes_it_stale_until_a_node_responds(self):
         member = self.member(stream_of(1, {"checkout": True}), UNAVAILABLE, b"")

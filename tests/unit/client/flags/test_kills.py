@@ -23,6 +23,8 @@ DOCUMENT = {
 
 SAVED = [
     (("shop", "sale"), False),
+    (("shop", "sale"), ABSENT),  # it may be a parent
+    (("shop", "nav", "disabled_for"), {"$without": ["shop.checkout"]}),
     (("shop", "checkout"), True),
     (("shop", "checkout"), 0),
     (("shop", "checkout"), ABSENT),
@@ -45,9 +47,8 @@ SKIPPED = [
     (("shop", "rps"), 0),
     (("shop", "rps"), ABSENT),
     (("shop", "hosts"), ["a", "b"]),
-    (("shop", "sale"), ABSENT),
     (("shop", "banner"), "Sale"),
-    (("search",), {"index": {"shards": 3, "fuzzy": True}}),
+    (("search",), {"index": {"shards": 3}}),
     (("shop", "nav", "description"), "Newer"),
     (("shop", "nav", "schedule"), {"2027-01-12T09:00Z": {"percent": 100}}),
 ]

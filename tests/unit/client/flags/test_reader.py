@@ -234,8 +234,10 @@ class FixedFlagsTests(TestCase):
 
     def test_after_any_change_in_place_it_agrees_with_a_new_reader(self):
         staff = {"enabled": True, "enabled_for": {"segments": ["staff"]}, "split": {"a": 1}}
+        child = {**staff, "enabled_for": {"percent": 100}, "disabled_for": {"$without": ["cart"]}}
         choices = {
-            "nav": [True, staff, staff, {**VARIANTS, "targeting": {"$ref": "rule"}}],
+            "cart": [True, False, staff, child],
+            "nav": [True, staff, child, child, {**VARIANTS, "targeting": {"$ref": "rule"}}],
             "limit": [1, 2],
             "shop.limit": [3],
             "exceptions": [{"limit": {"nav": 4}}, {"limit": {"nav": 5}}, {"limit": {"nav": 5}, "enabled_for": {}}],
@@ -247,7 +249,7 @@ class FixedFlagsTests(TestCase):
         def read(reader, name):
             return reader.get(name, user=7), reader.enabled(name, 7), reader.variant(name, 7)
 
-        for name in ("nav", ".shop.nav", "limit", "shop.limit", "flags.limit", "shop", "shop.segments"):
+        for name in ("nav", ".shop.nav", "shop.nav.variant", "limit", "shop.limit", "flags.limit", "shop", "shop.segments"):
             document = {"shop": {}, "flags": {}}
             flags = onevalue.FixedFlags(document)
             for _ in range(60):
