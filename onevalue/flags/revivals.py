@@ -14,6 +14,7 @@ from onevalue.flags.export.partial_documents import around_changes, flag_alone
 from onevalue.flags.review.effects import Effect, effects_by_name
 from onevalue.flags.review.findings import Code
 from onevalue.flags.review.reach import has_switch, is_on_for_anyone
+from onevalue.flags.shapes import is_audience_flag
 
 
 def revived_flags(old: Value, new: Value) -> list[ExportedFlag]:
@@ -46,6 +47,18 @@ def without_revivals(old: Value, new: Value, keys: Sequence[Path]) -> Value:
     """
     if not keys:
         return new
+    # While its parent is off, a child's switch affects nobody. But it decides what the parent's next `on` does.
+    switches = [key for key in keys if _is_switch_of_audience(old, key) and _is_switch_of_audience(new, key)]
+    off = [key for key in switches if find(old, key) is False or find(new, key) is False]
+    merged = _without_gains(old, new, keys)
+    return with_keys(merged, [(key, False) for key in off]) if off else merged
+
+
+def _is_switch_of_audience(document: Value, key: Path) -> bool:
+    return key[-1:] == ("enabled",) and is_audience_flag(find(document, key[:-1]))
+
+
+def _without_gains(old: Value, new: Value, keys: Sequence[Path]) -> Value:
     result = _with_keys_from(new, keys, old)
     revived: dict[Path, list[Path]] = {flag.path: [] for flag in revived_flags(result, new)}
     if not revived:

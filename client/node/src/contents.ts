@@ -53,7 +53,7 @@ export function contentsOf(recorder: Recorder, selector: string): Contents {
 
 /** Returns whether a call asks for a flag or a variant, and not for a setting. */
 function isForFlag({ type }: Call, name: string): boolean {
-  return type === "boolean" || (type === "string" && name.endsWith(".variant"));
+  return type === "boolean" || name.endsWith(".variant");
 }
 
 function attributesOf(checks: Checks): string[] {

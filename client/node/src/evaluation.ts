@@ -2,9 +2,11 @@
 import { FeatureFlag, type Flag, MemoryStorage } from "@openfeature/flagd-core";
 import { DefaultLogger, type EvaluationContext, type FlagMetadata, type Logger } from "@openfeature/server-sdk";
 import { type Fields, fieldsReadBy, plainContext } from "./contexts";
+import { withLimitedExceptions } from "./exceptions";
 import type { SharedRule } from "./protocol";
-import { offValue } from "./revivals";
+import { isOffVariant, offValue } from "./revivals";
 import type { FlagStore } from "./store";
+import { isSetting } from "./switches";
 
 /** The evaluator nests the code for each operand of `or` in that of the last, and thousands overflow the stack. */
 const ALTERNATIVES_MAX = 100;
@@ -44,7 +46,10 @@ export class CompiledFlags extends MemoryStorage {
     const metadata = { ...this.getFlagSetMetadata(), ...definition.metadata };
     const own = { ...definition, variants, metadata };
     const compile = (each: Flag) => this.#compile(name, each, entry.uses);
-    const flag = entry.limits ? new LimitedFlag(name, own, entry.limits, compile) : compile(own);
+    let flag;
+    if (!entry.limits) flag = compile(own);
+    else if (isSetting(entry)) flag = compile(withLimitedExceptions(own, entry.limits));
+    else flag = new LimitedFlag(name, own, entry.limits, compile);
     this.#compiled.set(name, flag);
     return flag;
   }
@@ -116,17 +121,25 @@ type Evaluation = ReturnType<FeatureFlag["evaluate"]>;
 class LimitedFlag extends FeatureFlag {
   readonly #own: FeatureFlag;
   readonly #off: Evaluation;
-  readonly #limits: { flag: FeatureFlag; off: unknown }[];
+  readonly #limits: { flag: FeatureFlag; definition: Flag }[];
 
   constructor(name: string, own: Flag, limits: Flag[], compile: (definition: Flag) => FeatureFlag) {
     super(name, { ...own, targeting: undefined }, logger);
     this.#own = compile(own);
-    this.#off = { value: offValue(own), reason: "TARGETING_MATCH", flagMetadata: own.metadata } as Evaluation;
-    this.#limits = limits.map((limit) => ({ flag: compile(limit), off: offValue(limit) }));
+    const variant = Object.keys(own.variants).find((each) => isOffVariant(own, each));
+    this.#off = {
+      value: offValue(own),
+      variant,
+      reason: "TARGETING_MATCH",
+      flagMetadata: own.metadata,
+    } as Evaluation;
+    this.#limits = limits.map((definition) => ({ flag: compile(definition), definition }));
   }
 
   override evaluate(context: EvaluationContext, log?: Logger): Evaluation {
-    const isOff = this.#limits.some(({ flag, off }) => flag.evaluate(context, log).value === off);
+    const isOff = this.#limits.some(({ flag, definition }) =>
+      isOffVariant(definition, flag.evaluate(context, log).variant),
+    );
     return isOff ? this.#off : this.#own.evaluate(context, log);
   }
 }

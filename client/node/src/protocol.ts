@@ -15,7 +15,15 @@ export type Cursor = Record<string, JsonValue>;
 export type Dot = [generation: number, writer: string];
 
 /** The key of a switch, and its position. */
-export type Switch = [Path, JsonValue];
+export type Switch = [key: Path, position: JsonValue, role?: Role | undefined];
+
+/** How the switch of another flag affects an entry. A node of 0.15 omits it. */
+export interface Role {
+  /** The variant of the exception that it turns off. */
+  variant?: string;
+  /** The flag that names it as a parent. */
+  child?: Path;
+}
 
 /** A path within a group and its new value, which is missing after a removal. */
 export type Edit = [Path, JsonValue?];
@@ -37,7 +45,7 @@ export interface Entry {
   key: Path;
   /** The keys that decide the flag's values. */
   sources: Path[];
-  /** The flag's own switches, or those of a setting's exceptions. */
+  /** The flag's own switches and those of its parents, or the same for a setting's exceptions. */
   switches: Switch[];
   is_group?: true;
   /** Other definitions, which no node sends. A user gets the flag only if they all agree (revivals.ts). */

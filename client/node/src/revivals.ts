@@ -4,9 +4,10 @@
 import { isDeepStrictEqual } from "node:util";
 import type { Flag } from "@openfeature/flagd-core";
 import type { FlagValue } from "@openfeature/server-sdk";
-import { isOff, isTouched } from "./kept";
+import { isTouched } from "./kept";
 import { applyEdit, idOf, isWithin, valueAt, type Writes } from "./paths";
 import type { Entry, Path, Switch } from "./protocol";
+import { isOff, isSetting } from "./switches";
 
 /** Returns whether a change of a flag may stand, even if it gives the flag to more users. */
 type Exemption = (ours: Entry, next: Entry | undefined) => boolean;
@@ -56,41 +57,48 @@ export function limitedBy(next: Entry | undefined, ours: Entry | undefined): Ent
 }
 
 /** Returns what the users outside a flag's audience get, or those of no exception; undefined for any other key. */
-export function offValue({ variants }: Flag): FlagValue | undefined {
+export function offValue(definition: Flag): FlagValue | undefined {
+  const { variants } = definition;
   if (Object.values(variants).some((value) => typeof value === "boolean")) return false;
-  return variants.off === "off" ? "off" : variants.value;
+  return isSplit(definition) ? variants.off : variants.value;
+}
+
+/** A split's variant can have the same value as "off", so its name decides. */
+export function isOffVariant(definition: Flag, variant: string | undefined): boolean {
+  if (variant === undefined) return false;
+  return isSplit(definition) ? variant === "off" : definition.variants[variant] === offValue(definition);
+}
+
+/** Each split has a label such as "default green", except at a node of 0.15, where the values are the names. */
+function isSplit({ variants }: Flag): boolean {
+  return variants.off === "off" || Object.keys(variants).some((label) => label.startsWith("default "));
 }
 
 function isSame(next: Entry, ours: Entry): boolean {
   return !ours.limits && isDeepStrictEqual(next.definition, ours.definition);
 }
 
-/** Its switches are those of its exceptions, and its plain value is no kill. */
-function isSetting({ key, switches }: Entry): boolean {
-  return switches.some(([switchKey]) => !isWithin(switchKey, key));
-}
-
 /** Returns undefined if the value depends on the user. */
-function constantOf({ definition, limits }: Entry): FlagValue | undefined {
+function constantVariant({ definition, limits }: Entry): string | undefined {
   const hasRule = limits ?? Object.keys(definition.targeting ?? {}).length;
-  return hasRule ? undefined : definition.variants[definition.defaultVariant];
+  const hasDefault = Object.hasOwn(definition.variants, definition.defaultVariant);
+  return hasRule || !hasDefault ? undefined : definition.defaultVariant;
 }
 
 function isForNobody(entry: Entry): boolean {
   if (!entry.switches.length) return false;
   if (entry.definition.state === "DISABLED") return true;
-  const constant = constantOf(entry);
-  return constant !== undefined && constant === offValue(entry.definition);
+  return isOffVariant(entry.definition, constantVariant(entry));
 }
 
 function isForEveryone(entry: Entry): boolean {
-  return constantOf(entry) !== undefined && !isForNobody(entry);
+  return constantVariant(entry) !== undefined && !isForNobody(entry);
 }
 
 /** The exception of a killed flag must stay off at the next edit of its setting too. */
-function withKillOf(ours: Entry, [key, position]: Switch): Switch {
+function withKillOf(ours: Entry, [key, position, ...role]: Switch): Switch {
   const isKilled = ours.switches.some((each) => idOf(each[0]) === idOf(key) && each[1] === false);
-  return [key, isKilled ? false : position];
+  return [key, isKilled ? false : position, ...role];
 }
 
 /** A group repeats the values of its switches. */

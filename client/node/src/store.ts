@@ -2,11 +2,12 @@
 // See onevalue/client/streams/event_stream.py, whose rules these are.
 import { isDeepStrictEqual } from "node:util";
 import type { FlagMetadata } from "@openfeature/server-sdk";
-import { choose, isTouched, switchedOff } from "./kept";
+import { choose, isTouched } from "./kept";
 import { NodeState } from "./node_state";
 import { idOf } from "./paths";
 import type { Announcement, Cursor, Entry, FlagsEvent, SharedRule } from "./protocol";
 import { hasLaterWrite, limitedBy, withoutRevivals } from "./revivals";
+import { StandingKills, switchedOff } from "./switches";
 import { type Changes, changesOf, type Update, updateFrom, updateIn } from "./updates";
 import { hasAllWrites, type Version } from "./versions";
 
@@ -304,8 +305,9 @@ export class FlagStore {
 
 function mergedFlags(ours: Map<string, Entry>, theirs: Map<string, Entry>, changes: Changes): Map<string, Entry> {
   const merged = new Map<string, Entry>();
+  const kills = new StandingKills(ours, changes.later);
   for (const name of namesIn(ours, theirs)) {
-    const chosen = choose(ours.get(name), theirs.get(name), changes.all);
+    const chosen = choose(ours.get(name), theirs.get(name), changes.all, kills);
     if (chosen) merged.set(name, changes.killed.reduce(switchedOff, chosen));
   }
   return withoutRevivals(ours, merged, hasLaterWrite(changes.all, changes.later));

@@ -3,11 +3,11 @@
 // A node that knows the program's cursor says so itself. Between its two streams, the program does the same as
 // `update_for` in onevalue/store/crdt/cursor.py, so that no write waits for a connection.
 import { isDeepStrictEqual } from "node:util";
-import { offPosition } from "./kept";
 import type { NodeState } from "./node_state";
 import { onlyIn, type Override, overridesField, overridesIn, replacesValue, turnsOff } from "./overrides";
 import { idOf, isWithin, Writes } from "./paths";
 import type { Behind, Cursor, Dot, Entry, Path, Write } from "./protocol";
+import { offPosition } from "./switches";
 import { areComparable, changedCursor, hasSeen, lists, united, type Version } from "./versions";
 
 export interface Update {

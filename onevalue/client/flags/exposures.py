@@ -49,6 +49,6 @@ class ExposureCallbacks:
         for callback in self._callbacks.copy().values():
             try:
                 callback(exposure)
-            except Exception as error:
+            except Exception as error:  # noqa: BLE001  # analytics must not break a request
                 if self._warned.is_first(exposure.flag, f"on_variant raised {type(error).__qualname__}"):
                     _LOG.exception("a callback of on_variant failed for flag %r", exposure.flag)

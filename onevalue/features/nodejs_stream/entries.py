@@ -61,8 +61,9 @@ class Entries:
     @cached_property
     def _top_keys(self) -> set[Path]:
         """The top-level keys that contain the sources of these flags."""
-        flags = [*self._flags.values()]
+        flags = [flag.switch if isinstance(flag, VariantFlag) else flag for flag in self._flags.values()]
         flags += [exception.flag for flag in flags for exception in flag.exceptions]
+        flags += [parent for flag in flags for parent in flag.parent_flags]
         return {flag.path[:1] for flag in flags} | {("segments",), ("$evaluators",), (EXCEPTIONS,)}
 
     def may_depend_on(self, path: Path) -> bool:
@@ -165,16 +166,25 @@ def _ids(rules: Iterable[SharedRule]) -> list[str]:
     return sorted({rule.id for rule in rules})
 
 
-def _switches(flag: ExportedFlag) -> list[tuple[Path, Value]]:
-    """Return the key and position of each switch that turns off a flag, its parent, or an exception of a setting."""
+def _switches(flag: ExportedFlag, **role: object) -> list[tuple[object, ...]]:
+    """Return the key and position of each switch that turns off a flag, its parent, or an exception of a setting.
+
+    The switch of another flag also has its `Role` (client/node/src/protocol.ts).
+    """
+    switches: list[tuple[object, ...]] = [(*switch, role) if role else switch for switch in _own_switches(flag)]
+    for parent in flag.parent_flags:
+        switches += _switches(parent, **role, child=flag.path)
+    for exception in flag.exceptions:
+        switches += _switches(exception.flag, variant=exception.variant)
+    return switches
+
+
+def _own_switches(flag: ExportedFlag) -> list[tuple[Path, Value]]:
     if flag.kind is FLAGD:
         return [((*flag.path, field), flag.source.get(field)) for field in ("state", "defaultVariant")]
     if flag.kind is AUDIENCE:
-        parents = [switch for parent in flag.parent_flags for switch in _switches(parent)]
-        return [((*flag.path, "enabled"), flag.enabled), *parents]
-    if is_switch(flag.value):
-        return [(flag.path, flag.value)]
-    return [switch for exception in flag.exceptions for switch in _switches(exception.flag)]
+        return [((*flag.path, "enabled"), flag.enabled)]
+    return [(flag.path, flag.value)] if is_switch(flag.value) else []
 
 
 def _edits(old: Value, new: Value) -> list[tuple[object, ...]]:

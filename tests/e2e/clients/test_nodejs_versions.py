@@ -12,6 +12,7 @@ from onevalue.client.streams.held_state import Held, has_all_writes, share_histo
 from onevalue.client.streams.node_stream import SILENT_HEARTBEATS_MAX
 from onevalue.common.protocol import pacing
 from onevalue.common.protocol.fitness import FAST_HEARTBEAT_INTERVAL_S
+from onevalue.flags.export.exported_document import export
 from onevalue.store.crdt.local_writes import Intent, after_expiry
 from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.stamps import Stamp
@@ -108,6 +109,11 @@ OLDER = WALL_TIME_S - 30
 OURS = WALL_TIME_S - 20
 LATER = WALL_TIME_S - 10
 
+
+def child_of(parent):
+    return {**audience(percent=80), "disabled_for": {"$without": {f"shop.{parent}": True}}}
+
+
 SHOP = shop(
     checkout=True,
     dormant=False,
@@ -120,13 +126,22 @@ SHOP = shop(
     },
     sale={"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"},
     upload_mb=25,
-    exceptions={"upload_mb": {"nav": 500}},
+    pay={
+        **child_of("checkout"),
+        "split": {"blue": 1, "green": 1, "values": {"off": {"rps": 1}, "blue": {"rps": 1}, "green": {"rps": 2}}},
+    },
+    menu=child_of("nav"),
+    tips=audience(percent=60),
+    fee=3,
+    exceptions={"upload_mb": {"nav": 500}, "fee": {"pay": 0, "tips": 1}},
     segments={"staff": {"users": {"sam": True, "sue": True}}},
 )
 FIRST = write(EMPTY, SHOP, "first", WALL_TIME_S - 100)
 
 NAMES = [f"shop.{name}" for name in ("checkout", "dormant", "new", "k0", "k1", "sale")]
-NAMES_BY_USER = ["shop.nav", "shop.nav.variant", "shop.upload_mb"]
+NAMES_BY_USER = [
+    f"shop.{name}" for name in ("nav", "nav.variant", "upload_mb", "pay", "pay.variant", "menu", "tips", "gifts", "fee")
+]
 USERS = ["ann", "sam", "sue", *(f"user{number}" for number in range(20))]
 
 
@@ -162,6 +177,15 @@ OFF = {"checkout": False}
 ON = {"checkout": True}
 NAV_OFF = {"nav": {"enabled": False}}
 NAV_ON = {"nav": {"enabled": True}}
+PAY_OFF = {"pay": {"enabled": False}}
+PAY_ON = {"pay": {"enabled": True}}
+PAY_RAISED = {"pay": {"enabled_for": {"percent": 100}}}
+PAY_LOWERED = {"pay": {"enabled_for": {"percent": 30}}}
+NO_PARENT = {"pay": {"disabled_for": {"$without": {"shop.checkout": None}}}}
+NEW_CHILD = {"gifts": child_of("checkout")}
+TIPS_AS_CHILD = {"tips": {"disabled_for": child_of("checkout")["disabled_for"]}}
+TIPS_RAISED = {"tips": {"enabled_for": {"percent": 90}}}
+TIPS_OFF = {"tips": {"enabled": False}}
 
 MERGES = {
     "older on": (OFF, ON, OLDER, NOTHING),
@@ -191,6 +215,22 @@ MERGES = {
     "older removal of a killed flag": (OFF, {"checkout": None}, OLDER, NOTHING),
     "later removal of a killed flag": (OFF, {"checkout": None}, LATER, {"checkout": None}),
     "older new flag": (OFF, {"new": True}, OLDER, {"new": True}),
+    "older removal of a killed parent from its child": (OFF, NO_PARENT, OLDER, NOTHING),
+    "later removal of a killed parent from its child": (OFF, NO_PARENT, LATER, NO_PARENT),
+    "older removal of a child's disabled_for": (OFF, {"pay": {"disabled_for": None}}, OLDER, NOTHING),
+    "older removal of a parent with a percentage": (NOTHING, {"menu": {"disabled_for": None}}, OLDER, NOTHING),
+    "older removal of a killed parent's child": (NAV_OFF, {"menu": None}, OLDER, NOTHING),
+    "older new parent": (NOTHING, TIPS_AS_CHILD | OFF, OLDER, TIPS_AS_CHILD | OFF),
+    "older raise of a child": (PAY_LOWERED, PAY_RAISED, OLDER, NOTHING),
+    "older lowering of a child": (NOTHING, PAY_LOWERED, OLDER, PAY_LOWERED),
+    "later raise of a killed parent's child": (OFF, PAY_RAISED, LATER, PAY_RAISED),
+    "later on of a killed parent's child": (OFF, PAY_ON, LATER, PAY_ON),
+    "later child of a killed parent": (OFF, NEW_CHILD, LATER, NEW_CHILD),
+    "later parent that is killed": (OFF, TIPS_AS_CHILD, LATER, TIPS_AS_CHILD),
+    "older child, with an on of its parent": (OFF, NEW_CHILD | ON, OLDER, NEW_CHILD),
+    "later raise where the killed parent is unknown": (OFF | TIPS_AS_CHILD, TIPS_RAISED, LATER, NOTHING),
+    "later kill of an exception beside a child's": (OFF, TIPS_OFF, LATER, TIPS_OFF),
+    "later setting with a child's exception": (OFF, {"fee": 4}, LATER, {"fee": 4}),
     "older setting": (OFF, {"k1": "v2", "upload_mb": 30}, OLDER, {"k1": "v2", "upload_mb": 30}),
 }
 """The program's write, a concurrent one with its time, and what the program takes of that."""
@@ -312,6 +352,48 @@ def test_an_older_write_stays_out_until_its_key_is_written_again(program, meet, 
     assert_reads(program, {"k0": "ours", "k1": "v2"}, theirs)
 
 
+def test_a_user_whom_an_older_raise_does_not_reach_is_labelled_as_an_outsider(driver):
+    program = NodeJsProgram(driver)
+    by_a_move(program, our_state(PAY_LOWERED), write(FIRST, shop(**PAY_RAISED), "b", OLDER))
+    labels = {user: driver("label", "shop.pay.variant", {"targetingKey": user}) for user in USERS}
+    flag = export(our_state(PAY_LOWERED).value).flags["shop.pay.variant"]
+    assert labels == {user: flag.variant_of(user, {}) for user in USERS}
+    assert {*labels.values()} == {"off", "blue", "green"}
+
+
+SEQUELS = {
+    "a child's kill outlasts its parent's": (PAY_OFF, OFF, ON, PAY_OFF),
+    "a parent's kill outlasts its child's": (OFF, PAY_OFF, PAY_ON, OFF),
+    "a child stays killed after an older on": (OFF | PAY_OFF, PAY_ON, ON, PAY_OFF),
+    "a child's kill arrives beside an older on of its parent": (OFF, ON | PAY_OFF, ON, PAY_OFF),
+    "an edit does not complete an older removal of the parent": (OFF, NO_PARENT, PAY_RAISED, OFF),
+    "an edit does not complete an older on of the parent": (OFF, ON, PAY_RAISED, OFF),
+    "a parent's on reaches a new child": (OFF, NEW_CHILD, ON, NEW_CHILD),
+}
+"""The program's write, an older and then a later write of the other node, and the net result of all three."""
+
+
+@pytest.mark.parametrize("meet", MEETINGS)
+@pytest.mark.parametrize("case", SEQUELS)
+def test_a_parent_and_its_child_each_keep_their_own_kill(program, meet, case):
+    ours, older, later, result = SEQUELS[case]
+    state = write(FIRST, shop(**older), "b", OLDER)
+    meet(program, our_state(ours), state)
+    node_that_met(program, meet)(write(state, shop(**later), "b", LATER))
+    assert_reads(program, {"k0": "ours"}, result)
+
+
+@pytest.mark.parametrize("meet", MEETINGS)
+def test_a_parent_outside_the_selector_keeps_its_kill_and_gets_a_later_on(program, meet):
+    gifts = {**audience(percent=100), "disabled_for": {"$without": ["wallet"]}}
+    first = write(FIRST, {"wallet": audience(percent=100), **shop(gifts=gifts)}, "first", OLDER - 1)
+    theirs = write(first, shop(gifts={"enabled_for": {"users": ["ann"]}}), "b", LATER)
+    meet(program, write(first, {"wallet": {"enabled": False}}, "a", OURS), theirs)
+    assert program.read("shop.gifts", "ann") is False
+    node_that_met(program, meet)(write(theirs, {"wallet": {"enabled": True}}, "b", LATER + 1))
+    assert program.read("shop.gifts", "ann") is True
+
+
 @pytest.mark.parametrize("meet", MEETINGS)
 def test_a_node_that_catches_up_has_the_last_word(program, meet):
     ours = our_state(percent(10))
@@ -406,6 +488,20 @@ def test_only_a_later_stage_of_a_rollout_turns_a_flag_on(program, meet, time, ex
     assert program.read("shop.dormant", "ann") is expected
 
 
+FROM_SEVERAL_SWITCHES = ("shop.pay", "shop.pay.variant", "shop.menu", "shop.fee")
+"""Node.js leaves these off while no node has all of their switches on (client/node/src/kept.ts)."""
+
+
+def assert_no_child_is_revived(node_js, python):
+    for index in range(len(USERS)):
+        has_pay = python["shop.pay"][index]
+        assert has_pay or not node_js["shop.pay"][index]
+        assert has_pay or node_js["shop.pay.variant"][index] == {"rps": 1}
+        assert has_pay or node_js["shop.fee"][index] != 0
+        assert python["shop.tips"][index] or node_js["shop.fee"][index] != 1
+        assert python["shop.menu"][index] or not node_js["shop.menu"][index]
+
+
 @pytest.mark.parametrize("seed", seeds(6))
 @pytest.mark.seeded
 def test_both_clients_read_the_same_through_random_partitions(driver, seed):
@@ -427,12 +523,16 @@ def test_both_clients_read_the_same_through_random_partitions(driver, seed):
             states[node] = merge(states[node], rng.choice(states))
         else:
             is_on = rng.random() < 0.5
-            keys = rng.choice([{"checkout": is_on}, {"nav": {"enabled": is_on}}, {"k0": step}])
+            switches = [{name: {"enabled": is_on}} for name in ("nav", "pay", "menu", "tips")]
+            keys = rng.choice([{"checkout": is_on}, *switches, {"k0": step}])
             states[node] = write(states[node], shop(**keys), "abc"[node], WALL_TIME_S - 90 + step)
         for program in programs:
             (program.visit if action < 0.06 else program.node_gets)(states[own])
             (program.open_standby if 0.06 <= action < 0.12 else program.standby_gets)(states[other])
         python, node_js = (results(program.read) for program in programs)
+        assert_no_child_is_revived(node_js, python)
+        for name in FROM_SEVERAL_SWITCHES:
+            del node_js[name], python[name]
         assert node_js == python, step
 
 

@@ -68,7 +68,7 @@ def expired(state, writer):
         ({"nav": OFF}, {"nav": ADD_EVE}, {"nav": False, "nav.variant": "off", "upload_mb": 25}),
         ({"nav": OFF}, {"segments": {"staff": {"users": {"eve": True}}}}, {"nav": False}),
         ({"nav": OFF}, {"nav": {"split": None}}, {"nav.variant": "off"}),
-        ({"nav": OFF}, {"upload_mb": 30}, {"upload_mb": 25}),
+        ({"nav": OFF}, {"upload_mb": 30}, {"upload_mb": 30}),
         ({"nav": None}, {"nav": ADD_EVE}, {"nav": None}),
         ({"nav": False}, {"nav": ADD_EVE}, {"nav": False}),
         ({"sale": {"defaultVariant": "off"}}, {"sale": {"variants": {"maybe": True}}}, {"sale": False}),
@@ -180,6 +180,23 @@ def test_a_rollout_that_has_ended_does_not_return(program):
     assert program.read("k0") == "v1"
 
 
+def test_a_killed_exception_stays_off_when_another_is_killed(program):
+    program.diverge({"nav": OFF}, {"beta": OFF})
+    assert program.read("upload_mb") == 25
+
+
+def test_a_new_exception_of_a_killed_flag_does_not_apply(program):
+    program.diverge({"nav": OFF}, {"exceptions": {"k0": {"nav": "v3"}}})
+    assert program.read("k0") == "v1"
+
+
+def test_the_other_exceptions_stay_when_the_trial_of_a_killed_one_ends(program):
+    program.visit(override(write(FIRST, shop(nav=OFF), "a"), "a", nav={"enabled": True}), FIRST)
+    program.wait(65)
+    assert program.read("upload_mb") == 25
+    assert program.read("upload_mb", "bob") == 100
+
+
 class TestWhatCanGoBack:
     """The cases that client/node/src/kept.ts lists."""
 
@@ -201,19 +218,11 @@ class TestWhatCanGoBack:
         program.diverge({"upload_mb": 10}, {"nav": ADD_EVE})
         assert program.read("upload_mb", "zoe") == 25
 
-    def test_a_killed_exception_when_another_is_killed(self, program):
-        program.diverge({"nav": OFF}, {"beta": OFF})
-        assert program.read("upload_mb") == 500
+    def test_a_parents_audience_in_its_child(self, program):
+        child = {**audience(percent=100), "disabled_for": {"$without": ["shop.nav"]}}
+        program.diverge({"nav": {"disabled_for": {"users": ["ann"]}}}, {"child": child})
         assert program.read("nav") is False
-
-    def test_a_new_exception_of_a_killed_flag(self, program):
-        program.diverge({"nav": OFF}, {"exceptions": {"k0": {"nav": "v3"}}})
-        assert program.read("k0") == "v3"
-
-    def test_all_exceptions_when_the_trial_of_a_killed_one_ends(self, program):
-        program.visit(override(write(FIRST, shop(nav=OFF), "a"), "a", nav={"enabled": True}), FIRST)
-        program.wait(65)
-        assert program.read("upload_mb", "bob") == 25
+        assert program.read("child") is True
 
     def test_a_paused_switch_stays_off_if_the_node_has_it_off(self, program):
         killed = write(FIRST, shop(checkout=False), "a")

@@ -38,6 +38,7 @@ const calls = {
     const results = ["boolean", "string", "number", "object"].map((type) => core.resolve(type, name, null, context));
     return results.find(({ value }) => value !== null)?.value;
   },
+  label: (name, context) => core.resolve("object", name, null, context).variant,
   compare: (pairs) => pairs.map((pair) => [shareHistory(...pair), hasAllWrites(...pair)]),
   constant: async (module, name) => (await import(`../dist/${module}.js`))[name],
 };

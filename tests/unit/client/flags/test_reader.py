@@ -249,7 +249,16 @@ class FixedFlagsTests(TestCase):
         def read(reader, name):
             return reader.get(name, user=7), reader.enabled(name, 7), reader.variant(name, 7)
 
-        for name in ("nav", ".shop.nav", "shop.nav.variant", "limit", "shop.limit", "flags.limit", "shop", "shop.segments"):
+        for name in (
+            "nav",
+            ".shop.nav",
+            "shop.nav.variant",
+            "limit",
+            "shop.limit",
+            "flags.limit",
+            "shop",
+            "shop.segments",
+        ):
             document = {"shop": {}, "flags": {}}
             flags = onevalue.FixedFlags(document)
             for _ in range(60):
