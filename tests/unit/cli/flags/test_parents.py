@@ -50,6 +50,11 @@ class CommandTests(ParentTestCase):
         assert self.users_of("shop.nav") == set()
         assert self.permanent == ALL
 
+    def test_neither_a_step_nor_a_ramp_adds_a_parent(self):
+        self.hold(HALF, cart=True)
+        for change in ("100% --from 2100-01-01T09:00Z", "60%,100%"):
+            assert "--requires" in self.refused(f".shop.nav {change} --requires shop.cart", 2)
+
     def test_a_change_of_a_parent_names_its_children(self):
         self.hold(child_of("shop.cart"), cart=HALF)
         lines = ("off", "on", "10%", "0%", "--description Cart")

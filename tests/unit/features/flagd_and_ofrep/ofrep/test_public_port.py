@@ -54,6 +54,17 @@ class RouteTests(SynchronousTestCase):
         assert values_in(node.poll("ann")) == {"shop.checkout": True, "shop.nav": True}
         assert node.visit(f"POST {FLAGS}/shop%2Enav", body_of("bob")).json["value"] is False
 
+    def test_a_visitor_gets_a_childs_variant_and_learns_of_neither_its_pin_nor_its_parent(self):
+        split = {"a": 1, "b": 0, "pinned": {"b": {"users": ["ann"]}}, "values": {"off": 0, "a": 1, "b": 2}}
+        shop = {**SHOP, "nav": {**NAV, "disabled_for": {"$without": ["shop.secret"]}, "split": split}}
+        node = PublicNode({"shop": {**shop, "secret": True}})
+        first = node.poll("ann")
+        assert values_in(first)["shop.nav.variant"] == 2
+        node.receive_value({"shop": {**shop, "secret": False}})
+        second = node.poll("ann", first.headers["etag"])
+        assert values_in(second) == {"shop.checkout": True, "shop.nav": False, "shop.nav.variant": 0}
+        assert not re.search(b"pinned|secret", first.body + second.body)
+
     def test_an_unlisted_name_looks_like_a_missing_one(self):
         unlisted, missing = (PublicNode(value).visit(f"POST {FLAGS}/shop.margin") for value in (VALUE, 42))
         assert unlisted == missing
