@@ -7,6 +7,9 @@ import { wellFormed } from "./protocol";
 import type { Recorder } from "./recorder";
 import { firstPauseMs, NO_RESPONSE, PAUSE_MS, Schedule } from "./schedule";
 
+// eslint-disable-next-line @typescript-eslint/no-require-imports -- an import would copy the file into dist
+const { version } = require("../package.json") as { version: string };
+
 const LAST_REPORT_TIME_MAX_MS = 900; // with the time to build it, the exit waits at most a second
 
 export class Reports {
@@ -75,7 +78,7 @@ export class Reports {
   #body(ended?: string): string {
     const { name, select } = this.settings;
     const contents = contentsOf(this.recorder, select);
-    return JSON.stringify({ program: wellFormed(name), select: wellFormed(select), ...contents, ended });
+    return JSON.stringify({ program: wellFormed(name), select: wellFormed(select), version, ...contents, ended });
   }
 
   /** Returns the status of the response. */

@@ -3,12 +3,15 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { EventEmitter, once } from "node:events";
 import { createServer } from "node:http";
+import { createRequire } from "node:module";
 import { json } from "node:stream/consumers";
 import { describe, test } from "node:test";
 import timers from "node:timers";
 import { promisify } from "node:util";
 import { OpenFeature, ProviderEvents } from "@openfeature/server-sdk";
 import { OneValueProvider } from "onevalue-provider";
+
+const { version } = createRequire(import.meta.url)("../package.json");
 
 const FLAGS = { shop: {}, "shop.checkout": true, "shop.title": "Shop", limits: {}, "limits.default": 5 };
 const TIME_MAX_MS = 60_000;
@@ -138,6 +141,7 @@ describe("reports", { concurrency: true, timeout: 2 * TIME_MAX_MS }, () => {
     assert.deepEqual(report, {
       program: "orders",
       select: "shop,limits",
+      version,
       checks: [{ names: ["shop.checkout"], type: "boolean", default: false, attributes: ["targetingKey", "plan"] }],
       missing_in: [],
       partial: false,

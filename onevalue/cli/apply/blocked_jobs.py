@@ -66,12 +66,15 @@ def committed_kills(file: Value, base: Value, policy: Policy) -> list[Step]:
 
 def _deliberate_kills(report: ReviewedReport, live: Value, *, yes: bool) -> list[Step]:
     objections = _objections(report.review, yes=yes)
+    unreadable = set() if yes else {finding.path for finding in report.review.outdated_programs}
     steps = [step for step in report.steps if step.writes]
     kills = [step for step in steps if is_temporary_kill(report.live, step)]
     for flag, flag_steps in by_flag(live, [step for step in steps if not is_same(step.live, step.file)]).items():
         # If `users` is misspelt, or the file is truncated, the removal of the users would pass for a kill.
         is_suspect = any(_concerns(objection, flag) for objection in objections)
         found = kills_among(live, [step for step in flag_steps if not (is_suspect and step.action is Action.REMOVE)])
+        if flag in unreadable:  # a new parent narrows a flag, but an outdated program would lose all of it
+            found = [step for step in found if step.file is False]
         is_plain_off = all(step.file is False for step in found)  # that needs no review, which is slow
         if is_plain_off or not _objections(Review(live, result_of(live, found), reduces=True), yes=yes):
             kills += found

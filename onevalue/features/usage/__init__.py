@@ -8,5 +8,6 @@ sharing.py    the exchange between nodes
 saving.py     the file
 lookup.py     who checks a flag, under any of its names
 responses.py  the JSON of all that a node knows
+outdated_programs.py  who cannot evaluate a change
 notes.py      what a change or a flag's view says about that
 """

@@ -19,6 +19,7 @@ from onevalue.features.usage.records import (
     ATTRIBUTE,
     DEFAULT,
     FACTS_PER_NAME_MAX,
+    OUTDATED_PYTHON,
     TYPE,
     UNSELECTED,
     Fact,
@@ -32,6 +33,9 @@ from onevalue.programs.streams.records import Application, bounded_selector, pro
 _AGE_MAX_S: Final = 2**40
 _TYPES: Final = frozenset(WantedType)
 _JSON_NAMES: Final = {str: "a string", bool: "true or false", list: "an array", dict: "an object"}
+
+_FIELDS_OF_OUTDATED_PYTHON: Final = ["program", "select", "connected_s", "checks", "missing_in", "partial"]
+"""No client of 0.15 has the field `version`. Only this order tells its Python client from Node.js and from hooks."""
 
 
 class Report(NamedTuple):
@@ -55,12 +59,22 @@ def parse_report(fields: object, now_s: int) -> Report:
     if fields.get("connected_s") is not None:
         connected_s = marks[Mark.CONNECTED] = now_s - parse_age(fields["connected_s"], "connected_s")
     missing_in = _names(fields, "missing_in")
-    checks = _reported_checks(_field(fields, "checks", []), REPORTED_NAMES_MAX - len(missing_in), now_s, connected_s)
+    room = REPORTED_NAMES_MAX - len(missing_in)
+    checks = _reported_checks(_field(fields, "checks", []), _facts_of_client(fields), room, now_s, connected_s)
     record = Record(marks, checks, dict.fromkeys(missing_in, now_s))
     return Report(_application(program, _field(fields, "select", "")), record, _field(fields, "ended", ""))
 
 
-def _reported_checks(entries: list[object], room: int, now_s: int, connected_s: int) -> dict[str, Facts]:
+def _facts_of_client(fields: Mapping[str, object]) -> set[str]:
+    if _field(fields, "version", ""):
+        return set()
+    is_python = [name for name in fields if name != "ended"] == _FIELDS_OF_OUTDATED_PYTHON
+    return {OUTDATED_PYTHON} if is_python else set()
+
+
+def _reported_checks(
+    entries: list[object], of_client: set[str], room: int, now_s: int, connected_s: int
+) -> dict[str, Facts]:
     merger = Merger()
     checks: dict[str, Facts] = {}
     for index, entry in enumerate(entries):
@@ -71,7 +85,8 @@ def _reported_checks(entries: list[object], room: int, now_s: int, connected_s: 
         room -= len(names)
         if room < 0:
             break
-        facts = tuple(Fact(text, now_s, connected_s) for text in sorted(_reported_facts(entry, f"{place}.")))
+        texts = _reported_facts(entry, f"{place}.") | of_client
+        facts = tuple(Fact(text, now_s, connected_s) for text in sorted(texts))
         for name in names:
             checks[name] = merger.merged_facts(checks[name], facts) if name in checks else facts
     if room < 0:

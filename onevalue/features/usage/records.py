@@ -30,6 +30,9 @@ ATTRIBUTE: Final = "attribute:"
 UNSELECTED: Final = "unselected"
 """The facts about a name: "type:boolean", "default:true", "attribute:plan", or that the program cannot receive it."""
 
+OUTDATED_PYTHON: Final = "outdated_python"
+"""A fact about a name: the Python client of 0.15 evaluates it."""
+
 CONNECTION_SLACK_S: Final = 3
 """Two times of one connection differ by less, although they are rounded at each node that they pass."""
 

@@ -32,7 +32,8 @@ def serialize_review(
         remarks = [remark for remark in remarks if remark.code != Code.UNLIMITED_RULE]
     if action == "publish" and not has_public_port:
         remarks = [*map(_without_public_port, remarks)]
-    dangers = [*review.revived_by_default, *filter(_keeps_out_a_program, review.annotations)]
+    dangers = [*review.revived_by_default, *review.outdated_programs]
+    dangers += filter(_keeps_out_a_program, review.annotations)
     notes = [note for note in review.annotations if note.emphasis is not Emphasis.REDUNDANT and note not in dangers]
     if action == "remove":
         effects, notes = _said_once(review, path, effects, notes)

@@ -336,3 +336,47 @@ class ListTests(UsageTestCase):
         assert "shop.new (api, 3 h ago)" in self.run_("status")[1]
         self.node.clock.advance(DAY_S)
         assert "unknown_flags" not in self.node.get("/v1/status").json
+
+
+class ParentAndSplitTests(UsageTestCase):
+    def setUp(self):
+        super().setUp()
+        split = {"a": 1, "b": 1, "by": "org", "pinned": {"b": {"tester": [True]}}}
+        pay = {**SHOP["ads"], "disabled_for": {"$without": ["shop.wholesale"]}, "split": split}
+        wholesale = {**SHOP["wholesale"], "split": {"a": 1, "b": 1, "by": "region"}}
+        shop = {"wholesale": wholesale, "pay": pay, "fee": 3, "exceptions": {"fee": {"pay": 0}}, "other": True}
+        self.node = UsageNode({"shop": shop})
+
+    def test_any_use_of_a_child_counts_for_its_parent(self):
+        for program, entry in {
+            "api": check("shop.pay", attributes=["plan"]),
+            "billing": check("shop.fee", wanted="integer", attributes=["plan"]),
+            "web": check("shop.pay.variant", wanted="object", attributes=["plan"]),
+        }.items():
+            self.node.report(program, entry)
+        assert self.notes("flag .shop.wholesale") == [".shop.wholesale is checked by api, billing, web"]
+
+    def test_a_parent_whose_child_is_checked_is_not_ready_to_remove(self):
+        self.run_("flag", ".shop.wholesale", "off")
+        self.node.report("api", check("shop.other"))
+        self.node.clock.advance(31 * DAY_S)
+        self.node.report("api", check("shop.pay"))
+        assert self.node.get("/v1/page/usage").json["last_checks"][".shop.wholesale"] == 0
+        flags = json.loads(self.run_("flag", ".shop", "--json")[1])["flags"]
+        assert "shop.wholesale" not in {flag["name"] for flag in flags if flag["ready_to_remove"]}
+
+    def test_a_parents_check_does_not_count_for_its_child(self):
+        self.node.report("api", check("shop.wholesale"))
+        assert self.node.codes(".shop.pay") == ["unchecked"]
+
+    def missing(self, key):
+        return [finding["text"] for finding in self.node.findings(key) if finding["code"] == "missing_attribute"]
+
+    def test_a_child_needs_the_attributes_of_its_parents_audience_and_of_no_split(self):
+        self.node.report("api", check("shop.pay"))
+        assert self.missing(".shop.pay") == ["api has never passed plan; it passes nothing"]
+        assert self.missing(".shop.wholesale") == ["api has never passed plan to shop.pay; it passes nothing"]
+
+    def test_a_variant_needs_the_attributes_of_by_and_of_its_pins_but_no_user(self):
+        self.node.report("api", check("shop.pay.variant", wanted="string", attributes=["plan"]))
+        assert self.missing(".shop.pay") == ["api has never passed org, tester; it passes plan"]
