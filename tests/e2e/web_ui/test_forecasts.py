@@ -246,7 +246,7 @@ async def test_a_phone_keeps_a_warning_in_view_with_the_button(sandbox, browser,
     browser.open(f"{node.url}/?key={SALE}", 390, touch=True)
     await page.press("#percent-steps :first-child")
     await page.shows("#change-diff .news", "This cancels the raise")
-    browser.script("document.getElementById('change').style.maxHeight = '28rem'")  # as above a keyboard
+    browser.script("document.getElementById('change').style.maxHeight = '20rem'")  # as above a keyboard
     assert browser.script(SCROLLS_THAT_HIDE_A_WARNING) == []
 
 
