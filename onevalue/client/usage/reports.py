@@ -10,7 +10,8 @@ from onevalue.client.usage.contents import contents_of
 from onevalue.client.usage.recorder import Recorder
 from onevalue.common.protocol.usage_report import REPEAT_INTERVAL_S, USAGE_PATH
 from onevalue.common.types import Rng
-from onevalue.common.version import RELEASE
+
+CLIENT_VERSION: Final = "0.16.0"  # `RELEASE` of common/version.py, which the pure core cannot import
 
 FIRST_PAUSE_MIN_S: Final = 0.5  # a program checks most of its flags just after it starts
 FIRST_PAUSE_MAX_S: Final = 4.5
@@ -92,7 +93,7 @@ class Reports:
 
     def _request(self, contents: dict[str, object], now_s: float) -> Request:
         connected_s = max(0, int(now_s - self._connected_s))
-        body = json.dumps({**self._sender, "version": RELEASE, "connected_s": connected_s, **contents}).encode()
+        body = json.dumps({**self._sender, "version": CLIENT_VERSION, "connected_s": connected_s, **contents}).encode()
         return Request("POST", USAGE_PATH, body, {"Content-Type": "application/json"})
 
 

@@ -13,6 +13,7 @@ from onevalue.client.usage import contents, recorder
 from onevalue.client.usage.contents import UNKNOWN_MAX, UNKNOWN_PER_GROUP_MAX, contents_of
 from onevalue.client.usage.reports import PAUSE_S, REFUSED_PAUSE_S, Reports
 from onevalue.common.protocol.usage_report import ATTRIBUTES_MAX, REPEAT_INTERVAL_S
+from onevalue.common.version import RELEASE
 from onevalue.features.usage.messages import parse_report
 from tests.support.features.usage_node import DOCUMENT
 
@@ -173,3 +174,6 @@ class ScheduleTests(SynchronousTestCase):
 
     def test_a_name_that_is_not_unicode_is_sent_as_in_the_stream(self):
         assert json.loads(self.reports.due(0).body)["program"] == "api?"
+
+    def test_it_has_the_version_of_this_release(self):
+        assert json.loads(self.reports.due(0).body)["version"] == RELEASE
