@@ -9,6 +9,8 @@ A driver takes its settings from the environment, and speaks this line protocol:
   Node.js. The other types are "nan", and "id" for an object that prints as the text.
 - A result is 1 for true, 0 for false, and - if the program would use its default.
 - With the `"kind"` "string" or "integer", the result is the value's first character, or -.
+- With the `"kind"` "details", all questions of the line also have a `"type"`: "string", "integer", "float" or "object".
+  It responds with each value and the name of its variant, as in `details [[10, "pinned green"], [1, "off"]]`.
 - It exits at the end of its input.
 
 To run one by hand, build it with `python -m tests.conformance --build --programs go`, which prints its command. Then:
@@ -44,6 +46,7 @@ RESULTS_TIME_MAX_S = 120
 OUR_CLIENTS = ("watch", "twisted", "exec", "openfeature", "typescript")
 PROVIDERS = ("python", "node", "go", "java")
 PROGRAMS = OUR_CLIENTS + PROVIDERS
+WITHOUT_OPENFEATURE = ("watch", "twisted", "exec")
 TAB = "tab"  # it takes no questions, so only tests/faults runs it
 
 _OUR_DRIVERS = {
@@ -175,7 +178,7 @@ class Driver(Program):
         return bool(self.history) and wanted.items() <= self.history[-1][1].items()
 
     def ask(self, questions):
-        """Return one character for each question, or None if the driver does not respond."""
+        """Return one character or one pair for each question, or None if the driver does not respond."""
         self._has_results.clear()
         self._results = None
         self.process.write(json.dumps(questions).encode() + b"\n")
@@ -186,8 +189,8 @@ class Driver(Program):
         word, _, results = line.strip().partition(" ")
         if word == "reads":
             self.history.append((time.monotonic(), dict(zip(self._flags, results, strict=True))))
-        elif word == "results":
-            self._results = results
+        elif word in {"results", "details"}:
+            self._results = results if word == "results" else json.loads(results)
             self._has_results.set()
 
     def on_exit(self, _status):

@@ -12,7 +12,7 @@ from operator import ne
 import onevalue
 from onevalue.flags.export.exported_document import export
 from tests.conformance.balancers import POD_ADDRESSES
-from tests.conformance.programs import PROGRAMS, example_of
+from tests.conformance.programs import PROGRAMS, WITHOUT_OPENFEATURE, example_of
 from tests.conformance.world import MEMBERS, SETUP_TIME_MAX_S, TOKEN, require, settings_of
 from tests.lab.nodes import ONEVALUE
 from tests.lab.processes import Process, environment
@@ -303,6 +303,35 @@ class Evaluates:
             for case, result in zip(self.cases, _results(program, questions), strict=True):
                 if result != case[-1]:
                     world.problems[program.name].append(f"gets {result} for {case}")
+
+
+@step
+class GetsVariants:
+    """Programs get the value and the label of each `RuleCase`. Without OpenFeature, a label is the variant's name.
+
+    Attributes:
+        types: the type that programs ask for, by flag.
+    """
+
+    cases: tuple
+    types: dict
+    programs: tuple = PROGRAMS
+
+    def run(self, world):
+        questions = [
+            {"flag": name, "user": user, "attributes": attributes, "kind": "details", "type": self.types[name]}
+            for name, user, attributes, *_ in self.cases
+        ]
+        for program in world.programs:
+            if program.name not in self.programs:
+                continue
+            wrong = []
+            for case, result in zip(self.cases, _results(program, questions), strict=True):
+                label = case.label.split()[-1] if program.name in WITHOUT_OPENFEATURE else case.label
+                if result != [case.expected, label]:
+                    wrong.append(f"{result} for {case}")
+            if wrong:
+                world.problems[program.name].append(f"gets {len(wrong)} wrong variants, such as {wrong[0]}")
 
 
 @step

@@ -1,13 +1,14 @@
-"""Seeded rules and exceptions, with attributes that are present, missing or malformed, and the results they must give.
+"""Seeded rules, exceptions, parents and splits, with good, missing or malformed attributes, and their right results.
 
 The expected results come from a model of the manual in three-valued logic: a condition is true, false or None.
-Only the hash that selects a percentage is the product's own.
+Only the hash that selects a percentage or a variant is the product's own.
 """
 
 import random
 from typing import NamedTuple
 
 from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.splits import Split
 from tests.support.flags.audience_cases import TEAM
 
 VERSIONS = ["0.9.0", "2.0.0", "2.9.9", "2.10.0-rc.1", "2.10.0", "2.10.3", "10.0.0"]  # in ascending order
@@ -33,7 +34,12 @@ MALFORMED = {
 CONDITIONS = {
     "users": [["ann", 7], {"not": "bob"}, {"starts_with": "test-"}],
     "plan": ["pro", ["pro", "team", 7], {"team": True, "pro": False}, {"not": "free"}, {"not": ["free", True]}],
-    "email": [{"ends_with": "@shop.example"}, {"starts_with": ["ann", "é"], "ends_with": [".com", ".example"]}],
+    "email": [
+        {"ends_with": "@shop.example"},
+        {"starts_with": ["ann", "é"], "ends_with": [".com", ".example"]},
+        {"contains": "@shop."},
+        {"contains": ["é", "b@"], "ends_with": "example"},
+    ],
     "seats": [{"at_least": 50}, {"below": 50}, {"at_least": 0.5, "below": 100}, {"below": 1}],
     "app": [
         {"version_at_least": "2.10"},
@@ -42,16 +48,30 @@ CONDITIONS = {
     ],
 }
 SEGMENTS = ["ruled0", "ruled1", "ruled2"]
+WEIGHTS = [{"blue": 1, "green": 1}, {"blue": 20, "green": 80}, {"blue": 0, "green": 1}]
+VARIANT_VALUES = [
+    {"off": "none", "blue": "navy", "green": "none"},
+    {"off": 0, "blue": 1, "green": 20},
+    {"off": 0, "blue": 0.5, "green": 2},
+    {"off": {}, "blue": {"rps": 1}, "green": {"rps": 2, "hosts": ["a"]}},
+]
 
 
 class RuleCase(NamedTuple):
-    """`expected` is a boolean for a flag, and a string for a setting. `reads` has "percent" if it uses a hash."""
+    """One check, and its right result.
+
+    Attributes:
+        expected: a boolean for a flag, a string for a setting, and any of VARIANT_VALUES for a variant.
+        reads: the attributes that decide it, and "percent" if it uses a percentage.
+        label: OpenFeature's name of the result, if the check is of a variant.
+    """
 
     name: str
     user: str
     attributes: dict
     expected: object
     reads: frozenset
+    label: str = ""
 
 
 def _names(given):
@@ -73,6 +93,8 @@ def _rank(version):
 def _compare(operator, operand, found):
     if operator == "not":
         return None if isinstance(found, dict) else not _is_listed(operand, found)
+    if operator == "contains":
+        return any(part in found for part in _names(operand)) if isinstance(found, str) else None
     if operator.endswith("_with"):
         method = getattr(found, operator.replace("_", ""), None)
         return method and method(tuple(_names(operand)))
@@ -96,15 +118,34 @@ class Model:
 
     def value(self, key):
         item = self.keys[key]
+        if isinstance(item, bool):
+            return item
         if isinstance(item, str):
             values = [value for flag, value in sorted(self.keys["exceptions"][key].items()) if self.value(flag)]
             return [*values, item][0]
         is_in = self._has(item["enabled_for"], key, unknown=False)
         is_out = self._has(item.get("disabled_for", {}), key, unknown=True)
-        return item["enabled"] and is_in and not is_out
+        parents = [
+            self.value(name.removeprefix(f"{TEAM}.")) for name in item.get("disabled_for", {}).get("$without", ())
+        ]
+        return item["enabled"] and is_in and not is_out and all(parents)
+
+    def label(self, key):
+        if not self.value(key):
+            return "off"
+        split = self.keys[key]["split"]
+        for variant, pin in sorted(split.get("pinned", {}).items()):
+            if self._has(pin, key, unknown=False):
+                return f"pinned {variant}"
+        weights = {variant: split[variant] for variant in ("blue", "green")}
+        hashed = self.context.get(split.get("by", "users"))
+        if 0 in weights.values() or type(hashed) not in {str, int}:
+            return f"default {max(weights, key=weights.get)}"
+        return Split(weights, f"{TEAM}.{key}", {}).label_of(hashed, {})
 
     def _has(self, audience, key, unknown):
         results = [audience.get("percent") == 100, self._in_segments(audience.get("segments", ()), unknown)]
+        results.append(self.context.get("users") in audience.get("users", ()))
         for rule in audience.get("rules", {}).values():
             truths = [unknown if truth is None else truth for truth in self._truths(rule, key, unknown)]
             results.append(bool(truths) and all(truths))
@@ -163,6 +204,31 @@ def _audience(rng, has_segments=True, has_percent=True):
     return audience
 
 
+def _split(rng):
+    split = dict(rng.choice(WEIGHTS))
+    if rng.random() < 0.5:
+        split["by"] = "org"
+    if rng.random() < 0.7:
+        split["values"] = rng.choice(VARIANT_VALUES)
+    if pinned := rng.sample(["blue", "green"], rng.randrange(3)):
+        pins = [{"users": ["ann", "7"]}, {"segments": [rng.choice(SEGMENTS)]}, _audience(rng, has_percent=False)]
+        split["pinned"] = {variant: rng.choice(pins) for variant in pinned}
+    return split
+
+
+def _children(rng, parents, count):
+    children = {}
+    for number in range(count):
+        names = [f"{TEAM}.{name}" for name in rng.sample(parents, rng.choice([1, 1, 2]))]
+        exclusions = _audience(rng, has_percent=False) if rng.random() < 0.2 else {}
+        children[f"child{number}"] = {
+            "enabled": rng.random() < 0.95,
+            "enabled_for": _audience(rng) if rng.random() < 0.3 else {"percent": 100},
+            "disabled_for": {**exclusions, "$without": rng.choice([names, dict.fromkeys(names, True)])},
+        }
+    return children
+
+
 def random_context(rng):
     attributes = {}
     for key, values in VALUES.items():
@@ -181,9 +247,14 @@ def generate_rules(seed, flags_count, contexts_count):
         if rng.random() < 0.4:
             flag["disabled_for"] = _audience(rng, has_percent=False)
             flag["enabled_for"]["percent"] = rng.choice([0, 100, 100])
+    switches = {"switch_on": True, "switch_off": False}
+    flags |= _children(rng, [*flags, *switches], flags_count // 3)
+    for flag in rng.sample([*flags.values()], flags_count // 2):
+        flag["split"] = _split(rng)
     settings = {f"setting{number}": "plain" for number in range(flags_count // 5)}
     keys = {
         **flags,
+        **switches,
         **settings,
         "segments": {name: _audience(rng, has_segments=False) for name in SEGMENTS},
         "exceptions": {name: dict(zip(rng.sample([*flags], 2), ["big", "small"], strict=True)) for name in settings},
@@ -191,8 +262,17 @@ def generate_rules(seed, flags_count, contexts_count):
     cases = []
     for key in (*flags, *settings):
         for _ in range(contexts_count):
-            user, attributes = random_context(rng)
-            model = Model(keys, user, attributes)
-            expected = model.value(key)
-            cases.append(RuleCase(f"{TEAM}.{key}", user, attributes, expected, frozenset(model.reads)))
+            cases += cases_of(keys, key, *random_context(rng))
     return keys, cases
+
+
+def cases_of(keys, key, user, attributes):
+    """Yield the case of a key, and that of its variant if it has a split."""
+    model = Model(keys, user, attributes)
+    expected = model.value(key)
+    yield RuleCase(f"{TEAM}.{key}", user, attributes, expected, frozenset(model.reads))
+    if isinstance(keys[key], dict) and (split := keys[key].get("split")):
+        label = model.label(key)
+        variant = label.split()[-1]
+        expected = split["values"][variant] if "values" in split else variant
+        yield RuleCase(f"{TEAM}.{key}.variant", user, attributes, expected, frozenset(model.reads), label)

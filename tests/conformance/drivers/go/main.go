@@ -22,6 +22,41 @@ type question struct {
 	User       string
 	Attributes map[string]any
 	Kind       string
+	Type       string
+}
+
+// detailsOf returns a value, and the name of its variant.
+func detailsOf(client *openfeature.Client, asked question) []any {
+	user := openfeature.NewEvaluationContext(asked.User, asked.Attributes)
+	switch asked.Type {
+	case "string":
+		details, _ := client.StringValueDetails(context.Background(), asked.Flag, "-", user)
+		return []any{details.Value, details.Variant}
+	case "integer":
+		details, _ := client.IntValueDetails(context.Background(), asked.Flag, -1, user)
+		return []any{details.Value, details.Variant}
+	case "float":
+		details, _ := client.FloatValueDetails(context.Background(), asked.Flag, -1, user)
+		return []any{details.Value, details.Variant}
+	}
+	details, _ := client.ObjectValueDetails(context.Background(), asked.Flag, map[string]any{"is_default": true}, user)
+	return []any{details.Value, details.Variant}
+}
+
+func respond(client *openfeature.Client, questions []question) {
+	if len(questions) == 0 || questions[0].Kind != "details" {
+		fmt.Println("results", evaluate(client, questions))
+		return
+	}
+	var pairs [][]any
+	for _, asked := range questions {
+		pairs = append(pairs, detailsOf(client, asked))
+	}
+	text, err := json.Marshal(pairs)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("details", string(text))
 }
 
 func evaluate(client *openfeature.Client, questions []question) string {
@@ -89,6 +124,6 @@ func main() {
 		if input.Decode(&questions) != nil {
 			return
 		}
-		fmt.Println("results", evaluate(client, questions))
+		respond(client, questions)
 	}
 }

@@ -4,10 +4,12 @@ import dev.openfeature.sdk.Client;
 import dev.openfeature.sdk.ImmutableContext;
 import dev.openfeature.sdk.OpenFeatureAPI;
 import dev.openfeature.sdk.Structure;
+import dev.openfeature.sdk.Value;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.util.Arrays;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
@@ -18,13 +20,31 @@ public class Driver {
     private static final Client CLIENT = OpenFeatureAPI.getInstance().getClient();
     private static String lastSample = "";
 
-    public record Question(String flag, String user, Map<String, Object> attributes, String kind) {}
+    public record Question(String flag, String user, Map<String, Object> attributes, String kind, String type) {
+        ImmutableContext context() {
+            return new ImmutableContext(user, Structure.mapToStructure(attributes).asMap());
+        }
+    }
+
+    /** Returns a value, and the name of its variant. */
+    private static List<Object> detailsOf(Question question) {
+        var details = switch (question.type()) {
+            case "string" -> CLIENT.getStringDetails(question.flag(), "-", question.context());
+            case "integer" -> CLIENT.getIntegerDetails(question.flag(), -1, question.context());
+            case "float" -> CLIENT.getDoubleDetails(question.flag(), -1.0, question.context());
+            default -> CLIENT.getObjectDetails(question.flag(), new Value("-"), question.context());
+        };
+        Object result = details.getValue();
+        if (result instanceof Value value) {
+            result = value.isStructure() ? value.asStructure().asObjectMap() : value.asObject();
+        }
+        return Arrays.asList(result, details.getVariant());
+    }
 
     private static String evaluate(Question[] questions) {
         var results = new StringBuilder();
         for (var question : questions) {
-            var attributes = Structure.mapToStructure(question.attributes()).asMap();
-            var context = new ImmutableContext(question.user(), attributes);
+            var context = question.context();
             if ("string".equals(question.kind())) {
                 results.append(CLIENT.getStringValue(question.flag(), "-", context).charAt(0));
                 continue;
@@ -60,7 +80,7 @@ public class Driver {
             System.err.println(error); // the provider retries
         }
         var followed = Arrays.stream(flags)
-                .map(flag -> new Question(flag, "", Map.of(), "boolean"))
+                .map(flag -> new Question(flag, "", Map.of(), "boolean", null))
                 .toArray(Question[]::new);
         Executors.newSingleThreadScheduledExecutor()
                 .scheduleWithFixedDelay(() -> sample(followed), 0, SAMPLE_INTERVAL_MS, TimeUnit.MILLISECONDS);
@@ -68,7 +88,13 @@ public class Driver {
         var json = new ObjectMapper();
         var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (var line = input.readLine(); line != null; line = input.readLine()) {
-            System.out.println("results " + evaluate(json.readValue(line, Question[].class)));
+            var questions = json.readValue(line, Question[].class);
+            if (questions.length > 0 && "details".equals(questions[0].kind())) {
+                var pairs = Arrays.stream(questions).map(Driver::detailsOf).toList();
+                System.out.println("details " + json.writeValueAsString(pairs));
+            } else {
+                System.out.println("results " + evaluate(questions));
+            }
         }
         System.exit(0);
     }

@@ -17,10 +17,26 @@ function revive(_key, value) {
   return value?.$type ? NATIVE_TYPES[value.$type](value.text) : value;
 }
 
+const DETAILS = {
+  string: (flag, context) => client.getStringDetails(flag, "-", context),
+  integer: (flag, context) => client.getNumberDetails(flag, -1, context),
+  float: (flag, context) => client.getNumberDetails(flag, -1, context),
+  object: (flag, context) => client.getObjectDetails(flag, { is_default: true }, context),
+};
+
+function contextOf(user, attributes) {
+  return user ? { ...attributes, targetingKey: user } : { ...attributes };
+}
+
+async function detailsOf({ flag, user, attributes, type }) {
+  const { value, variant } = await DETAILS[type](flag, contextOf(user, attributes));
+  return [value, variant];
+}
+
 async function evaluate(questions) {
   let results = "";
   for (const { flag, user, attributes, kind } of questions) {
-    const context = user ? { ...attributes, targetingKey: user } : { ...attributes };
+    const context = contextOf(user, attributes);
     if (kind === "string") {
       results += (await client.getStringValue(flag, "-", context))[0];
       continue;
@@ -48,7 +64,12 @@ async function follow(flags) {
 export async function serve() {
   follow(process.argv.slice(2));
   for await (const line of createInterface({ input: process.stdin })) {
-    console.log("results", await evaluate(JSON.parse(line, revive)));
+    const questions = JSON.parse(line, revive);
+    if (questions[0]?.kind === "details") {
+      console.log("details", JSON.stringify(await Promise.all(questions.map(detailsOf))));
+    } else {
+      console.log("results", await evaluate(questions));
+    }
   }
   process.exit(0);
 }

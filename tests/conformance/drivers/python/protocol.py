@@ -8,6 +8,7 @@ from pathlib import PurePosixPath
 
 SAMPLE_INTERVAL_S = 0.05
 CHARACTERS = {True: "1", False: "0", None: "-"}
+DEFAULTS = {"string": "-", "integer": -1, "float": -1.0, "object": {"is_default": True}}
 NATIVE_TYPES = {"integer": int, "id": PurePosixPath, "nan": float}  # a path prints as its text
 
 
@@ -16,8 +17,11 @@ def say(word, results):
     sys.stdout.flush()
 
 
-def evaluate_with(flags, flag, user, attributes, kind="boolean"):
+def evaluate_with(flags, flag, user, attributes, kind="boolean", **fields):
     """Answer a question with one of our clients."""
+    if kind == "details":
+        value = flags.get(flag, DEFAULTS[fields["type"]], user=user or None, **attributes)
+        return [value, flags.variant(flag.removesuffix(".variant"), user or None, **attributes)]
     check = flags.enabled if kind == "boolean" else flags.get
     if flag.endswith(".variant"):
         check = flags.variant
@@ -28,7 +32,13 @@ def serve(evaluate):
     """Run until standard input ends. `evaluate` takes a question's fields, and returns None for the default."""
     threading.Thread(target=_follow, args=(evaluate, sys.argv[1:]), daemon=True).start()
     for line in sys.stdin:
-        say("results", [evaluate(**question) for question in json.loads(line, object_hook=_revive)])
+        questions = json.loads(line, object_hook=_revive)
+        results = [evaluate(**question) for question in questions]
+        if questions and questions[0].get("kind") == "details":
+            sys.stdout.write(f"details {json.dumps(results)}\n")
+            sys.stdout.flush()
+        else:
+            say("results", results)
 
 
 def _revive(fields):

@@ -91,9 +91,9 @@ class ExampleTests(SynchronousTestCase):
     def test_the_check_of_a_user_agrees_with_generated_rules(self):
         keys, cases = generate_rules(seed=1, flags_count=30, contexts_count=20)
         document = {TEAM: keys}
-        for case in cases:
-            if type(case.attributes.get("app")) in {int, float} or case.attributes.get("email") == 7:
-                continue  # a number that is typed for a version or an address means that string
+        for case in (case for case in cases if not case.label):
+            if type(case.attributes.get("app")) in {int, float} or case.attributes.get("email") in (7, True):
+                continue  # a number or true that is typed for a version or an address means that string
             text = typed({name: json.dumps(value) for name, value in case.attributes.items()})
             found = evaluation(document, tuple(case.name.split(".")), case.user, text)
             assert json.loads(found["text"]) == case.expected, case

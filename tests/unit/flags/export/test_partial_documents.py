@@ -19,6 +19,9 @@ VALUES = (
     *(None, True, False, {"users": ["ann"]}, {"users": ["bob "]}, {"in": [{"var": "plan"}, ["pro"]]}),
     {"enabled": True, "enabled_for": {"segments": ["staff"]}},
     {"enabled": True, "enabled_for": {"percent": 5}, "split": {"a": 1, "b": 1}},
+    {"enabled": True, "enabled_for": {"percent": 50}, "disabled_for": {"$without": ["shop.cart"]}},
+    {"enabled": True, "enabled_for": {"percent": 50}, "disabled_for": {"$without": ["search"]}},
+    {"enabled": True, "enabled_for": {"percent": 5}, "split": {"a": 1, "pinned": {"a": {"segments": ["staff"]}}}},
     {"enabled": True, "enable_for": {"percent": 5}},
     {"state": "ENABLED", "variants": {"a": 1}, "defaultVariant": "a", "targeting": {"if": [{"$ref": "pro"}, "a"]}},
 )
