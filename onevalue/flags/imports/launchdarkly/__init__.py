@@ -1,0 +1,1 @@
+"""Read the data that LaunchDarkly's server SDKs get from /sdk/latest-all. Start with converter.py."""

@@ -1,0 +1,1 @@
+"""Files of other services, and the comparison of their flags with ours."""
