@@ -22,6 +22,7 @@ class Deadline(Enum):
     SCHEDULED_STEP = "a scheduled step reaches programs, with one node of three dead", 2.0
     ROLLBACK = "a failed stage is rolled back, among 12 nodes", 1.0
     AUDIT = "`audit` lists 1,000 writes, best of 3", 1.0
+    IMPORT = "`import` converts 5,000 flags", 10.0
     PAGE = "the page shows 2,000 keys, best of 6", 1.0
     STOP = "a node stops while a peer hangs", 17.0  # leaving takes 7 s; the rest is for the ports and the journal
     PACKET_FLOOD = "a read during a flood of packets", 2.0
