@@ -134,6 +134,9 @@ export function cursorText(cursor: Cursor): string {
   return Buffer.byteLength(text) <= CURSOR_SIZE_MAX ? text : JSON.stringify({ state: cursor.state });
 }
 
+/** The cluster name of a node that serves a file. Its flags must not replace those of a real cluster in a cache. */
+export const FILE_CLUSTER = "local/file";
+
 /** Returns the name of the cluster that a cursor comes from, and when that was founded; "" and 0 if unknown. */
 export function clusterOf(cursor: Cursor | undefined): { name: string; founded: number } {
   const [, , founded, name] = Array.isArray(cursor?.state) ? cursor.state : [];

@@ -5,7 +5,15 @@ import type { FlagMetadata } from "@openfeature/server-sdk";
 import { choose, isTouched } from "./kept";
 import { NodeState } from "./node_state";
 import { idOf } from "./paths";
-import type { Announcement, Cursor, Entry, FlagsEvent, SharedRule } from "./protocol";
+import {
+  type Announcement,
+  type Cursor,
+  type Entry,
+  FILE_CLUSTER,
+  type FlagsEvent,
+  type SharedRule,
+  clusterOf,
+} from "./protocol";
 import { hasLaterWrite, limitedBy, withoutRevivals } from "./revivals";
 import { StandingKills, switchedOff } from "./switches";
 import { type Changes, changesOf, type Update, updateFrom, updateIn } from "./updates";
@@ -99,7 +107,7 @@ export class FlagStore {
   }
 
   saved(): Saved | undefined {
-    if (!this.facts?.isWritten) return undefined;
+    if (!this.facts?.isWritten || clusterOf(this.facts.cursor).name === FILE_CLUSTER) return undefined;
     return { ...this.facts, flags: [...this.#flags], shared: [...this.rulesUsedBy(this.#flags.values())] };
   }
 

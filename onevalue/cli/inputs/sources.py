@@ -9,14 +9,11 @@ from onevalue.cli.output.progress import activity, without_progress
 from onevalue.cli.subcommand import path_in
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, TooLargeError
 from onevalue.common.text.decoding import decode_text
-from onevalue.document.formats.conversion import Typing, json_of
+from onevalue.document.formats.conversion import SOURCE_SIZE_MAX, Typing, json_of
 from onevalue.document.paths import ABSENT
 from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
 
 STANDARD_INPUT = "-"
-
-SOURCE_SIZE_MAX = 8 * VALUE_SIZE_MAX
-"""Maximum bytes read from a file or stdin. This exceeds the HTTP limit, since indentation is removed before sending."""
 
 
 def value_from(

@@ -42,7 +42,7 @@ class CacheSaver:
 
     def save(self, held: Held, current_at: float | None = None) -> None:
         """Save a state that affects the file, and any other once a minute, which marks the file as current."""
-        if not held.reading.state.count:  # a node's initial value must not replace a document
+        if not held.is_worth_saving:
             return
         last = self._last
         self._last = held

@@ -10,6 +10,7 @@ class RunOptions(Options):
 Start a node on this host, until you press Ctrl-C.
 
   onevalue run                                         a single, local node
+  onevalue run --from flags.yaml                       serve a file, for development and tests
   onevalue run --join ... --key-file K --token-file T  a cluster; `onevalue init` creates both files
   onevalue run --join 10.0.0.1,10.0.0.2 --insecure     a cluster to which anyone can write
 

@@ -8,8 +8,9 @@ from tempfile import NamedTemporaryFile
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli.inputs.sources import SOURCE_SIZE_MAX, value_from
+from onevalue.cli.inputs.sources import value_from
 from onevalue.common.errors import RemoteProtocolError, TooLargeError
+from onevalue.document.formats.conversion import SOURCE_SIZE_MAX
 from onevalue.document.values import SMALL_SIZE_MAX, canonical
 
 
