@@ -1,18 +1,12 @@
-"""Read a file of flags without a cluster, for tests and development. It means what it would to `onevalue apply`."""
+"""Parse a file of flags without a cluster, for tests and development. It means what it would to `onevalue apply`."""
 
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 from onevalue.common.errors import InputError, NoJsonError, RemoteProtocolError
 from onevalue.document.formats.conversion import SOURCE_SIZE_MAX, Typing, json_of
 from onevalue.document.paths import ABSENT
 from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value, type_name
-
-
-def read_flag_file(path: Path) -> bytes:
-    with path.open("rb") as file:
-        return file.read(SOURCE_SIZE_MAX + 1)
 
 
 def parse_flag_file(data: bytes, name: str, warn: Callable[[str], object], stored: Any = ABSENT) -> dict[str, Value]:

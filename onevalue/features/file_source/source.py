@@ -14,7 +14,7 @@ from onevalue.common.monitoring.problems import NAMED_MAX, Problem
 from onevalue.common.scheduling.repeating_service import RepeatingService
 from onevalue.common.text.wording import first_few
 from onevalue.common.types import Generation
-from onevalue.document.formats.flag_files import parse_flag_file, read_flag_file
+from onevalue.document.formats.flag_files import parse_flag_file
 from onevalue.document.paths import ABSENT, path_text, with_keys
 from onevalue.document.values import Value, is_same
 from onevalue.flags.lint.checks import flag_findings
@@ -76,7 +76,7 @@ class FileSource(RepeatingService):
 
     def _read(self) -> _Content:
         try:
-            return read_flag_file(self._path)
+            return self._path.read_bytes()
         except OSError as error:
             return f"cannot read {self._path}: {reason(error)}"
 

@@ -71,6 +71,7 @@ class Laptop:
             command = provider_command(SCRIPTS / "default_on_script.mjs")
         with closing(Process("reader", command, self.environ, self.directory)) as program:
             assert program.wait(TIME_MAX_S) == 0, program.output
+            assert "dropping" not in program.output
             [result] = (line for line in program.output.splitlines() if line in {"true", "false"})
             return result == "true"
 
@@ -89,8 +90,10 @@ def await_reads(program, *values):
 
 
 @pytest.mark.parametrize("language", ["python", "node"])
-def test_a_running_program_follows_each_save_and_each_restart(tmp_path, language):
+def test_a_running_program_follows_each_save_each_restart_and_the_return_of_the_cluster(tmp_path, language):
     laptop = Laptop(tmp_path, language, "default")
+    with laptop.real_node() as real:
+        assert real.request("PUT", "/v1/value", {"shop": {"checkout": False}}).status == 200
     laptop.save("shop: {checkout: false}")
     with laptop.file_node() as node, laptop.follower() as program:
         await_reads(program, "false")
@@ -103,6 +106,8 @@ def test_a_running_program_follows_each_save_and_each_restart(tmp_path, language
         laptop.save("shop: {}")
         with laptop.file_node():
             await_reads(program, "false", "true", "false", "true")
+        with laptop.real_node():
+            await_reads(program, "false", "true", "false", "true", "false")
 
 
 @pytest.mark.parametrize("cache", ["default", "named"])

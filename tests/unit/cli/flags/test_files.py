@@ -2,6 +2,7 @@
 
 import json
 import sys
+import unittest
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
@@ -76,6 +77,12 @@ class FileTests(CommandTestCase):
         self.file.write_text("shop:\n  nav: [\n")
         with pytest.raises(InputError, match=r"flags\.yaml, line 3"):
             FixedFlags.from_file(self.file)
+
+    def test_a_mistake_in_a_flag_is_logged(self):
+        self.file.write_text(FLAGS.replace("50%", '"50"'))
+        with unittest.TestCase().assertLogs("onevalue", "WARNING") as logs:
+            FixedFlags.from_file(self.file)
+        assert "percent" in logs.output[0]
 
     def test_without_the_parser_of_yaml_the_error_names_the_extra(self):
         self.enterContext(patch.dict(sys.modules, {"onevalue.document.formats.from_yaml": None}))
