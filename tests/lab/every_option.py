@@ -27,6 +27,7 @@ APART: Mapping[str, str] = {
     "http": "as `advertise`, and TLS",
     "data-dir": "the tests give it",
     "no-journal": "the tests give it",
+    "from": "such a node accepts no writes",
     "token-file": "requests need a token then",
     "ca-file": "for TLS",
     "voters": "writes are others then",
