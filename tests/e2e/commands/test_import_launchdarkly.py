@@ -11,7 +11,8 @@ from ldclient.impl.model import FeatureFlag, Segment
 from onevalue.flags.imports import first_match, split_plan
 from onevalue.flags.imports.services import LAUNCHDARKLY, import_flags
 from tests.support.flags.imports.comparison import Sweep, exported_flags, gained_values, is_announced, our_value
-from tests.support.flags.imports.launchdarkly import random_check, random_environment
+from tests.support.flags.imports.launchdarkly import ATTRIBUTES, random_check, random_environment
+from tests.support.flags.imports.typical import TYPICAL
 from tests.support.seeds import seeds
 
 FLAG_COUNT = 300
@@ -77,6 +78,27 @@ def test_no_flag_is_wider_and_each_that_is_narrower_says_so(seed, sweep):
     assert wider == {}
     assert silent == {}
     assert sum(flag.is_exact for flag in flags) > FLAG_COUNT / 4  # these agree for every check
+
+
+def test_typical_flags_agree(sweep):
+    random = Random(0)
+    _, wider, silent = compare(TYPICAL, [random_check(random) for _ in range(100)], sweep)
+    assert wider == {}
+    assert silent == {}
+
+
+def test_empty_strings_and_lists_turn_no_boolean_flag_on(sweep):
+    """A pin cannot keep anyone out. So with variations, such a check gets what one without that attribute gets."""
+    random = Random(0)
+    data = random_environment(random, FLAG_COUNT)
+    data["flags"] = {key: flag for key, flag in data["flags"].items() if isinstance(flag["variations"][0], bool)}
+    checks = []
+    for odd in ("", [], ["ann@shop.example", "DE", 50, "2.10.0"]):
+        for name in ("plan", "country", "email", "seats"):
+            attributes = {each: random.choice(values) for each, values in ATTRIBUTES.items()} | {name: odd}
+            checks.append(("ann", attributes, {"kind": "user", "key": "ann", **attributes}))
+    _, wider, _ = compare(data, checks, sweep)
+    assert wider == {}
 
 
 @pytest.mark.parametrize("module", [first_match, split_plan])
