@@ -17,6 +17,8 @@ PACKAGES = (
     "@openfeature/flagd-provider@0.16.1",
     "@openfeature/web-sdk@1.10.0",
     "@openfeature/ofrep-web-provider@0.4.3",
+    "@opentelemetry/api@1.10.0",
+    "@opentelemetry/sdk-logs@3.2.0",
     "express@5.3.0",
     "ioredis@6.2.0",
     "prom-client@15.1.3",
