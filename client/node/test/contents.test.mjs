@@ -94,7 +94,7 @@ test("a check without a name or a context does not throw", () => {
 test("a missing name is sent only for a flag or a variant that looks like an identifier", () => {
   const recorder = recorderWith(["shop.", "shop.nav", "shop.users.", "limits."]);
   check(recorder, ["shop.check_out", "shop.users.ann@example.com", "shop.users.7", "a".repeat(101)]);
-  recorder.record("string", "shop.nav.variant", "", {});
+  recorder.record("number", "shop.nav.variant", 0, {});
   recorder.record("string", "limits.acme.daily", "", {});
   const contents = reported(recorder);
   assert.deepEqual(namesIn(contents), ["shop.check_out", "shop.nav.variant"]);

@@ -60,7 +60,8 @@ class ContentsTests(SynchronousTestCase):
         for name in ("shop.check_out", "beta.ann@example.com", "beta.1234", "shop." + "x" * 100, "a b"):
             self.flags.enabled(name)
         self.flags.variant("shop.colour")
-        assert self.names() == ["shop.check_out", "shop.colour.variant"]
+        self.flags.get("shop.size.variant", 5)
+        assert sorted(self.names()) == ["shop.check_out", "shop.colour.variant", "shop.size.variant"]
         assert self.contents()["missing_in"] == ["", "shop"]
 
     def test_missing_flags_are_bounded_by_group_and_in_all(self):
