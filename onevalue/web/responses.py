@@ -77,6 +77,11 @@ def respond_state(request: IRequest, state: State, more: Mapping[str, object]) -
     return _respond_around(request, _STATE_START, state, _state_end(state, more))
 
 
+def respond_without_value(request: IRequest, state: State, more: Mapping[str, object]) -> bytes:
+    """Like `respond_state`, without the field `value`."""
+    return respond_json_bytes(request, b"{" + _state_end(state, more).removeprefix(b", "))
+
+
 def _respond_around(request: IRequest, start: bytes, state: State, end: bytes) -> bytes:
     """Write `start` and the store's own encoding of the value, and return `end`."""
     request.setHeader(b"Content-Length", b"%d" % (len(start) + len(state.text) + len(end)))

@@ -46,7 +46,7 @@ class OverrideRoutes:
         "Internal: end one override of a key, or with `for`, extend the key's value by that time",
         success=response("the state that was written", ref("WrittenState")),
         failures=(409, 412, 422, 503, 504),
-        parameters=("force", "for", "if_key", *CREDIT),
+        parameters=("Prefer", "force", "for", "if_key", *CREDIT),
         body="OverrideEnd",
     )
     async def end(self, request: IRequest) -> bytes:

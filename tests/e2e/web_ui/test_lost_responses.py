@@ -21,6 +21,15 @@ LOSE_NEXT_WRITE = """
       return fail();
     };
 """
+RECORD_PREFERENCES = """
+    const node = fetch;
+    window.applied = [];
+    fetch = async (path, options) => {
+      const response = await node(path, options);
+      applied.push(response.headers.get("Preference-Applied"));
+      return response;
+    };
+"""
 
 
 @pytest.fixture
@@ -37,6 +46,17 @@ async def enter_exception(page, value, user):
     page.fill("#exception-value", value)
     page.fill("#exception-users", user)
     await page.shows("#change-diff", user)
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_response_to_a_write_has_no_document(sandbox, browser, page):
+    node = await node_with(sandbox, DOCUMENT)
+    browser.open(f"{node.url}/?key=.shop.upload_mb")
+    await enter_exception(page, "500", "acme")
+    browser.script(RECORD_PREFERENCES)
+    await page.confirm()
+    await page.shows(row(".shop.upload_mb"), "Saved")
+    assert "return=minimal" in browser.script("return applied")
 
 
 @pytest_twisted.ensureDeferred

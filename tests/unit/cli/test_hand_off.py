@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from onevalue.cli.writes.writing import Write
 from onevalue.client.blocking import http as wire
 from onevalue.client.blocking import plan_runner
 from onevalue.client.blocking.nodes import Nodes
@@ -13,6 +14,7 @@ from onevalue.client.plans import TIMED_OUT, Lost, NotSent
 from onevalue.client.writes.hand_off import HAND_OFF_TIME_MAX_S
 from onevalue.common.errors import UnconfirmedError
 from onevalue.common.protocol.hand_offs import HAND_OFF_HEADER, HAND_OFF_PATH, SIGNED_STATE
+from onevalue.document.paths import patched
 from onevalue.store.state import context_of
 from tests.support.cli.command_in_memory import json_response
 from tests.support.cli.ramp_cluster import DOCUMENT, RampTestCase
@@ -238,13 +240,15 @@ class OtherCommandTests(HandOffTestCase):
         assert not any(HAND_OFF_HEADER in request.headers for _, request, _ in self.asked)
 
 
-class LibraryTests(HandOffTestCase):
+class LibraryTestCase(HandOffTestCase):
     def setUp(self):
         super().setUp()
         self.patch(wire, "exchange", self.exchange)
         self.patch(plan_runner, "start_thread", lambda _: False)
         self.nodes = Nodes(URLS)
 
+
+class LibraryTests(LibraryTestCase):
     def test_a_write_that_a_majority_lacks_is_handed_off(self):
         self.partition()
         written = self.nodes.patch({"rps": 2})
@@ -283,3 +287,29 @@ class LibraryTests(HandOffTestCase):
             self.nodes.patch(OFF, ack=4, timeout_s=1)
         assert raised.value.document["acks"] == {"needed": 4, "held": 3}
         assert SIGNED_STATE not in json.dumps(raised.value.document)
+
+
+class MinimalResponseTests(LibraryTestCase):
+    def send_kill(self):
+        before = self.nodes.whole()
+        return Write(OFF, patched(before.value, OFF), "PATCH", before.tag).send_for_metadata(self.nodes)
+
+    def test_a_write_that_needs_no_document_is_handed_off(self):
+        self.partition()
+        written = self.send_kill()
+        assert "value" not in written
+        assert written["hand_off"]["missed"] == {}
+        assert self.switches() == [False] * 3
+
+    def test_a_write_whose_response_was_lost_is_found_at_the_next_node(self):
+        def lose_response(url, request):
+            if url != FIRST or request.method != "PATCH":
+                return None
+            RampTestCase.exchange(self, url, request, 10, None)
+            self.cluster.run_for(1)
+            return Lost("reset")
+
+        self.intercept = lose_response
+        generation = self.states()[0].generation
+        assert self.send_kill()["generation"] == generation + 1
+        assert {state.generation for state in self.states()} == {generation + 1}

@@ -30,7 +30,7 @@ export class WriteAttempt {
   }
 
   /**
-   * Send a write, unless this attempt has made it already, and return its state. Throws like `fetchBody`.
+   * Send a write, unless this attempt has made it already, and return its state's metadata. Throws like `fetchBody`.
    * @param {string} url
    * @param {Options} options
    * @param {Effect} effect
@@ -38,8 +38,9 @@ export class WriteAttempt {
   async send(url, options, effect) {
     const id = JSON.stringify(effect);
     if (this.written.has(id)) return this.written.get(id);
+    const headers = { ...options.headers, Prefer: "return=minimal" }; // the page gets the document from its stream
     try {
-      this.written.set(id, JSON.parse(await fetchBody(url, /** @type {any} */ (options))));
+      this.written.set(id, JSON.parse(await fetchBody(url, /** @type {any} */ ({ ...options, headers }))));
     } catch (error) {
       // A browser or a proxy may repeat a request whose connection broke. Its condition then fails on its own write.
       const mayBeRepeated = error instanceof Refusal && error.status === 412;

@@ -29,6 +29,7 @@ _SOURCES = (
     " started; anti-entropy: a sync that this node started; vote: the voters of a strict cluster; join: the"
     " initial sync; copy: a copied data directory"
 )
+_NODE = described(TEXT, "name of the responding node")
 _GENERATION = (
     "the number of writes that led to the state. Concurrent writes can have the same generation, so a higher"
     " generation does not prove that a state has a particular write"
@@ -46,17 +47,18 @@ def state_schemas(value_size_max: int) -> Part:
         "BareState": record(state, credit()),
         "State": record({**state, "tag": ref("Tag")}, credit()),
         "Tag": {**TAG, "description": "the generation of a state and a hash of its value; also the ETag"},
-        "NodeState": both(ref("State"), {"node": {**TEXT, "description": "name of the responding node"}}),
+        "NodeState": both(ref("State"), {"node": _NODE}),
         "HeldState": both(ref("NodeState"), {"last_contact_s": ref("LastContact")}),
         "LastContact": {
             **SECONDS_OR_NULL,
             "description": "seconds since the last contact with another node; null if there was none",
         },
         "Acks": record({"needed": number(1), "held": COUNT}, description="acknowledgements required, and received"),
-        "WrittenState": both(
-            ref("HeldState"),
-            {},
+        "WrittenState": record(
+            {**naming(), "tag": ref("Tag"), "node": _NODE, "last_contact_s": ref("LastContact")},
             {
+                "value": described(ref("Value"), "always present, unless the request has `Prefer: return=minimal`"),
+                **credit(),
                 "write_id": {**TEXT, "description": "opaque; pass it as `after_write` to read this write at any node"},
                 "acks": ref("Acks"),
                 "superseded_by": described(

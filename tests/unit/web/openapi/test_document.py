@@ -207,6 +207,7 @@ class ResponseTests(SynchronousTestCase):
         learner.replicator.start(learner.clock.seconds(), has_peers=True)
         for status, asked, url, body, headers in [
             (200, node, "", b'{"b": 1}', {}),
+            (200, node, "", b'{"b": 2}', {"Prefer": "return=minimal"}),
             (428, node, "", b"1", BLIND),
             (200, node, "?ack=1&timeout=2", b"1.5", {"If-Match": "*"}),
             (400, node, "", b"{", {}),
