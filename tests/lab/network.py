@@ -1,4 +1,4 @@
-"""Separate hosts on this machine: network namespaces around a router that can partition them.
+"""Separate hosts on this machine: network namespaces around a router that can partition them, or delay them.
 
 On one switch, n hosts would need n * n entries in the kernel's neighbour table, which holds 1,024 for all namespaces
 together. Here a host's only neighbour is the router, so they need 2 * n. The machine's own network is never touched.
@@ -8,21 +8,25 @@ Linux only; needs root and the command `ip`. A host's firewall also needs `nft`.
 import os
 import shutil
 import socket
+import sys
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from itertools import count, product
 from pathlib import Path
 
-from tests.lab import namespaces
+from tests.lab import delay_line, namespaces
 from tests.lab.errors import LabError
 from tests.lab.namespaces import PATH, Namespace
-from tests.lab.processes import close_all_on, start_spawner
+from tests.lab.processes import Process, close_all_on, start_spawner
+from tests.support.waiting import until
 
 ROUTER = "10.0.0.100"
 HOSTS_MAX = 250
 CONNECT_TIME_MAX_S = 1.5
 _ROUTER6 = "fe80::1"
+_DELAY_LINK = "delay"
+_DELAY_LINE_START_S = 30.0
 _FIRST_TABLE = 1000  # the kernel reserves some lower numbers
 
 
@@ -106,10 +110,15 @@ class Host(Namespace):
 
 
 class Network:
-    """A router and its hosts. The router is a host too, so a load balancer can run on it."""
+    """A router and its hosts. The router is a host too, so a load balancer can run on it.
 
-    def __init__(self, *, has_ipv6: bool = False) -> None:
+    Args:
+        delay_s: how long each IPv4 packet takes from one host to another. Packets to and from the router take no time.
+    """
+
+    def __init__(self, *, has_ipv6: bool = False, delay_s: float = 0.0) -> None:
         start_spawner()
+        self._delay_s = delay_s
         self._has_ipv6 = has_ipv6
         self._hosts: list[Host] = []
         self._numbers = count(1)
@@ -120,6 +129,22 @@ class Network:
             Path("/proc/sys/net/ipv4/ip_forward").write_text("1", "ascii")
             if has_ipv6:
                 Path("/proc/sys/net/ipv6/conf/all/forwarding").write_text("1", "ascii")
+        if delay_s:
+            self._start_delay_line()
+
+    def _start_delay_line(self) -> None:
+        self.router.ip(f"tuntap add dev {_DELAY_LINK} mode tun", f"link set {_DELAY_LINK} up")
+        with self.router.inside():
+            for link in ("all", _DELAY_LINK):  # a packet returns on another link than that of its source
+                Path(f"/proc/sys/net/ipv4/conf/{link}/rp_filter").write_text("0", "ascii")
+        command = [sys.executable, "-I", delay_line.__file__, _DELAY_LINK, str(self._delay_s)]
+        process = Process("delay line", command, {}, Path.cwd(), machine=self.router)
+
+        def is_ready() -> bool:
+            process.assert_running()
+            return "ready" in process.output
+
+        until(is_ready, _DELAY_LINE_START_S, "the delay line is ready")
 
     def host(self, address: str | None = None, hostname: str | None = None) -> Host:
         """Add a host. The default addresses are 10.77.1.2, 10.77.2.2 and so on."""
@@ -134,6 +159,8 @@ class Network:
             f"route add {host.address} dev {host.link}",
             rule,
         )
+        if self._delay_s:
+            self.router.ip(f"route add default dev {_DELAY_LINK} table {host.table}")
         host.plug(host.address)
         if self._has_ipv6:
             gateway = f"address add {_ROUTER6}/64 dev {host.link} nodad"

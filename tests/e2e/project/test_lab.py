@@ -2,10 +2,13 @@
 
 import socket
 import sys
+import time
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from tests.lab.network import Network
 from tests.lab.processes import Process, environment
 from tests.lab.releases import ROOT
 from tests.support.waiting import becomes_true
@@ -76,3 +79,15 @@ def test_two_hosts_stay_apart_until_all_partitions_between_them_heal(network):
         assert not client.reaches(server.address, PORT)
         network.heal([server])
         assert client.reaches(server.address, PORT)
+
+
+@pytest.mark.usefixtures("network")
+def test_a_delay_applies_to_each_direction_between_hosts() -> None:
+    delay_s = 0.2
+    with closing(Network(delay_s=delay_s)) as network:
+        client = network.host()
+        server = network.host()
+        with server.inside(), socket.create_server((server.address, PORT)):
+            start_s = time.monotonic()
+            assert client.reaches(server.address, PORT)
+            assert time.monotonic() - start_s >= 2 * delay_s
