@@ -1,6 +1,8 @@
 """Apply the value events that carry a patch (document/patches.py).
 
-A receiver verifies the result against the tag in the event, so a wrong patch or a wrong base costs only a fetch.
+A receiver verifies the result before anyone sees it, so a wrong patch or a wrong base costs only a fetch. Hashing a
+megabyte takes milliseconds, so the event of a large document has a checksum of the edit. If that matches, the receiver
+has the same bytes as the writer, and adopts the writer's tag. Otherwise it computes the tag itself.
 """
 
 from collections import deque
@@ -9,6 +11,7 @@ from enum import Enum, auto
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
+from onevalue.document.hashing import edit_checksum
 from onevalue.document.patches import apply_patch
 from onevalue.document.values import WHOLE_SIZE_MAX, Value
 from onevalue.replication.delta_bases import DeltaBase, KnownBases
@@ -31,6 +34,7 @@ class Patched:
         patch: turns the value of the base (an earlier state) into the new value.
         basis: names the base, and determines the causal context. None in a strict cluster, which has no context.
         after: the tag of the base in a strict cluster.
+        checksum: the writer's `patch_checksum`, or "".
     """
 
     tag: str
@@ -38,6 +42,7 @@ class Patched:
     patch: Value
     basis: DeltaBase | None
     after: str = ""
+    checksum: str = ""
 
     @property
     def generation(self) -> Generation:
@@ -55,7 +60,17 @@ class Patched:
         except RemoteProtocolError:
             return None
         state = replace(self.header, whole=value)
-        return state if state.tag == self.tag and len(state.text) <= WHOLE_SIZE_MAX else None
+        if len(state.text) > WHOLE_SIZE_MAX:
+            return None
+        if self.checksum and self.checksum == patch_checksum(base, state.text, self.tag):
+            _, _, value_tag = self.tag.partition("-")
+            return state.with_value_tag(value_tag)
+        return state if state.tag == self.tag else None
+
+
+def patch_checksum(base: State, text: bytes, tag: str) -> str:
+    """Return a checksum of the statement that an edit of `base` has this JSON and this tag; "" if there is none."""
+    return edit_checksum(base.text, text, f"{base.tag} {tag}")
 
 
 class PatchResult(Enum):

@@ -61,15 +61,29 @@ class FullState:
         return self.state.tag
 
 
-def encode_event(
-    state: State,
-    sender: str = "",
-    basis: DeltaBase | None = None,
-    patch: bytes = b"",
-    base_tag: str = "",
-    *,
-    cluster: str = "",
-) -> bytes:
+@dataclass(frozen=True, slots=True)
+class OutgoingPatch:
+    """The change from a base to the state of an event.
+
+    Attributes:
+        text: the canonical JSON of the patch.
+        base_tag: names the base in a strict cluster, which has no `DeltaBase`.
+        checksum: the result of `patch_checksum`.
+    """
+
+    text: bytes
+    base_tag: str
+    checksum: str
+
+
+def encode_event(state: State, sender: str = "", basis: DeltaBase | None = None, *, cluster: str = "") -> bytes:
+    """Return the payload of a value event without a patch: the state if it fits, or else its announcement."""
+    return fitting_payload(state, sender, basis, None, cluster) or announcement_of_write(state, sender, cluster)
+
+
+def fitting_payload(
+    state: State, sender: str, basis: DeltaBase | None, patch: OutgoingPatch | None, cluster: str
+) -> bytes | None:
     """Return the payload of the value event, as JSON so that `serf monitor` and event handlers can read it.
 
     The payload is the first of these that fits:
@@ -78,23 +92,18 @@ def encode_event(
     2. An announcement with a patch. Author and message are always included, because nodes with equal tags never
        exchange a large state.
     3. The whole state without its author, whose name is then missing from the receivers' stamps.
-    4. The announcement {"tag", "origin", "time"}.
 
-    Args:
-        patch: canonical JSON of the patch from the base to `state`; empty if there is none.
-        base_tag: names the base in a strict cluster, which has no `basis`.
+    If the result is None, send the announcement {"tag", "origin", "time"}.
     """
-    payload = fitting_payload(state, sender, basis, patch, base_tag, cluster)
-    return payload or announcement_of_write(state, sender, cluster)
+    return _first_within(OWN_EVENT_SIZE_MAX, _payloads(state, sender, basis, patch, cluster))
 
 
-def fitting_payload(
-    state: State, sender: str, basis: DeltaBase | None, patch: bytes, base_tag: str, cluster: str
-) -> bytes | None:
-    for payload in _payloads(state, sender, basis, patch, base_tag, cluster):
-        if 0 < len(payload) <= OWN_EVENT_SIZE_MAX:
-            return payload
-    return None
+def fitting_attachment(state: State, basis: DeltaBase | None, patch: OutgoingPatch, cluster: str) -> bytes | None:
+    return _first_within(ATTACHMENT_SIZE_MAX, _patch_payloads(state, basis, patch, cluster))
+
+
+def _first_within(size_max: int, payloads: Iterator[bytes]) -> bytes | None:
+    return next((payload for payload in payloads if len(payload) <= size_max), None)
 
 
 def announcement_of_write(state: State, sender: str, cluster: str) -> bytes:
@@ -107,9 +116,9 @@ def announcement(state: State, holder: str, cluster: str) -> bytes:
 
 
 def _payloads(
-    state: State, sender: str, basis: DeltaBase | None, patch: bytes, base_tag: str, cluster: str
+    state: State, sender: str, basis: DeltaBase | None, patch: OutgoingPatch | None, cluster: str
 ) -> Iterator[bytes]:
-    """Yield the first three forms of `encode_event`, best first. A form that is impossible may be empty."""
+    """Yield the possible forms of `fitting_payload`, best first."""
     source = {"from": canonical(sender)} if state.is_merged else {}
 
     def whole(shorter: State) -> Iterator[bytes]:
@@ -125,18 +134,22 @@ def _payloads(
 
     yield from whole(state)
     yield from whole(state.changed(message=""))
-    yield patch_payload(state, basis, patch, base_tag, cluster)
+    if patch is not None:
+        yield from _patch_payloads(state, basis, patch, cluster)
     yield from whole(state.changed(message="", author=""))
 
 
-def patch_payload(state: State, basis: DeltaBase | None, patch: bytes, base_tag: str, cluster: str) -> bytes:
-    """Return an announcement with a patch, whatever its size; nothing if receivers could not apply the patch."""
+def _patch_payloads(state: State, basis: DeltaBase | None, patch: OutgoingPatch, cluster: str) -> Iterator[bytes]:
+    """Yield an announcement with a patch, first with its checksum; nothing if receivers could not apply the patch."""
     has_base = state.is_strict or (basis is not None and basis.on and not state.is_merged)
-    if not patch or not has_base or is_deeper(patch, VALUE_DEPTH_MAX):
-        return b""
+    if not has_base or is_deeper(patch.text, VALUE_DEPTH_MAX):
+        return
     facts = {name: text for name, text in state.json_fields.items() if name not in {"value", "generation"}}
-    base = {"after": canonical(base_tag)} if basis is None else basis_fields(basis)
-    return object_text(facts | base | _cluster_field(cluster) | {"tag": canonical(state.tag), "patch": patch})
+    base = {"after": canonical(patch.base_tag)} if basis is None else basis_fields(basis)
+    fields = facts | base | _cluster_field(cluster) | {"tag": canonical(state.tag), "patch": patch.text}
+    if patch.checksum:
+        yield object_text(fields | {"sum": canonical(patch.checksum)})
+    yield object_text(fields)
 
 
 def _cluster_field(cluster: str) -> dict[str, bytes]:
@@ -183,7 +196,9 @@ def _decode_patched(obj: dict[str, Value]) -> Patched | None:
         return None
     if (basis is None and not header.is_strict) or is_deeper(canonical(obj["patch"]), VALUE_DEPTH_MAX):
         return None
-    return Patched(str(obj["tag"]), header, obj["patch"], basis, str(obj.get("after", "")))
+    return Patched(
+        str(obj["tag"]), header, obj["patch"], basis, after=str(obj.get("after", "")), checksum=str(obj.get("sum", ""))
+    )
 
 
 def _holder(obj: object) -> str:

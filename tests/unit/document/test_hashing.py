@@ -1,11 +1,11 @@
-"""A resumed hash is that of the whole text."""
+"""A resumed hash is that of the whole text, and the checksum of an edit identifies its result."""
 
 from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.encoding import encode
-from onevalue.document.hashing import BLOCK_SIZE, resume, still_valid
+from onevalue.document.hashing import BLOCK_SIZE, PAGE_SIZE, edit_checksum, resume, still_valid
 from onevalue.document.values import canonical, tag_of
 
 
@@ -33,3 +33,27 @@ class ResumptionTests(SynchronousTestCase):
         first = encode({"a": "x" * 2 * BLOCK_SIZE, "z": 1}, None)
         assert first.tag == tag_of(first.text)
         assert len(encode({**first.value, "z": 2}, first).checkpoints) == 2
+
+
+class EditChecksumTests(SynchronousTestCase):
+    def test_different_results_have_different_checksums(self) -> None:
+        """In a uniform text, the shared start and the shared end could overlap."""
+        size = 2 * BLOCK_SIZE
+        for old in (Random(3).randbytes(size), b"x" * size):
+            results = set()
+            for at in (0, PAGE_SIZE - 1, PAGE_SIZE, PAGE_SIZE + 1, 2 * PAGE_SIZE, size - PAGE_SIZE, size):
+                for removed in (0, 1, PAGE_SIZE, 2 * PAGE_SIZE):
+                    for added in (b"", b"a", b"b", b"x", b"x" * PAGE_SIZE):
+                        results.add(old[:at] + added + old[at + removed :])
+            checksums = {edit_checksum(old, new, "label") for new in results}
+            assert "" not in checksums
+            assert len(checksums) == len(results)
+
+    def test_distant_changes_have_no_checksum(self) -> None:
+        middle = b"x" * 2 * BLOCK_SIZE
+        assert edit_checksum(b"a" + middle + b"a", b"b" + middle + b"b", "label") == ""
+
+    def test_wire_format(self) -> None:
+        half = b"x" * (BLOCK_SIZE + 1)
+        expected = tag_of(b"label 131072 131075 xnewx")
+        assert edit_checksum(half + b"a" + half, half + b"new" + half, "label") == expected

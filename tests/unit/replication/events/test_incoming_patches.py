@@ -2,6 +2,7 @@
 
 import json
 from random import Random
+from unittest.mock import patch
 
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
@@ -9,12 +10,14 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.membership.members import EVENT_NAME, UserEvent
 from onevalue.common.types import Generation
+from onevalue.document import encoding
+from onevalue.document.hashing import BLOCK_SIZE
 from onevalue.document.patches import apply_patch, make_patch
 from onevalue.document.paths import with_key
-from onevalue.document.values import VALUE_DEPTH_MAX, WHOLE_SIZE_MAX, Value, canonical
+from onevalue.document.values import VALUE_DEPTH_MAX, WHOLE_SIZE_MAX, Value, canonical, tag_of
 from onevalue.replication.anti_entropy.fetching import REORDER_S, WAIT_MAX_S
 from onevalue.replication.events.incoming_patches import PATCHES_KEPT_MAX, Patched
-from onevalue.replication.events.payloads import Announced, decode_event
+from onevalue.replication.events.payloads import OWN_EVENT_SIZE_MAX, Announced, decode_event
 from onevalue.replication.events.rumours import DIRECT_COPIES_BURST, slices
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.crdt.local_writes import apply_write
@@ -106,9 +109,9 @@ class FormatTests(SynchronousTestCase):
 
     def test_mismatch_is_an_error(self) -> None:
         patches: list[Value] = [None, [], {"a": 1}, [0, 1, []], [1, 2]]
-        for patch in patches:
+        for wrong in patches:
             with pytest.raises(RemoteProtocolError):
-                apply_patch(7, patch)
+                apply_patch(7, wrong)
 
 
 class DeliveryTests(SynchronousTestCase):
@@ -198,6 +201,43 @@ class DeliveryTests(SynchronousTestCase):
         base = State(Generation(1), {"a": "x" * (WHOLE_SIZE_MAX - 8)})
         result = State(Generation(2), with_key(base.whole, ("b",), 1))
         assert Patched(result.tag, State(Generation(2), None), {"b": 1}, None).applied_to(base) is None
+
+
+class LargeDocumentTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.document: Value = {"a": "x" * BLOCK_SIZE, "limit": 0, "z": "y" * BLOCK_SIZE}
+        self.first = State(FIRST.generation, self.document, WRITER, 5.0)
+        self.writer, self.reader = pair(self.first)
+
+    def write_limit(self, message: str = "") -> UserEvent:
+        return write(self.writer, with_key(self.document, ("limit",), 250), "a" * 64, message)
+
+    def test_a_receiver_gets_the_right_tag_without_hashing_the_document(self) -> None:
+        event = self.write_limit()
+        with patch.object(encoding, "resume", side_effect=AssertionError("hashed again")):
+            deliver(self.reader, event)
+            assert_in_sync_without_fetch(self.writer, self.reader)
+            assert self.reader.store.current.value_tag == tag_of(canonical(self.writer.store.current.whole))
+
+    def test_without_a_matching_checksum_the_tag_decides(self) -> None:
+        deliver(self.reader, edited(self.write_limit(), sum="0" * 16))
+        assert_in_sync_without_fetch(self.writer, self.reader)
+
+    def test_a_wrong_patch_is_never_merged(self) -> None:
+        deliver(self.reader, edited(self.write_limit(), patch={"limit": 251}))
+        assert self.reader.store.current == self.first
+
+    def test_a_wrong_tag_is_never_adopted(self) -> None:
+        deliver(self.reader, edited(self.write_limit(), tag=f"{FIRST.generation + 1}-{'0' * 16}"))
+        assert self.reader.store.current == self.first
+
+    def test_the_checksum_never_takes_the_place_of_the_patch(self) -> None:
+        room = OWN_EVENT_SIZE_MAX - len(self.write_limit("m").payload)
+        self.writer, self.reader = pair(self.first)
+        event = self.write_limit("m" * (room + 10))
+        assert "sum" not in json.loads(event.payload)
+        deliver(self.reader, event)
+        assert_in_sync_without_fetch(self.writer, self.reader)
 
 
 class MissingBaseTests(SynchronousTestCase):
