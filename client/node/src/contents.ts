@@ -1,5 +1,6 @@
 // Decide what a report says. A name that does not exist may have been built from a user, so few of those are sent.
 import { ATTRIBUTES_MAX, type Call, type Checks, nearestGroup, type Recorder, USER } from "./recorder";
+import { isForFlag } from "./remembered_kills";
 import { coverageOf } from "./selector";
 
 const REPORT_SIZE_MAX = 1024 * 1024;
@@ -36,7 +37,7 @@ export function contentsOf(recorder: Recorder, selector: string): Contents {
       continue;
     }
     const group = nearestGroup(name, store);
-    const calls = checks.calls.filter((call) => isForFlag(call, name));
+    const calls = checks.calls.filter((call) => isForFlag(call.type, name));
     if (calls.length && unknown.admit(name, group)) {
       builder.add(name, calls, { attributes: attributesOf(checks), unselected: isCovered(name) ? undefined : true });
     } else {
@@ -49,11 +50,6 @@ export function contentsOf(recorder: Recorder, selector: string): Contents {
     missing_in: [...builder.missingIn],
     partial: recorder.isPartial || builder.isCut,
   };
-}
-
-/** Returns whether a call asks for a flag or a variant, and not for a setting. */
-function isForFlag({ type }: Call, name: string): boolean {
-  return type === "boolean" || name.endsWith(".variant");
 }
 
 function attributesOf(checks: Checks): string[] {

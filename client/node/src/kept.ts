@@ -6,8 +6,9 @@
 // revivals.ts limits what older writes can do. But a later edit at a lagging node can bring back an older part of the
 // same flag, until that node catches up:
 //
-// - A write of a flag's switch, audience, segment or split brings the node's version of the last three, and of its
-//   parents' audiences. Likewise for a flag's `targeting` and `variants`, and for a setting and its exceptions.
+// - A write of a flag's switch, audience, segment or split brings the node's version of the last three, and of the
+//   audience of a parent outside the selector. Likewise for a flag's `targeting` and `variants`, and for a setting and
+//   its exceptions.
 // - When an override ends, a setting or an audience gets the node's older value, and a switch is off.
 //
 // A switch that is off stays off in all of these cases, also for the flag's children and exceptions (switches.ts).

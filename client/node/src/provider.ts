@@ -17,6 +17,7 @@ import { Follower } from "./follower";
 import { Mistakes } from "./mistakes";
 import { type OneValueOptions, type Settings, settingsOf } from "./options";
 import { Recorder } from "./recorder";
+import { isForFlag, resolveIfOff } from "./remembered_kills";
 import { coverageOf } from "./selector";
 import { FlagStore } from "./store";
 
@@ -76,10 +77,7 @@ export class OneValueProvider implements Provider {
   }
 
   resolveBooleanEvaluation(name: string, fallback: boolean, context: EvaluationContext, logger?: Logger) {
-    const killed = this.#follower?.kills?.resolve(name, context);
-    if (!killed) return this.#resolve("boolean", name, fallback, context, logger);
-    this.#recorder?.record("boolean", name, fallback, context);
-    return Promise.resolve(killed);
+    return this.#resolve("boolean", name, fallback, context, logger);
   }
 
   resolveStringEvaluation(name: string, fallback: string, context: EvaluationContext, logger?: Logger) {
@@ -107,6 +105,8 @@ export class OneValueProvider implements Provider {
     logger?: Logger,
   ): Promise<ResolutionDetails<T>> {
     this.#recorder?.record(type, name, fallback, context);
+    const killed = this.#follower?.kills?.resolve(type, name, fallback, context);
+    if (killed) return killed;
     if (this.#store.facts) {
       const details = this.#core.resolve(type, name, fallback, context, logger);
       if (details.errorCode) this.#mistakes.note(details.errorCode, type, name);
@@ -127,18 +127,17 @@ export class OneValueProvider implements Provider {
       error: ({ flagValueType, flagKey, defaultValue, context }) => {
         this.#recorder?.record(flagValueType, flagKey, defaultValue, context);
       },
-      finally: async ({ flagKey, context }, details) => {
-        if (details.errorCode !== ErrorCode.PROVIDER_NOT_READY || details.value !== true) return;
+      finally: async ({ flagValueType: type, flagKey: name, defaultValue: fallback, context }, details) => {
+        if (details.errorCode !== ErrorCode.PROVIDER_NOT_READY || fallback === false || !isForFlag(type, name))
+          return;
         await this.#follower?.loaded;
-        if (this.#isKnownToBeOff(flagKey, context)) details.value = false; // the SDK returns this very object
+        const off =
+          this.#follower?.kills?.resolve(type, name, fallback, context) ??
+          resolveIfOff(this.#core, type, name, fallback, context);
+        if (off) details.value = off.value; // the SDK returns this very object
       },
     };
     return [hook];
-  }
-
-  #isKnownToBeOff(name: string, context: EvaluationContext): boolean {
-    if (this.#follower?.kills?.resolve(name, context)) return true;
-    return !this.#core.resolveBooleanEvaluation(name, true, context).value;
   }
 
   #emitOutage(message: string): void {

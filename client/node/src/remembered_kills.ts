@@ -1,12 +1,14 @@
 // What a program takes from a file of the default directory until a node has flags: only that a flag is off.
+// Its variant is then off too.
 //
 // Nobody has chosen that file, so it may be months old, or come from a test at the same URL. Its other values could
 // bring a killed feature back, or be another cluster's settings.
 import { isDeepStrictEqual } from "node:util";
 import { FlagdCore } from "@openfeature/flagd-core";
-import type { EvaluationContext, ResolutionDetails } from "@openfeature/server-sdk";
+import type { EvaluationContext, FlagValue, FlagValueType, ResolutionDetails } from "@openfeature/server-sdk";
 import { CompiledFlags } from "./evaluation";
 import type { Entry } from "./protocol";
+import { isSplit } from "./revivals";
 import { FlagStore, type Saved } from "./store";
 
 export class RememberedKills {
@@ -20,22 +22,40 @@ export class RememberedKills {
     this.#core = new FlagdCore(new CompiledFlags(store));
   }
 
-  /** Returns undefined unless the file's flag is false for this context. */
-  resolve(name: string, context: EvaluationContext): ResolutionDetails<boolean> | undefined {
-    const details = this.#core.resolveBooleanEvaluation(name, true, context);
-    return details.value ? undefined : details;
+  /** Returns undefined unless the file's flag is off for this context. */
+  resolve<T extends FlagValue>(type: FlagValueType, name: string, fallback: T, context: EvaluationContext) {
+    return resolveIfOff(this.#core, type, name, fallback, context);
   }
 }
 
-/** Finds the changes that such a file needs at once. Settings and groups cannot be false, so theirs can wait. */
+/** Returns whether a check asks for a flag or a variant, and not for a setting. */
+export function isForFlag(type: FlagValueType, name: unknown): boolean {
+  return type === "boolean" || (typeof name === "string" && name.endsWith(".variant"));
+}
+
+/** Returns undefined unless a flag is false for this context, or a split gives it the variant "off". */
+export function resolveIfOff<T extends FlagValue>(
+  core: FlagdCore,
+  type: FlagValueType,
+  name: string,
+  fallback: T,
+  context: EvaluationContext,
+): ResolutionDetails<T> | undefined {
+  if (!isForFlag(type, name)) return undefined;
+  const details = core.resolve(type, name, type === "boolean" ? (true as T) : fallback, context);
+  const isOff = type === "boolean" ? !details.value : !details.errorCode && details.variant === "off";
+  return isOff ? details : undefined;
+}
+
+/** Finds the changes that such a file needs at once. Settings and groups cannot be off, so theirs can wait. */
 export class KillChanges {
   readonly #store: FlagStore;
-  /** The flags that can be false. A changed segment changes the entry of each flag that uses it. */
+  /** The flags and variants that can be off. A changed segment changes the entry of each flag that uses it. */
   readonly #entries: Map<string, Entry>;
 
   constructor(store: FlagStore) {
     this.#store = store;
-    this.#entries = new Map(store.saved()?.flags.filter(([, entry]) => canBeFalse(entry)));
+    this.#entries = new Map(store.saved()?.flags.filter(([, entry]) => canBeOff(entry)));
   }
 
   /** Takes the names that have changed in the store. Returns whether any may now be false for other users. */
@@ -43,7 +63,7 @@ export class KillChanges {
     let hasChanged = false;
     for (const name of names) {
       const found = this.#store.outsideRollout(name);
-      const entry = found && canBeFalse(found) ? found : undefined;
+      const entry = found && canBeOff(found) ? found : undefined;
       hasChanged ||= !isDeepStrictEqual(entry, this.#entries.get(name));
       if (entry) this.#entries.set(name, entry);
       else this.#entries.delete(name);
@@ -52,6 +72,6 @@ export class KillChanges {
   }
 }
 
-function canBeFalse({ definition }: Entry): boolean {
-  return Object.values(definition.variants).includes(false);
+function canBeOff({ definition }: Entry): boolean {
+  return Object.values(definition.variants).includes(false) || isSplit(definition);
 }

@@ -7,7 +7,7 @@ import type { FlagValue } from "@openfeature/server-sdk";
 import { isTouched } from "./kept";
 import { applyEdit, idOf, isWithin, valueAt, type Writes } from "./paths";
 import type { Entry, Path, Switch } from "./protocol";
-import { isOff, isSetting } from "./switches";
+import { isOff, isOwn, isSetting } from "./switches";
 
 /** Returns whether a change of a flag may stand, even if it gives the flag to more users. */
 type Exemption = (ours: Entry, next: Entry | undefined) => boolean;
@@ -42,6 +42,36 @@ export function withoutRevivals(
   return result;
 }
 
+/**
+ * Returns the `next` flags, in which no child has more users than its parent there.
+ *
+ * A child's definition repeats its parent's audience as the node has it, and the program may have kept a narrower one.
+ */
+export function withinKeptParents(next: Map<string, Entry>, theirs: Map<string, Entry>): Map<string, Entry> {
+  const keptBySwitch = new Map<string, Entry>();
+  for (const [name, entry] of next) {
+    const own = entry.switches.find((each) => isOwn(each, entry));
+    if (!own || isSplit(entry.definition) || isForEveryone(entry)) continue;
+    if (!isDeepStrictEqual(entry, theirs.get(name))) keptBySwitch.set(idOf(own[0]), entry);
+  }
+  const result = new Map(next);
+  for (const [name, child] of next) {
+    if (isSetting(child) || isForNobody(child)) continue;
+    const parents = child.switches.flatMap(([key, , role]) => (role?.child && keptBySwitch.get(idOf(key))) ?? []);
+    if (parents.length) result.set(name, parents.reduce(withinParent, child));
+  }
+  return result;
+}
+
+function withinParent(child: Entry, parent: Entry): Entry {
+  const known = child.limits ?? [];
+  const added = [parent.definition, ...(parent.limits ?? [])].filter(
+    (limit) => !known.some((other) => isDeepStrictEqual(limit, other)),
+  );
+  const uses = [...new Set([...(child.uses ?? []), ...(parent.uses ?? [])])];
+  return { ...child, limits: [...known, ...added], uses };
+}
+
 /** Returns a flag that only the users of both versions get. Undefined means that there is no such flag. */
 export function limitedBy(next: Entry | undefined, ours: Entry | undefined): Entry | undefined {
   if (!ours?.switches.length || isForEveryone(ours)) return next;
@@ -70,7 +100,7 @@ export function isOffVariant(definition: Flag, variant: string | undefined): boo
 }
 
 /** Each split has a label such as "default green", except at a node of 0.15, where the values are the names. */
-function isSplit({ variants }: Flag): boolean {
+export function isSplit({ variants }: Flag): boolean {
   return variants.off === "off" || Object.keys(variants).some((label) => label.startsWith("default "));
 }
 

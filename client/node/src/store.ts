@@ -14,7 +14,7 @@ import {
   type SharedRule,
   clusterOf,
 } from "./protocol";
-import { hasLaterWrite, limitedBy, withoutRevivals } from "./revivals";
+import { hasLaterWrite, limitedBy, withinKeptParents, withoutRevivals } from "./revivals";
 import { StandingKills, switchedOff } from "./switches";
 import { type Changes, changesOf, type Update, updateFrom, updateIn } from "./updates";
 import { hasAllWrites, type Version } from "./versions";
@@ -318,7 +318,7 @@ function mergedFlags(ours: Map<string, Entry>, theirs: Map<string, Entry>, chang
     const chosen = choose(ours.get(name), theirs.get(name), changes.all, kills);
     if (chosen) merged.set(name, changes.killed.reduce(switchedOff, chosen));
   }
-  return withoutRevivals(ours, merged, hasLaterWrite(changes.all, changes.later));
+  return withinKeptParents(withoutRevivals(ours, merged, hasLaterWrite(changes.all, changes.later)), theirs);
 }
 
 function namesIn(one: Map<string, unknown>, other: Map<string, unknown>): Set<string> {

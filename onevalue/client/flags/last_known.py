@@ -39,4 +39,12 @@ class LastKnownFlags(FlagReader):
             return default if changed == default else changed
         if default is not True or not path:
             return default
-        return find(self.value, path) is not False and self.enabled(".".join(map(str, path)), default=True)
+        if find(self.value, path) is False or (path[-1] == "enabled" and self._is_for_nobody(path[:-1])):
+            return False
+        return self.enabled(".".join(map(str, path)), default=True)
+
+    def _is_for_nobody(self, path: Path) -> bool:
+        """A child's own switch stays on while its parent is off, and the default document may lack that parent."""
+        flags = self._export()
+        flag = flags.flags.get(".".join(map(str, path))) if flags else None
+        return flag is not None and flag.audience is not None and flag.for_everyone is False

@@ -384,6 +384,27 @@ def test_a_parent_and_its_child_each_keep_their_own_kill(program, meet, case):
 
 
 @pytest.mark.parametrize("meet", MEETINGS)
+@pytest.mark.parametrize("lowered", [0, 10])
+def test_an_edit_of_a_child_keeps_the_lowering_of_its_parent(program, meet, lowered):
+    def gifts(percent):
+        return {**audience(percent=percent), "disabled_for": {"$without": ["shop.tips"]}, "split": {"a": 1, "b": 1}}
+
+    def check(state):
+        for name in ("shop.gifts", "shop.gifts.variant"):
+            expected = {user: evaluate(state.value, name, user) for user in USERS}
+            assert {user: program.read(name, user) for user in USERS} == expected
+
+    first = write(FIRST, shop(gifts=gifts(90)), "first", OLDER - 1)
+    ours = write(first, shop(tips={"enabled_for": {"percent": lowered}}), "a", OURS)
+    theirs = write(first, shop(gifts={"enabled_for": {"percent": 100}}), "b", LATER)
+    meet(program, ours, theirs)
+    check(merge(ours, theirs))
+    raised = write(theirs, shop(**TIPS_RAISED), "b", LATER + 1)
+    node_that_met(program, meet)(raised)
+    check(raised)
+
+
+@pytest.mark.parametrize("meet", MEETINGS)
 def test_a_parent_outside_the_selector_keeps_its_kill_and_gets_a_later_on(program, meet):
     gifts = {**audience(percent=100), "disabled_for": {"$without": ["wallet"]}}
     first = write(FIRST, {"wallet": audience(percent=100), **shop(gifts=gifts)}, "first", OLDER - 1)

@@ -197,6 +197,12 @@ def test_the_other_exceptions_stay_when_the_trial_of_a_killed_one_ends(program):
     assert program.read("upload_mb", "bob") == 100
 
 
+def test_a_new_child_keeps_out_whom_its_parent_does(program):
+    child = {**audience(percent=100), "disabled_for": {"$without": ["shop.nav"]}}
+    program.diverge({"nav": {"disabled_for": {"users": ["ann"]}}}, {"child": child})
+    assert program.read("child") is False
+
+
 class TestWhatCanGoBack:
     """The cases that client/node/src/kept.ts lists."""
 
@@ -217,12 +223,6 @@ class TestWhatCanGoBack:
     def test_a_setting_whose_exception_is_written(self, program):
         program.diverge({"upload_mb": 10}, {"nav": ADD_EVE})
         assert program.read("upload_mb", "zoe") == 25
-
-    def test_a_parents_audience_in_its_child(self, program):
-        child = {**audience(percent=100), "disabled_for": {"$without": ["shop.nav"]}}
-        program.diverge({"nav": {"disabled_for": {"users": ["ann"]}}}, {"child": child})
-        assert program.read("nav") is False
-        assert program.read("child") is True
 
     def test_a_paused_switch_stays_off_if_the_node_has_it_off(self, program):
         killed = write(FIRST, shop(checkout=False), "a")

@@ -29,6 +29,7 @@ from tests.support.client.scripted_node import Net, event, state_json
 from tests.support.skips import skip_if_missing
 
 EVERYONE = {"enabled": True, "enabled_for": {"percent": 100}}
+SPLIT = {"blue": 1, "green": 1, "values": {"off": 0, "blue": 1, "green": 2}}
 SAVED = {
     "shop": {
         "checkout": False,
@@ -37,6 +38,7 @@ SAVED = {
         "nav": {**EVERYONE, "enabled": False},
         "cart": {**EVERYONE, "disabled_for": {"users": ["bob"]}},
         "chat": {"enabled": True, "enabled_for": {"percent": 0}},
+        "pay": {**EVERYONE, "disabled_for": {"$without": ["shop.checkout"]}, "split": SPLIT},
     }
 }
 
@@ -143,6 +145,25 @@ class OutageTests(HomeTestCase):
         assert not watched.enabled("shop.checkout")
         assert not watched.enabled("shop.nav", "ann")
         assert watched.value["shop"] == {"checkout": False, "sale": False, "rps": 1, "nav": SAVED["shop"]["nav"]}
+
+    def test_a_default_document_that_lacks_the_killed_parent(self):
+        self.save()
+        watched = self.watch(NOBODY, default={"shop": {"pay": {**EVERYONE, "split": SPLIT}}})
+        assert watched.variant("shop.pay", "ann") == "off"
+
+    def test_a_killed_experiment_logs_one_line(self):
+        self.save()
+        watched = self.watch(NOBODY)
+        assert watched.enabled("shop.pay", "ann", default=True) is False
+        assert watched.variant("shop.pay", "ann", default="green") == "off"
+        assert watched.get("shop.pay.variant", 7, user="ann") == 0
+        assert Provider(watched).resolve_integer_details("shop.pay.variant", 7).variant == "off"
+        [line] = self.take_log()
+        assert line.startswith("keeping flag 'shop.pay' off")
+
+    def test_a_value_for_off_needs_the_type_of_the_default(self):
+        self.save()
+        assert self.watch(NOBODY).get("shop.pay.variant", "code", user="ann") == "code"
 
     def test_the_file_is_no_value(self):
         self.save()
