@@ -1,7 +1,8 @@
 """Parents and experiments, each crossed with every other way to change a flag, on three simulated nodes.
 
 A class is a row of the table, and a method of `Crossings` is a column. The columns that need a program, which are its
-cache and release 0.15, are in tests/e2e/clients/test_experiments.py.
+cache and release 0.15, are in tests/e2e/clients/test_restarts_in_experiments.py and
+tests/e2e/upgrades/test_outdated_clients.py.
 """
 
 import json
@@ -16,7 +17,7 @@ from onevalue.features.rollouts.stages import begin_stage
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.rollout_stage import Stage
 from onevalue.store.state import State
-from tests.support.cli.scheduling import ScheduleTestCase
+from tests.support.cli.scheduling import ScheduleTestCase, flag_with
 from tests.support.fakes import make_member
 from tests.support.web.secured_node import ADMIN, SecuredNode
 
@@ -259,6 +260,51 @@ class ParentCrossings(Crossings):
 class ExperimentTests(Crossings, ScheduleTestCase):
     switch = ".shop.nav"
     document = shop_with(nav={"enabled": True, "enabled_for": {"percent": 80}, "split": SPLIT})
+
+
+class SkippedRemovalOfParentTests(ScheduleTestCase):
+    """A commit frees `.shop.nav` from its killed parent, kills `.shop.sale`, and has a change that needs the former."""
+
+    def check(self, commit):
+        nav = {**CHILD, "disabled_for": {"$without": ["shop.cart", "shop.login"], "segments": ["blocked"]}}
+        segments = {"blocked": {"users": ["eve"]}, "staff": {"users": ["ann"]}}
+        login = {"enabled": True, "enabled_for": {"segments": ["staff"]}}
+        base = shop_with(cart=True, sale=True, nav=nav, login=login, tip=flag_with(0), segments=segments)
+        file = patched(base, {"shop": {"nav": {"disabled_for": None}, "sale": False, "banner": "new", **commit}})
+        self.cluster.write(0, base)
+        self.cluster.run_for(1)
+        job = f"apply {self.file(file)} --base {self.file(base, 'base.json')} --prune --yes"
+        self.command("flag .shop.cart off", author="bob")
+        printed = self.command(job, Exit.ERROR, author="ci")
+        assert self.states()[0].value == patched(base, {"shop": {"cart": False, "sale": False, "banner": "new"}})
+        assert "turned off or lowered .shop.cart" in printed
+        self.command("flag .shop.cart on", author="bob")
+        self.command(job, author="ci")
+        assert self.states()[0].value == file
+
+    def test_it_becomes_a_parent(self):
+        self.check({"tip": {**flag_with(100), "disabled_for": {"$without": ["shop.nav"]}}})
+
+    def test_it_becomes_the_parent_of_a_new_flag(self):
+        self.check({"gifts": {**flag_with(100), "disabled_for": {"$without": ["shop.nav"]}}})
+
+    def test_its_other_parent_gets_a_parent(self):
+        self.check({"login": {"disabled_for": {"$without": ["shop.tip"]}}})
+
+    def test_its_other_parent_is_removed(self):
+        self.check({"login": None})
+
+    def test_its_segment_is_removed(self):
+        self.check({"segments": {"blocked": None}})
+
+    def test_a_refused_plan_names_a_withheld_kill_once(self):
+        base = shop_with(sale=True, nav=flag_with(0))
+        self.cluster.write(0, base)
+        self.cluster.run_for(1)
+        orphan = {**flag_with(100), "disabled_for": {"$without": ["shop.missing"]}}
+        file = patched(base, {"shop": {"sale": False, "nav": flag_with(100), "tip": orphan}})
+        printed = self.refused(f"apply {self.file(file)} --base {self.file(base, 'base.json')}")
+        assert printed.count("onevalue flag .shop.sale off") == 1
 
 
 class ChildOfSwitchTests(ParentCrossings, ScheduleTestCase):
