@@ -77,7 +77,11 @@ a cluster that is running, see docs/operations/security.md.
         help="also create a self-signed TLS certificate for localhost and the hosts of --join and --proxy",
     )
     parser.add_argument(
-        "--join", action="append", default=[], metavar="HOST[,HOST...]", help="the nodes, as for `onevalue run --join`"
+        "--join",
+        action="append",
+        default=[],
+        metavar="HOST[,HOST...]",
+        help="the nodes, as for `onevalue run --join`. With --service, give no ports: the service uses the defaults",
     )
     parser.add_argument(
         "--cluster-name",
