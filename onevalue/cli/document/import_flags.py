@@ -1,25 +1,25 @@
 """The `import` subcommand: print another service's flags as YAML, offline."""
 
 import argparse
-from contextlib import suppress
-from shlex import quote
+from collections.abc import Iterator
 from typing import TextIO
 
 from onevalue.cli.inputs.sources import STANDARD_INPUT, content_of
-from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, key_path
+from onevalue.cli.subcommand import Exit, Subcommand, UsageError, key_path
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, TooLargeError
+from onevalue.common.monitoring.problems import NAMED_MAX
 from onevalue.common.text.escaping import escape_controls
-from onevalue.common.text.wording import counted, plural
+from onevalue.common.text.wording import counted, first_few, plural
 from onevalue.document.formats.conversion import json_of
 from onevalue.document.paths import path_text
 from onevalue.document.values import VALUE_SIZE_DEFAULT, Value, canonical, parse_json, require_few_items, require_length
 from onevalue.flags.export.key_tree import PATH_DEPTH_MAX
 from onevalue.flags.imports.fields import FormatError
 from onevalue.flags.imports.imported_flags import RESERVED_KEYS, ImportedFlags
-from onevalue.flags.imports.services import SERVICES, Service, import_flags, service_of
+from onevalue.flags.imports.notes import Kind, Note
+from onevalue.flags.imports.services import SERVICES, Service, import_flags
+from onevalue.flags.imports.unconverted import FILE_SIZE_MAX, service_of
 from onevalue.flags.imports.yaml_file import document_of, yaml_of
-
-FILE_SIZE_MAX = 256 * 1024 * 1024  # The services' files are many times as large as the flags in them.
 
 
 def add_import_options(parser: argparse.ArgumentParser) -> None:
@@ -31,7 +31,8 @@ Print the flags of another service as YAML, for `onevalue apply`. Nothing is con
   onevalue import unleash features.json > flags.yaml
 
 No user gains a flag, but a percentage selects other users. A flag that cannot be converted exactly is named on standard
-error and in a comment. The output is then still complete, but the exit status is 1."""
+error and in a comment. The output is then still complete, but the exit status is 1. If FILE cannot be read or
+converted, nothing is printed, and the status is 2."""
     parser.add_argument("service", choices=SERVICES, help="the service that the file comes from")
     parser.add_argument(
         "file",
@@ -56,34 +57,36 @@ def run_import(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     try:
         imported = import_flags(service, data, group)
     except FormatError as error:
-        raise CommandError(f"cannot import {name}: {error}. {_remedy(service, data)}") from None
+        raise UsageError(f"cannot import {name}: {error}. {_remedy(service, data)}") from None
     out.write(yaml_of(imported))
     return _report(imported, err)
 
 
 def _read(source: str, name: str) -> Value:
-    content = content_of(source, FILE_SIZE_MAX)
+    try:
+        content = content_of(source, FILE_SIZE_MAX)
+    except OSError as error:
+        raise UsageError(f"{escape_controls(name)} cannot be read: {error.strerror}") from None
     if len(content) > FILE_SIZE_MAX:
-        raise CommandError(f"{name} exceeds {FILE_SIZE_MAX} bytes")
+        raise UsageError(f"{name} exceeds {FILE_SIZE_MAX} bytes")
     try:
         return parse_json(json_of(content, source))
     except NoJsonError as error:
-        raise CommandError(error.in_file(name)) from None
+        raise UsageError(error.in_file(name)) from None
+    except RemoteProtocolError as error:
+        raise UsageError(f"{name}: {error}") from None
 
 
 def _remedy(service: Service, data: Value) -> str:
     actual = service_of(data)
-    if actual is not None and actual is not service:
-        return f"It is from {actual.title}, so run `onevalue import {actual.name}`"
+    if actual is not None and actual != service.title:
+        return f"It is from {actual}, so run `onevalue import {actual.lower()}`"
     return f"Pass the response of {service.title}'s {service.route}, as it was sent"
 
 
 def _report(imported: ImportedFlags, err: TextIO) -> Exit:
-    for flag in imported.flags:
-        err.writelines(escape_controls(f"{flag.name}: {note}") + "\n" for note in flag.notes)
-    inexact_count = sum(not flag.is_exact for flag in imported.flags)
-    verdict = f"{inexact_count} {plural(inexact_count, 'is', 'are')} inexact" if inexact_count else "none is inexact"
-    err.write(f"onevalue: converted {counted(len(imported.flags), 'flag')}; {verdict}\n")
+    err.writelines(f"{escape_controls(line)}\n" for line in _note_lines(imported))
+    err.write(f"onevalue: {_summary(imported)}\n")
     text = canonical(document_of(imported))
     try:
         require_length(text, VALUE_SIZE_DEFAULT)
@@ -91,21 +94,31 @@ def _report(imported: ImportedFlags, err: TextIO) -> Exit:
     except TooLargeError as error:
         err.write(f"onevalue: no node accepts all of these flags: {error}\n")
         return Exit.ERROR
-    return Exit.ERROR if inexact_count else Exit.DONE
+    return Exit.DONE if all(flag.is_exact for flag in imported.flags) else Exit.ERROR
 
 
-def refuse_unconverted(value: Value, source: str) -> None:
-    """Raise CommandError for another service's file. A node would accept it, with its fields as switches."""
-    if service := service_of(value):
-        command = f"onevalue import {service.name} {quote(source)} > flags.yaml"
-        raise CommandError(f"the flags are in {service.title}'s format. Convert them first: {command}")
+def _note_lines(imported: ImportedFlags) -> Iterator[str]:
+    """Flags that have the same hint share a line, because hundreds of hints would hide the other notes."""
+    names_by_hint: dict[Note, list[str]] = {}
+    for flag in imported.flags:
+        for note in flag.notes:
+            if note.kind is Kind.HINT:
+                names_by_hint.setdefault(note, []).append(flag.name)
+            else:
+                yield f"{flag.name}: {note}"
+    for hint, names in names_by_hint.items():
+        yield f"{first_few(names, NAMED_MAX)}: {hint}"
 
 
-def refuse_large_unconverted(source: str) -> None:
-    """Do the same for a file that is too large to be a document, as the services' files often are."""
-    if source != STANDARD_INPUT:  # it cannot be read again
-        with suppress(RemoteProtocolError):
-            refuse_unconverted(parse_json(content_of(source, FILE_SIZE_MAX)), source)
+def _summary(imported: ImportedFlags) -> str:
+    inexact_count = sum(not flag.is_exact for flag in imported.flags)
+    partial_count = sum(flag.is_partial for flag in imported.flags)
+    verdicts = []
+    if inexact_count:
+        verdicts.append(f"{inexact_count} {plural(inexact_count, 'is', 'are')} inexact")
+    if partial_count:
+        verdicts.append(f"{partial_count} {plural(partial_count, 'selects', 'select')} other users")
+    return f"converted {counted(len(imported.flags), 'flag')}; {', and '.join(verdicts) or 'none is inexact'}"
 
 
 IMPORT = Subcommand(add_import_options, run_import)

@@ -12,6 +12,7 @@ from onevalue.common.text.decoding import decode_text
 from onevalue.document.formats.conversion import SOURCE_SIZE_MAX, Typing, json_of
 from onevalue.document.paths import ABSENT
 from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
+from onevalue.flags.imports.unconverted import FILE_SIZE_MAX, refuse_large_unconverted, refuse_unconverted
 
 STANDARD_INPUT = "-"
 
@@ -53,6 +54,25 @@ def value_from(
     except NoJsonError as error:
         raise RemoteProtocolError(error.in_file(name)) from None
     warn_about_lost_digits(decode_text(text), name, err)
+    return value
+
+
+def document_from(
+    source: str,
+    size_max: int = VALUE_SIZE_MAX,
+    err: TextIO | None = None,
+    *,
+    stored: Callable[[], Any] = lambda: ABSENT,
+    assumes_numbers: bool = False,
+) -> Value:
+    """Like `value_from`, for a whole document. Also raise InputError if it is another service's file."""
+    try:
+        value = value_from(source, size_max, err=err, stored=stored, assumes_numbers=assumes_numbers)
+    except TooLargeError:
+        if source != STANDARD_INPUT:  # it cannot be read again
+            refuse_large_unconverted(content_of(source, FILE_SIZE_MAX), source)
+        raise
+    refuse_unconverted(value, source)
     return value
 
 

@@ -16,7 +16,7 @@ An empty argument is always refused, because it is usually an unset variable.
 import re
 from typing import TextIO
 
-from onevalue.cli.inputs.sources import value_from, warn_about_lost_digits
+from onevalue.cli.inputs.sources import document_from, value_from, warn_about_lost_digits
 from onevalue.cli.subcommand import UsageError
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, TooLargeError
 from onevalue.common.protocol.tags import TAG
@@ -61,7 +61,7 @@ def typed_value(text: str, stored: object = ABSENT, path: Path = (), err: TextIO
     require_text(text, path)
     try:
         if text.startswith(FILE_MARK):
-            return unwrapped(_value_in(text.removeprefix(FILE_MARK), stored, err), err, path)
+            return unwrapped(_value_in(text.removeprefix(FILE_MARK), stored, path, err), err, path)
         value = parse_value(text.encode(), VALUE_SIZE_MAX)
     except NoJsonError as error:
         return _string(text, stored, path, error)
@@ -136,9 +136,10 @@ def unwrapped(value: Value, err: TextIO | None = None, path: Path = ()) -> Value
     return value if path else value["value"]
 
 
-def _value_in(source: str, stored: object, err: TextIO | None) -> Value:
+def _value_in(source: str, stored: object, path: Path, err: TextIO | None) -> Value:
+    read = value_from if path else document_from
     try:
-        return value_from(source, err=err, stored=lambda: stored)
+        return read(source, err=err, stored=lambda: stored)
     except OSError as error:
         what = f"{source} cannot be read: {error.strerror}" if source else "@ must be followed by a file name"
         raise UsageError(f"{escape_controls(what)}. A string that starts with @ needs JSON's double quotes") from None

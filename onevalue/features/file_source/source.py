@@ -14,9 +14,9 @@ from onevalue.common.monitoring.problems import NAMED_MAX, Problem
 from onevalue.common.scheduling.repeating_service import RepeatingService
 from onevalue.common.text.wording import first_few
 from onevalue.common.types import Generation
-from onevalue.document.formats.flag_files import parse_flag_file
 from onevalue.document.paths import ABSENT, path_text, with_keys
 from onevalue.document.values import Value, is_same
+from onevalue.flags.imports.flag_files import parse_flag_file
 from onevalue.flags.lint.checks import flag_findings
 from onevalue.flags.review.affected_keys import flags_below
 from onevalue.flags.review.findings import first_warnings

@@ -1,9 +1,10 @@
 """The result of an import: each flag with its notes and its segments."""
 
 from dataclasses import dataclass, field
+from shlex import quote
 from typing import Final
 
-from onevalue.document.paths import Path
+from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value
 from onevalue.flags.audiences.parents import PARENTS_MAX, parent_path
 from onevalue.flags.export.key_tree import PATH_LENGTH_MAX
@@ -53,6 +54,8 @@ class ImportedFlag:
             flag.leave_out("its name is too long")
         elif path[-1] in RESERVED_KEYS:
             flag.leave_out(f"the name {shown(path[-1])} is reserved")
+        elif "." in path[-1]:
+            flag.notes.append(Note(Kind.HINT, f"its key has a dot, so commands call it {quote(path_text(path))}"))
         return flag
 
     @property
@@ -62,6 +65,10 @@ class ImportedFlag:
     @property
     def is_exact(self) -> bool:
         return not any(note.is_inexact for note in self.notes)
+
+    @property
+    def is_partial(self) -> bool:
+        return any(note.kind is Kind.PARTIAL for note in self.notes)
 
     def leave_out(self, reason: str) -> None:
         self.fields = None
@@ -93,7 +100,7 @@ class ImportedFlag:
         for parent in parents:
             if not parent.is_exact:
                 self.notes.append(Note(Kind.NARROWER, f"it requires {shown(parent.name)}, which is inexact"))
-            if any(note.kind is Kind.PARTIAL for note in parent.notes):
+            if parent.is_partial:
                 self.notes.append(Note(Kind.PARTIAL, f"it requires {shown(parent.name)}, which selects other users"))
 
     def check_parents(self, parents: list[ImportedFlag]) -> None:

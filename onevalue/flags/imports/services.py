@@ -7,9 +7,8 @@ from onevalue.document.paths import Path
 from onevalue.document.values import Value
 from onevalue.flags.imports.fields import FormatError, Record
 from onevalue.flags.imports.imported_flags import ImportedFlag, ImportedFlags, leave_out_namesakes
-from onevalue.flags.imports.launchdarkly.converter import convert_launchdarkly, is_launchdarkly
+from onevalue.flags.imports.launchdarkly.converter import convert_launchdarkly
 from onevalue.flags.imports.unleash.converter import convert_unleash
-from onevalue.flags.imports.unleash.export_formats import is_unleash
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,7 +17,6 @@ class Service:
 
     title: str
     route: str
-    recognizes: Callable[[Value], bool]
     convert: Callable[[Record, Path | None], list[ImportedFlag]]
 
     @property
@@ -27,14 +25,9 @@ class Service:
         return self.title.lower()
 
 
-LAUNCHDARKLY = Service("LaunchDarkly", "/sdk/latest-all", is_launchdarkly, convert_launchdarkly)
-UNLEASH = Service("Unleash", "/api/client/features", is_unleash, convert_unleash)
+LAUNCHDARKLY = Service("LaunchDarkly", "/sdk/latest-all", convert_launchdarkly)
+UNLEASH = Service("Unleash", "/api/client/features", convert_unleash)
 SERVICES = {service.name: service for service in (LAUNCHDARKLY, UNLEASH)}
-
-
-def service_of(data: Value) -> Service | None:
-    """Return the service whose unconverted file this is."""
-    return next((service for service in SERVICES.values() if service.recognizes(data)), None)
 
 
 def import_flags(service: Service, data: Value, group: Path | None = None) -> ImportedFlags:

@@ -1,11 +1,16 @@
-"""`onevalue import`, and what `check` and `apply` make of its input and its output."""
+"""`onevalue import`, and what other commands make of its input and its output."""
 
 import json
+import shlex
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
 
+import pytest
+
+from onevalue import FixedFlags
 from onevalue.document.values import ITEMS_MAX, VALUE_SIZE_DEFAULT
+from onevalue.errors import InputError
 from tests.support.cli.prompts import PromptTestCase
 from tests.support.flags.imports import launchdarkly, unleash
 from tests.support.flags.imports.comparison import value_in_yaml
@@ -61,13 +66,39 @@ class CommandTests(ImportTestCase):
     def test_another_file_prints_nothing_and_names_a_remedy(self):
         for data in (UNLEASH, {"items": []}, {"flags": {"nav": {"state": "ENABLED"}}}, {"flags": {}}, []):
             status, out, err = self.import_(data)
-            assert (status, out) == (1, "")
+            assert (status, out) == (2, "")
             check_wording(err)
 
     def test_a_file_that_is_cut_off_names_its_line(self):
         status, out, err = self.run_("import", "unleash", self.file("source.json", '{\n"features": ['))
-        assert (status, out) == (1, "")
+        assert (status, out) == (2, "")
         assert "line 2" in err
+
+    def test_a_missing_file_is_status_2(self):
+        assert self.run_("import", "unleash", str(self.directory / "missing.json"))[:2] == (2, "")
+
+    def test_flags_for_browsers_stay_private_and_share_one_line(self):
+        sources = {
+            "app": {"clientSideAvailability": {"usingMobileKey": True, "usingEnvironmentId": False}},
+            "old": {"clientSide": True},
+            "server": {"clientSideAvailability": {"usingMobileKey": False, "usingEnvironmentId": False}},
+            "web": {"clientSideAvailability": {"usingMobileKey": False, "usingEnvironmentId": True}},
+        }
+        status, out, err = self.import_(environment({key: flag() | fields for key, fields in sources.items()}))
+        assert status == 0
+        assert "browser_flags" not in value_in_yaml(out)
+        assert out.count("browser_flags") == 3
+        check_wording(err)
+
+    def test_a_key_with_a_dot_gets_its_spelling_for_commands(self):
+        sources = {
+            "launchdarkly": environment({"nav.v2": flag()}),
+            "unleash": unleash.environment({"nav.v2": unleash.feature()}),
+        }
+        for service, data in sources.items():
+            _, out, err = self.import_(data, "--at", ".shop", service=service)
+            spelling = shlex.split(err.splitlines()[0])[-1]
+            assert self.run_("flag", spelling, "--user", "ann", "--file", self.file("flags.yaml", out))[0] == 0
 
     def test_a_group_that_cannot_have_flags_is_a_usage_error(self):
         check_wording(self.usage("import", "unleash", "source.json", "--at", ".shop.segments"))
@@ -79,19 +110,39 @@ class CommandTests(ImportTestCase):
         check_wording(err)
 
 
-class CheckTests(ImportTestCase):
-    def test_an_unconverted_file_is_refused_with_the_command(self):
-        large = EXACT | {"padding": "x" * 3 * VALUE_SIZE_DEFAULT}
-        tables = unleash.as_tables(UNLEASH)
+class UnconvertedTests(ImportTestCase):
+    def unconverted_files(self):
         for service, data in [
             ("launchdarkly", EXACT),
-            ("launchdarkly", large),
+            ("launchdarkly", EXACT | {"padding": "x" * 3 * VALUE_SIZE_DEFAULT}),
             ("unleash", UNLEASH),
-            ("unleash", tables),
+            ("unleash", unleash.as_tables(UNLEASH)),
         ]:
-            status, out, err = self.run_("check", self.file("source.json", json.dumps(data)))
-            assert (status, out) == (1, "")
-            assert f"onevalue import {service} " in err
+            yield self.file("source.json", json.dumps(data)), f"onevalue import {service} "
+
+    def test_each_command_refuses_the_file_and_names_the_import(self):
+        before = self.value
+        for path, remedy in self.unconverted_files():
+            for expected, *words in [
+                (1, "check", path),
+                (1, "flag", "--file", path),
+                (1, "set", f"@{path}", "--yes"),
+                (2, "apply", path),
+                (2, "diff", path),
+            ]:
+                status, out, err = self.run_(*words)
+                assert (status, out) == (expected, ""), words
+                assert remedy in err
+        assert self.value == before
+
+    def test_so_does_the_client(self):
+        for path, remedy in self.unconverted_files():
+            with pytest.raises(InputError, match=remedy):
+                FixedFlags.from_file(path)
+
+    def test_it_may_be_the_base_of_the_job_that_removes_it(self):
+        base = self.file("applied.json", json.dumps(UNLEASH))
+        assert self.run_("apply", self.file("flags.yaml", "nav: true"), "--base", base, "--prune")[0] == 0
 
     def test_our_own_keys_may_be_called_flags_and_features(self):
         document = {"flags": {"nav": True}, "features": [{"name": "nav", "enabled": True}]}

@@ -16,15 +16,9 @@ from onevalue.flags.imports.launchdarkly.steps import SourceStep, seeds_of, step
 from onevalue.flags.imports.launchdarkly.variations import Variations
 from onevalue.flags.imports.notes import Kind, Note, launch_note, nobody_note
 from onevalue.flags.imports.rule_builder import RuleBuilder
+from onevalue.flags.imports.unconverted import is_launchdarkly
 from onevalue.flags.imports.variant_names import values_problem
-from onevalue.flags.shapes import ENABLED_FOR, SPLIT
-
-
-def is_launchdarkly(data: Value) -> bool:
-    flags = data.get("flags") if isinstance(data, dict) else None
-    if not isinstance(flags, dict):
-        return False
-    return any(isinstance(flag, dict) and flag.keys() >= {"variations", "fallthrough"} for flag in flags.values())
+from onevalue.flags.shapes import BROWSER_FLAGS, ENABLED_FOR, SPLIT
 
 
 def convert_launchdarkly(data: Record, group: Path | None) -> list[ImportedFlag]:
@@ -72,6 +66,9 @@ class _Converter:
         if flag.fields is not None and any(self._seed_counts[seed] > 1 for seed in self._seeds[key]):
             text = "it shares its seed with another flag, but here the two select their users independently"
             flag.notes.append(Note(Kind.PARTIAL, text))
+        if flag.fields is not None and _is_client_side(source):
+            text = f"LaunchDarkly serves it to browsers or mobile apps. To make it public, list it in {BROWSER_FLAGS}"
+            flag.notes.append(Note(Kind.HINT, text))
         return flag
 
     def _convert_boolean(self, flag: ImportedFlag, source: Record) -> None:
@@ -143,6 +140,14 @@ class _Converter:
 def _is_boolean(source: Record) -> bool:
     values = source["variations"]
     return bool(values) and all(isinstance(value, bool) for value in values)
+
+
+def _is_client_side(source: Record) -> bool:
+    """That is not carried over: the file does not show secure mode, and our public port lets anyone be any user."""
+    availability = source.get("clientSideAvailability")
+    if not isinstance(availability, dict):
+        return source.get("clientSide") is True
+    return availability.get("usingEnvironmentId") is True or availability.get("usingMobileKey") is True
 
 
 def _off_index(source: Record) -> int | None:

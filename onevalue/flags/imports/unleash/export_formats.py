@@ -2,19 +2,9 @@
 
 from collections import defaultdict
 
-from onevalue.document.values import Value
 from onevalue.flags.imports.fields import FormatError, Record, is_set, items, naming, optional, records, required, text
 
 UNKNOWN_STRATEGY = {"name": "(not in the file)"}  # it admits nobody
-
-
-def is_unleash(data: Value) -> bool:
-    features = data.get("features") if isinstance(data, dict) else None
-    if not isinstance(data, dict) or not isinstance(features, list):
-        return False
-    if "featureStrategies" in data:
-        return True
-    return any(isinstance(feature, dict) and feature.keys() >= {"name", "strategies"} for feature in features)
 
 
 def features_of(export: Record) -> list[Record]:

@@ -69,6 +69,12 @@ class FileTests(CommandTestCase):
         assert self.run_("check", str(self.file), "--flags-file", str(self.export), "--warnings-as-errors")[0] == 1
         assert not self.export.exists()
 
+    def test_the_flags_file_has_no_keys_of_segments(self):
+        self.file.write_text(FLAGS.replace("{users: [ann]}", "{plan: [pro]}, unused: {users: [ann]}") + "hosts: [a]")
+        assert self.run_("check", str(self.file), "--flags-file", str(self.export))[0] == 0
+        names = json.loads(self.export.read_text())["flags"].keys()
+        assert names == {"hosts", "shop", "shop.checkout", "shop.nav", "shop.segments"}
+
     def test_the_flags_file_never_replaces_its_source(self):
         assert self.run_("check", str(self.file), "--flags-file", str(self.file))[0] == 1
         assert self.file.read_text() == FLAGS
