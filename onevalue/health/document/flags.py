@@ -16,8 +16,11 @@ from onevalue.store.store import Store
 
 
 class InvalidFlags:
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, *, serves_file: bool) -> None:
         self._store = store
+        self._remedy = "correct it, or revert its last change: onevalue undo .PATH"
+        if serves_file:
+            self._remedy = "correct the file"
         self._state: State | None = None
         self._problems: list[Problem] = []
 
@@ -28,7 +31,7 @@ class InvalidFlags:
             texts = []
             if may_have_flags(state.text):
                 texts = [*_invalid(export(state.value), self._store.current.value)]
-            self._problems = [*first_problems(texts, "correct it, or revert its last change: onevalue undo .PATH")]
+            self._problems = [*first_problems(texts, self._remedy)]
         return self._problems
 
 

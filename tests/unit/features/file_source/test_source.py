@@ -9,6 +9,7 @@ from twisted.python.usage import UsageError
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConfigError
+from onevalue.common.protocol.file_cluster import FILE_CLUSTER
 from onevalue.features.file_source.source import POLL_INTERVAL_S
 from onevalue.node.options.config import OPTIONS
 from onevalue.node.options.file_source import options_for_file, serving_file
@@ -26,7 +27,7 @@ class SourceTests(SynchronousTestCase):
 
     def start(self, text="shop:\n  checkout: true\n  banner: hello\n"):
         self.file.write_text(text)
-        self.node = WebNode(source=self.file).start_features()
+        self.node = WebNode(source=self.file, cluster_name=FILE_CLUSTER).start_features()
 
     def poll(self, count=2):
         self.node.clock.pump([POLL_INTERVAL_S] * count)
@@ -63,6 +64,7 @@ class SourceTests(SynchronousTestCase):
             ("shop:\n  checkout: off\n", "line 2"),
             ("", "empty"),
             ("42", "not an object"),
+            ('{"features": [{"name": "nav", "strategies": []}]}', "onevalue import unleash"),
         ):
             self.file.write_text(text)
             self.poll()
@@ -103,6 +105,17 @@ class SourceTests(SynchronousTestCase):
             assert response.status == 403, (route, response.body)
             assert str(self.file) in response.body.decode()
         assert self.node.store.current is before
+
+    def test_an_undo_is_refused_before_its_preview(self):
+        self.start()
+        response = self.node.get("/v1/undo")
+        assert response.status == 403
+        assert "file" in response.json["detail"]
+
+    def test_the_remedy_for_an_invalid_flag_is_the_file(self):
+        self.start("nav: {enabled: true, enabled_for: {percent: x}}")
+        [problem] = self.node.get("/v1/status").json["health"]["troubles"]
+        assert problem["mend"] == "correct the file"
 
 
 class OptionTests(SynchronousTestCase):
