@@ -145,6 +145,8 @@ class PropertyTests(SynchronousTestCase):
         patch = random_patch(random)
         planned = patched(node.value, patch)
         duration = random.choice([{}, {"for": 100}, {"for": 1000}])
+        if any(effect.new is None for effect in flag_effects(node.value, planned)):  # a TTL cannot remove a flag
+            duration = {}
         node.write("PATCH", patch, headers=ON_PURPOSE, force="true", **duration)
         return planned
 
