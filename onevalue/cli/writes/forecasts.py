@@ -15,7 +15,8 @@ from onevalue.cli.writes.ttl import pending_overrides
 from onevalue.client.blocking.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.text.escaping import escape_controls
-from onevalue.document.paths import Path, is_within, path_text
+from onevalue.document.diffs import differences
+from onevalue.document.paths import ABSENT, Path, is_within, path_text, prefixes, with_keys
 from onevalue.document.values import Value, canonical
 
 if TYPE_CHECKING:
@@ -31,18 +32,34 @@ def print_future(nodes: Nodes, flag: Path, err: TextIO) -> None:
 
 def print_overridden_futures(review: Review | None, nodes: Nodes, err: TextIO) -> None:
     """A write may widen a flag that an override keeps off, and so take effect only when that expires."""
-    if review is None or review.is_kill_switch:
-        return
-    if review.asked_flag is not None:  # `onevalue flag` prints its flag's forecast
-        return
-    edited = [effect.path for effect in review.effects if effect.old and effect.new and effect.new.audience]
-    if not edited:
+    if review is None:
         return
     with Omission("show the flag's forecast"):
-        overridden = [tuple(override["names"]) for override in pending_overrides(nodes) if "names" in override]
-        flags = [flag for flag in edited if any(is_within(key, [flag]) for key in overridden)]
-        for flag in flags[:FORECASTS_SHOWN_MAX]:
+        for flag, *_ in _overridden_flags(review, nodes):
             print_future(nodes, flag, err)
+
+
+def print_planned_futures(review: Review, nodes: Nodes, err: TextIO) -> None:
+    """Like `print_overridden_futures`, for a permanent write that is yet to be made."""
+    with Omission("show the flag's forecast"):
+        for keys in _overridden_flags(review, nodes):
+            changes = differences(review.old_document, review.new_document)
+            fields = [(path, None if new is ABSENT else new) for path, _, new in changes if is_within(path, keys)]
+            if lines := planned_future_lines(nodes, keys[0], with_keys({}, fields), None):
+                heading = escape_controls(f"Forecast of {key_name(keys[0])}:")
+                err.writelines(f"{line}\n" for line in (heading, *lines))
+
+
+def _overridden_flags(review: Review, nodes: Nodes) -> list[list[Path]]:
+    """Return the first edited flags that have an override, or a parent with one. Each is followed by its parents."""
+    if review.is_kill_switch or review.asked_flag is not None:  # `onevalue flag` prints its flag's forecast
+        return []
+    edited = [effect.new for effect in review.effects if effect.old and effect.new and effect.new.audience]
+    if not edited:
+        return []
+    overridden = {key for override in pending_overrides(nodes) for key in prefixes(tuple(override.get("names", ())))}
+    families = ([flag.path, *(parent.path for parent in flag.parent_flags)] for flag in edited)
+    return [keys for keys in families if not overridden.isdisjoint(keys)][:FORECASTS_SHOWN_MAX]
 
 
 def future_lines(nodes: Nodes, flag: Path) -> list[str]:

@@ -4,7 +4,7 @@ Times stay numbers, because only the viewer knows its time zone.
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from itertools import groupby, islice, pairwise
+from itertools import groupby, islice, pairwise, tee
 from math import ceil, inf
 from operator import itemgetter
 from typing import Any
@@ -12,15 +12,16 @@ from typing import Any
 from onevalue.common.protocol.limits import FOR_MAX_S
 from onevalue.common.text.escaping import ellipsized
 from onevalue.document.diffs import changed_paths
-from onevalue.document.paths import ABSENT, Path, path_text, with_key
+from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import Value, canonical, is_same
-from onevalue.features.schedules.forecast import Forecast, Period, forecast, has_future
+from onevalue.features.schedules.forecast import Forecast, Period, forecast, has_future, has_own_future, with_parents
 from onevalue.features.schedules.forecast_tables import ForecastTable, Result, clauses_of, period_lines
 from onevalue.features.schedules.timetable import overrides_of
-from onevalue.flags.controls import describe, flag_around, is_boolean, is_on
-from onevalue.flags.export.exported_document import export
+from onevalue.flags.audiences.parents import parent_paths
+from onevalue.flags.controls import describe, flag_around, is_boolean, is_on, off_with_parent
+from onevalue.flags.export.exported_document import Export
 from onevalue.flags.export.exported_flag import ExportedFlag
-from onevalue.flags.export.partial_documents import around_key
+from onevalue.flags.export.partial_documents import flag_with
 from onevalue.flags.schedules.steps import ScheduledStep, is_enabled
 from onevalue.flags.segments import audience_of
 from onevalue.flags.setting_exceptions import is_generated_flag
@@ -51,15 +52,15 @@ class DescribedForecasts:
 
     def of_key(self, state: State, key: Path) -> list[Fields]:
         """Return a key's periods. Each has its `text`, and all but the final one have `until`."""
-        return _periods(state, key, self._forecast(state, key))
+        return _periods(self._results(state, key, self._forecast(state, key)))
 
     def of_row(self, state: State, key: Path) -> Fields:
         """Return the periods as `forecast`. If they repeat an audience, `brief_forecast` says that audience once."""
-        found = self._forecast(state, key)
-        periods = _periods(state, key, found)
+        found, again = tee(self._results(state, key, self._forecast(state, key)))
+        periods = _periods(found)
         fields: Fields = {"forecast": periods}
         if sum(period["on"] is True for period in periods) > 1:
-            limited = _limited(_results(state, key, found), PERIODS_SHOWN_MAX)
+            limited = _limited(again, PERIODS_SHOWN_MAX)
             results = [result for _, result in limited]
             table = ForecastTable(results, results, is_detailed=False)
             if table.constant:
@@ -101,11 +102,13 @@ class DescribedForecasts:
             *_removed_steps(old, new),
             *self._lost_overrides(before, after, old, new),
         ]
+        old_periods, old_lines = tee(self._results(before, key, old))
+        new_periods, new_lines = tee(self._results(after, key, new))
         return {
             "path": path_text(key),
-            "now": _periods(before, key, old),
-            "after": _periods(after, key, new),
-            **_table(_results(before, key, old), _without_new_authors(before, _results(after, key, new))),
+            "now": _periods(old_periods),
+            "after": _periods(new_periods),
+            **_table(old_lines, _without_new_authors(before, new_lines)),
             "lost": lost,
             "next_raise": next((step.text for step in new.steps if not step.is_end), None),
         }
@@ -117,6 +120,12 @@ class DescribedForecasts:
             return inf if timer in ramps else self._countdown.until(timer)  # a ramp's command renews its override
 
         return forecast(state, key, deadline, self._wall_clock())
+
+    def _results(self, state: State, key: Path, found: Forecast) -> Iterator[tuple[Period, Result]]:
+        paths = {path for period in found.periods for path in parent_paths(period.value, key)}
+        parents = {path: self._forecast(state, path) for path in sorted(paths) if has_own_future(state, path)}
+        for period in with_parents(found, parents):
+            yield period, _result(state.value, key, period.value, period.parents)
 
     def _lost_overrides(self, before: State, after: State, old: Forecast, new: Forecast) -> Iterator[Fields]:
         """Yield each temporary write that programs would have read, unless one with its value lasts as long."""
@@ -188,20 +197,26 @@ def _author_of(override: Override) -> str:
     return override.stamp.author or f"someone on {override.stamp.host}"
 
 
-def _results(state: State, key: Path, found: Forecast) -> Iterator[tuple[Period, Result]]:
-    for period in found.periods:
-        yield period, _result(state.value, key, period.value)
-
-
 def _without_new_authors(before: State, results: Iterable[tuple[Period, Result]]) -> Iterator[tuple[Period, Result]]:
     """Whoever confirms a change knows its author."""
     for period, result in results:
         yield period._replace(overrides=period.overrides & context_of(before).overrides), result
 
 
-def _periods(state: State, key: Path, found: Forecast) -> list[Fields]:
-    brief = ((period, Result(result.text, result.on)) for period, result in _results(state, key, found))
+def _periods(results: Iterable[tuple[Period, Result]]) -> list[Fields]:
+    brief = ((period, Result(result.text, result.on)) for period, result in _with_whole_waits(results))
     return _joined(_limited(brief, PERIODS_SHOWN_MAX))
+
+
+def _with_whole_waits(results: Iterable[tuple[Period, Result]]) -> Iterator[tuple[Period, Result]]:
+    """A child that is off first itself and then through a parent does not change in between."""
+    for is_off, run in groupby(results, key=lambda pair: pair[1].on is False and pair[1].percent is not None):
+        if not is_off:
+            yield from run
+            continue
+        wait = [*run]
+        has_one_reason = len({result.text for _, result in wait}) == 1
+        yield from wait if has_one_reason else ((period, Result("off", on=False)) for period, _ in wait)
 
 
 def _limited(results: Iterable[tuple[Period, Result]], runs_max: int) -> list[tuple[Period, Result]]:
@@ -252,7 +267,7 @@ def _cells(table: ForecastTable, results: Iterable[tuple[Period, Result]]) -> li
     return _joined((period, Result(table.cell(result))) for period, result in results)
 
 
-def _result(document: Value, key: Path, value: Any) -> Result:
+def _result(document: Value, key: Path, value: Any, parents: Iterable[tuple[Path, Any]] = ()) -> Result:
     if value is ABSENT:
         return Result("not set")
     if isinstance(value, bool):
@@ -261,13 +276,20 @@ def _result(document: Value, key: Path, value: Any) -> Result:
         return Result(ellipsized(audience_of(value, key).describe(), TEXT_LENGTH_MAX))
     flag = None
     if kind_of(value, key) in {Kind.AUDIENCE, Kind.FLAGD}:
-        flag = export(with_key(around_key(document, key), key, value)).at(key)
+        flag = Export(flag_with(document, key, value, parents), None).at(key)  # `export` would compare all flags
     if flag is None or flag.fault:
         return Result(ellipsized(canonical(value).decode(), TEXT_LENGTH_MAX))
-    text = _describe_flag(flag)
-    if flag.audience is None or flag.audience.describe_total_exclusion():
-        return Result(text, is_on(flag))
-    return Result(text, is_on(flag), flag.audience.included.percent, clauses_of(flag))
+    return _flag_result(flag)
+
+
+def _flag_result(flag: ExportedFlag) -> Result:
+    audience = flag.audience
+    if audience is None or audience.is_blocked or audience.excluded.is_everyone:
+        return Result(_describe_flag(flag), is_on(flag))
+    percent = audience.included.percent
+    if off := off_with_parent(flag):
+        return Result(off, on=False, percent=percent, clauses=clauses_of(flag))
+    return Result(_describe_flag(flag), is_on(flag), percent, clauses_of(flag))
 
 
 def _describe_flag(flag: ExportedFlag) -> str:

@@ -49,7 +49,7 @@ class Result:
 
     Attributes:
         text: all of it, in one phrase.
-        on: the position of a flag's switch, and None for other keys.
+        on: whether a flag and its parents are on. None for other keys.
         percent: the flag's own percentage, even while it is off. None if the key has no audience.
         clauses: the rest of that audience.
     """
@@ -118,7 +118,7 @@ class ForecastTable:
         audience = "; ".join(filter(None, parts))
         if result.on:
             return audience
-        return f"off (once on: {audience})" if self._is_detailed else "off"
+        return f"{result.text} (once on: {audience})" if self._is_detailed else result.text
 
     @property
     def audience_changes(self) -> list[str]:

@@ -6,6 +6,7 @@ tests/e2e/upgrades/test_outdated_clients.py.
 """
 
 import json
+import re
 
 from twisted.internet.defer import Deferred
 
@@ -122,6 +123,17 @@ class Crossings:
         self.check(KILLED)
         assert self.flag("banner") == "sale"
 
+    def test_the_plan_of_a_job_during_an_override(self):
+        self.command(f"flag {self.switch} off --for 1h", author="bob")
+        printed = self.job({"nav": {"enabled_for": {"percent": 100}}}, options="--dry-run")
+        assert re.search(r"Forecast of .shop.nav:\n.*\n +until .*off.*bob.*\n +then +80% +100% +<", printed), printed
+
+    def test_the_plan_of_an_undo_during_an_override(self):
+        self.command(f"flag {self.switch} off --for 1h", author="bob")
+        self.command("flag .shop.nav 10%")
+        printed = self.command(f"undo {self.states()[0].tag} --yes")
+        assert len(re.findall(r"\n +then +10% +80% +<", printed)) == 1, printed
+
     def test_a_kill_from_git(self):
         self.job(self.switched(on=False))
         self.check(KILLED)
@@ -199,6 +211,46 @@ class ParentCrossings(Crossings):
         self.command("flag .shop.cart off")
         [row] = (line for line in self.command("flag").splitlines() if line.startswith(".shop.nav"))
         assert row.split()[1:6] == ["off", "because", "shop.cart", "is", "off"]
+
+    def next_cell(self):
+        header, *rows = self.command("flag").splitlines()
+        [row] = (line for line in rows if line.startswith(".shop.nav"))
+        return row[header.index("NEXT") : header.index("DESCRIPTION")].strip()
+
+    def test_the_forecast_follows_the_parent_s_override(self):
+        self.command("flag .shop.cart off --for 1h", author="bob")
+        assert re.search(
+            r"until \S+ +off, because shop.cart is off \(set by bob\S*\)\n.*then +80%", self.command("flag .shop.nav")
+        )
+        assert self.next_cell().startswith("off for 60 min")
+
+    def test_the_forecast_follows_the_parent_s_step(self):
+        self.command("flag .shop.cart 100% --yes")
+        self.command(f"flag .shop.cart off --from {self.nine}")
+        assert re.search(r"until \S+ +80%\n.*then +off, because shop.cart is off", self.command("flag .shop.nav"))
+        assert self.next_cell().startswith("shop.cart off in")
+        change = json.loads(self.run_("flag", ".shop.nav", "--json")[1])["next_change"]
+        assert change["kind"] == "end"
+        assert change["parent"] == "shop.cart"
+
+    def test_a_child_s_schedule_goes_on_while_its_parent_is_off(self):
+        self.command(f"flag .shop.nav 100% --from {self.nine}")
+        self.command("flag .shop.cart off --for 60s")
+        assert re.search(r"is off \(set by ann\S*\)\n.*then +100%", self.command("flag .shop.nav"))
+        self.run_past(self.nine)
+        self.check(KILLED)
+        self.cluster.run_for(45)
+        self.check(reading(patched(self.document, {"shop": {"nav": {"enabled_for": {"percent": 100}}}})))
+
+    def test_a_child_s_kill_that_outlasts_its_parent_s_is_one_wait(self):
+        self.command("flag .shop.cart off --for 1h")
+        self.command("flag .shop.nav off --for 5h")
+        assert self.next_cell().startswith("off for 5 h")
+
+    def test_a_parent_s_kill_that_outlasts_its_child_s_is_one_wait(self):
+        self.command("flag .shop.cart off --for 5h")
+        self.command("flag .shop.nav off --for 1h")
+        assert self.next_cell().startswith("off for 5 h")
 
     def test_an_undo_does_not_remove_a_parent_that_was_killed_since(self):
         for kill in ("off", "off --for 1h"):
