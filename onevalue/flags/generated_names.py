@@ -7,11 +7,22 @@ a partition, could choose it for something else. Each name therefore ends with a
 import re
 from collections.abc import Collection, Iterator
 
+from onevalue.document.paths import Path, path_text
+from onevalue.flags.flagd.rules import shown
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
+
 SUGGESTED_NAME_LENGTH_MAX = 40
 SUFFIX_LENGTH = 6
 SUFFIX_PATTERN = f"[0-9a-f]{{{SUFFIX_LENGTH}}}"
 
 _NUMBERS = range(999, 99, -1)  # of equal length, so that they sort as strings too
+
+
+def describe_rule_at(rule: Path) -> str:
+    """Return a phrase such as "the rule germany of .shop.nav", without a generated name and the flag's fields."""
+    title = "a rule" if is_generated_rule_name(rule[-1]) else f"the rule {shown(rule[-1])}"
+    owner = rule[:-3] if rule[-3] in {ENABLED_FOR, DISABLED_FOR} else rule[:-2]
+    return f"{title} of {path_text(owner)}"
 
 
 def rule_name(phrase: str, suffix: str) -> str:

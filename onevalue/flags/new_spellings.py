@@ -12,9 +12,28 @@ from onevalue.flags.audiences.comparisons import Contains
 from onevalue.flags.audiences.rules import are_comparisons
 from onevalue.flags.audiences.splits import fields_of
 from onevalue.flags.review.affected_keys import changed_objects
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, SPLIT, WITHOUT, is_audience_flag, pins_in, rules_in
+from onevalue.flags.shapes import (
+    BY,
+    DISABLED_FOR,
+    ENABLED_FOR,
+    PINNED,
+    SPLIT,
+    VALUES,
+    WITHOUT,
+    is_audience_flag,
+    pins_in,
+    rules_in,
+)
 
 FIRST_RELEASE = (0, 16)  # that evaluates them
+
+_WORDS = {
+    WITHOUT: "a parent",
+    BY: "a split by an attribute",
+    PINNED: "a pinned variant",
+    VALUES: "a split with values",
+    Contains.operator: "the comparison `contains`",
+}
 
 
 def introduced_spellings(old: Value, new: Value) -> Iterator[tuple[Path, str]]:
@@ -23,6 +42,11 @@ def introduced_spellings(old: Value, new: Value) -> Iterator[tuple[Path, str]]:
         if spellings := _spellings_in(after, path):
             for spelling in sorted(spellings - _spellings_in(before, path)):
                 yield path, spelling
+
+
+def spelling_in_words(spelling: str) -> str:
+    """Name a spelling for someone who may have used a form or an option, and has never seen it."""
+    return _WORDS[spelling]
 
 
 def _spellings_in(item: Value, path: Path) -> set[str]:

@@ -12,7 +12,7 @@ from onevalue.features.usage.lookup import Check, FlagNames, Usage, Way
 from onevalue.features.usage.records import OUTDATED_PYTHON
 from onevalue.flags.export.exported_flag import ExportedFlag
 from onevalue.flags.flagd.rules import shown_name
-from onevalue.flags.new_spellings import introduced_spellings
+from onevalue.flags.new_spellings import introduced_spellings, spelling_in_words
 from onevalue.flags.review.findings import Code, Emphasis, Finding, note
 from onevalue.flags.shapes import BY, PINNED, VALUES, WITHOUT, segment_path
 
@@ -48,7 +48,7 @@ def outdated_programs(
     programs = first_few(sorted({check.application.name for check in checks}), PROGRAMS_SHOWN_MAX)
     text = (
         f"{shown_name(path_text(flag.path))} is evaluated in {programs} by the Python client of 0.15, which does not"
-        f" know {' or '.join(f'`{spelling}`' for spelling in sorted(spellings))}, so {_consequence_of(spellings)}"
+        f" know {' or '.join(map(spelling_in_words, sorted(spellings)))}, so {_consequence_of(spellings)}"
     )
     yield note(text, Code.OUTDATED_PROGRAM, flag.path, Emphasis.DANGER)
 

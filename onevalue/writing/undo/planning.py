@@ -17,6 +17,7 @@ from onevalue.document.diffs import MergeConflictError, differences, merged
 from onevalue.document.paths import Path, is_within, path_text, text_at, with_keys
 from onevalue.document.values import Value, is_same
 from onevalue.flags.controls import flag_around
+from onevalue.flags.generated_names import describe_rule_at
 from onevalue.flags.shapes import SCHEDULE
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.attribution import credited_to, last_write
@@ -296,7 +297,7 @@ def _after_permanent_write(current: State, value: Value) -> Layers:
 
 def _require_whole_rules(before: State, undone: Layers, history: Sequence[State]) -> None:
     if rule := partly_undone_rule(Layers.of(before), Layers.of(history[0]), undone):
-        why = f"that would leave only a part of the rule {path_text(rule)}, which matches more users; edit or remove it"
+        why = f"that would leave only a part of {describe_rule_at(rule)}, which matches more users; edit or remove it"
         raise CannotUndoError(why, history)
 
 
@@ -311,7 +312,8 @@ def _require_one_write(before: State, write: State, history: Sequence[State]) ->
             continue
         text = register_text(written, path)
         if text != OBJECT and text == register_text(now.permanent, path):
-            why = f"cannot separate {write.tag} from another write of {path_text(path)}, made on {stamp.host}"
+            key = path_text(flag_around(history[0].value, path))
+            why = f"cannot separate {write.tag} from another write of {key}, made on {stamp.host}"
             raise CannotUndoError(why, history)
 
 

@@ -87,7 +87,8 @@ class Reversal:
                 return replace(self, current=newer, value=merged(self.current.value, newer.value, self.value))
             permanent = merged(old.permanent, now.permanent, self.layers.permanent)
         except MergeConflictError as error:
-            raise ConflictError(f"{path_text(error.path)} was written again during the undo") from None
+            key = flag_around(newer.value, error.path)
+            raise ConflictError(f"{path_text(key)} was written again during the undo") from None
         ended = {(override.path, override.timer) for override in old.overrides - self.layers.overrides}
         kept = {override for override in now.overrides if (override.path, override.timer) not in ended}
         layers = Layers(permanent, (self.layers.overrides - old.overrides) | kept)

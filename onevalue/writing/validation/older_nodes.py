@@ -6,7 +6,7 @@ from onevalue.common.membership.members import Member, Status, is_at_least, repo
 from onevalue.common.text.wording import first_few
 from onevalue.document.paths import path_text
 from onevalue.flags.flagd.rules import shown_name
-from onevalue.flags.new_spellings import FIRST_RELEASE, introduced_spellings
+from onevalue.flags.new_spellings import FIRST_RELEASE, introduced_spellings, spelling_in_words
 from onevalue.store.state import State
 from onevalue.writing.validation.flag_guards import present_and_later_values
 
@@ -22,8 +22,9 @@ def unknown_to_older_nodes(members: Callable[[], Iterable[Member]], base: State,
                 return None
             major, minor = FIRST_RELEASE
             return (
-                f"`{spelling}` in {shown_name(path_text(path))} needs release {major}.{minor} on every node, or their"
-                f" programs would disagree. First upgrade or remove {first_few(older, NAMES_SHOWN_MAX)}"
+                f"{spelling_in_words(spelling)} in {shown_name(path_text(path))} needs release {major}.{minor} on every"
+                " node, or their programs would disagree."
+                f" First upgrade or remove {first_few(older, NAMES_SHOWN_MAX)}"
             )
     return None
 

@@ -10,6 +10,7 @@ from onevalue.document.diffs import differences
 from onevalue.document.paths import Path, is_within, leaves, path_text
 from onevalue.document.values import Value
 from onevalue.flags.audiences.comparisons import COMPARISONS
+from onevalue.flags.generated_names import describe_rule_at
 from onevalue.flags.shapes import DISABLED_FOR, rule_around
 from onevalue.store.crdt.overrides import Layers
 from onevalue.store.crdt.rebasing import overlaps
@@ -30,7 +31,7 @@ def partly_expiring_rule(base: State, state: State) -> str | None:
     if rule is None:
         return None
     return (
-        f"the rule {path_text(rule)} is temporary, and only a part of it would expire. The rest would match more users."
+        f"{describe_rule_at(rule)} is temporary, and only a part of it would expire. The rest would match more users."
         " Write the whole rule, or remove it"
     )
 
