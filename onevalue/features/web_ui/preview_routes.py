@@ -47,6 +47,7 @@ from onevalue.features.web_ui.edits.outcomes import (
     with_general_warnings,
 )
 from onevalue.features.web_ui.edits.overrides import layer_at, repeating_override
+from onevalue.features.web_ui.edits.parent_edits import Reviewed, possible_parents, reviewed_documents
 from onevalue.features.web_ui.edits.pasting import NOTHING_TO_PASTE, paste_label, plan_paste
 from onevalue.features.web_ui.edits.plans import Plan, keeping_rules_whole, rule_at
 from onevalue.features.web_ui.edits.publishing import (
@@ -83,7 +84,7 @@ from onevalue.writing.authorization import Authorizer
 from onevalue.writing.options import WriteOptions
 from onevalue.writing.writer import Writer
 
-_QUESTIONS = ("copy", "evaluate", "find_write", "forecast", "kills", "narrate", "review")
+_QUESTIONS = ("copy", "evaluate", "find_write", "forecast", "kills", "narrate", "possible_parents", "review")
 ACTIONS = (
     "set",
     "add",
@@ -250,6 +251,7 @@ class PreviewRoutes:
         plan = keeping_rules_whole(state, plan)
         patch = plan.whole
         new = patched(state.value, patch)
+        reviewed = reviewed_documents(state.value, new, path)
         named = [key for key, _ in leaves(patch) if key]  # an empty patch does not name the whole document
         preview |= {
             "path": path_text(path),
@@ -258,6 +260,7 @@ class PreviewRoutes:
             **_differences_at(_shown_scope(path, action, named), state.value, new),
             "refusal": None,
             **_unfinished_review(warnings),
+            "effects": reviewed.effects,
             "ends_rollout": state.stage is not None and ends_rollout(state.stage, state.value, new, named),
         }
         if action == "paste":
@@ -269,12 +272,12 @@ class PreviewRoutes:
             if not plan.read and is_stored_as_shown(state, patch, new, named):
                 conditions = {}
             preview |= await self._refusal(request, patched(state.value, plan.sent.whole), named)
-            preview |= in_words(state.value, new, path, action)
+            preview |= in_words(reviewed.old, reviewed.new, path, action)
             if action == "paste":
                 preview["label"] = paste_label(state, patch, path)
             patches = [plan.sent.base, plan.patch] if for_s and plan.base and plan.patch else [plan.sent.whole]
             preview["forecasts"] = forecasts = await self._rehearsals.of_patches(state, path, patches, author, for_s)
-            preview |= self._review(state, new, request, plan, warnings, forecasts)
+            preview |= self._review(state, reviewed, request, plan, warnings, forecasts)
             preview |= offer_to_turn_off(path, plan.edit, forecasts)
         if action in {"on", "off"} and with_switches(switch, state.value, state.newest) == switched:
             return preview | {"patch": canonical(switch).decode()}  # the node plans it again, on its newest state
@@ -315,9 +318,10 @@ class PreviewRoutes:
                 await self._writer.dry_run().end_overrides(layer, WriteOptions(authorizer=authorizer))
             except SchemaError as error:
                 preview["refusal"] = error.reason
-            preview |= outcome_of_override(state.value, new, path)
+            reviewed = reviewed_documents(state.value, new, path)
+            preview |= outcome_of_override(reviewed.old, reviewed.new, path)
             preview["forecasts"] = forecasts = await self._rehearsals.of_ending(state, path, layer)
-            preview |= self._review(state, new, request, Plan({}), [], forecasts)
+            preview |= self._review(state, reviewed, request, Plan({}), [], forecasts)
         return preview
 
     async def _preview_of_extension(self, state: State, request: _Request) -> dict[str, object]:
@@ -352,14 +356,15 @@ class PreviewRoutes:
         return extended
 
     def _review(
-        self, state: State, new: Value, request: _Request, plan: Plan, of_form: list[str], forecasts: list[Fields]
+        self, state: State, shown: Reviewed, request: _Request, plan: Plan, of_form: list[str], forecasts: list[Fields]
     ) -> dict[str, object]:
         """`of_form` has the warnings that concern only the web UI's form."""
         path, action, text, *_ = request
         edit = plan.edit
-        review = self._reviews.of_plan(state, new, old=state.value, asked=Asked(path, edit) if edit else None)
+        review = self._reviews.of_plan(state, shown.new, old=shown.old, asked=Asked(path, edit) if edit else None)
         listed = serialize_review(review, forecasts, path, action, has_public_port=self._has_public_port)
         fields: dict[str, object] = {**listed, "warnings": [*of_form, *listed["warnings"]]}
+        fields["effects"] = [*listed["effects"], *shown.effects]
         if review.surprises and edit and edit.rule and (found := alternative_to(state.value, path, edit.rule, text)):
             fields["alternative"] = found
         return fields
@@ -370,6 +375,8 @@ def _answer_about_key(state: State, path: Path, body: Body) -> dict[str, object]
     match body.text("action"):
         case "evaluate":
             return evaluation(state.value, path, body.optional("user", (str,), ""), text)
+        case "possible_parents":
+            return {"names": possible_parents(state.value, path)}
         case "kills":
             return {"kills": standing_kills(state, path, text)}
         case _:

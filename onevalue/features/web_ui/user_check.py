@@ -1,14 +1,21 @@
 """Evaluate one flag for a user that someone has typed into the web UI."""
 
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
 from onevalue.common.text.wording import first_few
 from onevalue.document.paths import Path
 from onevalue.document.values import Value, canonical
 from onevalue.features.web_ui.rows.exception_rows import brief_users, current_exceptions
 from onevalue.flags import controls
+from onevalue.flags.audiences.splits import is_hashed, is_pinned
 from onevalue.flags.export.exported_document import Export, export
 from onevalue.flags.export.exported_flag import ExportedFlag
 from onevalue.flags.flagd.rules import shown
 from onevalue.flags.generated_names import is_exception_name
+
+if TYPE_CHECKING:
+    from onevalue.features.flagd_and_ofrep.user_check import UserCheck
 
 
 def evaluation(document: Value, path: Path, user: str, text: str) -> dict[str, object]:
@@ -30,9 +37,23 @@ def evaluation(document: Value, path: Path, user: str, text: str) -> dict[str, o
         result["reason"] = f"the flag is off. When it is on, {outcome} ({reason})"
     if check.value and check.variant is not None:
         result["variant"] = check.variant
-    if check.notes:
-        result["notes"] = check.notes
+    if notes := [*_variant_notes(flag, check), *check.notes]:
+        result["notes"] = notes
     return result
+
+
+def _variant_notes(flag: ExportedFlag, check: UserCheck) -> Iterator[str]:
+    split = flag.split
+    if split is None or check.label is None:
+        return
+    if is_pinned(check.label):
+        yield "they are pinned to it, so they are not a participant"
+    elif check.value and not is_hashed(check.label):
+        subject = "a user ID" if split.by is None else shown(split.attribute)
+        why = "the weights leave no other variant" if split.has_one_variant else f"this check lacks {subject}"
+        yield f"it is the default, because {why}"
+    if check.variant_value is not None:
+        yield f"their value is {shown(check.variant_value)}"
 
 
 def _reason_without_names(flags: Export, setting: ExportedFlag, user: str, attributes: dict[str, Value]) -> str:

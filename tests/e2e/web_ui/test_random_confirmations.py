@@ -1,7 +1,7 @@
 """After random overrides, steps and kills, a program gets what the last confirmation said, at the times that it said.
 
 All changes begin and end at a few times that are ten minutes apart. Once they are confirmed, the node's clocks jump
-from one of those times to the next.
+from one of those times to the next. A parent is changed before its child, whose confirmations must allow for that.
 """
 
 import random
@@ -29,6 +29,7 @@ CHANGES_PER_FLAG = 4
 SLOTS = 5
 SLOT_S = 600
 PERCENTS = (0, 25, 50, 100)
+PARENTS = {"random_child": "random_parent", "waiting_child": "killed_parent"}
 USERS = [f"user{number}" for number in range(400)]
 
 ENTER_END = """
@@ -51,8 +52,7 @@ class Change(NamedTuple):
     slot: int = 0
 
 
-def random_changes(chance):
-    controls = (*PERCENTS, "switch", "switch", "banner")
+def random_changes(chance, controls=(*PERCENTS, "switch", "switch", "banner")):
     timings = ("now", "until", "until", "until", "from")
     slots = chance.sample(range(SLOTS), CHANGES_PER_FLAG)
     return [Change(chance.choice(controls), chance.choice(timings), slot) for slot in slots]
@@ -83,6 +83,13 @@ def promise_in(text, times):
     if sentences:
         return [result_in(sentences[0])] * (len(times) + 1)
     return promise or None
+
+
+def first_promise(name, promises):
+    """Return what a flag gives before its first change."""
+    if name in PARENTS:
+        return ["off" if result == "off" else "0%" for result in promises[PARENTS[name]]]
+    return ["100%" if name in PARENTS.values() else "0%"] * (SLOTS + 1)
 
 
 def result_of(program, name):
@@ -129,6 +136,10 @@ async def test_a_program_gets_what_the_screen_has_promised(sandbox, browser, req
     chance = random.Random(SEED)
     sequences = {f"random{number}": random_changes(chance) for number in range(RANDOM_FLAGS)}
     sequences["hidden_end"] = [Change(100)]  # its end changes nothing until the flag is raised
+    sequences["random_parent"] = random_changes(chance, ("switch", "switch", "banner"))
+    sequences["random_child"] = random_changes(chance)
+    sequences["killed_parent"] = [Change("switch", "until", 2), Change("switch", "from", 4)]
+    sequences["waiting_child"] = [Change(50), Change(100, "from", 1)]
     times = [(time.time() // SLOT_S + 2 + slot) * SLOT_S for slot in range(SLOTS)]
 
     offset = sandbox.directory / "offset"
@@ -139,6 +150,9 @@ async def test_a_program_gets_what_the_screen_has_promised(sandbox, browser, req
     await node.start()
     flags = {name: on_for(percent=0, users={"qa": True}) for name in sequences}
     flags["hidden_end"]["schedule"] = {f"{spelt(times[2])}Z": 0}
+    for child, parent in PARENTS.items():
+        flags[child]["disabled_for"] = {"$without": [parent]}
+        flags[parent] = on_for(percent=100)
     flags["slot"] = on_for(percent=0) | {"schedule": {f"{spelt(at)}Z": slot + 1 for slot, at in enumerate(times)}}
     assert (await node.call("PUT", "/v1/value", json=flags)).status == 200
 
@@ -147,7 +161,7 @@ async def test_a_program_gets_what_the_screen_has_promised(sandbox, browser, req
     page = SchedulePage(browser)
     page.set_zone("UTC")
     request.addfinalizer(lambda: page.set_zone(""))
-    promises = {name: ["0%"] * (SLOTS + 1) for name in sequences}
+    promises = {}
     screens = {name: [] for name in sequences}
 
     async def keeps_promises(slot):
@@ -162,6 +176,7 @@ async def test_a_program_gets_what_the_screen_has_promised(sandbox, browser, req
     for name, changes in sequences.items():
         browser.open(f"{node.url}/?key=.{name}")
         await page.shows("#percent-steps")
+        promises[name] = first_promise(name, promises)
         for change in changes:
             await open_dialog(page, name, change, chance)
             text = await confirm(page, change, times[change.slot])
@@ -169,7 +184,7 @@ async def test_a_program_gets_what_the_screen_has_promised(sandbox, browser, req
             promises[name] = promise_in(text, times) or promises[name]
             await keeps_promises(0)
             is_on = promises[name][0] != "off"
-            await page.shows(switch(f".{name}") + f"[aria-checked={str(is_on).lower()}]")
+            await page.shows(f"[data-path='.{name}'][data-on={str(is_on).lower()}]")
 
     browser.driver.get("about:blank")
     for slot, at in enumerate(times, 1):

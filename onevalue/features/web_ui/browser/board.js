@@ -425,7 +425,7 @@ function groupLink(path) {
 
 /** How many flags have each state: "12 on, 3 partly on, 1 off". */
 function flagCounts(rows) {
-  const statusOf = ({ on, status }) => (on && status === "off" ? "on for nobody" : status);
+  const statusOf = ({ on, status, why_off: whyOff }) => (on && status === "off" && !whyOff ? "on for nobody" : status);
   const count = (status) => rows.filter((data) => data.control === "switch" && statusOf(data) === status).length;
   const unlessNone = (status) => count(status) > 0 && `${count(status)} ${status}`;
   const between = ["partly on", "on for nobody"].map(unlessNone);

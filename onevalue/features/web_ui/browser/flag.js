@@ -5,6 +5,8 @@ import { percentage } from "./fields.js";
 import { Fold } from "./fold.js";
 import { indented, parsed } from "./json.js";
 import { Members } from "./members.js";
+import { Parents } from "./parents.js";
+import { Pins } from "./pins.js";
 import { isWithin } from "./route.js";
 import { Rules } from "./rules.js";
 import { whyLocked } from "./session.js";
@@ -45,7 +47,11 @@ export class FlagView {
     this.included = new Members(byId("included"), "enabled_for", this);
     this.keptOut = new Members(byId("kept-out"), "disabled_for", this);
     this.split = new SplitForm(this);
+    this.pins = new Pins(byId("pins"), this);
+    this.parents = new Parents(this);
     this.folds = {
+      parents: new Fold(byId("parents"), "Make it depend on another flag"),
+      pins: new Fold(byId("pins"), "Pin users to a variant"),
       included: new Fold(byId("included"), "Add users, or give a trial"),
       keptOut: new Fold(byId("kept-out"), "Keep users out"),
       split: new Fold(byId("split-form"), "Add variants"),
@@ -128,6 +134,7 @@ export class FlagView {
     byId("labels").hidden = isFolded || data.labels === undefined;
     if (data.audience !== undefined) this.drawAudience(isAnother || before.status === "invalid");
     if (data.labels !== undefined) this.drawLabels(isAnother || before.status === "invalid");
+    this.parents.render(this.board.allRows);
     this.drawVariants();
     this.drawUses();
     this.drawSettings();
@@ -138,6 +145,7 @@ export class FlagView {
     this.wantsPercent = false;
     this.included.reset();
     this.keptOut.reset();
+    this.pins.reset();
   }
 
   drawAudience(isAnother) {
@@ -162,9 +170,13 @@ export class FlagView {
     this.folds.keptOut.render(audience.kept_out?.length > 0 || audience.kept_out_rules !== undefined, isAnother);
     this.folds.split.render(audience.split !== undefined, isAnother);
     byId("split-form").hidden = isSegment;
-    this.split.render(audience.split ?? [], this.mayChange("split"), isAnother);
+    this.split.render(audience, this.mayChange("split"), isAnother);
     const usable = this.board.allRows.filter((row) => row.control === "segment" && isWithin(path, row.scope));
     const segments = [...new Set(usable.map(({ names }) => names.at(-1)))];
+    this.folds.parents.render(audience.parents !== undefined, isAnother);
+    this.folds.pins.render(audience.pins?.length > 0, isAnother);
+    byId("pins").hidden = audience.pins === undefined;
+    if (audience.pins !== undefined) this.pins.show(audience, segments);
     const overridesOf = (key) => this.board.overrides.filter((override) => isWithin(override.path, key));
     byId("included-heading").hidden = byId("kept-out").hidden = isSegment;
     const ofIncluded = overridesOf(isSegment ? path : `${path}.enabled_for`);

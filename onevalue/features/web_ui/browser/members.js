@@ -25,6 +25,11 @@ const FIELDS = {
     removal: (name) => `Stop keeping ${name} out`,
     temporary: "temporary",
   },
+  split: {
+    add: { action: "pin", label: "Pin" },
+    remove: { action: "unpin" },
+    removal: (name) => `Unpin ${name}`,
+  },
 };
 
 export class Members {
@@ -76,7 +81,7 @@ export class Members {
     const names = namesIn(typed);
     const name = names.length === 1 ? names[0] : `${names.length} names`;
     const entries = names.map((each) => `${this.list}=${each}`);
-    const request = { ...this.words.add, text: entries.join("\n"), name };
+    const request = { ...this.words.add, text: this.textOf(entries.join("\n")), name };
     if (control === this.trial) Object.assign(request, { heading: "Give NAME a trial of KEY?", forS: TRIAL_S });
     const hint = spellingHint(this.view.board.suggestionsFor(this.view.data.path), this.list, names);
     request.note = [hint, names.length > 1 && describeNames(names)].filter(Boolean).join(" ");
@@ -84,6 +89,15 @@ export class Members {
       if (this.name.value === typed) this.name.value = "";
     };
     this.view.act(control, request);
+  }
+
+  /** The text of a request that adds or removes these entries. */
+  textOf(entries) {
+    return entries;
+  }
+
+  mayChange(list, name) {
+    return this.view.mayChange(this.field, list, name);
   }
 
   reset() {
@@ -113,10 +127,9 @@ export class Members {
     const options = suggested.map((value) => element("option", { value }));
     refresh(this.suggestions, options);
     if (kind === "attribute") this.suggestAttributes();
-    for (const control of [this.add, this.trial]) enable(control, this.view.mayChange(this.field, this.list, typed));
+    for (const control of [this.add, this.trial]) enable(control, this.mayChange(this.list, typed));
     const hadFocus = this.chips.contains(document.activeElement);
-    const lines = this.lists.flatMap(([list, names]) => this.line(list, names, typed));
-    refresh(this.chips, lines);
+    refresh(this.chips, this.lines(typed));
     if (hadFocus && !this.chips.contains(document.activeElement)) this.kind.focus();
   }
 
@@ -125,23 +138,29 @@ export class Members {
     refresh(this.attributes, options.filter(({ value }) => !BUILT_IN.has(value)));
   }
 
-  line(list, names, typed) {
+  lines(typed) {
+    return this.lists.flatMap(([list, names]) => this.line(list, names, typed));
+  }
+
+  /** Only a pin has a `variant`. */
+  line(list, names, typed, variant) {
     const found = names.length > SHOWN_MAX ? names.filter((name) => name.includes(typed)) : names;
-    const chips = found.slice(0, SHOWN_MAX).map((name) => this.chip(list, name));
+    const chips = found.slice(0, SHOWN_MAX).map((name) => this.chip(list, name, variant));
     const more = names.length - chips.length;
     const rest = more > 0 ? [element("span", { class: "muted", text: `${more} more: type a name to find it` })] : [];
     return [element("b", { text: LIST_HEADINGS.get(list) ?? `With ${list}` }), ...chips, ...rest];
   }
 
-  chip(list, name) {
-    const remove = () => this.view.act(chip, { ...this.words.remove, text: `${list}=${name}`, name });
+  chip(list, name, variant) {
+    const text = this.textOf(`${list}=${name}`, variant);
+    const remove = () => this.view.act(chip, { ...this.words.remove, text, name });
     const isOwn = ({ expiry, names }) => !expiry?.rule && names.at(-2) === list && names.at(-1) === name;
     const isTemporary = this.overrides.some(isOwn);
     // People who control the page by voice say the visible text, so the label must contain all of it.
     const visible = isTemporary ? `${name} ${this.words.temporary}` : name;
     const chip = button(name, remove, { "aria-label": this.words.removal(visible, list), "data-list": list });
     if (isTemporary) chip.append(" ", element("span", { class: "badge override", text: this.words.temporary }));
-    enable(chip, this.view.mayChange(this.field, list, name));
+    enable(chip, this.mayChange(list, name));
     return chip;
   }
 }

@@ -115,13 +115,13 @@ export class Row {
   }
 
   showFlag() {
-    const { forecast = [], brief_forecast: brief, on, owner, status, steps } = this.data;
-    const needsForecast = forecast.length > (steps === undefined ? 2 : 1); // a badge shows a single expiry
+    const { audience, forecast = [], brief_forecast: brief, on, owner, status, steps, why_off: whyOff } = this.data;
+    const needsForecast = forecast.length > ((steps ?? audience?.parents) ? 1 : 2); // a badge shows a single expiry
     const future = [describePeriods(brief?.periods ?? forecast, this.now), brief?.constant].filter(Boolean);
     setIfChanged(this.future, "text", needsForecast ? future.map(sentence).join(" ") : "");
     setIfChanged(this.control, "aria-label", this.data.title ?? this.data.path.slice(1));
     setIfChanged(this.control, "aria-checked", String(on));
-    setIfChanged(this.node, "data-on", String(on));
+    setIfChanged(this.node, "data-on", String(on && whyOff === undefined));
     setIfChanged(this.node, "data-status", status);
     setIfChanged(this.reach, "text", reachOf(this.data));
     const kills = this.isKillLastChange ? [] : this.kills;
@@ -283,7 +283,9 @@ export class Row {
 }
 
 /** Who gets a flag, in a few words. */
-function reachOf({ on, status, who = "everyone", is_disabled: isDisabled, who_begins_with_name: beginsWithName }) {
+function reachOf(data) {
+  const { on, status, who = "everyone", is_disabled: isDisabled, who_begins_with_name: beginsWithName } = data;
+  if (data.why_off !== undefined) return capitalized(data.why_off);
   if (status === "invalid") return "Programs use their default";
   if (isDisabled) return "Disabled";
   if (status === "off") return on ? "On, but for nobody yet" : "Off for everyone";
@@ -304,8 +306,9 @@ function exceptionsOf({ exceptions = [], settings = [], title }) {
 function badgesOf(data, { override, conflict, stale }, now) {
   const { pending } = data;
   const rollout = pending === null ? "rollout removes it" : `rollout to ${brief(pending ?? "", 16)}`;
+  const followsParent = data.audience?.parents && data.forecast?.length > 1;
   return [
-    override && ["override", expiryOf(override, now, data.forecast)],
+    (override ?? followsParent) && ["override", expiryOf(override ?? {}, now, data.forecast)],
     data.problems && ["invalid", problemOf(data)],
     conflict && ["conflict", "conflict"],
     pending !== undefined && ["rollout", pending?.startsWith("{") ? "rollout" : rollout],

@@ -19,6 +19,7 @@ export const OPERATORS = {
   not: { words: "is not", example: "free" },
   starts_with: { words: "starts with", example: "de-" },
   ends_with: { words: "ends with", example: "@shop.example" },
+  contains: { words: "contains", example: "+test" },
   at_least: { words: "is at least", example: "50" },
   below: { words: "is below", example: "100" },
   version_at_least: { words: "is at least version", example: "2.10" },

@@ -1,25 +1,25 @@
-// The form for a flag's variants and their weights. The node checks them, and says how many users a change moves.
+// The form for a flag's variants, their weights and their values. The node checks them, and says who a change moves.
 
-import { button, byId, element, enable, setIfChanged } from "./dom.js";
+import { button, byId, element, enable, refresh, setIfChanged } from "./dom.js";
+import { BUILT_IN, attributeOptions } from "./suggestions.js";
 
 const EMPTY = { name: "", weight: "1", share: "" };
+const NO_OPTIONS = { by: "", type: "", values: [] };
 
 export class SplitForm {
   /** `view` is the FlagView, which carries out changes. */
   constructor(view) {
     this.view = view;
-    const hint = element("span", { text: "Divide the flag's users for an A/B test." });
-    const save = element("button", { id: "split-go", type: "submit", text: "Save" });
-    byId("split-form").append(
-      element("h3", {}, "Variants ", hint),
-      element("fieldset", { id: "split-rows", "aria-label": "Variants" }),
-      element("div", { class: "fields" }, button("Add variant", this.add.bind(this), { id: "split-add" }), save),
-    );
+    byId("split-add").addEventListener("click", () => this.add());
     byId("split-form").addEventListener("submit", (event) => {
       event.preventDefault();
       this.save();
     });
-    byId("split-rows").addEventListener("input", () => this.edited());
+    for (const kind of ["input", "change"]) byId("split-fields").addEventListener(kind, () => this.edited());
+    byId("split-by").addEventListener("focus", () => {
+      const options = attributeOptions(view.board.suggestionsFor(view.data.path));
+      refresh(byId("split-attributes"), options.filter(({ value }) => !BUILT_IN.has(value)));
+    });
   }
 
   add() {
@@ -30,25 +30,30 @@ export class SplitForm {
   }
 
   /** Follow the stored variants, unless the user has edited them. */
-  render(variants, mayChange, isAnotherFlag) {
-    const stored = JSON.stringify(variants);
+  render(audience, mayChange, isAnotherFlag) {
+    const { split: variants = [], split_options: options = NO_OPTIONS } = audience;
+    const stored = JSON.stringify([variants, options]);
     if (isAnotherFlag || (!this.isEdited && stored !== this.stored)) {
-      byId("split-rows").replaceChildren(...variants.map((variant) => this.row(variant)));
+      const valueOf = (variant) => options.values.find(({ name }) => name === variant)?.text ?? "";
+      byId("split-rows").replaceChildren(...variants.map((variant) => this.row(variant, valueOf(variant.name))));
+      byId("split-by").value = options.by;
+      byId("split-type").value = options.type;
+      byId("split-off").value = valueOf("off");
       this.isEdited = false;
-      this.seen = variants.map(({ name, weight }) => `${name}=${weight}`).join();
+      this.seen = this.read();
     }
     this.stored = stored;
-    this.variants = variants;
+    this.audience = audience;
     this.mayChange = mayChange;
-    byId("split-rows").disabled = !mayChange;
+    byId("split-fields").disabled = !mayChange;
     setIfChanged(byId("split-add"), "disabled", mayChange ? undefined : "");
     enable(byId("split-go"), mayChange);
     byId("split-go").hidden = !this.isEdited;
   }
 
-  row({ name, weight, share }) {
-    const field = (label, attributes) =>
-      element("label", { class: "short" }, label, element("input", { required: true, ...attributes }));
+  row({ name, weight, share }, value = "") {
+    const field = (label, attributes, kind = "short") =>
+      element("label", { class: kind }, label, element("input", { autocapitalize: "off", ...attributes }));
     const remove = () => {
       row.remove();
       this.edited();
@@ -57,10 +62,11 @@ export class SplitForm {
     const row = element(
       "div",
       { class: "fields" },
-      field("Variant", { name: "variant", value: name, autocapitalize: "off" }),
-      field("Weight", { name: "weight", value: weight, inputmode: "decimal" }),
+      field("Variant", { name: "variant", value: name, required: true }),
+      field("Weight", { name: "weight", value: weight, required: true, inputmode: "decimal" }),
       element("span", { class: "share muted", text: share }),
       button("Remove", remove, { "aria-label": `Remove the variant ${name}`.trim() }),
+      field("Value", { name: "value", value }, "variant-value"),
     );
     return row;
   }
@@ -71,13 +77,21 @@ export class SplitForm {
     for (const share of byId("split-rows").querySelectorAll(".share")) share.textContent = ""; // they are out of date
   }
 
+  read() {
+    const weights = [];
+    const values = [{ name: "off", text: byId("split-off").value }];
+    for (const row of byId("split-rows").children) {
+      const [name, weight, value] = row.querySelectorAll("input");
+      weights.push(`${name.value.trim()}=${weight.value.trim().replace(",", ".")}`);
+      values.push({ name: name.value.trim(), text: value.value });
+    }
+    const options = { by: byId("split-by").value.trim(), type: byId("split-type").value, values };
+    return { weights: weights.join(), options };
+  }
+
   save() {
-    const entries = [...byId("split-rows").children].map((row) => {
-      const [name, weight] = row.querySelectorAll("input");
-      return `${name.value.trim()}=${weight.value.trim().replace(",", ".")}`;
-    });
-    const done = () => this.render(this.variants, this.mayChange, true);
-    const text = JSON.stringify({ weights: entries.join(), seen: this.seen });
+    const done = () => this.render(this.audience, this.mayChange, true);
+    const text = JSON.stringify({ ...this.read(), seen: this.seen.weights, seen_options: this.seen.options });
     this.view.act(byId("split-go"), { action: "split", text, done });
   }
 }

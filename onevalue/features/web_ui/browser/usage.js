@@ -5,6 +5,7 @@ import { byId, setText } from "./dom.js";
 import { whyLocked } from "./session.js";
 
 const IDENTIFIER = /^[A-Za-z_$][\w$]*$/;
+const TYPES = { boolean: "Boolean", string: "String", object: "Object", float: "Number", integer: "Number" };
 const LANGUAGES = { python: inPython, node: inNode, react: inReact };
 
 export class UsageView {
@@ -47,6 +48,7 @@ function inPython(data) {
   const context = ["user=user_id", ...(data.arguments ?? [])].join(", ");
   if (data.exceptions !== undefined) return `flags.get(${name}, default, ${context})`;
   if (control !== "switch") return `flags.get(${name}, default)`;
+  if (audience?.off_value !== undefined) return `flags.get(${variantName(names)}, default, ${context})`;
   if (audience?.split !== undefined) return `flags.variant(${name}, ${context})`;
   return audience === undefined ? `flags.enabled(${name}, default=False)` : `flags.enabled(${name}, ${context})`;
 }
@@ -74,11 +76,13 @@ function hintForReact(data) {
 
 /** The type in the name of a JavaScript SDK's function, and its first two arguments. */
 function callOf({ audience, control, text, variants }, names) {
-  if (audience?.split !== undefined) return ["String", `${JSON.stringify(`${names.join(".")}.variant`)}, "off"`];
+  if (audience?.off_value !== undefined) return [TYPES[typeOf(audience.off_value)], `${variantName(names)}, fallback`];
+  if (audience?.split !== undefined) return ["String", `${variantName(names)}, "off"`];
   const type = typeOf(variants?.[0].text ?? (control === "switch" ? "true" : text));
-  const types = { boolean: "Boolean", string: "String", object: "Object", float: "Number", integer: "Number" };
-  return [types[type], `${JSON.stringify(names.join("."))}, ${type === "boolean" ? "false" : "fallback"}`];
+  return [TYPES[type], `${JSON.stringify(names.join("."))}, ${type === "boolean" ? "false" : "fallback"}`];
 }
+
+const variantName = (names) => JSON.stringify(`${names.join(".")}.variant`);
 
 /** The evaluation context in JavaScript; "" if the value is the same for everyone. */
 function contextOf({ audience, exceptions, reads = [], variants }) {

@@ -16,7 +16,7 @@ from onevalue.flags.browser_flags import is_listed
 from onevalue.flags.controls import flag_at, is_off_in, is_on, switch
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.exported_flag import ExportedFlag
-from onevalue.flags.related_keys import exceptions_of, segments_of
+from onevalue.flags.related_keys import exceptions_of, parents_of, segments_of
 from onevalue.flags.review.reach import has_switch
 from onevalue.flags.schedules.steps import steps_of
 from onevalue.flags.shapes import FLAGD, SCHEDULE
@@ -81,7 +81,9 @@ class FlagCopy:
                     raise InputError(problem)
         except PathError, RemoteProtocolError:
             raise InputError(problem) from None
-        flag = _flag_in(document, path)
+        # A copy names its parents, but does not have them. The paste checks those of its own cluster.
+        missing = [(parent, True) for parent in parents_of(document, path) if value_at(document, parent) is ABSENT]
+        flag = _flag_in(with_keys(document, missing), path)
         return cls(
             path=path,
             document=_without_schedule(document, flag),  # the text may have been edited

@@ -12,23 +12,24 @@ from onevalue.document.paths import ABSENT, Path, find, is_within, leaves, patch
 from onevalue.document.values import Value
 from onevalue.features.web_ui.edits.forms import parse_form
 from onevalue.features.web_ui.edits.key_edits import setting
+from onevalue.features.web_ui.edits.parent_edits import parent_name
 from onevalue.features.web_ui.edits.plans import Plan
 from onevalue.features.web_ui.edits.rule_forms import rule_edit, rule_removal
+from onevalue.features.web_ui.edits.split_forms import pin_edit, variants_edit
 from onevalue.features.web_ui.rows.exception_rows import describe_setting
 from onevalue.features.web_ui.rows.flag_rows import describe_state
 from onevalue.flags import controls
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.conditions import NAMES_SHOWN_MAX
-from onevalue.flags.audiences.splits import split_problem
-from onevalue.flags.controls import Entry
-from onevalue.flags.edits import Edit, plan_edit, plan_segment_edit
+from onevalue.flags.controls import Entry, flag_around
+from onevalue.flags.edits import Edit, EditPlan, plan_edit, plan_segment_edit
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.flagd.rules import shown
 from onevalue.flags.review.change_review import included_at
 from onevalue.flags.review.unintended_users import likely_edit, negated_entries
 from onevalue.flags.rule_edits import RuleEdit
 from onevalue.flags.segments import audience_of, flags_by_segment
-from onevalue.flags.shapes import ENABLED_FOR, SPLIT, Kind, is_segment, is_switch
+from onevalue.flags.shapes import ENABLED_FOR, PINNED, SPLIT, WITHOUT, Kind, is_segment, is_switch
 from onevalue.store.crdt.registers import value_at
 from onevalue.store.state import State, context_of
 
@@ -38,6 +39,10 @@ FLAG_ACTIONS = (
     "label",
     "percent",
     "split",
+    "pin",
+    "unpin",
+    "add_parent",
+    "remove_parent",
     "include",
     "exclude",
     "keep_out",
@@ -61,12 +66,21 @@ def plan_for(state: State, path: Path, action: str, text: str) -> Plan:
         plan = plan_segment_edit(old, edit)
     else:
         controls.flag_at(flags, path)  # raises if someone has removed the flag, which an edit must not create again
+        if action == "add_parent":
+            text = parent_name(flags, path, text)
         edit = _edit_of(old, included_at(state.value, path), action, text)
         if is_switch(old) and not edit.needs_object:
             return Plan({})
         plan = plan_edit(state.value, path, edit)
+    return _plan_of(state, path, edit, plan, text)
+
+
+def _plan_of(state: State, path: Path, edit: Edit, plan: EditPlan, text: str) -> Plan:
+    old = value_at(state.value, path)
     if not plan.patch or (edit.rule is not None and edit.rule.patch == {}):
         return Plan({})
+    if edit.split is not None and not plan.creation:
+        return _split_plan(state, path, edit, patched(old, plan.patch))
     if edit.rule is not None and _copies_stored_values(edit.rule, text):
         require_no_override(state, [key for key, _ in leaves(plan.patch, path)])
     if not (plan.creation or plan.conversion):
@@ -80,6 +94,13 @@ def plan_for(state: State, path: Path, action: str, text: str) -> Plan:
     return whole
 
 
+def _split_plan(state: State, path: Path, edit: Edit, flag: Value) -> Plan:
+    """Name only the entries that change, so that the others keep their overrides and their authors."""
+    if edit.split and PINNED in edit.split:  # converting a list would make its temporary names permanent
+        require_no_override(state, [(*path, SPLIT, PINNED)])
+    return Plan(setting(state.value, path, flag), read=(path,), edit=edit)
+
+
 def _copies_stored_values(edit: RuleEdit, text: str) -> bool:
     """Return whether an edit may write values that the user has not entered, and that may be temporary."""
     return edit.takes_percent or bool(parse_form(text)["rule"].get("takes_alternative"))
@@ -89,8 +110,10 @@ def require_no_override(state: State, converted: list[Path]) -> None:
     roots = set(converted)
     for override in context_of(state).overrides:
         if is_within(override.path, roots):
+            key = flag_around(state.value, override.path)
             raise InputError(
-                f"{path_text(override.path)} has an override. Wait until it expires, or make it permanent first"
+                f"{path_text(key)[1:]} has a temporary change that this would affect."
+                " Wait until it expires, or make it permanent first"
             )
 
 
@@ -131,27 +154,24 @@ def _edit_of(flag: Value, included: Audience, action: str, text: str) -> Edit:
         return Edit(description=form.get("description"), owner=form.get("owner"))
     if action == "percent":
         return Edit(percent=controls.percentage(text))
+    if action in {"split", "pin", "unpin"}:
+        return Edit(split=_split_edit(find(flag, (SPLIT,), None), action, parse_form(text)))
+    return _list_edit(action, text)
+
+
+def _split_edit(stored: Value, action: str, form: Mapping[str, Any]) -> dict[str, Value]:
     if action == "split":
-        return Edit(split=_edited_split(find(flag, (SPLIT,), None), parse_form(text)))
+        return variants_edit(stored, form)
+    entries = _entry_change(form.get("value", ""), is_added=action == "pin")
+    return pin_edit(stored, form.get("name", ""), entries)
+
+
+def _list_edit(action: str, text: str) -> Edit:
+    if action in {"add_parent", "remove_parent"}:
+        return Edit(exclusions={(WITHOUT, text): action == "add_parent"})
     if action in {"include", "exclude"}:
         return Edit(entries=_entry_change(text, is_added=action == "include"))
     return Edit(exclusions=_entry_change(text, is_added=action == "keep_out"))
-
-
-def _edited_split(stored: Any, form: Mapping[str, Any]) -> dict[str, Value]:
-    """Apply the user's edits of the weights that were `seen` to the stored ones, so that a colleague's stay."""
-    edited = controls.weights(form.get("weights", ""))
-    if "seen" not in form or split_problem(stored):  # the form does not show an invalid split
-        return edited
-    seen = {}
-    for item in form["seen"].split(","):
-        name, _, weight = item.partition("=")
-        seen[name] = weight
-    split = {name: weight for name, weight in (stored or {}).items() if name in edited or name not in seen}
-    split |= {name: typed for name, typed in edited.items() if seen.get(name) not in {str(typed), f"{typed}.0"}}
-    if problem := split_problem(split):
-        raise InputError(f"the variants were changed in the meantime, and together with your change, {problem}")
-    return split
 
 
 def _entry_change(text: str, *, is_added: bool) -> dict[Entry, bool]:
@@ -225,4 +245,8 @@ def _facts(document: Value, path: Path, *, is_brief: bool) -> dict[str, str]:
     if flag.exceptions:
         return {"Who gets it": describe_setting(flags, flag)}
     description, owner = controls.labels_of(flag)
-    return {"Who gets it": describe_state(flag, is_brief=is_brief), "Description": description, "Owner": owner}
+    who = describe_state(flag, is_brief=is_brief)
+    if flag.split is not None and flag.split.has_values:
+        values = [f"{shown(value)} for {name}" for name, value in flag.split.values.items()]
+        who += f"; values: {first_few(values, NAMES_SHOWN_MAX)}"
+    return {"Who gets it": who, "Description": description, "Owner": owner}

@@ -16,11 +16,14 @@ _RULE = {
     "restricts": bool,
     "takes_alternative": bool,
 }
+_SPLIT_OPTIONS = {"by": str, "type": str, "values": [{"name": str, "text": str}]}
 _FORM = {
     **dict.fromkeys(("description", "owner", "percent", "weights", "seen", "time", "moves"), str),
     **dict.fromkeys(("value", "flag", "name", "suffix"), str),
     "entries": [str],
     "rule": _RULE,
+    "options": _SPLIT_OPTIONS,
+    "seen_options": _SPLIT_OPTIONS,
 }
 
 

@@ -17,13 +17,17 @@ from onevalue.flags.review.reach import has_switch
 from onevalue.flags.shapes import Kind, is_inside_segment
 from onevalue.store.crdt.registers import value_at
 
+_WITHOUT_JSON = ("split", "pin", "unpin", "add_parent", "remove_parent")
+"""If the comparison is too brief to show such a change, the review's effects do."""
+
 
 def in_words(old: Value, new: Value, path: Path, action: str) -> dict[str, object]:
     """Return what the confirmation shows instead of JSON, or above it."""
     if action in {*PUBLISHING_ACTIONS, *SCHEDULE_ACTIONS}:  # the review or the steps say it all
         return {"hides_json": True}
     if action in {*FLAG_ACTIONS, *EXCEPTION_ACTIONS, "remove", "paste"}:
-        return {"comparison": comparison(old, new, path), "is_new": value_at(old, path) is ABSENT}
+        facts = {"comparison": comparison(old, new, path), "is_new": value_at(old, path) is ABSENT}
+        return facts | {"hides_json": True} if action in _WITHOUT_JSON else facts
     if action == "keep":
         return outcome_of_override(old, new, path)
     if not isinstance(value_at(new, path), dict):

@@ -1,9 +1,9 @@
 """Turn a flag that was copied in another cluster into a merge patch.
 
 A paste must not undo a kill. So the patch of an existing flag never names its switch, and cannot win a merge against a
-kill that this node has yet to receive. It takes nobody out of `disabled_for`, ends no override, and changes no existing
-segment. But it replaces `enabled_for`, even a rule's `country != FR`. The write is conditional on the flag and its
-segments.
+kill that this node has yet to receive. It takes nobody out of `disabled_for`, removes no parent, ends no override, and
+changes no existing segment. But it replaces `enabled_for`, even a rule's `country != FR`, and `split`. The write is
+conditional on the flag, its segments and the copy's parents.
 """
 
 from collections.abc import Iterator
@@ -20,10 +20,12 @@ from onevalue.features.web_ui.edits.plans import Plan, combined
 from onevalue.flags.audiences.conditions import NAMES_SHOWN_MAX, NameList
 from onevalue.flags.audiences.containment import audience_is_within
 from onevalue.flags.browser_flags import is_listed
-from onevalue.flags.controls import flag_at, is_off_in, written_audience
+from onevalue.flags.controls import describe, flag_at, is_off_in, written_audience
 from onevalue.flags.edits import audience_patch
 from onevalue.flags.export.exported_document import export
-from onevalue.flags.related_keys import exceptions_of, segments_of
+from onevalue.flags.export.exported_flag import ExportedFlag
+from onevalue.flags.flagd.rules import shown_name
+from onevalue.flags.related_keys import exceptions_of, parents_of, segments_of
 from onevalue.flags.revivals import gives_feature
 from onevalue.flags.schedules.steps import PERCENT_FIELD, own_percent
 from onevalue.flags.segments import audience_of
@@ -55,7 +57,7 @@ def plan_paste(state: State, copy: FlagCopy) -> tuple[Plan, list[str]]:
     document = state.value if isinstance(state.value, dict) else {}
     is_new = value_at(document, path) is ABSENT
     patch = _creation(document, copy) if is_new else _update(state, copy)
-    read = [path]
+    read = [path, *parents_of(copy.document, path)]
     missing = {}
     for segment in segments_of(copy.document, path):
         existing = segment_path(document, path, segment[-1])
@@ -66,8 +68,10 @@ def plan_paste(state: State, copy: FlagCopy) -> tuple[Plan, list[str]]:
     if patch:
         require_no_override(state, [*_overrides_in_the_way(state, path, patch)])
     new = patched(document, patch)
-    flag_at(export(new), path)  # raises if programs would not get the flag
-    return Plan(patch, read=tuple(read)), [*_segment_notes(document, copy), *_omissions(new, copy)]
+    flag = flag_at(export(new), path)  # raises if programs would not get the flag
+    _require_parents(new, flag, copy)
+    notes = [*_parent_notes(flag, copy), *_segment_notes(document, copy), *_omissions(new, copy)]
+    return Plan(patch, read=tuple(read)), notes
 
 
 def paste_label(state: State, patch: Value, path: Path) -> str:
@@ -153,6 +157,23 @@ def _overrides_in_the_way(state: State, flag: Path, patch: Value) -> Iterator[Pa
         may_narrow = is_within(override.path, [(*flag, ENABLED_FOR)]) and not is_trial
         if may_narrow or override.path in parents or is_within(override.path, written):
             yield override.path
+
+
+def _require_parents(new: Value, flag: ExportedFlag, copy: FlagCopy) -> None:
+    for parent in parents_of(copy.document, copy.path):
+        if value_at(new, parent) is ABSENT:
+            name = shown_name(name_of(parent))
+            raise InputError(f"{flag.name} needs its parent {name}, which does not exist here. Paste {name} first")
+
+
+def _parent_notes(flag: ExportedFlag, copy: FlagCopy) -> Iterator[str]:
+    copied = {*parents_of(copy.document, copy.path)}
+    for parent in flag.parent_flags:
+        name = shown_name(parent.name)
+        if parent.path in copied:
+            yield f"its parent {name} is not copied. Here, {name} is {describe(parent, 'on for', is_brief=True)}"
+        else:
+            yield f"the flag keeps its parent {name}, although the copied flag does not have it"
 
 
 def _segment_notes(document: Value, copy: FlagCopy) -> list[str]:

@@ -144,7 +144,9 @@ def _where(attribute: str, operator: str, values: list[str]) -> Where:
     if operator.startswith("version_") and version_of(text) is None:
         raise InputError(f"“{shown(text)}” is not one version of up to three numbers, such as 2.10 or 2.10.3")
     for value in values:
-        is_mistake = "*" in value if operator.endswith("_with") else entry_mistake(attribute, value)
+        is_mistake = (
+            "*" in value if operator in {"starts_with", "ends_with", "contains"} else entry_mistake(attribute, value)
+        )
         if is_mistake:
             raise InputError(
                 f"“{shown(attribute)}” and “{shown(value)}” would be taken literally. Check their spelling."

@@ -27,11 +27,17 @@ from onevalue.document.paths import (
     prefixes,
 )
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, parse_value
-from onevalue.features.web_ui.feed.rule_descriptions import have_words, rule_phrases, rule_title
+from onevalue.features.web_ui.feed.name_descriptions import (
+    NAMES_SHOWN_MAX,
+    is_readable,
+    names_phrase,
+    only_in,
+    parent_phrases,
+)
+from onevalue.features.web_ui.feed.rule_descriptions import rule_phrases, rule_title
+from onevalue.features.web_ui.feed.split_descriptions import split_has_words, split_phrases
 from onevalue.features.web_ui.feed.step_descriptions import has_only_steps, step_phrases
 from onevalue.features.web_ui.rows.exception_rows import exception_subject
-from onevalue.flags.audiences.conditions import NameList, describe_names
-from onevalue.flags.audiences.rules import AnyRule
 from onevalue.flags.browser_flags import changed_listings
 from onevalue.flags.controls import written_audience
 from onevalue.flags.edits import as_object
@@ -47,6 +53,7 @@ from onevalue.flags.shapes import (
     LABELS,
     SCHEDULE,
     SPLIT,
+    WITHOUT,
     has_segment_form,
     is_audience_flag,
     is_browser_entry,
@@ -56,12 +63,15 @@ from onevalue.flags.shapes import (
 from onevalue.writing.kinds import is_cancellation
 
 CHANGES_MAX = 2000  # in one request
-NAMES_SHOWN_MAX = 8
 LABEL_LENGTH_MAX = 120
 
 _AUDIENCES = (ENABLED_FOR, DISABLED_FOR)
 _FLAGD_SWITCH = ("state", "defaultVariant", "targeting")
 _TIMER_EVENTS = {"extend": "{} renewed for {}", "permanent": "{} made permanent", "expire": "{} ended"}
+_FIELD_SUBJECTS = {
+    (DISABLED_FOR, WITHOUT): "the temporary change of the parents",
+    (SPLIT,): "the temporary change of the variants",
+}
 
 _SubjectOf = Callable[[Path], str]  # names the exception at a path
 
@@ -270,24 +280,10 @@ def _has_words(change: Change, *, is_switched: bool) -> bool:
     if change.path[0] == "metadata":
         return change.path[-1] in LABELS
     if change.path[0] == SPLIT:
-        return all(_are_weights(flag.get(SPLIT, {})) for flag in _partial_flags([change]))
+        return all(split_has_words(change.path, flag.get(SPLIT, {})) for flag in _partial_flags([change]))
     if change.path[0] in _AUDIENCES:
-        return all(_is_readable(change.path, side) for side in (change.old, change.new))
+        return all(is_readable(change.path, flag) for flag in _partial_flags([change]))
     return change.path[0] in {"enabled", *LABELS, *_FLAGD_SWITCH}
-
-
-def _is_readable(inner: Path, value: Any) -> bool:
-    """Return whether a field of an audience is valid. An invalid one has no words, and must not go unmentioned."""
-    audience = written_audience(_with_field({}, inner, value), inner[0])
-    for condition in audience.written.values():
-        # The trail does not say which segments existed, so a list only needs to be readable.
-        problem = condition.unreadable if isinstance(condition, NameList) else condition.problems
-        if isinstance(condition, AnyRule):
-            if not have_words(inner, condition.given):
-                return False
-        elif problem:
-            return False
-    return isinstance(audience.entries, dict)
 
 
 def _is_flag_or_absent(item: Any) -> bool:
@@ -309,8 +305,10 @@ def _phrases(changes: list[Change], current: Value) -> Iterator[str]:
                 yield f"removed the flag{suffix}"
                 continue
             phrases = list(_differences(before, after, current))
-            phrases += rule_phrases(before, after, {change.path for change in group}, current)
-            phrases += _splitting(before.get(SPLIT, {}), after.get(SPLIT, {}))
+            changed = {change.path for change in group}
+            phrases += rule_phrases(before, after, changed, current)
+            phrases += parent_phrases(before, after)
+            phrases += split_phrases(before, after, changed, current)
             if not phrases and any(map(_is_conversion, group)):
                 phrases = ["kept the same users, stored so that each can have a trial"]
             yield from (phrase + suffix for phrase in phrases)
@@ -356,26 +354,12 @@ def _differences(before: dict[str, Any], after: dict[str, Any], current: Value) 
     new_percent = written_audience(after, ENABLED_FOR).percent
     if old_percent != new_percent:
         yield f"{old_percent:g}% → {new_percent:g}%"
-    yield from (f"added {names}" for names in _only_in(after, before, ENABLED_FOR))
-    yield from (f"removed {names}" for names in _only_in(before, after, ENABLED_FOR))
-    yield from (f"kept out {names}" for names in _only_in(after, before, DISABLED_FOR))
-    yield from (f"stopped keeping out {names}" for names in _only_in(before, after, DISABLED_FOR))
+    yield from (f"added {names}" for names in only_in(after, before, ENABLED_FOR))
+    yield from (f"removed {names}" for names in only_in(before, after, ENABLED_FOR))
+    yield from (f"kept out {names}" for names in only_in(after, before, DISABLED_FOR))
+    yield from (f"stopped keeping out {names}" for names in only_in(before, after, DISABLED_FOR))
     if not is_created:
         yield from _labelling(before, after)
-
-
-def _are_weights(split: Value) -> bool:
-    return isinstance(split, dict) and all(type(weight) in {int, float} for weight in split.values())
-
-
-def _splitting(before: Any, after: Any) -> Iterator[str]:
-    if not (_are_weights(before) and _are_weights(after)):
-        return
-    for name in sorted(before | after):
-        if name not in after:
-            yield f"removed the variant {shown(name)}"
-        elif after[name] != before.get(name):
-            yield f"gave the variant {shown(name)} the weight {shown(after[name])}"
 
 
 def _labelling(before: dict[str, Any], after: dict[str, Any]) -> Iterator[str]:
@@ -412,22 +396,8 @@ def _label(flag: dict[str, Any], label: str) -> str:
     return str(flag.get(label) or find(flag, ("metadata", label), None) or "")
 
 
-def _only_in(flag: Value, other: Value, field: str) -> Iterator[str]:
-    """Yield a phrase such as "the users ann, bob" for each part of an audience that the other flag lacks."""
-    known_names = written_audience(other, field).written_names()
-    for key, condition in written_audience(flag, field).written.items():
-        if isinstance(condition, NameList) and (
-            missing := sorted(condition.names.difference(known_names.get(key, ())))
-        ):
-            yield _names(key, missing)
-
-
-def _names(kind: str, names: list[str]) -> str:
-    return describe_names(kind, names, NAMES_SHOWN_MAX)
-
-
 def _trial(kind: str, name: str) -> str:
-    return f"{name}'s trial" if kind == "users" else f"the trial of {_names(kind, [name])}"
+    return f"{name}'s trial" if kind == "users" else f"the trial of {names_phrase(kind, [name])}"
 
 
 def override_subject(inner: Path, temporary_value: Any) -> str:
@@ -438,9 +408,10 @@ def override_subject(inner: Path, temporary_value: Any) -> str:
         case ("enabled_for", "percent"):
             return "the temporary percentage"
         case ("enabled_for", kind, name):
-            return _trial(kind, name) if temporary_value is True else f"the removal of {_names(kind, [name])}"
-        case ("disabled_for", kind, name) if temporary_value is True:
-            return f"the exclusion of {_names(kind, [name])}"
+            return _trial(kind, name) if temporary_value is True else f"the removal of {names_phrase(kind, [name])}"
+        case ("disabled_for", kind, name) if temporary_value is True and kind != WITHOUT:
+            return f"the exclusion of {names_phrase(kind, [name])}"
         case () | ("enabled",) if isinstance(temporary_value, bool):
             return "the temporary switch-on" if temporary_value else "the temporary switch-off"
-    return "the temporary change"
+    subjects = (subject for field, subject in _FIELD_SUBJECTS.items() if inner[: len(field)] == field)
+    return next(subjects, "the temporary change")

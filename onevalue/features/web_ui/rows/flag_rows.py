@@ -7,12 +7,23 @@ from onevalue.common.errors import InputError
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value, canonical
 from onevalue.features.web_ui.edits.rule_forms import forms_of
+from onevalue.features.web_ui.edits.split_forms import split_fields
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.buckets import USER
 from onevalue.flags.audiences.flag_audience import FlagAudience
+from onevalue.flags.audiences.parents import parent_path
 from onevalue.flags.audiences.python_arguments import keyword_for
 from onevalue.flags.audiences.splits import Split
-from onevalue.flags.controls import conditions_of, describe, flag_to_turn_off, is_boolean, is_on, labels_of, problems_of
+from onevalue.flags.controls import (
+    conditions_of,
+    describe,
+    flag_to_turn_off,
+    is_boolean,
+    is_on,
+    labels_of,
+    off_with_parent,
+    problems_of,
+)
 from onevalue.flags.export.exported_document import Export
 from onevalue.flags.export.exported_flag import ExportedFlag
 from onevalue.flags.flagd.limits import unwrapped_rules
@@ -55,7 +66,11 @@ def flag_fields(path: Path, flags: Export) -> Row:
         **_rule_fields(rules=flag.audience.included, kept_out_rules=flag.audience.excluded),
     }
     if flag.split is not None:
-        audience["split"] = _variants_of(flag.split)
+        audience |= split_fields(flag.split)
+    if names := flag.audience.parents.names:
+        audience["parents"] = [{"name": name, "path": path_text(parent_path(path, name))} for name in names]
+    if why_off := off_with_parent(flag):
+        fields["why_off"] = why_off
     return fields | {"audience": audience} | context_fields(flag)
 
 
@@ -69,16 +84,10 @@ def serialize_step(step: ScheduledStep, *, will_be_dropped: bool) -> Row:
 def describe_state(flag: ExportedFlag, *, is_brief: bool = True) -> str:
     """Say who gets a flag, in fuller words than the command's."""
     audience = flag.audience
-    if audience is not None and not (audience.included.conditions or audience.has_exclusions or flag.split):
+    is_limited = audience is not None and (audience.has_exclusions or audience.parents.names or flag.split)
+    if audience is not None and not (audience.included.conditions or is_limited):
         return "on, but for nobody yet" if flag.enabled else "off for everyone"
     return describe(flag, off="off for everyone. Once turned on:", is_brief=is_brief)
-
-
-def _variants_of(split: Split) -> list[Row]:
-    return [
-        {"name": name, "weight": str(split.weights[name]), "share": f"{percent:.3g}%"}
-        for name, percent in split.percents.items()
-    ]
 
 
 def _who(audience: FlagAudience, split: Split | None) -> str:

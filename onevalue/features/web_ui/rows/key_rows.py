@@ -19,6 +19,7 @@ from onevalue.features.web_ui.feed.rule_descriptions import rule_title
 from onevalue.features.web_ui.rows.exception_rows import ExceptionTables, exception_subject, settings_of
 from onevalue.features.web_ui.rows.flag_rows import Row, flag_fields, invalid_fields, segment_fields, serialize_step
 from onevalue.features.web_ui.rows.switch_overrides import switch_words
+from onevalue.flags.audiences.parents import parent_paths
 from onevalue.flags.audiences.spellings import percent_of
 from onevalue.flags.browser_flags import is_browser_list, served_flags
 from onevalue.flags.export.exported_document import export
@@ -27,7 +28,7 @@ from onevalue.flags.flagd.rules import PERCENT
 from onevalue.flags.lint.near_misses import near_misses
 from onevalue.flags.listing import FlagState
 from onevalue.flags.schedules.steps import steps_of
-from onevalue.flags.shapes import ENABLED_FOR, SWITCH_FIELDS, Kind, kind_of
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, SWITCH_FIELDS, WITHOUT, Kind, kind_of
 from onevalue.store.crdt.registers import value_at
 from onevalue.store.state import State, context_of
 from onevalue.web.key_facts.key_facts import KeyFacts, is_flag_or_segment, labels_of_group, labels_of_key
@@ -108,6 +109,8 @@ class Rows:
         paths += [override.path for override, _ in previous._deadlines.items() ^ self._deadlines.items()]
         paths += _differing_keys(previous._flags_by_segment, self._flags_by_segment)
         paths += previous._public ^ self._public
+        paths += self._flags.flags_requiring({prefix for path in paths for prefix in prefixes(path)})
+        paths += [path for path in self._overridden if DISABLED_FOR in path]  # an expiry may bring a parent back
         paths += [*settings_of(paths)]
         names = self._flags.changed_names(previous._flags)
         for flags in (previous._flags, self._flags):
@@ -166,6 +169,7 @@ class Rows:
 
     def _source(self, path: Path, group: Group, values: tuple[Any, Any, Any]) -> Source:
         parts = (*values, self._flags.at(path))
+        parents = [*parent_paths(values[0], path), *parent_paths(values[2], path)]
         stamps = context_of(self._state).stamps
         fingerprint = (
             *map(id, parts),
@@ -177,12 +181,16 @@ class Rows:
             stamps.get(path),
             stamps.get((*path, "enabled")),
             self._overridden.get(path),
-            [(override, self._deadlines[override]) for override in overrides_of(self._state, path)],
+            self._timed_overrides(path),
+            [(self._timed_overrides(parent), value_at(self._state.view.permanent, parent)) for parent in parents],
             self._flags_by_segment.get(path),
             self._exceptions.settings_by_flag.get(path),
             self._flags.named.get(".".join(path)) is parts[-1],  # another key may take its name
         )
         return Source(path, group, parts, fingerprint)
+
+    def _timed_overrides(self, path: Path) -> list[object]:
+        return [(override, self._deadlines[override]) for override in overrides_of(self._state, path)]
 
     def is_overridden(self, path: Path) -> bool:
         return path in self._overridden
@@ -284,9 +292,9 @@ def _expiry_words(inner: Path, current: Any, permanent: Any) -> Row:
             return _labels("Keep included", "End trial now")
         case ("enabled_for", _, _), False, True:
             return _labels("Keep removed", "Include again now")
-        case ("disabled_for", _, _), True, False:
+        case ("disabled_for", kind, _), True, False if kind != WITHOUT:
             return _labels("Always keep out", "Stop keeping out")
-        case ("disabled_for", _, _), False, True:
+        case ("disabled_for", kind, _), False, True if kind != WITHOUT:
             return _labels("Never keep out", "Keep out again now")
     return {}
 

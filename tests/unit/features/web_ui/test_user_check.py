@@ -3,6 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.web_ui.user_check import evaluation
+from tests.support.features.page_node import PageNode
 
 
 def trial(user, **fields):
@@ -36,3 +37,30 @@ class TrialTests(SynchronousTestCase):
         result = trial("ann", disabled_for=7)
         assert result["text"] == "false"
         assert "exclusions are invalid" in result["reason"]
+
+
+class ExperimentTests(SynchronousTestCase):
+    def check(self, user, attributes=""):
+        values = {"off": 1, "a": 10, "b": 100}
+        split = {"a": 60, "b": 40, "by": "org", "pinned": {"b": {"tier": ["qa"]}}, "values": values}
+        nav = {"enabled": True, "enabled_for": {"percent": 100}, "disabled_for": {"$without": ["cart"]}, "split": split}
+        document = {"nav": nav, "cart": {"enabled": True, "enabled_for": {"plan": ["pro"]}}}
+        assert PageNode(document).rows()[".nav"]["reads"] == ["org", "plan", "tier"]
+        return evaluation(document, ("nav",), user, attributes)
+
+    def test_a_participant_gets_only_a_value(self):
+        result = self.check("ann", "plan=pro\norg=acme")
+        assert result["notes"] == [f"their value is {10 if result['variant'] == 'a' else 100}"]
+
+    def test_a_pin_is_named(self):
+        result = self.check("ann", "plan=pro\ntier=qa")
+        assert result["variant"] == "b"
+        assert "pinned" in result["notes"][0]
+
+    def test_a_default_names_the_missing_attribute(self):
+        assert self.check("ann", "plan=pro")["notes"][0] == "it is the default, because this check lacks org"
+
+    def test_a_user_without_the_parent_gets_the_value_for_off(self):
+        result = self.check("ann", "plan=free")
+        assert "it requires cart" in result["reason"]
+        assert result["notes"] == ["their value is 1"]

@@ -30,6 +30,8 @@ class Operator:
         self.group = group
         self.node = PageNode({group: {"mb": 25, "theme": "light", "sale": True}}, options=["--ofrep"])
         self.entries = []
+        self.pins = []
+        self.parents = []
 
     def submit(self, action):
         """Return whether the form has changed anything."""
@@ -89,6 +91,23 @@ class Operator:
 
     def split(self):
         return self._flag(), {"weights": "a=50,b=50"}
+
+    def pin(self):
+        flags = [flag for flag in self._flags() if find(self._keys, (flag, "split"), None)]
+        if not flags:
+            return None
+        self.pins.append((f".{self.group}.{self.random.choice(flags)}", {"name": "a", "value": self._entry()}))
+        return self.pins[-1]
+
+    def unpin(self):
+        return self.random.choice(self.pins[-2:] or [None])
+
+    def add_parent(self):
+        self.parents.append((self._flag(), self._flag().removeprefix(".").removeprefix("flags.")))
+        return self.parents[-1]
+
+    def remove_parent(self):
+        return self.random.choice(self.parents[-2:] or [None])
 
     def include(self):
         self.entries.append((self._flag_or_segment(), self._entry()))

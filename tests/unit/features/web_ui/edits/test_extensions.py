@@ -37,6 +37,14 @@ class ExtensionTests(SynchronousTestCase):
             assert extend(node, path, 900).status == 200
             assert present_state_s(node) == before_s + 900, flag
 
+    def test_a_child_counts_from_its_own_override(self):
+        child = on_for(percent=100) | {"disabled_for": {"$without": ["cart"]}}
+        node = PageNode({"cart": True, "sale": child})
+        node.override({"cart": False}, 4 * HOUR_S)
+        node.override({"sale": False}, 60)
+        assert extend(node, SWITCH, 900).status == 200
+        assert dict(node.overrides())[SWITCH] == 960
+
     def test_it_counts_from_a_kill_that_arrived_after_the_preview(self):
         node = killed_for(60)
         preview = preview_extension(node, SWITCH, 900)

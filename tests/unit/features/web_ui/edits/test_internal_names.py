@@ -39,6 +39,11 @@ class InternalNameTests(SynchronousTestCase):
         preview = self.node.preview_form("rule", ".sale", rule=BARE_DOMAIN | {"field": "disabled_for"})
         self.check(preview, "among those who are kept out, in the rule for")
 
+    def test_the_hint_for_a_comparison(self):
+        self.check(self.node.preview("include", ".sale", "ios=17.4"), "as in “ios is at least version 17.4”")
+        refusal = self.node.preview("include", ".sale", "email=*@corp.example").json["detail"]
+        assert refusal.endswith("as in “email ends with @corp.example”")
+
     def test_a_rule_that_loses_a_condition(self):
         self.node.write("PATCH", {"sale": {"enabled_for": {"rules": {"pro_abc123": {"plan": "pro", "country": "DE"}}}}})
         form = rule_form("plan", "", "pro") | {"name": "pro_abc123", "seen": '{"country":"DE","plan":"pro"}'}

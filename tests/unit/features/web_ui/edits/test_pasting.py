@@ -189,7 +189,7 @@ class KillTests(SynchronousTestCase):
     def test_a_temporary_zero_is_neither_ended_nor_bypassed(self):
         node = node_with({"nav": LAUNCH}, {"enabled_for": {"percent": 0}})
         for copied in (on_for(percent=50), on_for(percent=25, plan="pro")):
-            assert "has an override" in refusal(node, copy_of({"nav": copied}))
+            assert "has a temporary change" in refusal(node, copy_of({"nav": copied}))
 
     def test_a_new_key_cannot_hide_a_killed_one(self):
         assert "exists here as" in refusal(PageNode({"shop.nav": False}), copy_of({"nav": True}))

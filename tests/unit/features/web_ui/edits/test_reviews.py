@@ -39,7 +39,7 @@ class AlternativeTests(SynchronousTestCase):
         [form] = node.rows()[".nav"]["audience"]["rules"]
         form["conditions"] = [{"attribute": "country", "operator": "not", "values": ["FR"]}]
         alternative = node.preview_form("rule", ".nav", rule=form).json["alternative"]
-        assert b"has an override" in node.preview("rule", ".nav", alternative["text"]).body
+        assert b"has a temporary change" in node.preview("rule", ".nav", alternative["text"]).body
 
     def test_a_launch_is_stated_once(self):
         preview = self.preview(on_for(), "r", IN_GERMANY)

@@ -43,6 +43,32 @@ class NarrationTests(SynchronousTestCase):
         [line] = story["lines"]
         return line["text"]
 
+    def test_parents(self):
+        key = ".nav.disabled_for.$without"
+        assert self.words(entry(f'{key}."shop.cart"', None, new=True)) == "added the parent shop.cart"
+        assert self.words(entry(key, ["cart"], ["login"])) == "added the parent login, removed the parent cart"
+
+    def test_an_unreadable_list_of_parents_has_no_words(self):
+        assert self.story(entry(".nav.disabled_for.$without", None, [[]]))["others"] == [0]
+
+    def test_the_fields_of_an_experiment(self):
+        rule = {"rules": {"staff": {"plan": "pro"}}}
+        for key, old, new, words in (
+            ("by", None, "org", "chose variants by org"),
+            ("by", "org", None, "chose variants by user"),
+            ("pinned.green.users.qa1", None, True, "pinned the user qa1 to green"),
+            ("pinned.green.segments", ["qa"], None, "unpinned the segment qa from green"),
+            ("pinned.green", None, rule, "in the pin of green, added the rule staff (users with plan pro)"),
+            ("values.green", 10, 100, "set the value of green to 100"),
+            ("values.green", 10, None, "removed the value of green"),
+            ("values.off.rps", None, 1, "set rps in the value without the flag to 1"),
+        ):
+            assert self.words(entry(f".nav.split.{key}", old, new)) == words
+
+    def test_an_invalid_field_of_an_experiment_has_no_words(self):
+        for key, new in (("by", ["org"]), ("values", "many"), ("pinned.green", 7)):
+            assert self.story(entry(f".nav.split.{key}", None, new))["others"] == [0]
+
     def test_a_generated_name_of_a_rule_is_left_out(self):
         key = ".nav.enabled_for.rules.pro_3fa9c2"
         assert self.words(entry(key, None, {"plan": "pro"})) == "added a rule (users with plan pro)"

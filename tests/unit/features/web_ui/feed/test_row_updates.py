@@ -163,3 +163,20 @@ class RowUpdateTests(SynchronousTestCase):
         page.load()
         page.node = PageNode({"b": 1})
         assert list(page.load()) == [".b"]
+
+
+class ChildTests(SynchronousTestCase):
+    def test_a_child_s_row_follows_its_parent_s_overrides(self):
+        child = {"enabled": True, "enabled_for": {"percent": 10}, "disabled_for": {"$without": ["cart"]}}
+        node = PageNode({"cart": True, "pay": child})
+        page = Page(node)
+        page.load()
+        ends = []
+        for for_s in (60, 600):  # the second changes no value
+            node.override({"cart": False}, for_s)
+            ends.append(page.load()[".pay"]["forecast"][0]["until"])
+        assert ends[1] > ends[0] + 500
+        node.write("PATCH", {"cart": False})
+        row = page.load()[".pay"]
+        assert "forecast" not in row
+        assert row["why_off"] == "off, because cart is off"
