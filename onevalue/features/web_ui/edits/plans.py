@@ -45,12 +45,15 @@ class Plan(NamedTuple):
 
 
 def combined(first: Value, second: Value) -> Value:
-    """Merge two patches. Unlike `patched`, this keeps the nulls, unless they only cancel a key that `first` adds."""
+    """Merge two patches. Unlike `patched`, this keeps the nulls, unless they only cancel a leaf that `first` adds.
+
+    An object in `first` may be the conversion of a stored list, so the null that removes it must stay.
+    """
     if not (isinstance(first, dict) and isinstance(second, dict)):
         return second
     both = dict(first)
     for name, change in second.items():
-        if change is None and first.get(name) is not None:
+        if change is None and not isinstance(first.get(name), dict | None):
             del both[name]
         else:
             both[name] = combined(first.get(name), change)
