@@ -25,9 +25,9 @@ if TYPE_CHECKING:
 FORECASTS_SHOWN_MAX = 3  # after one write. Each costs a request.
 
 
-def print_future(nodes: Nodes, flag: Path, err: TextIO) -> None:
+def print_future(nodes: Nodes, flag: Path, err: TextIO, *, has_new_ttl: bool = False) -> None:
     with Omission("show the flag's forecast"):
-        err.writelines(f"onevalue: {line}\n" for line in future_lines(nodes, flag))
+        err.writelines(f"onevalue: {line}\n" for line in future_lines(nodes, flag, has_new_ttl=has_new_ttl))
 
 
 def print_overridden_futures(review: Review | None, nodes: Nodes, err: TextIO) -> None:
@@ -62,11 +62,18 @@ def _overridden_flags(review: Review, nodes: Nodes) -> list[list[Path]]:
     return [keys for keys in families if not overridden.isdisjoint(keys)][:FORECASTS_SHOWN_MAX]
 
 
-def future_lines(nodes: Nodes, flag: Path) -> list[str]:
-    """Return a heading and a line for each period, unless programs will keep getting what they get now."""
+def future_lines(nodes: Nodes, flag: Path, *, has_new_ttl: bool = False) -> list[str]:
+    """Return a heading and a line for each period, unless programs will keep getting what they get now.
+
+    `has_new_ttl` says that the user has just read a deadline, and expects a flag that is off to come back then.
+    """
     comparison = _comparison(nodes, flag)
-    if comparison is None or len(comparison["now"]) == 1:
+    if comparison is None:
         return []
+    if len(comparison["now"]) == 1:
+        if not has_new_ttl or comparison["now"][0].get("on") is not False:
+            return []
+        return [escape_controls(f"{key_name(flag)} stays off when that TTL expires, because of a permanent change")]
     if "lines" not in comparison:  # a node of 0.15
         return [escape_controls(f"{key_name(flag)} is {_describe(comparison['now'])}")]
     rows = [[_when(line), line["now"]] for line in comparison["lines"]]

@@ -81,6 +81,11 @@ async def kill_parent(page):
     assert page.get(row(BUTTON), "dataset")["on"] == "false"
     await page.shows("#switches-section", "1 on, 2 off")
     page.check_accessibility("the list")
+    await page.press(row(BUTTON, ".name"))
+    await page.press("#parent-list button")
+    await page.shows("#change-diff .warnings", "launches shop.button, although shop.cart is off")
+    await page.shows("#change-go", "Remove anyway")
+    page.check_accessibility("the dialog that removes a parent")
 
 
 async def run_experiment(page, program):

@@ -54,6 +54,17 @@ class FormTests(SynchronousTestCase):
         self.node.change("remove_parent", ".shop.tips", "shop.login")
         assert "$without" not in json.dumps(self.node.value)
 
+    def test_the_only_parent_in_a_list_is_removed(self):
+        self.node.change("remove_parent", ".shop.tips", "shop.cart")
+        assert "$without" not in json.dumps(self.node.value)
+
+    def test_removing_a_parent_that_is_off_is_a_surprise(self):
+        assert self.node.preview("remove_parent", ".shop.tips", "shop.cart").json["warnings"] == []
+        self.node.change("off", ".shop.cart")
+        preview = self.node.preview("remove_parent", ".shop.tips", "shop.cart").json
+        assert "launches shop.tips, although shop.cart is off" in preview["warnings"][0]
+        assert "surprise" in [finding["level"] for finding in preview["findings"]]
+
     def test_a_plain_switch_gets_a_parent(self):
         self.node.change("add_parent", ".search.new", "beta")
         assert self.node.rows()[".search.new"]["why_off"] == "off, because beta is off"
