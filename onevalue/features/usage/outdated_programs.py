@@ -47,8 +47,8 @@ def outdated_programs(
         return
     programs = first_few(sorted({check.application.name for check in checks}), PROGRAMS_SHOWN_MAX)
     text = (
-        f"{shown_name(path_text(flag.path))} is evaluated in {programs} by the Python client of 0.15, which does not"
-        f" know {' or '.join(map(spelling_in_words, sorted(spellings)))}, so {_consequence_of(spellings)}"
+        f"{shown_name(path_text(flag.path))} is evaluated in {programs} by the Python client of 0.15, which cannot"
+        f" evaluate {' or '.join(map(spelling_in_words, sorted(spellings)))}, so {_consequence_of(spellings)}"
     )
     yield note(text, Code.OUTDATED_PROGRAM, flag.path, Emphasis.DANGER)
 

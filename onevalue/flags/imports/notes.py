@@ -32,7 +32,7 @@ class Note(NamedTuple):
 
 
 def launch_note(subject: str, percent: float, by: str) -> Note:
-    selected = "other users, and no check without a user" if by == "users" else f"other values of {shown(by)}"
+    selected = "other users. A check needs a user ID to pass" if by == "users" else f"other values of {shown(by)}"
     return Note(Kind.PARTIAL, f"{subject} is at {percent:g}%, and OneValue's hash selects {selected}")
 
 

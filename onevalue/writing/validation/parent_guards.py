@@ -2,8 +2,10 @@
 
 from collections.abc import Iterator
 
-from onevalue.document.paths import Path, find, path_text
+from onevalue.common.text.wording import first_few
+from onevalue.document.paths import ABSENT, Path, find, path_text
 from onevalue.document.values import Value
+from onevalue.flags.audiences.parents import parent_paths
 from onevalue.flags.export.exported_document import export
 from onevalue.flags.flagd.rules import shown_name
 from onevalue.flags.lint.fields import parent_advice
@@ -15,6 +17,7 @@ from onevalue.writing.kinds import is_restore, is_reversal
 from onevalue.writing.validation.flag_guards import present_and_later_values, served_values
 
 IGNORED_FIELDS = ("requires", "needs")
+CHILDREN_SHOWN_MAX = 10
 
 _PARENTS = (DISABLED_FOR, WITHOUT)
 
@@ -24,8 +27,24 @@ def invalid_parent(base: State, state: State) -> str | None:
     for old, new in present_and_later_values(base, state):
         for path, problem in _new_problems(old, new):
             when = "" if new is state.value or new is state.newest else " once the overrides expire"
+            if parent := _removed_parent(old, new, path):
+                return _removal_refusal(parent, new, when)
             return f"this write would make {shown_name(path_text(path))} false for everyone{when}: {problem}"
     return None
+
+
+def _removed_parent(old: Value, new: Value, child: Path) -> Path:
+    """Return () if the write removes none of the child's parents."""
+    removed = (parent for parent in parent_paths(find(new, child), child) if find(new, parent) is ABSENT)
+    return next((parent for parent in removed if find(old, parent) is not ABSENT), ())
+
+
+def _removal_refusal(parent: Path, new: Value, when: str) -> str:
+    children = [shown_name(path_text(child)) for child in sorted(export(new).flags_requiring({parent}))]
+    return (
+        f"{shown_name(path_text(parent))} is the parent of {first_few(children, CHILDREN_SHOWN_MAX)}, which would be"
+        f" false for everyone without it{when}. First remove that parent from each child"
+    )
 
 
 def _new_problems(old: Value, new: Value) -> Iterator[tuple[Path, str]]:

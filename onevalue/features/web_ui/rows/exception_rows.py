@@ -123,4 +123,7 @@ def brief_users(flags: Export, path: Path) -> str:
 
 
 def _users_of(flags: Export, flag: ExportedFlag) -> str:
-    return summary_of(flags, flag).audience if flag.enabled else "nobody, because its flag is off"
+    if not flag.enabled:
+        return "nobody, because its flag is off"
+    summary = summary_of(flags, flag)
+    return summary.audience + summary.requirement

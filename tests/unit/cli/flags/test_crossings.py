@@ -161,6 +161,7 @@ class Crossings:
         assert status == Exit.CONDITION
         assert "is off" in err
         assert "oncall" in err
+        assert "fell back from 90% to 80%" in err
         self.cluster.run_for(1)
         self.check(KILLED)
         assert self.percents() == {80}
@@ -210,7 +211,7 @@ class ParentCrossings(Crossings):
     def test_the_list_names_the_parent(self):
         self.command("flag .shop.cart off")
         [row] = (line for line in self.command("flag").splitlines() if line.startswith(".shop.nav"))
-        assert row.split()[1:6] == ["off", "because", "shop.cart", "is", "off"]
+        assert row.split()[1:6] == ["off", "because", "shop.cart", "is", "off;"]
 
     def next_cell(self):
         header, *rows = self.command("flag").splitlines()

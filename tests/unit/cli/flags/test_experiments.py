@@ -29,6 +29,14 @@ class ExperimentTests(FlagTestCase):
         assert {len(variants) for variants in by_org} == {1}
         assert set.union(*by_org) == {"control", "green"}
 
+    def test_a_numeric_name_is_set_apart_from_its_share(self):
+        self.hold({**ALL, "split": {"100": 3, "200": 1}})
+        assert '"100" at 75%, "200" at 25%' in self.flag(".shop.nav")[0]
+
+    def test_the_name_of_the_variant_points_to_the_flag(self):
+        for line in ("off", "10%", "--user ann", ""):
+            assert self.refused(f".shop.nav.variant {line}").endswith("Name that flag: .shop.nav\n")
+
     def test_a_pin_lets_nobody_in(self):
         assert {self.variant("qa1", org=org) for org in range(20)} == {"green"}
         self.flag(".shop.nav 0%")

@@ -77,6 +77,52 @@ class CommandTests(ParentTestCase):
         listed = json.loads(self.flag("--json")[0])["flags"]
         assert [flag["name"] for flag in listed if flag["ready_to_remove"]] == ["shop.old"]
 
+    def test_the_list_names_the_parents_in_each_state(self):
+        many = {**child_of("shop.cart"), "enabled_for": {"users": [f"{user}-of-a-customer" for user in USERS]}}
+        children = {"many": many, "off": {**child_of("shop.cart"), "enabled": False}}
+        self.hold(child_of("shop.cart"), cart=True, dead=False, two=child_of("shop.cart", "shop.dead"), **children)
+        rows = {line.split()[0]: line for line in self.at_terminal("flag")[1].splitlines()}
+        for name in ("nav", "many", "off", "two"):
+            assert "; requires shop.cart" in rows[f".shop.{name}"]
+        assert json.loads(self.flag(".shop.nav --json")[0])["audience"] == "everyone; requires shop.cart"
+
+
+class RemovalTests(ParentTestCase):
+    """Removing a parent that is off undoes its kill."""
+
+    def setUp(self):
+        super().setUp()
+        self.hold(child_of("shop.cart"), cart=False, login=True, beta=False)
+
+    def test_a_script_needs_yes(self):
+        check_wording(self.refused('.shop.nav --requires ""'))
+        for line in ('--requires "" --requires shop.login', "--remove '$without=shop.cart'", '--requires "" --for 1h'):
+            assert "add --yes" in self.refused(f".shop.nav {line}")
+        self.flag('.shop.nav --requires "" --yes')
+        assert self.users_of("shop.nav") == set(USERS)
+
+    def test_a_person_is_asked(self):
+        assert self.at_terminal("flag", ".shop.nav", "--requires", "", types="n\n")[0] == 1
+        assert self.users_of("shop.nav") == set()
+        assert self.at_terminal("flag", ".shop.nav", "--requires", "", types="y\n")[0] == 0
+        assert self.users_of("shop.nav") == set(USERS)
+
+    def test_a_child_that_stays_off_needs_no_consent(self):
+        for line in ('off --requires ""', '0% --requires ""', '--requires "" --requires shop.beta'):
+            self.hold(child_of("shop.cart"), cart=False, beta=False)
+            self.flag(f".shop.nav {line}")
+            assert self.users_of("shop.nav") == set()
+
+    def test_a_child_that_is_off_only_temporarily_needs_consent(self):
+        self.flag(".shop.nav off --for 1h")
+        assert "when its own override expires" in self.refused('.shop.nav --requires ""')
+
+    def test_set_objects_too(self):
+        removal = ("set", ".shop.nav.disabled_for=null")
+        assert self.run_(*removal, "--warnings-as-errors")[0] == 1
+        assert self.users_of("shop.nav") == set()
+        assert "written, but removing the parent launches shop.nav" in self.run_(*removal)[2]
+
 
 class NameTests(ParentTestCase):
     def test_a_parent_lies_in_the_group_or_an_enclosing_one(self):
@@ -117,6 +163,12 @@ class GuardTests(ParentTestCase):
                 new = patched(new, {"shop": {"cart": replacement}})
                 headers = {"If-Match": f'"{self.node.store.current.tag}"'}
                 assert self.node.request("PUT", "/v1/value", json.dumps(new).encode(), headers).status == 422
+
+    def test_the_refusal_to_remove_a_parent_names_its_children(self):
+        self.hold(child_of("shop.cart"), cart=True, pay=child_of("shop.cart"))
+        status, detail = self.patch_status({"shop": {"cart": None}})
+        assert status == 422
+        check_wording(detail)
 
     def test_a_parent_can_go_together_with_its_children(self):
         self.hold(child_of("shop.cart"), cart=True)
