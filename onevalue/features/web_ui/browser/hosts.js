@@ -122,7 +122,7 @@ export class HostsView {
   /** On a single node, show how to add a second one. */
   next(members, name) {
     const alone = members.length === 1 && members[0].name === name && members[0].condition === IN_SYNC;
-    byId("next-host").hidden = !alone;
+    byId("next-host").hidden = !alone || this.page.servesFile;
     if (!alone) return;
     const { address } = members[0];
     const local = address.startsWith("127.") || address.startsWith("[::1]") || address === "::1";

@@ -54,7 +54,11 @@ const page = {
   },
   /** The node accepts writes, as far as the page knows. */
   get writable() {
-    return this.live && this.hosts.not_ready === null;
+    return this.live && this.hosts.not_ready === null && !this.servesFile;
+  },
+  /** The node was started with `--from`. Its cluster has the name in onevalue/common/protocol/file_cluster.py. */
+  get servesFile() {
+    return this.hosts?.cluster === "local/file";
   },
 };
 

@@ -4,6 +4,8 @@ import { byId, setText } from "./dom.js";
 import { token } from "./requests.js";
 import { followSignOuts, signOut } from "./sign_out.js";
 
+export const READ_ONLY = "This node serves a file, and is read-only. To change a flag, edit that file";
+
 /** Whether the key with these `names` is the key `prefix`, or is below it. */
 export const startsWith = (names, prefix) => prefix.every((name, at) => names[at] === name);
 
@@ -29,8 +31,9 @@ export function whyNoUndo(access, paths) {
 }
 
 /** Why no client can write through this page now; "" if it can. */
-export function whyUnavailable({ live, writable }) {
+export function whyUnavailable({ live, writable, servesFile }) {
   if (writable) return "";
+  if (servesFile) return READ_ONLY;
   return live ? "This node is not accepting writes" : "The page is not connected";
 }
 

@@ -2,6 +2,7 @@
 
 import { byId, element, enable, setIfChanged, setText } from "./dom.js";
 import { adjust, linkTo, route } from "./route.js";
+import { READ_ONLY } from "./session.js";
 import { forDevice } from "./storage.js";
 
 const DETAILS = "onevalue.details"; // whether the user has pressed More
@@ -18,7 +19,7 @@ export class Toolbar {
     byId("search").addEventListener("input", ({ target }) => adjust({ q: target.value, key: "" }));
   }
 
-  render({ access, live, state, view, writable }) {
+  render({ access, live, state, view, writable, servesFile }) {
     const hasKeys = state?.has_keys ?? false;
     const isExpanded = forDevice.get(DETAILS) !== "";
     setIfChanged(byId("tools-toggle"), "aria-expanded", String(isExpanded));
@@ -40,7 +41,8 @@ export class Toolbar {
     // The first flag replaces the initial value.
     if (state?.generation === 0) byId("add-flag").hidden = byId("paste-flag").hidden = false;
     enable(byId("edit"), writable && (access.write || !access.signed_in));
-    setText("why-not", writable || !live ? "" : "This node is not accepting writes right now.");
+    const whyNot = servesFile ? `${READ_ONLY}.` : "This node is not accepting writes right now.";
+    setText("why-not", writable || !live ? "" : whyNot);
     byId("crumbs").hidden = key === "";
     if (key !== this.key) {
       this.key = key;
