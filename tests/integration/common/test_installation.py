@@ -79,8 +79,8 @@ class RequirementTests(SynchronousTestCase):
             assert of_client
             assert of_client.items() <= bounds_in(ROOT, operator).items()
 
-    def test_the_client_caps_only_openfeature(self):
-        assert set(bounds_in(ROOT / "client", "<")) == {"openfeature-sdk", "openfeature-flagd-core"}
+    def test_the_client_caps_only_openfeature_and_the_library_that_its_yaml_loader_subclasses(self):
+        assert set(bounds_in(ROOT / "client", "<")) == {"openfeature-sdk", "openfeature-flagd-core", "ruamel-yaml"}
 
     def test_libraries_whose_internals_are_used_have_a_cap(self):
         assert {"twisted", "ruamel-yaml"} <= set(bounds_in(ROOT, "<"))

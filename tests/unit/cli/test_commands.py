@@ -209,7 +209,7 @@ class ConnectionOptionTests(CommandTestCase):
             intro, usage, _ = out.partition(f"\nusage: onevalue {verb} ")
             assert (status, bool(usage), out.endswith(EPILOG)) == (0, True, True)
             assert f"\n  onevalue {verb}" in intro
-            assert ("--url" in out) == (verb not in {"simulate", "init", "completion", "check", "version"})
+            assert ("--url" in out) == (verb not in {"simulate", "init", "completion", "check", "import", "version"})
         assert self.run_() == self.run_("help") == self.run_("--help")
 
     def test_a_usage_error_has_two_lines(self) -> None:
