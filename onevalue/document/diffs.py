@@ -22,6 +22,8 @@ DIFFERENCES_SHOWN_MAX = 5
 REMEMBERED_LENGTH_MIN = 100
 """Dozens of steps of a write ask what it changes. For an object with this many fields, they share one comparison."""
 
+LONG_RESULTS_KEPT = 3  # one for each pair that a write has: the visible, the permanent and the staged documents
+
 _CONTEXT_LENGTH = 20
 _BLOCK_LENGTH = 256  # elements of a long sequence that are compared at once
 
@@ -49,11 +51,39 @@ class Difference(NamedTuple):
         return {side: value for side, value in (("old", self.old), ("new", self.new)) if value is not ABSENT}
 
 
+def remembered_if_long[T](compare: Callable[[Any, Any], list[T]]) -> Callable[[Any, Any], Sequence[T]]:
+    """Let the steps of a large write share one comparison of its two documents."""
+    recent: deque[tuple[object, object, list[T]]] = deque(maxlen=LONG_RESULTS_KEPT)
+
+    def remembering(old: Any, new: Any) -> Sequence[T]:
+        for first, second, result in tuple(recent):
+            if first is old and second is new:
+                return result
+        result = compare(old, new)
+        if len(result) >= REMEMBERED_LENGTH_MIN:
+            recent.append((old, new, result))
+        return result
+
+    return remembering
+
+
 def differences(old: Any, new: Any, path: Path = ()) -> list[Difference]:
     """Return the deepest keys that differ, in the order of `differing_names`. Either value may be ABSENT.
 
     Lists are compared whole, because writes replace them whole. So is an object that exists on only one side.
+    A large document must not be modified afterwards, because the result may be remembered.
     """
+    if path:
+        return _differences(old, new, path)
+    return [*_differences_of_documents(old, new)]
+
+
+@remembered_if_long
+def _differences_of_documents(old: Any, new: Any) -> list[Difference]:
+    return _differences(old, new, ())
+
+
+def _differences(old: Any, new: Any, path: Path) -> list[Difference]:
     check_budget()
     if old is new or not (isinstance(old, dict) and isinstance(new, dict)):
         return [] if is_same(old, new) else [Difference(path, old, new)]
@@ -61,7 +91,7 @@ def differences(old: Any, new: Any, path: Path = ()) -> list[Difference]:
     for name in differing_names(old, new):
         before, after = old.get(name, ABSENT), new.get(name, ABSENT)
         if isinstance(before, dict) or before == after:
-            found += differences(before, after, (*path, name))
+            found += _differences(before, after, (*path, name))
         else:  # most keys of a large write; this is only faster
             found.append(Difference((*path, name), before, after))
     return found

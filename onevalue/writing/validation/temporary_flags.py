@@ -9,6 +9,7 @@ For the same reason, an override cannot remove a flag, or change its format.
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
+from functools import cache, partial
 
 from onevalue.common.errors import InputError, SchemaError
 from onevalue.document.diffs import differences
@@ -16,12 +17,12 @@ from onevalue.document.paths import ABSENT, Path, find, is_within, patched, path
 from onevalue.document.values import Value
 from onevalue.flags.controls import flag_around, is_off_in
 from onevalue.flags.edits import Edit, plan_edit
-from onevalue.flags.export.partial_documents import around_changes, around_key
+from onevalue.flags.export.partial_documents import around_changes
 from onevalue.flags.flagd.rules import shown_name
 from onevalue.flags.kills import only_takes_away
 from onevalue.flags.review.effects import effects_by_name
 from onevalue.flags.review.reach import has_switch, is_on_for_anyone
-from onevalue.flags.shapes import is_flag
+from onevalue.flags.shapes import is_audience_flag, is_flag
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.crdt.overrides import Layers, written_leaves
 from onevalue.store.state import State, context_of
@@ -67,13 +68,14 @@ def check_temporary_formats(base: State, state: State, intent: Intent) -> None:
 def _flags_to_store(base: State, draft: State, intent: Intent) -> Iterator[tuple[Path, Value]]:
     permanent = {} if base.is_placeholder else base.view.permanent
     written = written_leaves(base.value, draft.value, intent.named)
+    takes_away = cache(partial(only_takes_away, base.value, draft.value))
     for path in dict.fromkeys(flag_around(draft.value, key) for key in written):
         stored = find(permanent, path)
         if is_flag(stored, path) or not is_flag(find(draft.value, path), path):
             continue
         with suppress(InputError):  # the guards refuse an invalid flag
             if is_flag(find(base.value, path), path):
-                if is_off_in(draft.value, path) or only_takes_away(base.value, draft.value):
+                if is_off_in(draft.value, path) or takes_away():
                     yield path, _turned_off(base.value, path)
             elif intent.for_s and stored is ABSENT and _has_only_objects_above(permanent, path):
                 yield path, _turned_off(draft.value, path)
@@ -86,4 +88,9 @@ def _has_only_objects_above(document: Value, path: Path) -> bool:
 
 
 def _turned_off(document: Value, path: Path) -> Value:
-    return patched(find(document, path), plan_edit(around_key(document, path), path, Edit(on=False)).patch)
+    """A switch depends on no other key, apart from flagd's shared rules. One write may have thousands of flags."""
+    flag = find(document, path)
+    if is_audience_flag(flag):
+        return {**flag, "enabled": False}
+    alone = with_keys({}, [(path, flag), (("$evaluators",), find(document, ("$evaluators",)))])
+    return patched(flag, plan_edit(alone, path, Edit(on=False)).patch)
