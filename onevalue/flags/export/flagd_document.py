@@ -34,13 +34,13 @@ class _Entries:
     """The entries of a document whose flags do not all fit.
 
     Attributes:
-        texts: the JSON of each definition, by name. A flag that does not fit is missing, unless it is in `off`.
+        names: those in the document. A flag that does not fit is missing, unless it is in `off`.
         off: the flags that are exported as their `off_text`, because their rules do not fit.
         shortened: the flags with an audience that have room only for its short rules.
     """
 
     def __init__(self, flags: Mapping[str, ExportedFlag]) -> None:
-        self.texts: dict[str, str] = {}
+        self.names: set[str] = set()
         self.off: set[str] = set()
         self.shortened: set[str] = set()
         self._flags = flags
@@ -49,28 +49,31 @@ class _Entries:
         used_size = divide(needs, EXPORT_SIZE_MAX, self._take)
         divide(self._extra_needs, EXPORT_SIZE_MAX - used_size + EXTRA_SIZE_MAX, self._take_extra)
 
+    def text_of(self, name: str) -> str:
+        """Only a document that is served needs its texts, which may take hundreds of megabytes for all selectors."""
+        flag = self._flags[name]
+        if name in self.off:
+            return flag.off_text
+        return flag.short_text if name in self.shortened else flag.text
+
     def _take(self, need: Need, share_size: int) -> int:
         flag = self._flags[need.name]
         if need.size <= share_size:
+            self.names.add(need.name)
             if flag.extra_size:
                 self._extra_needs.append(Need(need.path, need.name, flag.extra_size))
-            else:
-                self.texts[need.name] = flag.text
             return need.size
         off_text = flag.off_text
         off_size = need.size - flag.size + len(off_text)
         if off_text and off_size <= share_size:
-            self.texts[need.name] = off_text
+            self.names.add(need.name)
             self.off.add(need.name)
             return off_size
         return 0
 
     def _take_extra(self, need: Need, share_size: int) -> int:
-        flag = self._flags[need.name]
         if need.size <= share_size:
-            self.texts[need.name] = flag.text
             return need.size
-        self.texts[need.name] = flag.short_text
         self.shortened.add(need.name)
         return 0
 
@@ -95,19 +98,25 @@ class FlagdDocument:
 
     def leaves_free(self, size: int) -> bool:
         """Return whether all flags would also fit beside this many further bytes."""
-        return _fit(self.selected, size) or _fit(_without_private(self.selected), size)
+        return _fit(self._public_sizes, size)
 
     def needs_more_room_than(self, other: FlagdDocument) -> bool:
         """Return whether the flags are larger in total, in their short or their full rules."""
-        return any(
-            map(gt, _sizes(_without_private(self.selected)), _sizes(_without_private(other.selected)), strict=False)
-        )
+        return any(map(gt, self._public_sizes, other._public_sizes, strict=True))  # the same class
+
+    @cached_property
+    def _public(self) -> dict[str, ExportedFlag]:
+        return {name: flag for name, flag in self.selected.items() if not flag.is_private}
+
+    @cached_property
+    def _public_sizes(self) -> tuple[int, int]:
+        return _sizes(self._public)
 
     @property
     def names(self) -> list[str]:
         if self._entries is None:
             return [*self._wanted]
-        return sorted(self._entries.texts)
+        return sorted(self._entries.names)
 
     @property
     def text(self) -> bytes:
@@ -115,7 +124,7 @@ class FlagdDocument:
         if self._entries is None:
             texts = map(_text, self._wanted.values())
         else:
-            texts = map(self._entries.texts.__getitem__, names)
+            texts = map(self._entries.text_of, names)
         # Joined only once, because each copy of a megabyte takes a millisecond.
         entries = chain.from_iterable(zip(repeat(","), map(_quoted, names), repeat(":"), texts))
         pieces = ['{"flags":{', *islice(entries, 1, None), '},"metadata":', ascii_json(self.metadata), "}"]
@@ -129,7 +138,7 @@ class FlagdDocument:
         """
         if self._entries is None:
             return frozenset()
-        return frozenset(self._wanted.keys() - self._entries.texts.keys() | self._entries.off)
+        return frozenset(self._wanted.keys() - self._entries.names | self._entries.off)
 
     @cached_property
     def shortened(self) -> frozenset[str]:
@@ -138,14 +147,12 @@ class FlagdDocument:
 
     @cached_property
     def _wanted(self) -> dict[str, ExportedFlag]:
-        if _fit(self.selected):
-            return self.selected
-        return _without_private(self.selected)
+        return self.selected if _fit(_sizes(self.selected)) else self._public
 
     @cached_property
     def _entries(self) -> _Entries | None:
         """None if all wanted flags fit."""
-        if self._wanted is self.selected or _fit(self._wanted):
+        if self._wanted is self.selected or _fit(self._public_sizes):
             return None
         return _Entries(self._wanted)
 
@@ -164,18 +171,14 @@ def _listed(names: frozenset[str]) -> str:
     return first_few([shown(name) for name in sorted(names)], NAMED_MAX)
 
 
-def _without_private(flags: Mapping[str, ExportedFlag]) -> dict[str, ExportedFlag]:
-    return {name: flag for name, flag in flags.items() if not flag.is_private}
-
-
 def _sizes(flags: Mapping[str, ExportedFlag]) -> tuple[int, int]:
     """Return the room for all flags with their short rules, and what their full rules add."""
     short_size = len(ascii_json([*flags])) + len(flags) - 1 + sum(map(_size, flags.values()))
     return short_size, sum(map(_extra_size, flags.values()))
 
 
-def _fit(flags: Mapping[str, ExportedFlag], free_size: int = 0) -> bool:
+def _fit(sizes: tuple[int, int], free_size: int = 0) -> bool:
     """Return whether all flags fit with their full rules, by the measure of `_Entries`."""
-    short_size, extra_size = _sizes(flags)
+    short_size, extra_size = sizes
     short_size += free_size
     return short_size <= EXPORT_SIZE_MAX and short_size + extra_size <= EXPORT_SIZE_MAX + EXTRA_SIZE_MAX

@@ -5,7 +5,7 @@ of her write must respect his. A write that was undone or rolled back does not c
 order.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import chain
 from typing import NamedTuple
 
@@ -37,9 +37,11 @@ class StandingKill(NamedTuple):
     stamp: Stamp
     keys: Sequence[Path]
 
-    def survives(self, current: State, other: State) -> bool:
-        """Return whether writing the value of another state would leave these keys as they are."""
-        return all(register_text(other.value, key) == register_text(current.value, key) for key in self.keys)
+
+def keys_of(kills: Iterable[StandingKill]) -> set[Path]:
+    """Return the keys that an undo must leave alone. Thousands of kills can share the keys of all segments."""
+    distinct = {id(kill.keys): kill.keys for kill in kills}
+    return set().union(*distinct.values())
 
 
 class LaterWrites:
@@ -57,9 +59,10 @@ class LaterWrites:
         """Say which later write forbids an undo, or return "". The user wants only the changes of `key`."""
         if not self._later:
             return ""
-        for kill in self.standing_kills(undone):
-            if overlaps([key], kill.keys):
-                return f"{self._describe(kill.flag, kill.stamp)}, to keep it from users. Ask them before you change it"
+        kills = self.standing_kills(undone)
+        if contested := {path for path in keys_of(kills) if overlaps([key], [path])}:
+            kill = next(kill for kill in kills if not contested.isdisjoint(kill.keys))
+            return f"{self._describe(kill.flag, kill.stamp)}, to keep it from users. Ask them before you change it"
         for path, stamp in self.overwritten_by(undone).items():
             if overlaps([key], [path]):
                 return self._describe(flag_around(self._current.value, path), stamp)

@@ -53,7 +53,7 @@ from onevalue.store.write_search import (
 )
 from onevalue.writing.kinds import is_cancellation
 from onevalue.writing.undo.conflict_reports import conflict_reports
-from onevalue.writing.undo.later_writes import LaterWrites
+from onevalue.writing.undo.later_writes import LaterWrites, keys_of
 from onevalue.writing.undo.refusals import CannotUndoError, UnknownStateError, untouched_keys
 from onevalue.writing.undo.reversal import Reversal, is_passed_step, is_same_rollout, step_reversal
 from onevalue.writing.validation.rule_guards import partly_undone_rule
@@ -222,7 +222,7 @@ class Undo:
         reverted = with_keys(current.value, [(change.path, change.old) for change in written])
         result = _after_permanent_write(current, reverted)
         kills = later.standing_kills(result)
-        standing = {*later.overwritten_by(result), *(path for kill in kills for path in kill.keys)}
+        standing = {*later.overwritten_by(result), *keys_of(kills)}
         untouched = {} if is_layered else untouched_keys(written, current.value, standing)
         raise CannotUndoError(why, history, untouched, kills, undoes=write, before=before)
 

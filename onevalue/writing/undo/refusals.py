@@ -1,13 +1,15 @@
 """Why an undo is refused, and what the user can write instead."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import islice
 
 from onevalue.common.errors import OneValueError
 from onevalue.document.diffs import Difference
 from onevalue.document.paths import ABSENT, Path, find, is_within, path_text
 from onevalue.document.values import Value, is_same
+from onevalue.store.crdt.registers import register_text
 from onevalue.store.state import State
-from onevalue.writing.undo.later_writes import StandingKill
+from onevalue.writing.undo.later_writes import StandingKill, keys_of
 
 CANDIDATES_MAX = 10  # the most states that an error suggests as alternatives
 
@@ -44,8 +46,13 @@ class CannotUndoError(OneValueError):
         self.killed = sorted({kill.flag for kill in kills})
         newest = {state.without_stage.text: state for state in reversed(history)}
         del newest[history[0].without_stage.text]
-        harmless = [state for state in newest.values() if all(kill.survives(history[0], state) for kill in kills)]
-        self.candidates = sorted(harmless, reverse=True)[:CANDIDATES_MAX]
+        kept = {key: register_text(history[0].value, key) for key in keys_of(kills)}
+        harmless = (state for state in sorted(newest.values(), reverse=True) if _has_all(state.value, kept))
+        self.candidates = list(islice(harmless, CANDIDATES_MAX))
+
+
+def _has_all(document: Value, texts: Mapping[Path, object]) -> bool:
+    return all(register_text(document, key) == text for key, text in texts.items())
 
 
 def untouched_keys(written: Iterable[Difference], current: Value, standing: Collection[Path]) -> dict[str, Value]:

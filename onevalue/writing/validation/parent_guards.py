@@ -50,7 +50,8 @@ def _removal_refusal(parent: Path, new: Value, when: str) -> str:
 def _new_problems(old: Value, new: Value) -> Iterator[tuple[Path, str]]:
     """A parent's kill changes no key that this visits, so it never waits for the export."""
     for path, before, after, is_dependent in affected_keys(old, new):
-        if not is_audience_flag(after) or not (is_dependent or find(before, _PARENTS) != find(after, _PARENTS)):
+        parents = find(after, _PARENTS) if is_audience_flag(after) else ABSENT
+        if parents is ABSENT or (parents == find(before, _PARENTS) and not is_dependent):
             continue
         if problems := _parent_problems(new, path):
             known = _parent_problems(old, path)

@@ -1,5 +1,7 @@
 """What a command does for one flag does not grow with the number of other flags."""
 
+from functools import partial
+
 from onevalue.common.types import Generation
 from onevalue.flags.export import exported_document as export
 from onevalue.store.state import State
@@ -13,14 +15,13 @@ class LargeDocumentTests(CommandTestCase):
         super().setUp()
         self.node = WebNode(state=State(Generation(4), described_flags(300)))
         self.export_sizes = []
-        recent_exports = export._recent_exports
+        for cache in ("_small_exports", "_large_exports"):
+            self.patch(export, cache, partial(self.counted, getattr(export, cache)))
 
-        def counting(value):
-            flags = recent_exports(value)
-            self.export_sizes.append(len(flags.named))
-            return flags
-
-        self.patch(export, "_recent_exports", counting)
+    def counted(self, exports, value):
+        flags = exports(value)
+        self.export_sizes.append(len(flags.named))
+        return flags
 
     def exchange(self, *arguments):
         count = len(self.export_sizes)
