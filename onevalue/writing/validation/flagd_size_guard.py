@@ -4,12 +4,12 @@ Their documents have a size limit (flags/export/flagd_document.py). Every flag c
 on or off never changes the result.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 
 from onevalue.common.text.wording import first_few
 from onevalue.document.values import Value
 from onevalue.flags.export.exported_document import Export, export
-from onevalue.flags.export.flagd_document import EXPORT_SIZE_MAX
+from onevalue.flags.export.flagd_document import EXPORT_SIZE_MAX, FlagdDocument
 from onevalue.flags.export.size_growth import grown_flags, growth_size
 from onevalue.flags.export.worst_case_size import largest_export
 from onevalue.flags.flagd.rules import shown, shown_name
@@ -23,6 +23,9 @@ KILL_SIZE_MAX = 4096
 
 KILL_ROOM_SIZE = 16 * KILL_SIZE_MAX
 """Bytes that other writes must leave free. In a full document, such a kill would push out another team's flag."""
+
+FLAGS_CHECKED_MAX = 20_000
+"""In all selectors together, apart from the empty one. Any reader can add selectors. `status` reports the others."""
 
 NAMES_SHOWN_MAX = 3
 
@@ -44,21 +47,33 @@ def _refusal(old: Value, new: Value, selectors: Collection[str]) -> str | None:
         return None
     before = largest_export(old)
     after = largest_export(new)
-    grown = grown_flags(before, after)
-    if not grown:
+    if after.flagd_document().leaves_free(KILL_ROOM_SIZE):  # then so does each part of it
         return None
-    for selector in selectors:
-        document = after.flagd_document(selector)
-        if grown.isdisjoint(document.selected) or document.leaves_free(KILL_ROOM_SIZE):
-            continue
+    grown = grown_flags(before, after)
+    for selector, document in _documents_with(grown, after, selectors):
         if not document.needs_more_room_than(before.flagd_document(selector)):  # it must not block its own repair
             continue
         # A flag that would not fit if all were on may fit today.
         names = _pushed_out(before, after, selector) or _pushed_out(export(old), export(new), selector)
-        is_harmful = bool(names) or document.fits  # then it fits only by taking the room for kills
-        if is_harmful and not (growth_size(before, after) <= KILL_SIZE_MAX and only_takes_away(old, new)):
-            return _message(names, selector)
+        if names or document.fits:  # then it fits only by taking the room for kills
+            is_small_kill = growth_size(before, after) <= KILL_SIZE_MAX and only_takes_away(old, new)
+            return None if is_small_kill else _message(names, selector)
     return None
+
+
+def _documents_with(grown: set[str], flags: Export, selectors: Collection[str]) -> Iterator[tuple[str, FlagdDocument]]:
+    """Yield the documents that have a grown flag and lack room, the smallest first."""
+    if not grown:
+        return
+    sizes = {selector: flags.selected_count(selector) for selector in selectors}
+    room = FLAGS_CHECKED_MAX
+    for selector in sorted(selectors, key=sizes.__getitem__):
+        room -= sizes[selector]
+        if room < 0 and selector:
+            continue
+        document = flags.flagd_document(selector)
+        if not (grown.isdisjoint(document.selected) or document.leaves_free(KILL_ROOM_SIZE)):
+            yield selector, document
 
 
 def _pushed_out(before: Export, after: Export, selector: str) -> frozenset[str]:

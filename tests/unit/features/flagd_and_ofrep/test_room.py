@@ -3,6 +3,7 @@
 import io
 import json
 from dataclasses import replace
+from functools import partial
 
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
@@ -15,7 +16,9 @@ from onevalue.flags.export.size_growth import growth_size
 from onevalue.node.cluster.flagd_selectors import REMEMBERED_HOURS, SELECTORS_MAX
 from onevalue.replication.sync_messages import SELECTORS_SIZE_MAX, decode_sync_message, encode_sync_message
 from onevalue.store.journal.sqlite.tables import read_contents
+from onevalue.writing.validation import flagd_size_guard
 from tests.support.cli.prompts import PromptTestCase
+from tests.support.costs import work
 from tests.support.flags.flagd_node import Client, SyncTestCase, message, state
 from tests.support.flags.prepared import segment_users
 from tests.support.golden import check_wording
@@ -93,6 +96,19 @@ class GuardTests(SynchronousTestCase):
         shop = segment_users(100, 1)
         node = serving({"segments": shop.pop("segments"), "shop": shop}, "shop")
         assert patch(node, ".segments", {"segments": TEAM["segments"]}) == 422
+
+    def test_many_wide_selectors_add_little_work_and_do_not_hide_a_narrow_one(self):
+        self.patch(flagd_size_guard, "FLAGS_CHECKED_MAX", 500)
+        value = {"shop": TEAM, "ads": TEAM}
+        one_more_user = {"shop": {"segments": {"s": {"users": {"bob": True}}}}}
+
+        def node_with(count):
+            return serving(value, "shop", *(f"shop,ads,team{number}" for number in range(count)))
+
+        few, many = (work(partial(as_administrator, node_with(count), one_more_user)) for count in (10, 200))
+        assert many < 3 * few
+        refusal = as_administrator(node_with(200), {"shop": segment_users(100, 40_000)})
+        assert "with the selector shop, which" in refusal.json["detail"]
 
     def test_the_whole_document_is_guarded_for_a_day_after_its_use(self):
         node = SecuredNode(state=state(1, {"shop": TEAM}))
