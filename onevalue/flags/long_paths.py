@@ -1,4 +1,7 @@
-"""Find a new key whose path is absurdly long. Each key below it would repeat that path in messages, rows and logs."""
+"""Find new keys whose paths are absurdly long, or many that are deeply nested.
+
+Each key repeats its path in messages, rows and logs, and each step of a write walks that path.
+"""
 
 from collections.abc import Iterator, Sequence
 
@@ -15,6 +18,10 @@ from onevalue.flags.review.findings import Code
 KEY_PATH_LENGTH_MAX = 4096
 """The most characters in the path of a new key, with a dot before each name."""
 
+SHALLOW_DEPTH_MAX = 12
+DEEP_KEYS_MAX = 5000
+"""How many keys of a document may have more than SHALLOW_DEPTH_MAX names in their path."""
+
 PATH_SHOWN_MAX = 60
 
 
@@ -25,6 +32,29 @@ def long_path(old: Value, new: Value, others: Sequence[Value] = ()) -> str | Non
             if all(find(each, path) is ABSENT for each in (old, *others)):
                 return None if _narrows_flag(old, new) else _describe(path)
     return None
+
+
+def too_many_deep_keys(old: Value, new: Value) -> str | None:
+    """Describe the excess, if a write adds to it."""
+    changes = (change for change in differences(old, new) if change.old is ABSENT or isinstance(change.new, dict))
+    if not any(_deep_key_count(change.new, len(change.path)) for change in changes):
+        return None
+    count = _deep_key_count(new, 0)
+    if count <= max(DEEP_KEYS_MAX, _deep_key_count(old, 0)) or _narrows_flag(old, new):
+        return None
+    return (
+        f"the document would have {count} keys that are nested more than {SHALLOW_DEPTH_MAX} levels deep, over the"
+        f" limit of {DEEP_KEYS_MAX}. Use fewer levels, or store such data as a string"
+    )
+
+
+def _deep_key_count(item: Value, depth: int) -> int:
+    """Count a key and those below it. A list is one key, since writes replace it whole."""
+    count = int(depth > SHALLOW_DEPTH_MAX)
+    if isinstance(item, dict):
+        check_budget()
+        count += sum(_deep_key_count(child, depth + 1) for child in item.values())
+    return count
 
 
 def _long_paths(path: Path, length: int, value: Value) -> Iterator[Path]:

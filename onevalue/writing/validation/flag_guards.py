@@ -26,7 +26,7 @@ from onevalue.flags.flagd.rules import Rules, shown_name
 from onevalue.flags.invisible_keys import invisible_key
 from onevalue.flags.lint.names import swallowed_exclusion
 from onevalue.flags.lint.near_misses import has_only_flag_fields, is_almost_flag, not_a_flag
-from onevalue.flags.long_paths import long_path
+from onevalue.flags.long_paths import long_path, too_many_deep_keys
 from onevalue.flags.review.affected_keys import affected_objects, changed_keys
 from onevalue.flags.shapes import (
     AUDIENCE,
@@ -74,9 +74,10 @@ def new_invisible_key(base: State, state: State) -> str | None:
 
 
 def new_long_path(base: State, state: State) -> str | None:
-    """Return a refusal for a new key whose path is too long. A key beneath an override is not new."""
+    """Return a refusal for new keys whose paths are too long. A key beneath an override is not new."""
+    documents = [base.value, base.newest, base.view.permanent]
     for old, new in served_values(base, state):
-        if refusal := long_path(old, new, [base.value, base.newest, base.view.permanent]):
+        if refusal := long_path(old, new, documents) or too_many_deep_keys(old, new):
             return refusal
     return None
 

@@ -1,8 +1,9 @@
-"""The limit on the length of a path refuses only new keys."""
+"""The limits on the length and depth of paths refuse only new keys."""
 
 import json
 
-from onevalue.flags.long_paths import KEY_PATH_LENGTH_MAX
+from onevalue.document.paths import patch_at
+from onevalue.flags.long_paths import DEEP_KEYS_MAX, KEY_PATH_LENGTH_MAX, SHALLOW_DEPTH_MAX
 from tests.support.cli.command_in_memory import CommandTestCase
 from tests.support.features.page_node import JSON, PageNode
 from tests.support.flags.examples import on_for
@@ -54,3 +55,30 @@ class LongPathTests(CommandTestCase):
         assert node.call(token, "PATCH /v1/value", {"shop": {LONG: None}}).status == 200
         assert node.call(token, "POST /v1/undo", {"tag": node.store.current.tag}).status == 200
         assert node.store.current.value["shop"][LONG] == 1
+
+
+def switches(count, depth=SHALLOW_DEPTH_MAX + 1, value=True):
+    return patch_at(("a",) * (depth - 1), {f"s{number}": value for number in range(count)})
+
+
+class DeepKeyTests(CommandTestCase):
+    def setUp(self):
+        super().setUp()
+        self.node = PageNode({"nav": True})
+
+    def send(self, patch):
+        return self.node.request("PATCH", "/v1/value", json.dumps(patch).encode(), JSON)
+
+    def test_one_key_over_the_limit_is_refused(self):
+        assert self.send(switches(DEEP_KEYS_MAX)).status == 200
+        response = self.send(switches(DEEP_KEYS_MAX + 1))
+        assert response.status == 422
+        assert f"limit of {DEEP_KEYS_MAX}" in response.json["detail"]
+
+    def test_shallow_keys_do_not_count(self):
+        assert self.send(switches(DEEP_KEYS_MAX + 1, SHALLOW_DEPTH_MAX)).status == 200
+
+    def test_a_document_over_the_limit_takes_kills_and_other_keys(self):
+        self.node.write("PATCH", switches(DEEP_KEYS_MAX + 1), force="true")
+        assert self.send(switches(1, value=False)).status == 200
+        assert self.send({"pay": True}).status == 200
