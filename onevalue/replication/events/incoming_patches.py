@@ -11,6 +11,7 @@ from enum import Enum, auto
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
+from onevalue.document.diffs import differences
 from onevalue.document.hashing import edit_checksum
 from onevalue.document.patches import apply_patch
 from onevalue.document.values import WHOLE_SIZE_MAX, Value
@@ -22,6 +23,13 @@ PATCHES_KEPT_MAX = 8
 """The maximum number of patches kept until the state that they apply to arrives, since events can be reordered.
 
 On overflow, the oldest is dropped.
+"""
+
+DIVERGED_KEYS_MAX = 1000
+"""If a patch's base lacks more of this node's changes, the sender's state is fetched instead.
+
+A merge costs as much as the two states differ. While the sender lacks a large write, a merge for each of its patches
+would leave this node no time to send that write. One fetch brings all of the sender's writes.
 """
 
 
@@ -78,6 +86,7 @@ class PatchResult(Enum):
     SUPERSEDED = auto()  # the patch was applied, but a later state is known
     KEPT = auto()  # the patch was kept for later, because the state that it applies to is missing
     WRONG = auto()  # the patch did not produce the announced tag
+    DIVERGED = auto()  # the patch was dropped, because its base differs from this node's state in too many keys
 
 
 class IncomingPatches:
@@ -94,6 +103,8 @@ class IncomingPatches:
         if base is None:
             self._kept.append(patched)
             return PatchResult.KEPT
+        if len(differences(base.value, self._store.current.value)) > DIVERGED_KEYS_MAX:
+            return PatchResult.DIVERGED
         state = patched.applied_to(base)
         if state is not None and patched.basis is not None:
             state = self._bases.derived(state, patched.basis)
@@ -107,7 +118,7 @@ class IncomingPatches:
         """Apply the kept patches whose base state has now arrived. Do not call this from an observer of the store."""
         while ready := next((kept for kept in self._kept if self._base_of(kept) is not None), None):
             self._kept.remove(ready)
-            self.receive(ready)  # if it is wrong, the fetch that was scheduled on its arrival goes ahead
+            self.receive(ready)  # if that fails, the fetch that was scheduled on its arrival goes ahead
 
     def _base_of(self, patched: Patched) -> State | None:
         if patched.basis is not None:

@@ -13,10 +13,10 @@ from onevalue.common.types import Generation
 from onevalue.document import encoding
 from onevalue.document.hashing import BLOCK_SIZE
 from onevalue.document.patches import apply_patch, make_patch
-from onevalue.document.paths import with_key
+from onevalue.document.paths import find, with_key
 from onevalue.document.values import VALUE_DEPTH_MAX, WHOLE_SIZE_MAX, Value, canonical, tag_of
 from onevalue.replication.anti_entropy.fetching import REORDER_S, WAIT_MAX_S
-from onevalue.replication.events.incoming_patches import PATCHES_KEPT_MAX, Patched
+from onevalue.replication.events.incoming_patches import DIVERGED_KEYS_MAX, PATCHES_KEPT_MAX, Patched
 from onevalue.replication.events.payloads import OWN_EVENT_SIZE_MAX, Announced, decode_event
 from onevalue.replication.events.rumours import DIRECT_COPIES_BURST, slices
 from onevalue.replication.sync_messages import SyncMessage
@@ -88,6 +88,29 @@ def random_value(rng: Random, depth: int) -> Value:
             return [random_value(rng, depth - 1) for _ in range(rng.randrange(4))]
         case _:
             return {key: random_value(rng, depth - 1) for key in rng.sample("abc", rng.randrange(4))}
+
+
+class DivergenceTests(SynchronousTestCase):
+    def diverged(self, key_count):
+        """Return a writer, and a reader with a write of many keys that the writer lacks."""
+        writer, reader = pair()
+        write(reader, DOCUMENT | {f"key{number}": 1 for number in range(key_count)})
+        reader.sources.clear()
+        return writer, reader
+
+    def test_a_patch_is_merged_beside_a_smaller_write(self):
+        writer, reader = self.diverged(DIVERGED_KEYS_MAX)
+        deliver(reader, write(writer, limit(1)))
+        assert find(reader.store.current.value, PATH) == 1
+
+    def test_one_merge_brings_all_writes_of_a_node_that_lacks_a_large_write(self):
+        writer, reader = self.diverged(DIVERGED_KEYS_MAX + 1)
+        deliver(reader, *(write(writer, limit(number)) for number in range(1, 21)))
+        reader.run(REORDER_S)
+        reader.respond(WRITER, writer.store.current)
+        assert find(reader.store.current.value, PATH) == 20
+        assert reader.store.current.value["key0"] == 1
+        assert len(reader.sources) == 1
 
 
 class FormatTests(SynchronousTestCase):
