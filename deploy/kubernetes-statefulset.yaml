@@ -156,7 +156,8 @@ spec:
             # minReadySeconds cannot provide that pause: many Kubernetes releases ignore it with the Parallel policy.
             preStop: {exec: {command: [sleep, "15"]}}
           resources:
-            requests: {cpu: 100m, memory: 256Mi} # for 5,000 flags, or 5,000 programs per node; see docs/operations/layouts.md
+            # For 5,000 flags and 1,000 programs per node, each with its standby stream. See docs/operations/layouts.md.
+            requests: {cpu: 100m, memory: 384Mi}
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}

@@ -1,4 +1,4 @@
-// Creates a flagd provider that sends ONEVALUE_TOKEN over TLS. See docs/guides/providers.md.
+// Creates a flagd provider that sends ONEVALUE_TOKEN. See docs/guides/providers.md.
 
 package main
 
@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 )
 
@@ -21,10 +22,21 @@ func (token bearer) GetRequestMetadata(context.Context, ...string) (map[string]s
 	return map[string]string{"authorization": "Bearer " + strings.TrimSpace(string(token))}, nil
 }
 
-func (bearer) RequireTransportSecurity() bool { return true }
+func (bearer) RequireTransportSecurity() bool { return usesTLS() }
+
+func usesTLS() bool {
+	return strings.EqualFold(os.Getenv("FLAGD_TLS"), "true") || os.Getenv("FLAGD_SERVER_CERT_PATH") != ""
+}
+
+func transport() (credentials.TransportCredentials, error) {
+	if !usesTLS() {
+		return insecure.NewCredentials(), nil
+	}
+	return credentials.NewClientTLSFromFile(os.Getenv("FLAGD_SERVER_CERT_PATH"), "")
+}
 
 func newProvider() (*flagd.Provider, error) {
-	tls, err := credentials.NewClientTLSFromFile(os.Getenv("FLAGD_SERVER_CERT_PATH"), "")
+	channel, err := transport()
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +44,7 @@ func newProvider() (*flagd.Provider, error) {
 	retries.MaxDelay = 2 * time.Second // instead of two minutes
 	// These options replace the provider's own, so keep all four.
 	return flagd.NewProvider(flagd.WithGrpcDialOptionsOverride([]grpc.DialOption{
-		grpc.WithTransportCredentials(tls),
+		grpc.WithTransportCredentials(channel),
 		grpc.WithPerRPCCredentials(bearer(os.Getenv("ONEVALUE_TOKEN"))),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retries, MinConnectTimeout: 5 * time.Second}),
