@@ -1,9 +1,10 @@
-"""Build the Debian package, build/onevalue_VERSION_ARCHITECTURE.deb, for the Python that runs this script.
+"""Build the Debian package, build/onevalue_VERSION_ARCHITECTURE.deb.
 
 It packs a virtual environment with dpkg-deb; debhelper and dh-virtualenv would need more files and generate maintainer
-scripts that nobody reviews. The package bundles its libraries because Debian's are too old.
+scripts that nobody reviews. The package bundles Python and its libraries because Debian's are too old.
 
-Two builds of one commit are identical: the libraries are locked, and no file holds the time or directory of the build.
+Two builds of one commit are identical: all that it bundles is locked, and no file holds the time or directory of the
+build.
 """
 
 import gzip
@@ -11,20 +12,22 @@ import math
 import os
 import re
 import shutil
-import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
 from importlib.metadata import distributions
 from pathlib import Path
 
-CLONE = Path(__file__).parents[1]
-LOCK = CLONE / "deploy" / "requirements.lock"
-PYTHON = Path(sys.executable).resolve()
-"""The interpreter of this environment. Each host needs it at the same path."""
+from tools import bundled_python
+from tools.bundled_python import Component
+from tools.commands import CLONE, output
 
-HIDDEN_DIRECTORIES = ("/home", "/root", "/tmp", "/var/tmp")  # by the unit's sandbox
+LOCK = CLONE / "deploy" / "requirements.lock"
 HOME = "opt/onevalue"
 """The same path as in manual installations, so that their units and symlinks keep working."""
+
+PYTHON_HOME = f"{HOME}/python"
+DEPENDS = ", ".join(sorted([*bundled_python.DEBIAN_PACKAGES, "libstdc++6"]))
 
 CONTROL = """\
 Package: onevalue
@@ -41,16 +44,6 @@ Description: distributed one-value database for feature flags, kill switches and
 """
 
 
-def output(*command: str | Path) -> str:
-    try:
-        done = subprocess.run(command, cwd=CLONE, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-    except FileNotFoundError:
-        sys.exit(f"{command[0]} is missing: install Debian's package")
-    if done.returncode:
-        sys.exit(f"{' '.join(map(str, command))}: {done.stderr or done.stdout}")
-    return done.stdout
-
-
 def make_reproducible() -> int:
     """Have all tools date their output by the last commit, and return that time."""
     os.umask(0o022)  # the service runs as another user and must be able to read the files
@@ -61,16 +54,15 @@ def make_reproducible() -> int:
 
 
 def make_environment(root: Path, wheel: Path, commit_time: int) -> None:
-    """Install the wheel and the locked libraries under `root`, with paths that are valid once `root` is /."""
+    """Install the wheel and the locked libraries in a virtual environment of the Python under `root`."""
     environment = root / HOME
     python = environment / "bin" / "python"
-    output(PYTHON, "-m", "venv", "--without-pip", environment)
-    pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", python]
+    output(root / PYTHON_HOME / "bin" / f"python{bundled_python.VERSION}", "-m", "venv", "--without-pip", environment)
+    pip: list[str | Path] = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", python]
     install = [*pip, "install", "--quiet", "--no-compile", "--only-binary=:all:"]
     output(*install, "--require-hashes", "--requirement", LOCK)
     output(*install, "--no-deps", wheel)
     output(*pip, "check")  # fails if setup.py needs what the lock file lacks
-    _remove_build_paths(root)
 
     # Create the bytecode and Twisted's plugin cache now, because the service cannot write them. Both count only if they
     # are newer than the sources, and dpkg-deb dates all newer files by the commit.
@@ -78,15 +70,20 @@ def make_environment(root: Path, wheel: Path, commit_time: int) -> None:
         shutil.rmtree(cache)
     for source in environment.rglob("*.py"):
         os.utime(source, (commit_time - 2, commit_time - 2))
-    compile_all = [python, "-m", "compileall", "-q", "--invalidation-mode=timestamp"]
-    output(*compile_all, "-s", root, "-p", "/", environment / "lib")
+    compile_all: list[str | Path] = [python, "-B", "-m", "compileall", "-q", "-f", "--invalidation-mode=timestamp"]
+    output(*compile_all, "-s", root, "-p", "/", environment / "lib", root / PYTHON_HOME / "lib")
     output(python, environment / "bin" / "twistd", "--help")
 
 
 def _remove_build_paths(root: Path) -> None:
+    """Make all paths valid once `root` is /. Until then, the environment cannot run."""
     environment = root / HOME
     for file in [environment / "pyvenv.cfg", *(environment / "bin").iterdir()]:
-        if not file.is_symlink():
+        if file.is_symlink():
+            target = str(file.readlink()).replace(f"{root}/", "/")
+            file.unlink()
+            file.symlink_to(target)
+        else:
             file.write_text(file.read_text().replace(f"{root}/", "/"))
     for origin in environment.glob("lib/*/site-packages/*/direct_url.json"):
         origin.unlink()
@@ -98,7 +95,8 @@ def _remove_build_paths(root: Path) -> None:
 
 def _size_kib(root: Path) -> int:
     """Estimate the installed size as Debian's policy does. `du` would depend on the file system."""
-    return sum(math.ceil(path.lstat().st_size / 1024) if path.is_file() else 1 for path in root.rglob("*"))
+    sizes = (path.stat().st_size if path.is_file(follow_symlinks=False) else 1 for path in root.rglob("*"))
+    return sum(math.ceil(size / 1024) for size in sizes)
 
 
 def put(root: Path, path: str, text: str, mode: int = 0o644) -> None:
@@ -116,19 +114,24 @@ def add_scripts(root: Path) -> None:
         put(root, f"DEBIAN/{script}", (source / script).read_text(), 0o755)
 
 
-def add_documents(root: Path) -> None:
-    """Add the changelog, and the licenses of OneValue and of each bundled library."""
+def _libraries(root: Path) -> Iterator[Component]:
     [libraries] = (root / HOME).glob("lib/*/site-packages")
-    sections = [(CLONE / "LICENSE").read_text(), f"The package bundles these libraries in /{HOME}."]
     for library in sorted(distributions(path=[str(libraries)]), key=lambda library: library.name.lower()):
         if library.name == "onevalue":
             continue
         files = [file for file in library.files or () if re.match(r"LICEN[CS]E|COPYING|NOTICE", file.name)]
-        texts = [file.read_text() for file in sorted(files)]
         declared = library.metadata.get("License-Expression") or library.metadata.get("License")
-        if not (texts or declared):
-            sys.exit(f"{library.name} has no license, so it cannot be bundled")
-        sections += [f"{library.name} {library.version}\n{'-' * 72}", *(texts or [f"License: {declared}"])]
+        yield Component(library.name, library.version, declared, [file.read_text() for file in sorted(files)])
+
+
+def add_documents(root: Path, components: list[Component]) -> None:
+    """Add the changelog, and the licenses of OneValue and of all that it bundles."""
+    sections = [(CLONE / "LICENSE").read_text(), f"The package bundles this software in /{HOME}."]
+    for component in components:
+        if not (component.license_texts or component.declared_license):
+            sys.exit(f"{component.name} has no license, so it cannot be bundled")
+        sections.append(f"{component.name} {component.version}\n{'-' * 72}")
+        sections += component.license_texts or [f"License: {component.declared_license}"]
     put(root, "usr/share/doc/onevalue/copyright", "\n\n".join(map(str.strip, sections)) + "\n")
     changelog = gzip.compress((CLONE / "CHANGELOG.md").read_bytes(), mtime=0)
     (root / "usr/share/doc/onevalue/changelog.gz").write_bytes(changelog)
@@ -139,36 +142,26 @@ def debian_version(version: str) -> str:
     return version.replace(".dev", "~dev")
 
 
-def package_of_python() -> str | None:
-    """Return the Debian package that has the interpreter; None if it was installed in another way."""
-    found = subprocess.run(["dpkg-query", "--search", PYTHON], capture_output=True, text=True, check=False)
-    return found.stdout.partition(":")[0] or None
-
-
 def build_package(wheel: Path, directory: Path, commit_time: int) -> Path:
     """Build the package from OneValue's wheel, and return its path in `directory`."""
-    if any(map(PYTHON.is_relative_to, HIDDEN_DIRECTORIES)):
-        remedy = "Use a Python that is installed for all users: make clean deb PYTHON=/usr/local/bin/python3"
-        sys.exit(f"the service could not run {PYTHON}. {remedy}")
-    depends = ", ".join(filter(None, [package_of_python(), "libstdc++6"]))
     with tempfile.TemporaryDirectory() as temporary:
         root = Path(temporary) / "root"
-        root.mkdir()
+        interpreter = bundled_python.install(root / PYTHON_HOME, Path("/", PYTHON_HOME), Path(temporary, "conda"))
         make_environment(root, wheel, commit_time)
         for unit in ("onevalue.service", "onevalue.socket"):
             put(root, f"lib/systemd/system/{unit}", (CLONE / "deploy" / unit).read_text())
-        add_documents(root)
+        add_documents(root, [*interpreter, *_libraries(root)])
         completion = output(root / HOME / "bin" / "python", root / HOME / "bin" / "onevalue", "completion", "bash")
         put(root, "usr/share/bash-completion/completions/onevalue", completion)
+        _remove_build_paths(root)
         (root / "usr/bin").mkdir()
         (root / "usr/bin/onevalue").symlink_to(f"/{HOME}/bin/onevalue")
 
         version = debian_version(wheel.name.split("-")[1])
         architecture = output("dpkg", "--print-architecture").strip()
-        control = CONTROL.format(version=version, architecture=architecture, depends=depends, size_kib=_size_kib(root))
+        control = CONTROL.format(version=version, architecture=architecture, depends=DEPENDS, size_kib=_size_kib(root))
         put(root, "DEBIAN/control", control)
         add_scripts(root)
-        put(root, "DEBIAN/interpreter", f"{PYTHON}\n")  # for preinst
         package = directory / f"onevalue_{version}_{architecture}.deb"
         directory.mkdir(exist_ok=True)
         output("dpkg-deb", "--root-owner-group", "--build", root, package)

@@ -1,4 +1,7 @@
-"""Build the npm package `onevalue-provider` from client/node, and print the path of its tarball in build/."""
+"""Build the npm package `onevalue-provider` from client/node, and print the path of its tarball in build/.
+
+`make provider` installs nothing, so this script needs only the standard library, and runs on Debian's Python too.
+"""
 
 import fcntl
 import hashlib
@@ -28,13 +31,13 @@ def npm(*arguments: str | Path, cwd: Path) -> str:
 
 
 def compiled(source: Path = SOURCE) -> Path:
-    """Return a compiled copy of the package with its locked dependencies, next to the Python environment.
+    """Return a compiled copy of the package with its locked dependencies.
 
     A script in that directory can import the package by its name.
     """
     sources = sorted(path for pattern in SOURCE_PATTERNS for path in source.glob(pattern))
     digest = hashlib.sha256(b"".join(path.read_bytes() for path in sources)).hexdigest()[:8]
-    directory = Path(sys.prefix, "provider", digest)
+    directory = CLONE / "build" / "provider" / digest
     (directory / "src").mkdir(parents=True, exist_ok=True)
     with (directory / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

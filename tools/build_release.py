@@ -7,14 +7,17 @@ import argparse
 import gzip
 import hashlib
 import io
+import json
 import shutil
 import sys
 import tarfile
 import tempfile
 from pathlib import Path
 
-from build_debian import CLONE, HOME, build_package, make_reproducible, output
-from build_provider import pack
+from tools import bundled_python
+from tools.build_debian import HOME, PYTHON_HOME, build_package, make_reproducible
+from tools.build_provider import pack
+from tools.commands import CLONE, output
 
 RELEASE = Path("build", "release")
 CHECKSUMS = "SHA256SUMS"
@@ -48,16 +51,34 @@ def repack(sdist: Path, commit_time: int) -> None:
 
 
 def list_components(package: Path) -> None:
-    """Write the CycloneDX list of what the Debian package contains. The image has the same libraries."""
+    """Write the CycloneDX list of what the Debian package contains. The image has the same Python libraries."""
+    file = package.with_suffix(".cdx.json")
     with tempfile.TemporaryDirectory() as root:
         output("dpkg-deb", "--extract", package, root)
-        listing = ("environment", "--output-reproducible", "--output-file", package.with_suffix(".cdx.json"))
-        output(sys.executable, "-m", "cyclonedx_py", *listing, Path(root, HOME))
+        # The package's environment runs only once it is installed, so have its Python read the libraries directly.
+        python = Path(root, PYTHON_HOME, "bin", f"python{bundled_python.VERSION}")
+        [libraries] = Path(root, HOME).glob("lib/*/site-packages")
+        [own_libraries] = Path(root, PYTHON_HOME).glob("lib/*/site-packages")
+        (own_libraries / "onevalue.pth").write_text(f"{libraries}\n", encoding="utf-8")
+        environment = ("env", "PYTHONNOUSERSITE=1", sys.executable, "-m", "cyclonedx_py", "environment")
+        listing = json.loads(output(*environment, "--output-reproducible", python))
+    listing["components"] += map(_conda_component, bundled_python.locked())
+    file.write_text(json.dumps(listing, indent=2) + "\n", encoding="utf-8")
+
+
+def _conda_component(pin: bundled_python.Pin) -> dict[str, object]:
+    return {
+        "type": "library",
+        "name": pin.name,
+        "version": pin.version,
+        "purl": f"pkg:conda/{pin.name}@{pin.version}?build={pin.build}&channel=conda-forge&subdir={pin.platform}",
+        "hashes": [{"alg": "SHA-256", "content": pin.sha256}],
+    }
 
 
 def checksums_of_new_build(clone: Path) -> set[str]:
     output("git", "clone", "--quiet", CLONE, clone)
-    output(sys.executable, clone / "tools" / "build_release.py")
+    output("env", f"--chdir={clone}", sys.executable, "-m", "tools.build_release")
     return set((clone / RELEASE / CHECKSUMS).read_text(encoding="ascii").splitlines())
 
 

@@ -1,8 +1,9 @@
 """Build the image of deploy/Dockerfile and run a node and deploy/compose.yaml in it, without Docker or a registry.
 
-It first validates the manifests against the Kubernetes schemas. A base image made by debootstrap replaces the
-official Python image. Needs Linux, root, and the commands `debootstrap`, `buildah`, `ip` and `unshare` (Debian packages
-debootstrap, buildah, iproute2 and util-linux). The Compose file also needs `haproxy`, and Compose 2 or newer.
+It first validates the manifests against the Kubernetes schemas. A base image made by debootstrap and micromamba
+replaces the official Python image, in the Debian package's version of Python. Needs Linux, root, `micromamba`, and the
+commands `debootstrap`, `buildah`, `ip` and `unshare` (Debian packages debootstrap, buildah, iproute2 and util-linux).
+The Compose file also needs `haproxy`, and Compose 2 or newer.
 """
 
 import json
@@ -14,21 +15,19 @@ import tempfile
 from pathlib import Path
 
 from onevalue.common.version import UNDATED_VERSION
-from tools.build_debian import PYTHON as INTERPRETER
+from tools.bundled_python import CREATE
+from tools.bundled_python import VERSION as PYTHON
 from tools.check_compose import COMPOSE, check_compose
-from tools.debian_systems import DEBIAN_12, install_python
+from tools.debian_systems import DEBIAN_12
 
 CLONE = Path(__file__).parents[1]
-COMMANDS = ("debootstrap", "buildah", "ip", "unshare", "haproxy")
+COMMANDS = ("debootstrap", "buildah", "ip", "unshare", "haproxy", "micromamba")
 PIP = (sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet")
 
 KUBERNETES = "1.26"
 """The oldest version that the manifests support."""
 
-PYTHON = (CLONE / ".python-version").read_text(encoding="ascii").strip()
-"""The version in deploy/Dockerfile."""
-
-MIMIC_PYTHON_IMAGE = f"{INTERPRETER} -m venv /usr/local"
+MIMIC_PYTHON_IMAGE = "/opt/python/bin/python -m venv /usr/local"
 """Like the official image, provide `python` and `pip` in /usr/local."""
 
 OFFLINE = "[global]\nno-index = true\nfind-links = /wheels\n"
@@ -79,8 +78,8 @@ def build(workspace: Path, buildah: tuple[str, ...]) -> str:
 
     base = run(*buildah, "from", "scratch").decode().strip()
     run(*buildah, "add", "--quiet", base, DEBIAN_12.root_with("ca-certificates"), "/")
-    install_python(workspace / "python")
-    run(*buildah, "add", "--quiet", base, workspace / "python", "/")
+    run(*CREATE, "--always-copy", f"--prefix={workspace}/python", "--relocate-prefix=/opt/python", f"python={PYTHON}")
+    run(*buildah, "add", "--quiet", base, workspace / "python", "/opt/python")
     run(*buildah, "run", "--isolation=chroot", base, "--", "sh", "-c", MIMIC_PYTHON_IMAGE)
     run(*buildah, "config", "--env", "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", base)
     run(*buildah, "commit", "--quiet", base, f"docker.io/library/python:{PYTHON}-slim")

@@ -2,7 +2,7 @@
 
 import sys
 
-from tools.build_debian import output
+from tools.commands import output
 
 PLATFORMS = ("x86_64-apple-darwin", "aarch64-apple-darwin", "x86_64-pc-windows-msvc")
 MACOS = "15.0"

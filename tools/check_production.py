@@ -12,8 +12,9 @@ from pathlib import Path
 
 from tests.lab.network import Network
 from tests.support.manual.blocks import block
-from tools.build_debian import output, put
-from tools.debian_hosts import Host, bare_copy, booted, expect, until
+from tools.build_debian import put
+from tools.commands import output
+from tools.debian_hosts import Host, booted, expect, prepared_copy, until
 from tools.debian_systems import System
 
 GUIDE = "guides/production.md"
@@ -76,7 +77,7 @@ class Site:
         self.wait_for("onevalue status", rf"health +healthy.*{count} of {count} have the value")
 
     def _new_root(self, name: str) -> Path:
-        root = bare_copy(self._system, name, "openssh-server", "openssl", "sudo")
+        root = prepared_copy(self._system, name, "openssh-server", "openssl", "sudo")
         put(root, "etc/hostname", f"{name}\n")
         put(root, "etc/resolv.conf", "")
         addresses = ADDRESSES | {name: "127.0.1.1"}  # as Debian's installer writes it

@@ -14,11 +14,11 @@ from pathlib import Path
 from urllib.request import urlopen
 from zipfile import ZipFile
 
-from build_debian import output
-from check_debian import documented_blocks
 from loopback import reserve_address
 
 from tests.lab.releases import PREVIOUS
+from tools.commands import output
+from tools.debian_hosts import documented_blocks
 
 CLONE = Path(__file__).parents[1]
 START_TIME_MAX_S = 60.0

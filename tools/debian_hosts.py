@@ -1,6 +1,7 @@
 """Debian containers that run their own systemd, for `make packages`."""
 
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -10,13 +11,15 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from tools.build_debian import CLONE, debian_version, output
-from tools.debian_systems import System, install_python
+from tools.build_debian import debian_version
+from tools.commands import CLONE, output
+from tools.debian_systems import System, install_previous_python
 
 BUILD = CLONE / "build" / "debian"
 _NSPAWN = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit"]
 SPAWN = [*_NSPAWN, "--private-network"]
 WAIT_TIME_MAX_S = 60.0
+PYTHON = "/opt/onevalue/bin/python"
 
 
 def expect(found: object, expected: object, what: str) -> None:
@@ -84,13 +87,33 @@ def version_of(package: Path) -> str:
     return package.name.split("_")[1]
 
 
+def documented_blocks(page: str, heading: str) -> list[str]:
+    """Return the indented command blocks in a section of a documentation page."""
+    section = (CLONE / "docs" / page).read_text(encoding="utf-8").partition(f"# {heading}\n")[2].partition("\n#")[0]
+    return re.findall(r"(?:^ {4}.*\n)+", section, re.MULTILINE)
+
+
+def source_of(release: str) -> Path:
+    source = BUILD / release
+    shutil.rmtree(source, ignore_errors=True)
+    output("git", "clone", "--quiet", "--no-checkout", CLONE, source)
+    output("git", "-C", source, "checkout", "--quiet", release)
+    return source
+
+
 def bare_copy(system: System, name: str, *packages: str) -> Path:
-    """Return a new root with Debian's Python, ours, systemd and these packages."""
+    """Return a new root with systemd and these packages, and without any Python."""
     root = BUILD / f"{system.codename}-{name}"
     shutil.rmtree(root, ignore_errors=True)
     BUILD.mkdir(parents=True, exist_ok=True)
-    output("cp", "--archive", system.root_with("python3", "systemd-sysv", *packages), root)
-    install_python(root)
+    output("cp", "--archive", system.root_with("systemd-sysv", *packages), root)
+    return root
+
+
+def prepared_copy(system: System, name: str, *packages: str) -> Path:
+    """Return a new root in which this release's package and the previous one install without a network."""
+    root = bare_copy(system, name, "ca-certificates", *packages)
+    install_previous_python(root)
     return root
 
 

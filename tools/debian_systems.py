@@ -2,10 +2,11 @@
 
 import os
 import shutil
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from tools.build_debian import PYTHON, output
+from tools.commands import output
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "onevalue-packages"
 """Shared by all clones. Delete it to test with Debian's latest updates."""
@@ -13,10 +14,9 @@ CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "onev
 
 @dataclass(frozen=True, slots=True)
 class System:
-    """A release of Debian, and the version of its Python."""
+    """A release of Debian."""
 
     codename: str
-    python: str
 
     def root_with(self, *packages: str) -> Path:
         """Return a root file system with these packages. Copy it before you change it."""
@@ -30,11 +30,14 @@ class System:
         return root
 
 
-def install_python(root: Path) -> None:
-    """Copy the installation of our Python to the same path. It may need no library that a minimal Debian lacks."""
-    prefix = PYTHON.parents[1]
+def install_previous_python(root: Path) -> None:
+    """Copy our Python to the same path, where the previous release's package needs it.
+
+    It may need no library that a minimal Debian lacks.
+    """
+    prefix = Path(sys.executable).resolve().parents[1]
     shutil.copytree(prefix, root / prefix.relative_to("/"), symlinks=True, dirs_exist_ok=True)
 
 
-DEBIAN_12 = System("bookworm", "3.11")
-DEBIAN_13 = System("trixie", "3.13")
+DEBIAN_12 = System("bookworm")
+DEBIAN_13 = System("trixie")

@@ -25,7 +25,7 @@ TARGETS = {
         "bench": "make bench ARGS=--quick",
     },
     "packages": {
-        "build": ".venv/bin/python tools/build_release.py --twice",
+        "build": ".venv/bin/python -m tools.build_release --twice",
         "package": "make package ARGS=--all",
         "platforms": ".venv/bin/python tools/check_platforms.py",
         "debian": ".venv/bin/python tools/check_debian.py",

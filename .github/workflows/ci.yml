@@ -63,6 +63,7 @@ jobs:
           onevalue completion bash | bash -n
           onevalue init --dir "$RUNNER_TEMP/secrets"
           onevalue simulate --nodes 5
+          python -I -c "import zoneinfo; zoneinfo.ZoneInfo('Europe/Berlin')"
           python -I -c "import onevalue; assert onevalue.FixedFlags({'on': True}).enabled('on')"
       - name: A node
         if: runner.os != 'Windows'
@@ -73,6 +74,10 @@ jobs:
           test "$(onevalue get)" = 7
           kill $!
           wait $!
+      - uses: mamba-org/setup-micromamba@v2
+        if: runner.os == 'Linux'
+        with:
+          init-shell: none
       - name: The package for Ubuntu
         if: runner.os == 'Linux'
         run: |

@@ -12,7 +12,7 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    container: python:3.14-bookworm # the Debian package then needs /usr/local/bin/python3.14
+    container: python:3.14-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
@@ -23,6 +23,9 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 26
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: make release
       - name: The files have the tag's version
         run: test -f "build/release/onevalue-${GITHUB_REF_NAME#v}-py3-none-any.whl"

@@ -18,11 +18,18 @@ class LockFileTests(SynchronousTestCase):
         versions = dict(re.findall(r"(?m)^([\w-]+)==(\S+)", LOCK))
         assert len(requirements) > 10
         for requirement in requirements:
+            if requirement.marker and not requirement.marker.evaluate({"sys_platform": "linux"}):
+                continue
             assert versions[requirement.name] in requirement.specifier, requirement
 
     def test_it_has_only_pinned_versions_with_hashes(self):
         without_comments = re.sub(r"(?m)^ *#.*\n", "", LOCK)
         assert re.fullmatch(r"([\w-]+==[\w.]+( \\\n +--hash=sha256:[0-9a-f]{64})+\n)+", without_comments)
+
+    def test_the_image_has_the_python_of_the_debian_package(self):
+        packaged = re.findall(r"(?m)^\S+ python (\d+\.\d+)\.", (ROOT / "deploy" / "python.lock").read_text("utf-8"))
+        in_image = re.findall(r"(?m)^ARG PYTHON=(.+)", (ROOT / "deploy" / "Dockerfile").read_text("utf-8"))
+        assert set(packaged) == set(in_image)
 
 
 class ToolLockTests(SynchronousTestCase):
