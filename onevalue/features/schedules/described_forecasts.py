@@ -3,29 +3,27 @@
 Times stay numbers, because only the viewer knows its time zone.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby, islice, pairwise, tee
 from math import ceil, inf
 from operator import itemgetter
-from typing import Any
+from typing import Any, NamedTuple
 
 from onevalue.common.protocol.limits import FOR_MAX_S
-from onevalue.common.text.escaping import ellipsized
 from onevalue.document.diffs import changed_paths
-from onevalue.document.paths import ABSENT, Path, path_text
-from onevalue.document.values import Value, canonical, is_same
+from onevalue.document.paths import Path, path_text
+from onevalue.document.values import is_same
 from onevalue.features.schedules.forecast import Forecast, Period, forecast, has_future, has_own_future, with_parents
-from onevalue.features.schedules.forecast_tables import ForecastTable, Result, clauses_of, period_lines
+from onevalue.features.schedules.forecast_results import ForecastResults
+from onevalue.features.schedules.forecast_tables import ForecastTable, Result, period_lines
 from onevalue.features.schedules.timetable import overrides_of
 from onevalue.flags.audiences.parents import parent_paths
-from onevalue.flags.controls import describe, flag_around, is_boolean, is_on, off_with_parent
-from onevalue.flags.export.exported_document import Export
+from onevalue.flags.controls import flag_around
+from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.exported_flag import ExportedFlag
-from onevalue.flags.export.partial_documents import flag_with
 from onevalue.flags.schedules.steps import ScheduledStep, is_enabled
-from onevalue.flags.segments import audience_of
 from onevalue.flags.setting_exceptions import is_generated_flag
-from onevalue.flags.shapes import EXCEPTIONS, Kind, has_segment_form, is_inside_segment, kind_of
+from onevalue.flags.shapes import EXCEPTIONS, is_inside_segment
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.registers import value_at
 from onevalue.store.crdt.stamps import Override, Timer
@@ -35,16 +33,23 @@ from onevalue.writing.ramp_steps import is_step
 KEYS_SHOWN_MAX = 5  # of one change
 PERIODS_SHOWN_MAX = 8
 PERIODS_COMPARED_MAX = 24  # A table has room for more than a sentence has.
-TEXT_LENGTH_MAX = 200
 ROUNDED_FROM_S = 3600  # The history shows a write's TTL, so a longer extension ends after whole minutes.
 
 Fields = dict[str, object]
+
+
+class RowForecast(NamedTuple):
+    """`fields` has the periods as `forecast`. If they repeat an audience, `brief_forecast` says that audience once."""
+
+    fields: Fields
+    dropped_steps: Sequence[ScheduledStep]
 
 
 class DescribedForecasts:
     def __init__(self, countdown: Countdown, wall_clock: Callable[[], float]) -> None:
         self._countdown = countdown
         self._wall_clock = wall_clock
+        self._described = ForecastResults()
 
     def deadlines_of(self, state: State) -> dict[Override, int]:
         """Return when each override is due, in whole seconds. Setting the machine's clock changes that."""
@@ -52,11 +57,11 @@ class DescribedForecasts:
 
     def of_key(self, state: State, key: Path) -> list[Fields]:
         """Return a key's periods. Each has its `text`, and all but the final one have `until`."""
-        return _periods(self._results(state, key, self._forecast(state, key)))
+        return _periods(self._results(state, key, self._forecast(state, key), export(state.value).at(key)))
 
-    def of_row(self, state: State, key: Path) -> Fields:
-        """Return the periods as `forecast`. If they repeat an audience, `brief_forecast` says that audience once."""
-        found, again = tee(self._results(state, key, self._forecast(state, key)))
+    def of_row(self, state: State, key: Path, flag: ExportedFlag | None) -> RowForecast:
+        own = self._forecast(state, key)
+        found, again = tee(self._results(state, key, own, flag))
         periods = _periods(found)
         fields: Fields = {"forecast": periods}
         if sum(period["on"] is True for period in periods) > 1:
@@ -65,10 +70,7 @@ class DescribedForecasts:
             table = ForecastTable(results, results, is_detailed=False)
             if table.constant:
                 fields["brief_forecast"] = {"periods": _cells(table, limited), "constant": table.constant}
-        return fields
-
-    def dropped_steps(self, state: State, flag: Path) -> list[ScheduledStep]:
-        return self._forecast(state, flag).dropped
+        return RowForecast(fields, own.dropped)
 
     def of_change(self, before: State, after: State, key: Path = ()) -> list[Fields]:
         """Compare the futures of the keys that a planned write touches.
@@ -121,11 +123,13 @@ class DescribedForecasts:
 
         return forecast(state, key, deadline, self._wall_clock())
 
-    def _results(self, state: State, key: Path, found: Forecast) -> Iterator[tuple[Period, Result]]:
-        paths = {path for period in found.periods for path in parent_paths(period.value, key)}
+    def _results(
+        self, state: State, key: Path, found: Forecast, flag: ExportedFlag | None = None
+    ) -> Iterator[tuple[Period, Result]]:
+        values = {period.overrides: period.value for period in found.periods}  # no step changes the parents
+        paths = {path for value in values.values() for path in parent_paths(value, key)}
         parents = {path: self._forecast(state, path) for path in sorted(paths) if has_own_future(state, path)}
-        for period in with_parents(found, parents):
-            yield period, _result(state.value, key, period.value, period.parents)
+        return self._described.of_periods(state.value, key, with_parents(found, parents), flag)
 
     def _lost_overrides(self, before: State, after: State, old: Forecast, new: Forecast) -> Iterator[Fields]:
         """Yield each temporary write that programs would have read, unless one with its value lasts as long."""
@@ -149,7 +153,8 @@ class DescribedForecasts:
 def describe_key(state: State, path: Path) -> str:
     """Say what programs get for the flag around a key: `.shop.nav is off`."""
     key = _unit_of(state, state, path)
-    return f"{path_text(key)} is {_result(state.value, key, value_at(state.value, key)).text}"
+    result = ForecastResults().of_value(state.value, key, value_at(state.value, key))
+    return f"{path_text(key)} is {result.text}"
 
 
 def _touched(before: State, after: State) -> Iterator[Path]:
@@ -265,42 +270,3 @@ def _table_fields(sides: list[list[tuple[Period, Result]]], *, is_detailed: bool
 
 def _cells(table: ForecastTable, results: Iterable[tuple[Period, Result]]) -> list[Fields]:
     return _joined((period, Result(table.cell(result))) for period, result in results)
-
-
-def _result(document: Value, key: Path, value: Any, parents: Iterable[tuple[Path, Any]] = ()) -> Result:
-    if value is ABSENT:
-        return Result("not set")
-    if isinstance(value, bool):
-        return Result("on" if value else "off", value)
-    if isinstance(value, dict) and has_segment_form(value, key):
-        return Result(ellipsized(audience_of(value, key).describe(), TEXT_LENGTH_MAX))
-    flag = None
-    if kind_of(value, key) in {Kind.AUDIENCE, Kind.FLAGD}:
-        flag = Export(flag_with(document, key, value, parents), None).at(key)  # `export` would compare all flags
-    if flag is None or flag.fault:
-        return Result(ellipsized(canonical(value).decode(), TEXT_LENGTH_MAX))
-    return _flag_result(flag)
-
-
-def _flag_result(flag: ExportedFlag) -> Result:
-    audience = flag.audience
-    if audience is None or audience.is_blocked or audience.excluded.is_everyone:
-        return Result(_describe_flag(flag), is_on(flag))
-    percent = audience.included.percent
-    if off := off_with_parent(flag):
-        return Result(off, on=False, percent=percent, clauses=clauses_of(flag))
-    return Result(_describe_flag(flag), is_on(flag), percent, clauses_of(flag))
-
-
-def _describe_flag(flag: ExportedFlag) -> str:
-    if is_boolean(flag) and not is_on(flag) and flag.definition["state"] == "ENABLED":
-        return "off"
-    audience = flag.audience
-    text = describe(flag, "on for" if audience else "on:", is_brief=True)
-    if len(text) > TEXT_LENGTH_MAX and audience is not None and is_on(flag):
-        if nobody := audience.describe_total_exclusion():
-            return f"on for {nobody}"
-        kept_out = f", except {audience.excluded.describe()}" if not audience.excluded.is_nobody else ""
-        kept_out += audience.describe_parents()
-        return f"on for {ellipsized(audience.included.describe(), TEXT_LENGTH_MAX)}{kept_out}"
-    return ellipsized(text, TEXT_LENGTH_MAX)

@@ -4,7 +4,7 @@ from typing import Any
 
 from onevalue.document.paths import ABSENT, Path
 from onevalue.document.values import Value
-from onevalue.features.schedules.described_forecasts import TEXT_LENGTH_MAX
+from onevalue.features.schedules.forecast_results import TEXT_LENGTH_MAX
 from onevalue.features.web_ui.edits.exception_edits import EXCEPTION_ACTIONS
 from onevalue.features.web_ui.edits.flag_edits import FLAG_ACTIONS, comparison
 from onevalue.features.web_ui.edits.publishing import PUBLISHING_ACTIONS

@@ -3,14 +3,14 @@
 Values are JSON-encoded strings, because a browser would round large integers.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import Any, NamedTuple
 
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import ABSENT, Path, find, path_text, prefixes
 from onevalue.document.values import canonical, is_same
-from onevalue.features.schedules.described_forecasts import DescribedForecasts
+from onevalue.features.schedules.described_forecasts import DescribedForecasts, RowForecast
 from onevalue.features.schedules.forecast import has_future
 from onevalue.features.schedules.timetable import overrides_of
 from onevalue.features.web_ui.edits.plans import is_temporary, rule_at
@@ -27,7 +27,7 @@ from onevalue.flags.export.exported_flag import ExportedFlag
 from onevalue.flags.flagd.rules import PERCENT
 from onevalue.flags.lint.near_misses import near_misses
 from onevalue.flags.listing import FlagState
-from onevalue.flags.schedules.steps import steps_of
+from onevalue.flags.schedules.steps import ScheduledStep, steps_of
 from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, SWITCH_FIELDS, WITHOUT, Kind, kind_of
 from onevalue.store.crdt.registers import value_at
 from onevalue.store.state import State, context_of
@@ -38,6 +38,8 @@ from onevalue.web.key_facts.schema_annotations import Annotations
 LABEL_VALUE_LENGTH_MAX = 12  # a longer value does not fit on a phone's button
 INLINE_LENGTH_MAX = 200  # a longer string is edited as JSON
 OPTIONS_MAX = 100  # a key with more allowed values gets a text field instead of a list
+
+_NO_FUTURE = RowForecast({}, ())
 
 type Scope = dict[str, Scope] | None
 """Some rows of a group, as a tree of names. None stands for all rows at and below a key."""
@@ -95,6 +97,10 @@ class Rows:
     def sources(self, scope: Scope = None) -> Iterator[Source]:
         """Yield the source of each row: first those of an object, and then those of the objects in it."""
         return self._below((), self._documents, self._schema, "", scope)
+
+    def count_changed_flags(self, previous: Rows) -> int:
+        """Settings and groups count too. This is much faster than `changes_since`."""
+        return len(self._flags.changed_names(previous._flags))
 
     def changes_since(self, previous: Rows) -> Scope:
         """Return a scope with all rows that are new or gone, or whose fingerprint may differ."""
@@ -197,14 +203,14 @@ class Rows:
 
     def row(self, source: Source) -> Row:
         path, group = source.path, source.group
-        value, pending, permanent, _ = source.parts
+        value, pending, permanent, flag = source.parts
         owner = group.about.get("owner", "")
         last = self._facts.last_write(path, value)
         row = _row(path, value, pending, group.schema.of(path[-1]), owner, last)
-        row |= self._flag_fields(path, value)
+        future = self._forecasts.of_row(self._state, path, flag) if has_future(self._state, path) else _NO_FUTURE
+        row |= self._flag_fields(path, value, future.dropped_steps)
         row |= self._exception_fields(path)
-        if has_future(self._state, path):
-            row |= self._forecasts.of_row(self._state, path)
+        row |= future.fields
         if path in self._overridden.get(path, ()):
             row["override_words"] = _whole_key_words(value, permanent)
             if isinstance(value, bool) and (isinstance(permanent, bool) or permanent is ABSENT):
@@ -225,7 +231,7 @@ class Rows:
             expiring.append({"path": path_text(key), "names": key, "subject": subject, "outcome": f"{subject} ends"})
         return fields | {"expiring": expiring} if expiring else fields
 
-    def _flag_fields(self, path: Path, value: Any) -> Row:
+    def _flag_fields(self, path: Path, value: Any, dropped: Sequence[ScheduledStep]) -> Row:
         """Return what a row says about a flag or a segment. Empty for other keys."""
         if isinstance(value, bool):
             return {"status": FlagState.ON.value} if value else {"status": FlagState.OFF.value, **self._off_by(path)}
@@ -236,7 +242,6 @@ class Rows:
         else:
             fields = flag_fields(path, self._flags)
             if "audience" in fields and (steps := steps_of(value)):
-                dropped = self._forecasts.dropped_steps(self._state, path)
                 fields["steps"] = [serialize_step(step, will_be_dropped=step in dropped) for step in steps]
         if fields.get("on") is False:
             fields |= self._off_by(path)
