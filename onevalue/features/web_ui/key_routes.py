@@ -103,14 +103,16 @@ class KeyRoutes:
         old = self._listed
         if old is not None and old.is_valid(state, self._writer.schema, clock.seconds()):
             return old
+        slices = TimeSlices(clock)
         until = inf if await self._last_writes.update(state) else clock.seconds() + RETRY_AFTER_S
+        await slices.pause_if_due()
         schema = self._writer.schema
         rows = Rows(state, Annotations({} if schema is None else schema.documents), self._last_writes, self._forecasts)
-        if old is not None and old.schema is schema:
+        if old is not None and old.schema is schema and old.log.is_worth_updating(rows):
             log = old.log
             log.update(rows)
         else:
             log = RowUpdates(token_hex(8), rows)
-            await log.load(TimeSlices(clock))
+            await log.load(slices)
         self._listed = _Listed(state, schema, log, until)
         return self._listed

@@ -88,6 +88,9 @@ class LastWrites:
                 await journal.when_durable(state).addTimeout(READ_TIME_MAX_S, self._clock)
             read = partial(_read_writes, since=since, limit=unread + OVERLAP, limit_max=journal.history_max)
             writes, offs, step_reasons = await journal.read_pages(read).addTimeout(READ_TIME_MAX_S, self._clock)
+            # A large write is read again after each of the next OVERLAP writes, but changes no row again.
+            writes = {path: entry for path, entry in writes.items() if entry != self._writes.get(path)}
+            offs = {path: write for path, write in offs.items() if write != self._offs.get(path)}
             self._writes |= writes
             self._offs |= offs
             self._step_reasons.update(step_reasons)
@@ -182,20 +185,22 @@ def _read_writes(
     step_reasons = StepReasons()
     values = HistoryValues(connection)
     for entry, old, new in _changes_in(connection, rows, values):
-        written: _Writes = {}
+        written: dict[Path, LastWrite] = {}
         flags: dict[Path, LastWrite] = {}
         for path in _written_keys(old, new):
             write = _write_of(entry, path, messages)
-            for row in prefixes(path):  # a flag has one row for all its fields
-                written[row] = value_at(new, row), write
             flag = flag_around(new, path)
+            # A flag has one row for all its fields, and only its switch is looked up by itself.
+            written.update(dict.fromkeys(prefixes(path if path[-1:] == ("enabled",) else flag), write))
             if flag not in flags or path[-1] in SWITCH_FIELDS:  # a merge may also hold someone's edit of a label
                 flags[flag] = write
-        for path, (value, write) in written.items():
-            current, newest = writes.get(path, (value, write))
+            yield values.size  # a kill's commit must not wait until all keys of a large write are read
+        for path, write in written.items():
+            current, newest = writes.get(path) or (value_at(new, path), write)
             writes[path] = current, write if _uncovers(newest, write) else newest
         for flag, write in flags.items():
             step_reasons.add_older(flag, ScheduleChange(value_at(old, flag), value_at(new, flag)), write.message)
+            yield values.size
         offs.update(_switchings(old, new, {flag: flags[flag] for flag in flags.keys() - offs.keys()}))
         if len(writes) > KEYS_READ_MAX:
             break

@@ -28,6 +28,9 @@ class StepReasons:
 
     def forget_others(self, flag: Path, current: Value) -> None:
         """Keep only what concerns a flag's coming steps, and its last one."""
+        if flag not in self.messages:  # as for most keys; this is only faster
+            self.last_carried_out.pop(flag, None)
+            return
         wanted = {self.last_carried_out.get(flag), *(step.time for step in steps_of(current))}
         kept = {time: message for time, message in self.messages.pop(flag, {}).items() if time in wanted}
         if kept and isinstance(current, dict):

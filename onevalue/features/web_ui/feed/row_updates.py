@@ -4,6 +4,7 @@ The log orders the rows by their last change. A tab presents a cursor, and gets 
 same request without a cursor, so no tab has state on the node.
 """
 
+from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple
 
@@ -13,6 +14,7 @@ from onevalue.features.web_ui.rows.flag_rows import Row
 from onevalue.features.web_ui.rows.key_rows import Rows, Source
 
 BATCH_LENGTH_MAX = 500  # Rows in one response. The web UI requests the rest.
+FIRST_BATCH_LENGTH_MAX = 100  # enough to fill a screen
 REMOVED_MAX = 10_000  # removed rows that are remembered. A tab that has missed more loads all rows again
 
 
@@ -50,6 +52,10 @@ class RowUpdates:
             self._append(source.path, source)
             await slices.pause_if_due()
 
+    def is_worth_updating(self, rows: Rows) -> bool:
+        """Return False if so many keys have changed that a new log is cheaper, although each tab then loads it."""
+        return rows.count_changed_flags(self._rows) <= max(BATCH_LENGTH_MAX, len(self._entries) // 4)
+
     def update(self, rows: Rows) -> None:
         scope = rows.changes_since(self._rows)
         sources = {source.path: source for source in rows.sources(scope)}
@@ -82,13 +88,13 @@ class RowUpdates:
         """Return the changes after a cursor. With an unknown one, begin again, and include the rows around `first`."""
         since = self._revision_of(cursor)
         newer = ((path, entry) for path, entry in self._entries.items() if entry.revision > (since or 0))
-        entries = dict(islice(newer, BATCH_LENGTH_MAX))
+        length_max = FIRST_BATCH_LENGTH_MAX if since is None else BATCH_LENGTH_MAX
+        entries = dict(islice(newer, length_max))
         revision = self._revision
         if next(newer, None) is not None:
             revision = max(entry.revision for entry in entries.values())
         if since is None:
-            wanted = (item for item in self._entries.items() if self._is_urgent(item[0], first))
-            entries.update(islice(wanted, BATCH_LENGTH_MAX))
+            entries.update(self._urgent_entries(first))
         sources = [entry.source for entry in entries.values() if entry.source is not None]
         has_more = revision < self._revision
         return Batch(
@@ -99,10 +105,12 @@ class RowUpdates:
             removed=[path_text(path) for path, entry in entries.items() if entry.source is None],
         )
 
-    def _is_urgent(self, path: Path, first: Path) -> bool:
+    def _urgent_entries(self, first: Path) -> Iterator[tuple[Path, _Entry]]:
         """The web UI shows overrides above the list, in words that their rows supply."""
-        is_linked = bool(first) and _are_related(path, first)
-        return is_linked or self._rows.is_overridden(path)
+        linked = (path for path in self._entries if _are_related(path, first)) if first else ()
+        overridden = filter(self._rows.is_overridden, self._entries)
+        for paths in (linked, overridden):
+            yield from ((path, self._entries[path]) for path in islice(paths, FIRST_BATCH_LENGTH_MAX))
 
     def _revision_of(self, cursor: str) -> int | None:
         run, _, digits = cursor.rpartition(":")

@@ -8,7 +8,7 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.web_ui.feed import row_updates
-from onevalue.features.web_ui.feed.row_updates import BATCH_LENGTH_MAX
+from onevalue.features.web_ui.feed.row_updates import BATCH_LENGTH_MAX, FIRST_BATCH_LENGTH_MAX
 from onevalue.features.web_ui.rows import key_rows as rows
 from tests.support.features.page_node import JSON, ON_OFF, PageNode
 from tests.support.web.whole_writes import ON_PURPOSE
@@ -72,6 +72,7 @@ def is_refused_with_ttl(node, patch):
 class RowUpdateTests(SynchronousTestCase):
     def test_random_writes_and_expiries(self):
         self.patch(row_updates, "BATCH_LENGTH_MAX", 3)
+        self.patch(row_updates, "FIRST_BATCH_LENGTH_MAX", 2)
         self.patch(row_updates, "REMOVED_MAX", 4)
         for seed in range(6):
             rng = Random(seed)
@@ -122,11 +123,18 @@ class RowUpdateTests(SynchronousTestCase):
         assert list(sent) == [".shop.nav"]
         assert sent[".shop.nav"]["on"] is False
 
+    def test_a_tab_follows_a_change_of_all_flags(self):
+        document = many_flags()
+        page = Page(PageNode(document))
+        page.load()
+        kills = {team: {name: {"enabled": False} for name in flags} for team, flags in document.items()}
+        page.node.write("PATCH", kills | {"shop": {"nav": None, "pay": False}}, headers=ON_PURPOSE)
+        assert {row["on"] for row in page.load().values()} == {False}
+        assert ".shop.nav" not in page.rows
+
     def test_a_change_visits_only_its_own_row(self):
         node = PageNode(many_flags())
         page = Page(node)
-        for number in range(5):  # until the first write is no longer read again from the history
-            node.write("PATCH", {"ads": {"f7": {"enabled_for": {"percent": number}}}})
         page.load()
         visited = set()
         source = rows.Source
@@ -150,7 +158,7 @@ class RowUpdateTests(SynchronousTestCase):
         assert 0 < len(made) < 10
         node.clock.pump([0.002] * 200)
         [response] = wire.take_responses()
-        assert len(response.json["groups"][0]["rows"]) == BATCH_LENGTH_MAX
+        assert len(response.json["groups"][0]["rows"]) == FIRST_BATCH_LENGTH_MAX
 
     def test_the_first_batch_has_the_key_of_a_link(self):
         sent, has_more = Page(PageNode(many_flags())).load_batch(key=".shop.pay.enabled")
@@ -163,6 +171,26 @@ class RowUpdateTests(SynchronousTestCase):
         page.load()
         page.node = PageNode({"b": 1})
         assert list(page.load()) == [".b"]
+
+
+class ForecastTests(SynchronousTestCase):
+    def test_a_row_s_forecast_equals_that_of_a_confirmation(self):
+        """Only a row derives the flag of each period from the document's export."""
+        schedule = {"2100-01-01T00:00Z": 100, "2100-01-02T00:00Z": 0, "2100-01-03T00:00Z": False}
+        flag = {"enabled": True, "enabled_for": {"percent": 10, "segments": ["staff"]}, "schedule": schedule}
+        flags = {
+            "split": flag | {"split": {"a": 1, "b": 1}},
+            "child": flag | {"disabled_for": {"$without": ["cart"]}},
+            "orphan": flag | {"disabled_for": {"$without": ["dead"]}},
+            "blocked": flag | {"disabled_for": {"segments": ["all"]}},
+            "trial": flag,
+        }
+        segments = {"staff": {"users": ["ann"]}, "all": {"percent": 100}}
+        node = PageNode({**flags, "cart": True, "dead": False, "segments": segments})
+        node.override({"trial": {"enabled_for": {"users": {"bob": True}}}, "split": {"enabled": False}})
+        for name in flags:
+            [comparison] = node.preview("forecast", f".{name}").json["forecasts"]
+            assert node.rows()[f".{name}"]["forecast"] == comparison["now"], name
 
 
 class ChildTests(SynchronousTestCase):

@@ -4,6 +4,7 @@ from twisted.internet.defer import Deferred, fail
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import JournalError
+from onevalue.common.scheduling.scheduler import SLICE_PAUSE_S
 from onevalue.common.types import Generation
 from onevalue.features.web_ui.rows.key_rows import INLINE_LENGTH_MAX, OPTIONS_MAX
 from onevalue.store.crdt.local_writes import apply_write
@@ -167,7 +168,7 @@ class LastWriteTests(SynchronousTestCase):
     def test_pages_wait_for_a_hanging_disk_only_once(self):
         self.patch(self.node.journal, "read", lambda _: Deferred())
         wires = [self.node.start_request("GET", "/v1/page/keys") for _ in range(3)]
-        self.node.clock.advance(READ_TIME_MAX_S)
+        self.node.clock.pump([READ_TIME_MAX_S, SLICE_PAUSE_S])
         assert [response.status for wire in wires for response in wire.take_responses()] == [200] * 3
 
 
