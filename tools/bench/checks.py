@@ -15,6 +15,7 @@ from tools.bench.processes import addresses, cluster
 from tools.bench.tables import table
 
 PERCENT = 25
+SPLIT = {"green": PERCENT, "control": 100 - PERCENT}
 ROUNDS = 15
 
 ATTRIBUTES = {"plan": "pro", "country": "DE", "app": "2.11.0"}  # these meet all three conditions
@@ -32,6 +33,8 @@ ROWS = (
     Row("a switch", 100),
     Row("a percentage", PERCENT),
     Row("three conditions and a percentage", PERCENT),
+    Row("a percentage with a parent", PERCENT),
+    Row("a variant of an experiment", PERCENT),
 )
 
 Check = Callable[[str], bool]
@@ -46,6 +49,8 @@ def ours(nodes: onevalue.Nodes) -> Checks:
         lambda user: flags.enabled("shop.switch", user=user),
         lambda user: flags.enabled("shop.nav", user=user),
         lambda user: flags.enabled("shop.ruled", user=user, plan="pro", country="DE", app="2.11.0"),
+        lambda user: flags.enabled("shop.child", user=user),
+        lambda user: flags.variant("shop.button", user=user) == "green",
     )
     flags.stop()
 
@@ -66,13 +71,18 @@ def launchdarkly(directory: Path) -> Checks:
     ruled = {**flag, "key": "ruled", "rules": [{"clauses": clauses, **rollout}], "fallthrough": {"variation": 1}}
     path = directory / "launchdarkly.json"
     switch = {**flag, "key": "switch", "fallthrough": {"variation": 0}}
-    path.write_text(json.dumps({"flags": {"switch": switch, "nav": {**flag, "fallthrough": rollout}, "ruled": ruled}}))
+    nav = {**flag, "fallthrough": rollout}
+    child = {**nav, "key": "child", "prerequisites": [{"key": "switch", "variation": 0}]}
+    button = {**nav, "key": "button", "variations": ["green", "control"]}
+    path.write_text(json.dumps({"flags": {each["key"]: each for each in (switch, nav, ruled, child, button)}}))
     source = Files.new_data_source(paths=[str(path)])
     with LDClient(Config("none", update_processor_class=source, send_events=False, diagnostic_opt_out=True)) as client:
         yield (
             lambda user: client.variation("switch", Context.create(user), False),
             lambda user: client.variation("nav", Context.create(user), False),
             lambda user: client.variation("ruled", Context("user", user, attributes=ATTRIBUTES), False),
+            lambda user: client.variation("child", Context.create(user), False),
+            lambda user: client.variation("button", Context.create(user), "off") == "green",
         )
 
 
@@ -91,14 +101,19 @@ def unleash(directory: Path) -> Checks:
     flag = {"name": "nav", "enabled": True, "strategies": [strategy]}
     ruled = {"name": "ruled", "enabled": True, "strategies": [{**strategy, "constraints": constraints}]}
     switch = {"name": "switch", "enabled": True, "strategies": [{"name": "default"}]}
+    child = {**flag, "name": "child", "dependencies": [{"feature": "switch"}]}
+    variants = [{"name": name, "weight": 10 * weight, "stickiness": "userId"} for name, weight in SPLIT.items()]
+    button = {**switch, "name": "button", "variants": variants}
     cache = FileCache("bench", directory=str(directory))
-    cache.bootstrap_from_dict({"version": 1, "features": [switch, flag, ruled]})
+    cache.bootstrap_from_dict({"version": 1, "features": [switch, flag, ruled, child, button]})
     url = f"http://{addresses(1)[0]}"  # never contacted, since the client is not started
     client = UnleashClient(url, "bench", cache=cache, disable_metrics=True, disable_registration=True)
     yield (
         lambda user: client.is_enabled("switch", {"userId": user}),
         lambda user: client.is_enabled("nav", {"userId": user}),
         lambda user: client.is_enabled("ruled", {"userId": user, "properties": ATTRIBUTES}),
+        lambda user: client.is_enabled("child", {"userId": user}),
+        lambda user: client.get_variant("button", {"userId": user})["name"] == "green",
     )
 
 
@@ -110,7 +125,12 @@ def growthbook(_directory: Path) -> Checks:
     condition = {"plan": {"$in": ["pro", "team"]}, "country": "DE", "app": {"$vgte": "2.10.0"}}
     ruled = {"defaultValue": False, "rules": [{**rule, "condition": condition}]}
     nav = {"defaultValue": False, "rules": [rule]}
-    client = GrowthBook(features={"switch": {"defaultValue": True}, "nav": nav, "ruled": ruled})
+    parent = {"id": "switch", "condition": {"value": True}, "gate": True}
+    child = {"defaultValue": False, "rules": [{**rule, "parentConditions": [parent]}]}
+    experiment = {"variations": [*SPLIT], "weights": [weight / 100 for weight in SPLIT.values()]}
+    button = {"defaultValue": "off", "rules": [experiment]}
+    features = {"switch": {"defaultValue": True}, "nav": nav, "ruled": ruled, "child": child, "button": button}
+    client = GrowthBook(features=features)
 
     def check_percentage(user: str) -> bool:
         client.set_attributes({"id": user})
@@ -120,7 +140,15 @@ def growthbook(_directory: Path) -> Checks:
         client.set_attributes({"id": user, **ATTRIBUTES})
         return client.is_on("ruled")
 
-    yield lambda _user: client.is_on("switch"), check_percentage, check_rule
+    def check_child(user: str) -> bool:
+        client.set_attributes({"id": user})
+        return client.is_on("child")
+
+    def check_variant(user: str) -> bool:
+        client.set_attributes({"id": user})
+        return client.get_feature_value("button", "off") == "green"
+
+    yield lambda _user: client.is_on("switch"), check_percentage, check_rule, check_child, check_variant
     client.destroy()
 
 
@@ -136,7 +164,10 @@ def checks(directory: Path, *, quick: bool) -> str:
         url = f"{node.host}:{HTTP_PORT}"
         nav = {"enabled": True, "enabled_for": {"percent": PERCENT}}
         ruled = {**nav, "enabled_for": {"rules": {"r": RULE}}}
-        onevalue.Nodes([url]).set({"shop": {"switch": True, "nav": nav, "ruled": ruled}})
+        child = {**nav, "disabled_for": {"$without": ["shop.switch"]}}
+        button = {"enabled": True, "enabled_for": {"percent": 100}, "split": SPLIT}
+        flags = {"switch": True, "nav": nav, "ruled": ruled, "child": child, "button": button}
+        onevalue.Nodes([url]).set({"shop": flags})
         clients = {"OneValue": stack.enter_context(ours(onevalue.Nodes([url])))}
         for name, start in PEERS.items():
             with suppress(ModuleNotFoundError):

@@ -12,8 +12,9 @@ from pathlib import Path
 
 from tests.lab.certificates import Authority, Pair
 from tests.lab.http_client import HTTP_PORT
+from tests.lab.network import Network
 from tests.support.waiting import until
-from tools.bench.processes import TIMEOUT_S, Credentials, Server, addresses, running
+from tools.bench.processes import TIMEOUT_S, Credentials, Server, addresses, machines, running
 
 KLEIN = """
 import sys
@@ -97,17 +98,18 @@ def consul(directory: Path, count: int = 1) -> Iterator[Server | None]:
 
 
 @contextmanager
-def consul_servers(directory: Path, count: int) -> Iterator[list[Server]]:
+def consul_servers(directory: Path, count: int, network: Network | None = None) -> Iterator[list[Server]]:
     """Run a cluster of Consul servers with their data on disk. The first is the leader."""
     if not shutil.which("consul"):
         yield []
         return
-    hosts = addresses(count)
+    places = machines(count, network)
+    hosts = [*places]
     with ExitStack() as stack:
         servers = {}
         for host in hosts:
             command = [*consul_agent(host, hosts, directory), f"-client={host}", f"-http-port={HTTP_PORT}"]
-            servers[host] = stack.enter_context(running(command, host, directory))
+            servers[host] = stack.enter_context(running(command, host, directory, places[host]))
         first = servers[hosts[0]]
         until(lambda: first.request("PUT", "/v1/kv/ready", b"1"), TIMEOUT_S, "Consul to elect a leader")
         leader = servers.pop(json.loads(first.request("GET", "/v1/status/leader")).partition(":")[0])
@@ -133,12 +135,15 @@ def etcd(directory: Path, count: int = 1) -> Iterator[Server | None]:
 
 
 @contextmanager
-def etcd_servers(directory: Path, count: int, authority: Authority | None = None) -> Iterator[list[Server]]:
+def etcd_servers(
+    directory: Path, count: int, authority: Authority | None = None, network: Network | None = None
+) -> Iterator[list[Server]]:
     """Run an etcd cluster. The first server is the leader. With an `authority`, it requires TLS and a token."""
     if not shutil.which("etcd"):
         yield []
         return
-    hosts = addresses(count)
+    places = machines(count, network)
+    hosts = [*places]
     scheme = "http"
     pair = credentials = None
     if authority is not None:
@@ -149,7 +154,7 @@ def etcd_servers(directory: Path, count: int, authority: Authority | None = None
         servers = []
         for host in hosts:
             command = etcd_member(host, hosts, directory, f"{scheme}://{host}:{HTTP_PORT}", pair)
-            server = stack.enter_context(running(command, host, directory))
+            server = stack.enter_context(running(command, host, directory, places[host]))
             servers.append(server._replace(credentials=credentials))
         for server in servers:
             server.wait_for("/health", b"true")

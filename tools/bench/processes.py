@@ -12,6 +12,8 @@ from typing import Any, NamedTuple
 
 from onevalue.client.blocking.trust import context_for
 from tests.lab.http_client import HTTP_PORT, request_on
+from tests.lab.namespaces import LOCAL, Namespace
+from tests.lab.network import Network
 from tests.lab.nodes import NodeProcess
 from tests.lab.processes import BaseProcess, Process, environment
 from tests.lab.releases import ROOT
@@ -91,6 +93,14 @@ def addresses(count: int) -> list[str]:
     return [reserve_address() for _ in range(count)]
 
 
+def machines(count: int, network: Network | None) -> dict[str, Namespace]:
+    """Return places for servers, by address: new hosts of the network, or else addresses on loopback."""
+    if network is None:
+        return dict.fromkeys(addresses(count), LOCAL)
+    hosts = [network.host() for _ in range(count)]
+    return {host.address: host for host in hosts}
+
+
 @contextmanager
 def serving(host: str, process: BaseProcess) -> Iterator[Server]:
     """Kill a server after the block. If the benchmark fails, show the end of the server's output."""
@@ -102,11 +112,13 @@ def serving(host: str, process: BaseProcess) -> Iterator[Server]:
             raise
 
 
-def running(command: Sequence[str], host: str, directory: Path) -> AbstractContextManager[Server]:
+def running(
+    command: Sequence[str], host: str, directory: Path, machine: Namespace = LOCAL
+) -> AbstractContextManager[Server]:
     """Run a server other than a node, which listens at `host`."""
     name = Path(command[0]).name
     log = directory / f"{name}-{host}.log"
-    return serving(host, Process(name, command, environment(directory), directory, stdout=log))
+    return serving(host, Process(name, command, environment(directory), directory, machine=machine, stdout=log))
 
 
 @contextmanager
@@ -131,13 +143,19 @@ def cluster(
     strict: bool = False,
     flagd_port: int = 0,
     public_port: int = 0,
+    network: Network | None = None,
+    environ: Mapping[str, str] | None = None,
 ) -> Iterator[list[Server]]:
     """Run a cluster, and wait until all nodes are ready. With `strict`, all nodes are voters."""
-    hosts, names = addresses(count), [f"n{number}" for number in range(count)]
+    places = machines(count, network)
+    hosts = [*places]
+    names = [f"n{number}" for number in range(count)]
     with ExitStack() as stack:
         nodes: list[Server] = []
         for host, name in zip(hosts, names, strict=True):
             node = NodeProcess(name, host, directory / host, options=options, environ={"PYTHONPATH": str(ROOT)})
+            node.environ |= environ or {}
+            node.machine = places[host]
             node.directory.mkdir()
             if strict:
                 node.join = hosts

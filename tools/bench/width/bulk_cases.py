@@ -6,7 +6,7 @@ import yaml
 
 from onevalue.document.paths import leaves, with_keys
 from onevalue.document.values import Value
-from tools.bench.width.cases import Case, Operator, command
+from tools.bench.width.cases import Case, Operator, command, nothing
 
 KEYS_PER_FLAG = 15
 OVERRIDES_PER_KEY = 8
@@ -57,10 +57,6 @@ def _stack_overrides(operator: Operator) -> None:
         _override_half(operator)
 
 
-def _nothing(_: Operator) -> None:
-    pass
-
-
 def _save_formats(operator: Operator) -> None:
     text = json.dumps(operator.company.document, indent=2)
     (operator.directory / "value.json").write_text(text)
@@ -80,16 +76,16 @@ NODE_CASES = (
     Case(
         f"`GET /v1/undo`, after a write of {KEYS_PER_FLAG} switches per flag",
         _preview_undo,
-        _nothing,
+        nothing,
         _write_many_switches,
     ),
-    Case("a ninth override on half of the flags", _override_half, _nothing, _stack_overrides),
+    Case("a ninth override on half of the flags", _override_half, nothing, _stack_overrides),
     Case("the web UI's first screen, after every flag has changed", Operator.open_web_ui, _patch_changed_document),
     RESTORE,
 )
 
 COMMAND_CASES = (
-    Case("`check` of JSON", command("check value.json"), _nothing, _save_formats),
-    Case("`check` of YAML", command("check value.yaml"), _nothing, _save_formats),
+    Case("`check` of JSON", command("check value.json"), nothing, _save_formats),
+    Case("`check` of YAML", command("check value.yaml"), nothing, _save_formats),
     RESTORE,
 )

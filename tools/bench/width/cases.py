@@ -137,6 +137,10 @@ class Case(NamedTuple):
     set_up: Step = Operator.touch
 
 
+def nothing(_: Operator) -> None:
+    pass
+
+
 def command(line: str) -> Step:
     return lambda operator: operator.run(line)
 

@@ -42,12 +42,12 @@ def _node_column(directory: Path, flag_count: int, *, quick: bool) -> dict[str, 
             query = f"?author={WORDS[number % len(WORDS)]}&message=T-{number}"
             operator.patch(operator.company.routine_patch(), query)
         for case in CASES:
-            column[case.label] = _cpu_ms(operator, case, sample_count, operator.node.cpu_s)
+            column[case.label] = least_cpu_ms(operator, case, sample_count, operator.node.cpu_s)
     with _operator(directory / "file", flag_count, "--flags-file", str(directory / "flags.json")) as operator:
-        column["a switch with `--flags-file`"] = _cpu_ms(operator, SWITCH, sample_count, operator.node.cpu_s)
+        column["a switch with `--flags-file`"] = least_cpu_ms(operator, SWITCH, sample_count, operator.node.cpu_s)
     for number, case in enumerate(NODE_CASES):
         with _operator(directory / f"bulk{number}", flag_count) as operator:
-            column[case.label] = _cpu_ms(operator, case, 1 if quick else BULK_SAMPLE_COUNT, operator.node.cpu_s)
+            column[case.label] = least_cpu_ms(operator, case, 1 if quick else BULK_SAMPLE_COUNT, operator.node.cpu_s)
     return column
 
 
@@ -55,11 +55,13 @@ def _command_column(directory: Path, flag_count: int, *, quick: bool) -> dict[st
     column = {}
     for number, case in enumerate(COMMAND_CASES):
         with _operator(directory / f"command{number}", flag_count) as operator:
-            column[case.label] = _cpu_ms(operator, case, 1 if quick else BULK_SAMPLE_COUNT, _finished_commands_cpu_s)
+            column[case.label] = least_cpu_ms(
+                operator, case, 1 if quick else BULK_SAMPLE_COUNT, finished_commands_cpu_s
+            )
     return column
 
 
-def _finished_commands_cpu_s() -> float:
+def finished_commands_cpu_s() -> float:
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     return usage.ru_utime + usage.ru_stime
 
@@ -74,7 +76,7 @@ def _operator(directory: Path, flag_count: int, *options: str) -> Iterator[Opera
         yield Operator(node, company, directory)
 
 
-def _cpu_ms(operator: Operator, case: Case, sample_count: int, cpu_s: Callable[[], float]) -> float:
+def least_cpu_ms(operator: Operator, case: Case, sample_count: int, cpu_s: Callable[[], float]) -> float:
     case.set_up(operator)
     samples_s = []
     for _ in range(sample_count):
