@@ -26,3 +26,7 @@ def test_trial_and_pytest_select_the_same_quick_tests():
 def test_the_readme_has_the_command_of_make_unit():
     [command] = re.findall(r"python -m twisted.trial .*", output_of("make", "--dry-run", "unit"))
     assert f"`{command}`" in (ROOT / "README.md").read_text("utf-8")
+
+
+def test_make_provider_does_not_install_the_server():
+    assert output_of("make", "--dry-run", "--always-make", "provider") == "python3 tools/build_provider.py\n"
