@@ -19,6 +19,7 @@ from tools.debian_systems import System
 
 GUIDE = "guides/production.md"
 ROTATION = "operations/rotation.md"
+ROTATION_SCRIPT = Path(__file__).parents[1] / "deploy/rotate.sh"
 ADDRESSES = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3", "n4": "10.0.0.4", "laptop": "10.0.0.20"}
 FIRST_NODES = ("n1", "n2", "n3")
 SECRETS = ("/etc/onevalue.key", "/etc/onevalue.tokens", "/etc/onevalue.tls-key")
@@ -183,31 +184,43 @@ def check_kill_switch(site: Site) -> None:
         site.wait_for("tail -1 program.out", f"checkout: {state}")
 
 
+def prepare_rotation(site: Site) -> None:
+    """Enter the hosts as the rotation page says. The site has no Prometheus."""
+    site.run(f"cat > rotate.sh <<'END_OF_SCRIPT'\n{ROTATION_SCRIPT.read_text()}END_OF_SCRIPT\nchmod +x rotate.sh")
+    site.define(block(ROTATION, "export NODES").removesuffix("onevalue members\n") + "MONITOR=")
+
+
 def rotate(site: Site, *steps: str) -> None:
-    """Run the blocks of the rotation page that contain these words. The site has no Prometheus."""
+    """Run the blocks of the rotation page that contain these words."""
     for words in steps:
-        site.run(re.sub(r"(?m)^ssh \$MONITOR .*\n", "", block(ROTATION, words)))
+        site.run(block(ROTATION, words))
+
+
+def announce_node(site: Site, name: str) -> None:
+    site.run(block(ROTATION, "announce-node").replace("=n4.", f"={name}."))
+    site.define(f'NODES="$NODES {name}.flags.example"')
 
 
 def check_renewal(site: Site) -> None:
     """Renew without the CA in the file, as cert-manager does. Only its age may keep the certificate waiting."""
-    site.run(block(ROTATION, "renewed.crt").replace("cat ca.pem >> renewed.crt && ", ""))
-    site.wait_for("at $FIRST status", "It loads by itself")
+    site.run("sed -i '/cat ca.pem >> renewed.crt/d' rotate.sh")
+    rotate(site, "renew-certificate")
+    site.wait_for("./rotate.sh at n1.flags.example status", "It loads by itself")
 
 
 def extend_certificate(site: Site) -> None:
     names = ",".join(f"{name}.flags.example" for name in (*FIRST_NODES, "n4", "ui", "local"))
     site.run(f"onevalue init --certificate --join {names} --dir . && cp onevalue.crt ca.pem")
     site.run("cat ca.pem >> $ONEVALUE_CA_FILE")
-    rotate(site, "change()")
+    rotate(site, "change-certificate")
 
 
 def start_node(site: Site, name: str, count: int) -> None:
     site.new_host(name)
     site.install(name)
     site.define(f"NEW_NODE={name}.flags.example")
-    rotate(site, "tar -xC")
-    expect(site.run("at $NEW_NODE get .shop.checkout"), "true\n", f"the switch on the new {name}")
+    rotate(site, "start-node")
+    expect(site.run("./rotate.sh at $NEW_NODE get .shop.checkout"), "true\n", f"the switch on the new {name}")
     site.wait_until_healthy(count)
 
 
@@ -220,17 +233,13 @@ def check_growth(system: System, package: Path) -> None:
         printed = site.run(f"onevalue init --service --dir ~/production {options}")
         site.run(printed[printed.index("for host in") : printed.index("done\n")] + "done")
         site.install("n1")
-        site.define(block(ROTATION, "each()").removesuffix("onevalue members\n"))
+        prepare_rotation(site)
         site.define("NODES=n1.flags.example ONEVALUE_URL=https://n1.flags.example:8080")
         site.define("export ONEVALUE_CA_FILE=~/production/onevalue.ca.pem")
         site.wait_until_healthy(1)
         site.run("""echo '{"shop": {"checkout": true}}' > flags.json && onevalue apply flags.json""")
         for count, name in enumerate(("n2", "n3"), 2):
-            site.define(f"NEW_NODE={name}.flags.example")
-            rotate(site, "CLUSTER_SIZE")
-            site.define('NODES="$NODES $NEW_NODE"')
-            if name == "n2":
-                site.run("restart $FIRST")
+            announce_node(site, name)
             start_node(site, name, count)
     print(f"{system.codename}: a single node works, and grows to three")
 
@@ -243,14 +252,13 @@ def check_production(system: System, before: Path, package: Path, *, has_own_cer
         start_program(site)
         check_kill_switch(site)
 
-        site.define(block(ROTATION, "each()").removesuffix("onevalue members\n"))
-        rotate(site, "keys install", "put new.key")
+        prepare_rotation(site)
+        rotate(site, "change-key", "replace-key-file")
         if has_own_certificate:
             check_renewal(site)
         else:
             extend_certificate(site)
-        site.define(block(ROTATION, "NEW_NODE=n4"))
-        rotate(site, "CLUSTER_SIZE")
+        announce_node(site, "n4")
         start_node(site, "n4", len(FIRST_NODES) + 1)
         start_node(site, "n2", len(FIRST_NODES) + 1)
         check_kill_switch(site)

@@ -16,7 +16,7 @@ import pytest
 from tests.lab.certificates import Authority
 from tests.lab.namespaces import PATH
 from tests.lab.network import Network, why_not
-from tests.support.manual.blocks import block
+from tests.support.manual.blocks import ROOT, block
 from tests.support.manual.production import ADDRESSES, APPLICATIONS, NODES, OPERATOR, PROXY, Production
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import until
@@ -30,24 +30,22 @@ def step(containing: str) -> str:
     return block("operations/rotation.md", containing)
 
 
-PREPARE = step("each()")
-CHOOSE_READ_TOKEN = step("RIGHT=read")
-CHOOSE_ADMIN_TOKEN = step("RIGHT=write")
-ADD_TOKEN = step("> new.$RIGHT")
-HAND_OUT_TOKEN = step("cp new.$RIGHT")
+PREPARE = step("export NODES")
+ADD_READ_TOKEN = step("accept-token")
+ADD_ADMIN_TOKEN = ADD_READ_TOKEN.replace("KIND=read", "KIND=admin")
+HAND_OUT_TOKEN = step("cp new.$KIND")
 LIST_TOKENS = step("token list")
-REMOVE_TOKEN = step("refuses()")
-CHANGE_KEY = step("keys install")
-REPLACE_KEY_FILE = step("put new.key")
-TRUST_BOTH = step("cat >> /etc/onevalue.crt")
-CHANGE_CERTIFICATES = step("change()")
-DISTRUST_OLD = step("--cacert ca.pem")
-RENEW = step("renewed.crt")
+REMOVE_TOKEN = step("retire-token")
+CHANGE_KEY = step("change-key")
+REPLACE_KEY_FILE = step("replace-key-file")
+TRUST_BOTH = step("trust-ca")
+CHANGE_CERTIFICATES = step("change-certificate")
+DISTRUST_OLD = step("distrust-old-ca")
+RENEW = step("renew-certificate")
 SHOW_EXPIRIES = step("grep 'the certificate of'")
-CHANGE_PROXY_CERTIFICATE = step("proxy.key")
-CHOOSE_NEW_NODE = step("NEW_NODE=n4")
-ANNOUNCE_NODE = step("CLUSTER_SIZE")
-START_NODE = step("tar -xC")
+CHANGE_PROXY_CERTIFICATE = step("change-proxy-certificate")
+ANNOUNCE_NODE = step("announce-node")
+START_NODE = step("start-node")
 
 FORGET_A_NODE = f"NODES='{NODES[0]} {NODES[1]}'"
 WRITE_AS_THE_WEB_UI = """
@@ -69,6 +67,7 @@ def site(tmp_path: Path, has_proxy: bool) -> Iterator[Production]:
         skip_if_missing(None if shutil.which(program, path=PATH) else f"install {program}")
     with closing(Network()) as network, ExitStack() as cleanup:
         production = Production(tmp_path, network, cleanup, has_proxy=has_proxy)
+        shutil.copy(ROOT / "deploy/rotate.sh", tmp_path / OPERATOR)
         production.run(PREPARE.replace("PROXY=", f"PROXY={PROXY}") if has_proxy else PREPARE)
         yield production
 
@@ -138,13 +137,13 @@ def assert_undisturbed(site: Production) -> None:
 def test_replacing_every_secret_and_a_node_disturbs_no_program_and_pages_nobody(site: Production) -> None:
     # An administrator has left.
     follow(site, CHANGE_KEY, REPLACE_KEY_FILE)
-    follow(site, CHOOSE_ADMIN_TOKEN, ADD_TOKEN, HAND_OUT_TOKEN, LIST_TOKENS, REMOVE_TOKEN)
+    follow(site, ADD_ADMIN_TOKEN, HAND_OUT_TOKEN, LIST_TOKENS, REMOVE_TOKEN)
     introduce_new_ca(site)
     follow(site, CHANGE_CERTIFICATES, DISTRUST_OLD)
     if site.has_proxy:
         site.trust(site.issue_proxy_certificate("second-year"), OPERATOR, *APPLICATIONS.values())
         follow(site, CHANGE_PROXY_CERTIFICATE)
-    follow(site, CHOOSE_READ_TOKEN, ADD_TOKEN, HAND_OUT_TOKEN)
+    follow(site, ADD_READ_TOKEN, HAND_OUT_TOKEN)
     for name in APPLICATIONS:
         site.deploy(name)
     until(lambda: not users_of_the_old_read_token(site), NOTICE_TIME_MAX_S, "the old token is unused")
@@ -152,10 +151,12 @@ def test_replacing_every_secret_and_a_node_disturbs_no_program_and_pages_nobody(
     wait_until_healthy(site)
 
     # The company gets a fourth node.
-    follow(site, CHOOSE_NEW_NODE, ANNOUNCE_NODE, START_NODE, WRITE_AS_THE_WEB_UI)
+    follow(site, ANNOUNCE_NODE, START_NODE, WRITE_AS_THE_WEB_UI)
     follow(site, RENEW)
-    until(lambda: site.run("each at status").count("slow clock") >= 4, NOTICE_TIME_MAX_S, "the renewal waits")
-    follow(site, "each ssh systemctl reload onevalue")  # instead of waiting for five minutes
+    until(
+        lambda: site.run("./rotate.sh each at status").count("slow clock") >= 4, NOTICE_TIME_MAX_S, "the renewal waits"
+    )
+    follow(site, "./rotate.sh each ssh systemctl reload onevalue")  # instead of waiting for five minutes
     renewed = site.run(SHOW_EXPIRIES)
     expiry = site.run('date -u +%F -d "$(openssl x509 -in renewed.crt -noout -enddate | cut -d= -f2)"').strip()
     assert renewed.count(expiry) == 4
@@ -165,7 +166,7 @@ def test_replacing_every_secret_and_a_node_disturbs_no_program_and_pages_nobody(
 
     wait_until_healthy(site)
     assert site.run("onevalue members").count("alive") == 4
-    assert not re.search("^warnings", site.run("each at status"), re.MULTILINE)
+    assert not re.search("^warnings", site.run("./rotate.sh each at status"), re.MULTILINE)
     assert_undisturbed(site)
     scraped = 'onevalue_expiry_timestamp_seconds{kind="certificate"} > time() + 390 * 86400'
     until(lambda: len(site.query(scraped)) == 4, NOTICE_TIME_MAX_S, "Prometheus scrapes all nodes", poll_s=2)
@@ -191,7 +192,9 @@ def test_a_forgotten_program_is_named(site: Production) -> None:
     site.trust(ca_file, APPLICATIONS["python-app"])
     wait_until_healthy(site)
 
-    follow(site, CHOOSE_READ_TOKEN, ADD_TOKEN, HAND_OUT_TOKEN)
+    follow(site, ADD_READ_TOKEN)
+    assert "hand out new.read first" in refusal(site, REMOVE_TOKEN)
+    follow(site, HAND_OUT_TOKEN)
     site.deploy("python-app")
     assert any("node-app" in program for program in users_of_the_old_read_token(site))
     follow(site, REMOVE_TOKEN)
@@ -200,7 +203,7 @@ def test_a_forgotten_program_is_named(site: Production) -> None:
 
 @without_proxy
 def test_a_forgotten_node_is_named_before_any_harm(site: Production) -> None:
-    follow(site, FORGET_A_NODE, CHOOSE_READ_TOKEN, ADD_TOKEN)
+    follow(site, FORGET_A_NODE, ADD_READ_TOKEN)
     wait_for_alarm(site, "token file on n3 differs")
 
     introduce_new_ca(site)
@@ -226,12 +229,16 @@ def test_an_expired_certificate_is_explained_and_can_be_replaced(site: Productio
     authority = Authority.new(site.directory / OPERATOR, "old")
     authority.pair("expired", "*.flags.example", days=-1)
     site.trust(authority.file, OPERATOR)
-    follow(site, "cp old.pem ca.pem", TRUST_BOTH, "each put ca.pem /etc/onevalue.ca.pem")
-    follow(site, "each put expired.crt /etc/onevalue.crt", "each put expired.key /etc/onevalue.tls-key")
-    follow(site, "each ssh systemctl restart onevalue")
+    follow(site, "cp old.pem ca.pem", TRUST_BOTH, "./rotate.sh each put ca.pem /etc/onevalue.ca.pem")
+    follow(
+        site,
+        "./rotate.sh each put expired.crt /etc/onevalue.crt",
+        "./rotate.sh each put expired.key /etc/onevalue.tls-key",
+    )
+    follow(site, "./rotate.sh each ssh systemctl restart onevalue")
     wait_for_alarm(site, "proxy.*certificate has expired" if site.has_proxy else "certificate has expired")
     assert "certificate has expired" in refusal(site, "onevalue flag .shop.checkout off")
-    assert "rotation.md#an-expired-certificate" in refusal(site, "at $FIRST status")
+    assert "rotation.md#an-expired-certificate" in refusal(site, f"./rotate.sh at {NODES[0]} status")
 
     introduce_new_ca(site)
     follow(site, CHANGE_CERTIFICATES, DISTRUST_OLD)

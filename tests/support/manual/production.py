@@ -124,9 +124,9 @@ class Production:
         return Outcome(status, process.output)
 
     def attempt(self, code: str) -> Outcome:
-        """Run code in the operator's session, which keeps its variables and functions."""
-        variables = "NODES FIRST MONITOR PROXY NEW_NODE RIGHT FILE ${!ONEVALUE_@}"
-        save = f"{{ declare -f; umask -p; declare -p {variables} || true; }} > session 2> /dev/null"
+        """Run code in the operator's session, which keeps its variables."""
+        variables = "NODES MONITOR PROXY NEW_NODE KIND ${!ONEVALUE_@}"
+        save = f"{{ declare -p {variables} || true; }} > session 2> /dev/null"
         return self.ssh(OPERATOR, f". ./session; trap '{save}' EXIT\n{code}")
 
     def run(self, code: str, host: str | None = None) -> str:
