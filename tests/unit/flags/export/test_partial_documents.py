@@ -5,9 +5,11 @@ import random
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.paths import ABSENT, patch_at, patched, with_key
+from onevalue.flags.export.exported_document import export
 from onevalue.flags.export.partial_documents import KEPT_GROUP_LENGTH_MAX, around_changes, around_key
 from onevalue.flags.lint.checks import flag_findings
 from onevalue.flags.review.effects import flag_effects
+from tests.support.costs import work
 
 PADDING = {f"other{number}": number for number in range(KEPT_GROUP_LENGTH_MAX + 1)}
 PATHS = (
@@ -40,6 +42,18 @@ class PartialDocumentTests(SynchronousTestCase):
                 new = patched(old, patch_at(rng.choice(PATHS), rng.choice(VALUES)))
                 assert reports(*around_changes(old, new)) == reports(old, new), seed
                 old = new
+
+    def test_the_export_of_a_part_with_a_large_segment_is_not_derived_from_the_whole(self):
+        def work_beside(flag_count):
+            flags = {
+                f"f{number}": {"enabled": True, "enabled_for": {"segments": ["s"]}} for number in range(flag_count)
+            }
+            document = {"shop": {**flags, "segments": {"s": {"users": {f"u{number}": True for number in range(200)}}}}}
+            export(document)
+            part = around_key(document, ("shop", "f0"))
+            return work(lambda: export(part))
+
+        assert work_beside(200) > work_beside(2000) / 2
 
     def test_only_a_group_with_exceptions_keeps_its_other_keys(self):
         shop = {**PADDING, "big": True, "exceptions": {"other1": {"big": 500}}}
