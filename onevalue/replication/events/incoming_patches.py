@@ -11,11 +11,11 @@ from enum import Enum, auto
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
-from onevalue.document.diffs import differences
 from onevalue.document.hashing import edit_checksum
 from onevalue.document.patches import apply_patch
 from onevalue.document.values import WHOLE_SIZE_MAX, Value
 from onevalue.replication.delta_bases import DeltaBase, KnownBases
+from onevalue.store.crdt.registers import changed_registers
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 
@@ -103,7 +103,7 @@ class IncomingPatches:
         if base is None:
             self._kept.append(patched)
             return PatchResult.KEPT
-        if len(differences(base.value, self._store.current.value)) > DIVERGED_KEYS_MAX:
+        if len(changed_registers(base.value, self._store.current.value)) > DIVERGED_KEYS_MAX:
             return PatchResult.DIVERGED
         state = patched.applied_to(base)
         if state is not None and patched.basis is not None:

@@ -94,7 +94,7 @@ class DivergenceTests(SynchronousTestCase):
     def diverged(self, key_count):
         """Return a writer, and a reader with a write of many keys that the writer lacks."""
         writer, reader = pair()
-        write(reader, DOCUMENT | {f"key{number}": 1 for number in range(key_count)})
+        write(reader, DOCUMENT | {"group": {f"key{number}": 1 for number in range(key_count - 1)}})
         reader.sources.clear()
         return writer, reader
 
@@ -109,7 +109,7 @@ class DivergenceTests(SynchronousTestCase):
         reader.run(REORDER_S)
         reader.respond(WRITER, writer.store.current)
         assert find(reader.store.current.value, PATH) == 20
-        assert reader.store.current.value["key0"] == 1
+        assert reader.store.current.value["group"]["key0"] == 1
         assert len(reader.sources) == 1
 
 
